@@ -8406,81 +8406,81 @@ INSERT INTO public.upload VALUES (4, NULL, '2020-01-01 00:00:00', 2, 'ignored.pd
 -- Data for Name: attempt; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.attempt VALUES (1, 1, 1798990313849266, 1798990313926858, 47668, NULL, NULL, 0, 1, 2, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (2, 1, 1798990313931632, 1798990313963654, 6335, NULL, NULL, 0, 1, 2, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (3, 1, 1798990315428648, 1798990315523961, 70137, NULL, NULL, 0, 1, 3, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (4, 1, 1798990315593480, 1798990315620785, 282, NULL, NULL, 0, 1, 3, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (5, 1, 1798990316679074, 1798990316710818, 1877, NULL, NULL, 0, 1, 4, NULL, 0, 0, 'permanent', 'rejected', NULL, 'shop.py:54 in mail', NULL, 418246150965955520);
-INSERT INTO redrive.attempt VALUES (6, 1, 1798990317629797, 1798990317659001, 2034, NULL, NULL, 0, 1, 5, NULL, 0, 0, 'permanent', 'rejected', NULL, 'shop.py:54 in mail', NULL, 418246150965955520);
-INSERT INTO redrive.attempt VALUES (7, 1, 1798990319611509, 1798990319634854, 741, NULL, NULL, 0, 1, 6, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (8, 1, 1798990320625202, 1798990320640591, 1232, NULL, NULL, 0, 1, 7, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (9, 1, 1798990322017197, 1798990322057573, 17357, NULL, 1798990326657598, 0, 1, 8, 200, 0, 0, 'unknown', 'bad_response', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (10, 1, 1798990322541432, 1798990322578524, 9831, NULL, NULL, 0, 1, 9, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (11, 1, 1798990322900402, 1798990322925357, 11257, NULL, NULL, 0, 1, 10, 200, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (12, 1, 1798990323763812, 1798990323804577, 17457, NULL, 1798990328544546, 0, 1, 11, 200, 0, 0, 'unknown', 'bad_response', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (13, 1, 1798990324408845, 1798990324448118, 13310, NULL, NULL, 0, 1, 12, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (14, 1, 1798990324779893, 1798990324814646, 12541, NULL, NULL, 0, 1, 13, 200, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (16, 1, 1798990327873990, 1798990328000503, 104650, NULL, NULL, 0, 1, 14, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (15, 1, 1798990328060586, 1798990328145135, 54018, NULL, NULL, 0, 1, 14, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (17, 1, 1798990328917743, 1798990328996503, 76056, NULL, NULL, 0, 1, 15, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (18, 1, 1798990329687885, 1798990329779161, 88571, NULL, NULL, 0, 1, 16, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (20, 1, 1798990330037794, 1798990330041841, 295, NULL, NULL, 0, 1, 16, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (21, 1, 1798990334815456, 1798990334846500, 9920, 0, 1798990334846500, 0, 1, 20, NULL, 0, 192, 'retryable', 'shutdown', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (1, 1, 1799041659920959, 1799041659994339, 45748, NULL, NULL, 0, 1, 2, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (2, 1, 1799041660071119, 1799041660102913, 2284, NULL, NULL, 0, 1, 2, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (3, 1, 1799041661448010, 1799041661521169, 41015, NULL, NULL, 0, 1, 3, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (4, 1, 1799041661590684, 1799041661614397, 381, NULL, NULL, 0, 1, 3, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (5, 1, 1799041663147855, 1799041663177629, 3468, NULL, NULL, 0, 1, 4, NULL, 0, 0, 'permanent', 'rejected', NULL, 'shop.py:54 in mail', NULL, 418246150965955520);
+INSERT INTO redrive.attempt VALUES (6, 1, 1799041664361785, 1799041664395875, 7424, NULL, NULL, 0, 1, 5, NULL, 0, 0, 'permanent', 'rejected', NULL, 'shop.py:54 in mail', NULL, 418246150965955520);
+INSERT INTO redrive.attempt VALUES (7, 1, 1799041667258167, 1799041667295203, 3999, NULL, NULL, 0, 1, 6, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (8, 1, 1799041668914177, 1799041668950150, 1200, NULL, NULL, 0, 1, 7, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (9, 1, 1799041670540630, 1799041670578155, 15048, NULL, 1799041674385529, 0, 1, 8, 200, 0, 0, 'unknown', 'bad_response', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (10, 1, 1799041671016068, 1799041671058809, 18004, NULL, NULL, 0, 1, 9, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (11, 1, 1799041671677872, 1799041671719889, 13526, NULL, NULL, 0, 1, 10, 200, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (12, 1, 1799041673032109, 1799041673104008, 19883, NULL, 1799041676529608, 0, 1, 11, 200, 0, 0, 'unknown', 'bad_response', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (13, 1, 1799041674170807, 1799041674250736, 19791, NULL, NULL, 0, 1, 12, 204, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (14, 1, 1799041674765406, 1799041674810866, 15346, NULL, NULL, 0, 1, 13, 200, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (16, 1, 1799041679646872, 1799041679858576, 169901, NULL, NULL, 0, 1, 14, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (15, 1, 1799041679915898, 1799041680057365, 105120, NULL, NULL, 0, 1, 14, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (17, 1, 1799041681080141, 1799041681196898, 107319, NULL, NULL, 0, 1, 15, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (18, 1, 1799041682127343, 1799041682321212, 161170, NULL, NULL, 0, 1, 16, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (20, 1, 1799041682657065, 1799041682666858, 377, NULL, NULL, 0, 1, 16, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (21, 1, 1799041691253713, 1799041691318634, 11612, 0, 1799041691318634, 0, 1, 20, NULL, 0, 192, 'retryable', 'shutdown', NULL, NULL, NULL, NULL);
 
 
 --
 -- Data for Name: audit; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.audit VALUES (1, 1798990310011060, 'ann', 'destination.add', 'dst_2akz25kzhtrdzq145fwdyvhc2s', NULL, NULL, '{"acknowledge":"204","allow_http":true,"certificate":"retryable","event_types":["jobs.**","redrive.job.dead"],"reports_outcomes":true,"secrets":["env:JOBS_SECRET"],"service":{"concurrency":10,"is_declared":true,"job_types":["jobs.**","redrive.job.dead"],"long_type_count":0,"success_status":204,"timeout_s":30.0,"types":[]},"timeouts":{"first_byte":30.0},"url":"http://127.0.0.1:30557/..."}', '\xf8d7cf69b6a9f5416f1ba056c69d8c33e359ff8096c480e989d6bafc3e064d60', NULL, NULL, ' unknown', NULL);
-INSERT INTO redrive.audit VALUES (2, 1798990310011060, 'ann', 'destination.add', 'dst_2bzwnykzzft5td3dggnhngyrhf', NULL, NULL, '{"allow_http":true,"certificate":"retryable","event_types":["pages.**"],"overrides":["2xx=delivered"],"reports_outcomes":true,"secrets":["env:JOBS_SECRET"],"service":{"allow_html":true,"concurrency":10,"is_declared":true,"job_types":["pages.**"],"long_type_count":0,"timeout_s":30.0,"types":[]},"timeouts":{"first_byte":30.0},"url":"http://127.0.0.1:30557/..."}', '\x844b030103142708e0b78e7e56edcb9ac12d739f5d3cf84b03e68d4a798b6100', NULL, NULL, ' unknown', NULL);
-INSERT INTO redrive.audit VALUES (3, 1798990310011060, 'configuration', 'limit.set', 'destination dst_2akz25kzhtrdzq145fwdyvhc2s', NULL, NULL, '{"concurrency": 10, "weight": 1, "when_full": "refuse"}', '\x18d68254209e7d2ee81a0dedadd83fce739f6d1cc8342434497138c2e5d1e8c3', NULL, NULL, ' unknown', NULL);
-INSERT INTO redrive.audit VALUES (4, 1798990310011060, 'configuration', 'limit.set', 'destination dst_2bzwnykzzft5td3dggnhngyrhf', NULL, NULL, '{"concurrency": 10, "weight": 1, "when_full": "refuse"}', '\x6a60733d15abf415ec966d8eef515e41cc99ee9ce1a51783d545bc11421e264c', NULL, NULL, ' unknown', NULL);
-INSERT INTO redrive.audit VALUES (5, 1798990310983785, 'configuration', 'limit.set', 'tenant *', NULL, NULL, '{"concurrency": 5, "weight": 1, "when_full": "refuse"}', '\x91c57ab70d3c2539bdfeb30c3a714a692c449e0f6ffb18d75fb58418f958761a', NULL, NULL, '', NULL);
-INSERT INTO redrive.audit VALUES (6, 1798990310983785, 'configuration', 'limit.set', 'tenant staff', NULL, NULL, '{"exempt": true, "weight": 1, "when_full": "refuse"}', '\x4c80331abb9a598d54679eb9dad1ff32e1771731e176292b97bba11516212d72', NULL, NULL, 'staff', NULL);
-INSERT INTO redrive.audit VALUES (7, 1798990310983785, 'configuration', 'limit.set', 'handler export for tenant *', NULL, NULL, '{"concurrency": 1, "weight": 1, "when_full": "refuse"}', '\xd64bbaeec40d188ad00fe87145b81e1ee2f68354e4d7de41101f084b23743613', NULL, NULL, '', NULL);
-INSERT INTO redrive.audit VALUES (8, 1798990312028723, 'ann', 'limit.set', 'tenant *', NULL, '{"concurrency": 5, "weight": 1, "when_full": "refuse"}', '{"concurrency": 5, "max_waiting": 10, "weight": 1, "when_full": "refuse"}', '\x77b5f77daffa886597124a915368b112a72792f223de0423f707dc82e4f6deb1', 'admin', 'cli', '', NULL);
-INSERT INTO redrive.audit VALUES (9, 1798990312226085, 'ann', 'limit.set', 'tenant globex', NULL, NULL, '{"concurrency": 20, "weight": 1, "when_full": "refuse"}', '\x6f724d65c84ee64796b00a918fd3deba661c4698ab5fde06d14d164ea2643552', 'admin', 'cli', 'globex', NULL);
-INSERT INTO redrive.audit VALUES (10, 1798990312426508, 'ann', 'limit.set', 'handler export for tenant staff', NULL, NULL, '{"exempt": true, "weight": 1, "when_full": "refuse"}', '\x75b64695145c0a23b61267e9f1101857e204c5479418e3ac74731a79e05c9a66', 'admin', 'cli', 'staff', NULL);
-INSERT INTO redrive.audit VALUES (11, 1798990312617472, 'ann', 'limit.set', 'handler mail for tenant *', NULL, NULL, '{"burst": 5, "rate": "50/s", "weight": 1, "when_full": "refuse"}', '\x243b7ea3451c4dd7c1c41fc8b7e1c32e016989dbc13f7c584e4a6f23a34f4b25', 'admin', 'cli', '', NULL);
-INSERT INTO redrive.audit VALUES (12, 1798990312820331, 'ann', 'limit.cleared', 'handler mail for tenant *', NULL, '{"burst": 5, "rate": "50/s", "weight": 1, "when_full": "refuse"}', NULL, '\x4c1b6035b21b495d1cb38d3b29640a33a9a5bafb56167305b3185c1a93beb3d2', 'admin', 'cli', '', NULL);
-INSERT INTO redrive.audit VALUES (13, 1798990312959840, 'library', 'limit.set', 'tenant acme', NULL, NULL, '{"max_waiting": 50, "weight": 1, "when_full": "refuse"}', '\x05407f2006cc2a57a962cb03096bddde4b14a73b5c15e04598593c9f6b169b27', NULL, NULL, 'acme', NULL);
-INSERT INTO redrive.audit VALUES (14, 1798990312992805, 'library', 'limit.set', 'handler export for tenant acme', NULL, NULL, '{"exempt": true, "weight": 1, "when_full": "refuse"}', '\x8d6292c58808d32961f7ad6843935bdbb39add269cf184565b9e4cfbadef577d', NULL, NULL, 'acme', NULL);
-INSERT INTO redrive.audit VALUES (15, 1798990313007280, 'library', 'limit.set', 'destination *', NULL, NULL, '{"concurrency": 3, "weight": 1, "when_full": "refuse"}', '\x08db1e6559c267501291622982cb246195026f78aa7514a8c8d7da6253dea205', NULL, NULL, '', NULL);
-INSERT INTO redrive.audit VALUES (16, 1798990313023464, 'library', 'limit.cleared', 'handler export for tenant acme', NULL, '{"exempt": true, "weight": 1, "when_full": "refuse"}', NULL, '\xcd805a79b005c65b0602f517e0a2205027de7184e397828e7c18c8018f5d8a53', NULL, NULL, 'acme', NULL);
-INSERT INTO redrive.audit VALUES (17, 1798990313134226, 'library', 'token.created', 'token limits', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-03T15:31:53.134226Z"}', '\x06fa958153e3ee4ca0eddfc8bbf8b8fa84c1fc075383cbe426267ef66c1dcd2f', NULL, NULL, '', NULL);
-INSERT INTO redrive.audit VALUES (18, 1798990313295397, 'limits', 'limit.set', 'tenant initech', NULL, NULL, '{"max_waiting": 50, "weight": 1, "when_full": "refuse"}', '\x0bc552428b5e9a1fad3b284b283e8e41d4ee41beca881a157258983190b4ef60', 'admin', 'api', 'initech', NULL);
-INSERT INTO redrive.audit VALUES (19, 1798990313322535, 'limits', 'limit.set', 'handler export for tenant initech', NULL, NULL, '{"exempt": true, "weight": 1, "when_full": "refuse"}', '\x2642b3bab3c60a98d70e33cc58bfe6020f7ff78143ffc1fab71d4cf9cd383c82', 'admin', 'api', 'initech', NULL);
-INSERT INTO redrive.audit VALUES (20, 1798990313340093, 'limits', 'limit.set', 'destination *', NULL, '{"concurrency": 3, "weight": 1, "when_full": "refuse"}', '{"concurrency": 4, "weight": 1, "when_full": "refuse"}', '\xa04bd3b1fcca4e848713baa0e9e8b70dbd5ea4ff7b579ea2d4fe318aeb2f3af0', 'admin', 'api', '', NULL);
-INSERT INTO redrive.audit VALUES (21, 1798990313371055, 'limits', 'limit.cleared', 'handler export for tenant initech', NULL, '{"exempt": true, "weight": 1, "when_full": "refuse"}', NULL, '\x71128d42a08d74632fc88c981018ace5e2cb30adeeea7bdb57f645aefd69c514', 'admin', 'api', 'initech', NULL);
-INSERT INTO redrive.audit VALUES (22, 1798990315069707, 'library', 'token.created', 'token search', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-03T15:31:55.069707Z"}', '\x10798f09f5845ef35f7c4edaa4d54070e701beda925507a8f10a7efd43df2a0b', NULL, NULL, '', NULL);
-INSERT INTO redrive.audit VALUES (23, 1798990315941488, 'search', 'delivery.payloads_searched', 'deliveries', NULL, NULL, '{"tenant": "initech", "deliveries": ["dlv_4v622f539w7zvqbntxcb3f8z9v"]}', '\x5496530921f8366e5c5c9b5b1ffbea8210870b4e3a3ab7dc280e8d7291f4c533', 'admin', 'api', 'initech', NULL);
-INSERT INTO redrive.audit VALUES (24, 1798990315975548, 'search', 'delivery.payloads_searched', 'deliveries', NULL, NULL, '{"tenant": "initech", "deliveries": ["dlv_1vg4v2vah9pabe9qgshbtmh5te"]}', '\x5c8f4a51026d8accac20a2960cfab9e0237cce69ff80a187985e1934070dffdb', 'admin', 'api', 'initech', NULL);
-INSERT INTO redrive.audit VALUES (25, 1798990316014760, 'search', 'delivery.payloads_searched', 'deliveries', NULL, NULL, '{"tenant": "initech", "deliveries": ["dlv_1vg4v2vah9pabe9qgshbtmh5te"]}', '\xd7a8f56a77bd6ac397cd1a679a04435a6ab9502f7c03e23022f056ad07d9e914', 'admin', 'api', 'initech', NULL);
-INSERT INTO redrive.audit VALUES (26, 1798990316032507, 'search', 'delivery.payloads_searched', 'deliveries', NULL, NULL, '{"tenant": "initech", "deliveries": []}', '\x0201fc2c275d443f7950a2d6772532f0ab18bbcacb9df6da57bf54bff89bc617', 'admin', 'api', 'initech', NULL);
-INSERT INTO redrive.audit VALUES (27, 1798990316347048, 'ann', 'delivery.payloads_searched', 'deliveries', NULL, NULL, '{"tenant": "acme", "deliveries": ["dlv_6bnejzj8dj3rc7nf41wxv52fwr"]}', '\x6db1546fa1aab81f7dd31b59f2a495faf13623fba01884ef7ad9530125a2fcf8', 'admin', 'cli', 'acme', NULL);
-INSERT INTO redrive.audit VALUES (28, 1798990317002187, 'library', 'dead.expected', 'exp_3ef4d07eefa33037', 'typos', NULL, '{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": "acme"}', '\x05434586a5549cb6296669db6bdf34cdf690bee866a5bbce6569a5428a46ca08', NULL, NULL, 'acme', NULL);
-INSERT INTO redrive.audit VALUES (29, 1798990317002187, 'library', 'dead.acknowledged', 'dead letters', 'typos', NULL, '{"dead_letters": 1, "asked": {"tenant": "acme", "handler": "mail", "state": "open", "generations": 3}}', '\x23750251a28419dacc1f3a5a8c888c42ef3262658005853614592d0eb74b08e2', NULL, NULL, 'acme', NULL);
-INSERT INTO redrive.audit VALUES (30, 1798990317012898, 'library', 'dead.unmarked', 'exp_3ef4d07eefa33037', 'validated', '{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": "acme"}', NULL, '\xf987a7aed00c1de182878527eb90246d37ac8c9e65e0ed2ea811da2458827edc', NULL, NULL, 'acme', NULL);
-INSERT INTO redrive.audit VALUES (31, 1798990317415244, 'library', 'token.created', 'token expected', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-03T15:31:57.415244Z"}', '\x5d20e2f2f9cbdffb21ec4e02c5c1461b2461245b44311044e4459227b74ae950', NULL, NULL, '', NULL);
-INSERT INTO redrive.audit VALUES (32, 1798990317904147, 'expected', 'dead.expected', 'exp_83ab42c6fa6ccf48', 'typos', NULL, '{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": "initech"}', '\x1ebe403e2660e1b031437ccb51cc387b1a7f8849fb5646d6e7d556dc969eca41', 'admin', 'api', 'initech', NULL);
-INSERT INTO redrive.audit VALUES (33, 1798990317904147, 'expected', 'dead.acknowledged', 'dead letters', 'typos', NULL, '{"dead_letters": 1, "asked": {"tenant": "initech", "handler": "mail", "state": "open", "generations": 3}}', '\xfc263901aa88c0a1532f9774bbdd859f752bd5d9cf8850b5b1f38b8ae5e56c61', 'admin', 'api', 'initech', NULL);
-INSERT INTO redrive.audit VALUES (34, 1798990317938741, 'expected', 'dead.unmarked', 'exp_83ab42c6fa6ccf48', 'validated', '{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": "initech"}', NULL, '\xc6813cf613606130a178f6f22ea69f2db2b3223e95167ec6af14d8b07b5ed5db', 'admin', 'api', 'initech', NULL);
-INSERT INTO redrive.audit VALUES (35, 1798990318743837, 'ann', 'dead.expected', 'exp_ab88b072c6e50148', 'typos', NULL, '{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": null}', '\xb04550de129fead5d83e5a78c6a7c5a5cd8bdaecef4364f3ea09e54ee2c7a180', 'admin', 'cli', '', NULL);
-INSERT INTO redrive.audit VALUES (36, 1798990319113023, 'ann', 'dead.unmarked', 'exp_ab88b072c6e50148', 'only for acme', '{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": null}', NULL, '\x43ceb0e177217f0d76f7a41364d64532428ff3672df9512da6c511ad0f9bcca1', 'admin', 'cli', '', NULL);
-INSERT INTO redrive.audit VALUES (37, 1798990319329085, 'ann', 'dead.expected', 'exp_3ef4d07eefa33037', 'typos', NULL, '{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": "acme"}', '\xc4db3c84b4d3d6efdec4fd3e872d08ab9a2c69e520f3507a3d5b48c785cd30db', 'admin', 'cli', 'acme', NULL);
-INSERT INTO redrive.audit VALUES (38, 1798990319435232, 'library', 'schedule.created', 'schedule acme/yearly', NULL, NULL, '{"handler": "report", "timing": "0 0 1 1 *", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}', '\x9ccfa35723c46031911e7f34823c2bfa59bf4c1122083e4b51a74b65c4882038', NULL, NULL, 'acme', NULL);
-INSERT INTO redrive.audit VALUES (39, 1798990319453270, 'library', 'schedule.triggered', 'schedule acme/yearly', 'missed', NULL, NULL, '\x52f5e6fb577799b261586e49e3f7ddfcf46bcaa50608bd8beef857023614e1e5', NULL, NULL, 'acme', NULL);
-INSERT INTO redrive.audit VALUES (40, 1798990320478793, 'library', 'token.created', 'token schedules', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-03T15:32:00.478793Z"}', '\x7a684406ccb4949db119ae684594e9e3f8d54327614ac6e4f8810f01d9b2d095', NULL, NULL, '', NULL);
-INSERT INTO redrive.audit VALUES (41, 1798990320493375, 'schedules', 'schedule.created', 'schedule initech/yearly', NULL, NULL, '{"handler": "report", "timing": "0 0 1 1 *", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}', '\x1019844e7961a099df431489e06a1c1a97f3a2d47ccb09c67d6108daa2b3b7ba', 'admin', 'api', 'initech', NULL);
-INSERT INTO redrive.audit VALUES (42, 1798990320506234, 'schedules', 'schedule.triggered', 'schedule initech/yearly', 'missed', NULL, NULL, '\xe79c922cfe8d2a9b0c58352865153b7b0930e3e327ca3bb65ca984c4fb54cf29', 'admin', 'api', 'initech', NULL);
-INSERT INTO redrive.audit VALUES (43, 1798990322355079, 'library', 'delivery.cancelled', 'dlv_7ssxjq78e3d6trfasgy78jeh2s', 'wrong status', 'waiting', 'cancelled', '\x4bf8298e130c224257b2b285e4aa60ce82ee76a0866a2f04273aaee60702bc95', NULL, NULL, 'acme', NULL);
-INSERT INTO redrive.audit VALUES (44, 1798990323473096, 'library', 'token.created', 'token services', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-03T15:32:03.473096Z"}', '\x994168f7645e30ba8469ac4e4e50832bb31723bdafd25d214119153a691b2c00', NULL, NULL, '', NULL);
-INSERT INTO redrive.audit VALUES (45, 1798990324182779, 'services', 'delivery.cancelled', 'dlv_6qhdp5fv74sw21m6hsjdr2xhny', 'wrong status', 'waiting', 'cancelled', '\x560b3ca08228afb267f6955d90fc0c9536050100f4511918c302ba7e008da4b5', 'admin', 'api', 'initech', NULL);
-INSERT INTO redrive.audit VALUES (46, 1798990330600802, 'library', 'token.created', 'token sweeps', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-03T15:32:10.600802Z"}', '\x2050a058bee37a64cb8f816e8805a50a41f41610af3adf42aafe7c22becdbb81', NULL, NULL, '', NULL);
-INSERT INTO redrive.audit VALUES (47, 1798990331210595, 'sweeps', 'sweep.run', 'sweep notes:2026-01-01T00:00Z', NULL, NULL, NULL, '\x7efd61e660da600982bb8c6ad165808a2d18057dd6324f96bc09d7c6a00466c3', 'admin', 'api', '', NULL);
-INSERT INTO redrive.audit VALUES (48, 1798990331982604, 'sweeps', 'sweep.run', 'sweep contacts:2026-01-01T00:00Z', NULL, NULL, NULL, '\x243f9269e37fd620813a495d8473e1873ba65fc15038a70febcd4304ebdb52eb', 'admin', 'api', '', NULL);
-INSERT INTO redrive.audit VALUES (49, 1798990332676062, 'sweeps', 'sweep.run', 'sweep uploads:2026-01-01T00:00Z', NULL, NULL, NULL, '\xaca94fe8676d0c993887f6dfe7f3124b5609f0d6b453bfe57cf7d7f40cd4ec09', 'admin', 'api', '', NULL);
+INSERT INTO redrive.audit VALUES (1, 1799041655321541, 'ann', 'destination.add', 'dst_5cmmjea6y037za7813cxhq4hvw', NULL, NULL, '{"acknowledge":"204","allow_http":true,"certificate":"retryable","event_types":["jobs.**","redrive.job.dead"],"reports_outcomes":true,"secrets":["env:JOBS_SECRET"],"service":{"concurrency":10,"is_declared":true,"job_types":["jobs.**","redrive.job.dead"],"long_type_count":0,"success_status":204,"timeout_s":30.0,"types":[]},"timeouts":{"first_byte":30.0},"url":"http://127.0.0.1:19260/..."}', '\x641b1096ec25950f8d2bd554395a12c057148e0a46e3849c245b08ffe4bfb4aa', NULL, NULL, ' unknown', NULL);
+INSERT INTO redrive.audit VALUES (2, 1799041655321541, 'ann', 'destination.add', 'dst_5hph8wfkj02kcrs3q7ygn4481m', NULL, NULL, '{"allow_http":true,"certificate":"retryable","event_types":["pages.**"],"overrides":["2xx=delivered"],"reports_outcomes":true,"secrets":["env:JOBS_SECRET"],"service":{"allow_html":true,"concurrency":10,"is_declared":true,"job_types":["pages.**"],"long_type_count":0,"timeout_s":30.0,"types":[]},"timeouts":{"first_byte":30.0},"url":"http://127.0.0.1:19260/..."}', '\x9f64daa60cd06701dba56fd6c62ba38bcd5417add1fe76d6af87ee9f4eaff1eb', NULL, NULL, ' unknown', NULL);
+INSERT INTO redrive.audit VALUES (3, 1799041655321541, 'configuration', 'limit.set', 'destination dst_5cmmjea6y037za7813cxhq4hvw', NULL, NULL, '{"concurrency": 10, "weight": 1, "when_full": "refuse"}', '\x5549590261a443f3ef4cd328d5cef5cc59b44c0f6f5316b3169a0c80eb34e8b9', NULL, NULL, ' unknown', NULL);
+INSERT INTO redrive.audit VALUES (4, 1799041655321541, 'configuration', 'limit.set', 'destination dst_5hph8wfkj02kcrs3q7ygn4481m', NULL, NULL, '{"concurrency": 10, "weight": 1, "when_full": "refuse"}', '\x9acc09b583221d0e7ff58fd1b0cd6d50cccc17fac98187ef414dc85a73ed3145', NULL, NULL, ' unknown', NULL);
+INSERT INTO redrive.audit VALUES (5, 1799041656562518, 'configuration', 'limit.set', 'tenant *', NULL, NULL, '{"concurrency": 5, "weight": 1, "when_full": "refuse"}', '\x0bb158df290fa599c1b908831ae80b1b1ee5c4b0402428f6a0e3021d7810ce3c', NULL, NULL, '', NULL);
+INSERT INTO redrive.audit VALUES (6, 1799041656562518, 'configuration', 'limit.set', 'tenant staff', NULL, NULL, '{"exempt": true, "weight": 1, "when_full": "refuse"}', '\xf670e2357c7fb0127644fc8b05558738553a6f3b5077d8158ec9e011954fd81f', NULL, NULL, 'staff', NULL);
+INSERT INTO redrive.audit VALUES (7, 1799041656562518, 'configuration', 'limit.set', 'handler export for tenant *', NULL, NULL, '{"concurrency": 1, "weight": 1, "when_full": "refuse"}', '\xf258f3f00c994d2bd7aee9360bd71bac030de5932cade4d334ad9d8a4543eca6', NULL, NULL, '', NULL);
+INSERT INTO redrive.audit VALUES (8, 1799041657345791, 'ann', 'limit.set', 'tenant *', NULL, '{"concurrency": 5, "weight": 1, "when_full": "refuse"}', '{"concurrency": 5, "max_waiting": 10, "weight": 1, "when_full": "refuse"}', '\xe13d1c0703c6422446c17d9e54b9791c36b84acbe7114d25c6a676d6e6fd34ab', 'admin', 'cli', '', NULL);
+INSERT INTO redrive.audit VALUES (9, 1799041657720315, 'ann', 'limit.set', 'tenant globex', NULL, NULL, '{"concurrency": 20, "weight": 1, "when_full": "refuse"}', '\xd0b214113b68c6eb3529f4ac4afa0b6dcabeecfcd6d79fbfbf5900d85281247a', 'admin', 'cli', 'globex', NULL);
+INSERT INTO redrive.audit VALUES (10, 1799041658002842, 'ann', 'limit.set', 'handler export for tenant staff', NULL, NULL, '{"exempt": true, "weight": 1, "when_full": "refuse"}', '\xd590e3b015c175c1b2845e8f55dcaae6f4ccb91e8a3cbd8c1f6d849c27cf3f12', 'admin', 'cli', 'staff', NULL);
+INSERT INTO redrive.audit VALUES (11, 1799041658276606, 'ann', 'limit.set', 'handler mail for tenant *', NULL, NULL, '{"burst": 5, "rate": "50/s", "weight": 1, "when_full": "refuse"}', '\x92119b3bb7725a22bfb870bcfcd6dc4b9f380bfdb4396a0cbcfaaba30e48d873', 'admin', 'cli', '', NULL);
+INSERT INTO redrive.audit VALUES (12, 1799041658522102, 'ann', 'limit.cleared', 'handler mail for tenant *', NULL, '{"burst": 5, "rate": "50/s", "weight": 1, "when_full": "refuse"}', NULL, '\xc3c4b43519601810212d7944af5e87eaac36522e2d2ae4010ad345a676ffc80c', 'admin', 'cli', '', NULL);
+INSERT INTO redrive.audit VALUES (13, 1799041658739075, 'library', 'limit.set', 'tenant acme', NULL, NULL, '{"max_waiting": 50, "weight": 1, "when_full": "refuse"}', '\x5095c7bdccf5c70167e57931a0c23dd847757ed370f819f42e29fd2b440b9229', NULL, NULL, 'acme', NULL);
+INSERT INTO redrive.audit VALUES (14, 1799041658758163, 'library', 'limit.set', 'handler export for tenant acme', NULL, NULL, '{"exempt": true, "weight": 1, "when_full": "refuse"}', '\x071955ffca31ca81ddd6a1d21a855beeadeee65a09e729b67788d51219bb49e9', NULL, NULL, 'acme', NULL);
+INSERT INTO redrive.audit VALUES (15, 1799041658772842, 'library', 'limit.set', 'destination *', NULL, NULL, '{"concurrency": 3, "weight": 1, "when_full": "refuse"}', '\x258c75ef079582af4bb319f612cf456ce363b911a72baa91565887ae0e228565', NULL, NULL, '', NULL);
+INSERT INTO redrive.audit VALUES (16, 1799041658793819, 'library', 'limit.cleared', 'handler export for tenant acme', NULL, '{"exempt": true, "weight": 1, "when_full": "refuse"}', NULL, '\xaec70d072b6db702c452153f2618eefd2bae846edaa48ffc33275c8f93f51872', NULL, NULL, 'acme', NULL);
+INSERT INTO redrive.audit VALUES (17, 1799041658968150, 'library', 'token.created', 'token limits', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-04T05:47:38.968150Z"}', '\x5e0a618449f6a7f9caf642ef9fe3450d246acee4b1b085b5e748c85aabd5f679', NULL, NULL, '', NULL);
+INSERT INTO redrive.audit VALUES (18, 1799041659164510, 'limits', 'limit.set', 'tenant initech', NULL, NULL, '{"max_waiting": 50, "weight": 1, "when_full": "refuse"}', '\x0708d705246f06d498718abae3e507e7723fdd685271e931fe945ea3c6b177d9', 'admin', 'api', 'initech', NULL);
+INSERT INTO redrive.audit VALUES (19, 1799041659240246, 'limits', 'limit.set', 'handler export for tenant initech', NULL, NULL, '{"exempt": true, "weight": 1, "when_full": "refuse"}', '\x8ff3ef54b3e09b36a8c73a2ddfa6b64b39917304ce55b65d11c44feab5372df9', 'admin', 'api', 'initech', NULL);
+INSERT INTO redrive.audit VALUES (20, 1799041659282760, 'limits', 'limit.set', 'destination *', NULL, '{"concurrency": 3, "weight": 1, "when_full": "refuse"}', '{"concurrency": 4, "weight": 1, "when_full": "refuse"}', '\x045b79b3e8fe1dba25eb405018dceaffc649ed801d3e6828d4f3558f15a72cab', 'admin', 'api', '', NULL);
+INSERT INTO redrive.audit VALUES (21, 1799041659353611, 'limits', 'limit.cleared', 'handler export for tenant initech', NULL, '{"exempt": true, "weight": 1, "when_full": "refuse"}', NULL, '\x61091962f9c9ae6c6781f4fa1ec89a1b17c75736a2fb6e080b8d8f7a9d9b6406', 'admin', 'api', 'initech', NULL);
+INSERT INTO redrive.audit VALUES (22, 1799041661127977, 'library', 'token.created', 'token search', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-04T05:47:41.127977Z"}', '\x1a7c9fd7483addd30f3a9521b622ded770bd841858cd99459528c1d66acef03c', NULL, NULL, '', NULL);
+INSERT INTO redrive.audit VALUES (23, 1799041662028096, 'search', 'delivery.payloads_searched', 'deliveries', NULL, NULL, '{"tenant": "initech", "deliveries": ["dlv_4v622f539w7zvqbntxcb3f8z9v"]}', '\xcf643ed169ebfcce0050258a7c47c5773b97ea45f05dbb4449b33c5a7d6b0b94', 'admin', 'api', 'initech', NULL);
+INSERT INTO redrive.audit VALUES (24, 1799041662093100, 'search', 'delivery.payloads_searched', 'deliveries', NULL, NULL, '{"tenant": "initech", "deliveries": ["dlv_1vg4v2vah9pabe9qgshbtmh5te"]}', '\xb3476bb1e6c17663ac62bee7cbd2bf665a5419fd3680a0b49953f8d3852feeaf', 'admin', 'api', 'initech', NULL);
+INSERT INTO redrive.audit VALUES (25, 1799041662130541, 'search', 'delivery.payloads_searched', 'deliveries', NULL, NULL, '{"tenant": "initech", "deliveries": ["dlv_1vg4v2vah9pabe9qgshbtmh5te"]}', '\xfaae4be66ff89c2658e3161a802f92a0cb140729e8f97bf911a4b568973f5105', 'admin', 'api', 'initech', NULL);
+INSERT INTO redrive.audit VALUES (26, 1799041662159934, 'search', 'delivery.payloads_searched', 'deliveries', NULL, NULL, '{"tenant": "initech", "deliveries": []}', '\x1669712738169a52362603d6fe499d4c611d703917d08217368e0086493c6f09', 'admin', 'api', 'initech', NULL);
+INSERT INTO redrive.audit VALUES (27, 1799041662736720, 'ann', 'delivery.payloads_searched', 'deliveries', NULL, NULL, '{"tenant": "acme", "deliveries": ["dlv_6bnejzj8dj3rc7nf41wxv52fwr"]}', '\xe71926d5565de7a7ae101cda848cb5ec4ce519c1a92cb6e1e5d3f2ece62ee94b', 'admin', 'cli', 'acme', NULL);
+INSERT INTO redrive.audit VALUES (28, 1799041663526998, 'library', 'dead.expected', 'exp_3ef4d07eefa33037', 'typos', NULL, '{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": "acme"}', '\xeccd8c0bb5f6354c19ff1ede8921cd1720c929d898892842b5f85105c9c67676', NULL, NULL, 'acme', NULL);
+INSERT INTO redrive.audit VALUES (29, 1799041663526998, 'library', 'dead.acknowledged', 'dead letters', 'typos', NULL, '{"dead_letters": 1, "asked": {"tenant": "acme", "handler": "mail", "state": "open", "generations": 3}}', '\x54c9f3763386e8e17b046ec435b5d13999aca77f06b5ca3c614aeb8f399c187e', NULL, NULL, 'acme', NULL);
+INSERT INTO redrive.audit VALUES (30, 1799041663559362, 'library', 'dead.unmarked', 'exp_3ef4d07eefa33037', 'validated', '{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": "acme"}', NULL, '\xd66f864ecba196dd3b98e88ed71754535c737188627c188df777a27191eba476', NULL, NULL, 'acme', NULL);
+INSERT INTO redrive.audit VALUES (31, 1799041664046942, 'library', 'token.created', 'token expected', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-04T05:47:44.046942Z"}', '\x664b43bfd00c58d417d50055577d508fcba3873d369321f5c574f50a6d9eb513', NULL, NULL, '', NULL);
+INSERT INTO redrive.audit VALUES (32, 1799041664726817, 'expected', 'dead.expected', 'exp_83ab42c6fa6ccf48', 'typos', NULL, '{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": "initech"}', '\xaa25211de8b538a53ca6763c24d62a562a31f31fe4a0a96a2b4f46df1e3e6f84', 'admin', 'api', 'initech', NULL);
+INSERT INTO redrive.audit VALUES (33, 1799041664726817, 'expected', 'dead.acknowledged', 'dead letters', 'typos', NULL, '{"dead_letters": 1, "asked": {"tenant": "initech", "handler": "mail", "state": "open", "generations": 3}}', '\x052e2d2dbc25d803b2785571e64d76fdd1398fa3aaa1fa65e53409c2d3279e88', 'admin', 'api', 'initech', NULL);
+INSERT INTO redrive.audit VALUES (34, 1799041664767355, 'expected', 'dead.unmarked', 'exp_83ab42c6fa6ccf48', 'validated', '{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": "initech"}', NULL, '\x14bac8592ed31b18ad78a4e41168e2f21a55945a6d14bc8a5a9b57b4fa3e4628', 'admin', 'api', 'initech', NULL);
+INSERT INTO redrive.audit VALUES (35, 1799041665639392, 'ann', 'dead.expected', 'exp_ab88b072c6e50148', 'typos', NULL, '{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": null}', '\x073ac1c2dbb97599c4f1cf0acfe5e9c6abff40b4d92d79b33c5b956b7266c76e', 'admin', 'cli', '', NULL);
+INSERT INTO redrive.audit VALUES (36, 1799041666243969, 'ann', 'dead.unmarked', 'exp_ab88b072c6e50148', 'only for acme', '{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": null}', NULL, '\x66bd52eef1101067498485ed229fdf2080aacd0901d7e9070a0e328e504dbe91', 'admin', 'cli', '', NULL);
+INSERT INTO redrive.audit VALUES (37, 1799041666756584, 'ann', 'dead.expected', 'exp_3ef4d07eefa33037', 'typos', NULL, '{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": "acme"}', '\x23c3695e434385f890fcc11dd9bec150baf64376a8443ba83cf221933f2831dd', 'admin', 'cli', 'acme', NULL);
+INSERT INTO redrive.audit VALUES (38, 1799041667002947, 'library', 'schedule.created', 'schedule acme/yearly', NULL, NULL, '{"handler": "report", "timing": "0 0 1 1 *", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}', '\x5a4d01182bf2f090320d17875b3558aefff84f1648229769f7311d2ea12292fc', NULL, NULL, 'acme', NULL);
+INSERT INTO redrive.audit VALUES (39, 1799041667016826, 'library', 'schedule.triggered', 'schedule acme/yearly', 'missed', NULL, NULL, '\x4e49fdc5fb53af6658941504970d7ea1d3c62b7e6b70dd1b42c77aa38f3378b1', NULL, NULL, 'acme', NULL);
+INSERT INTO redrive.audit VALUES (40, 1799041668507191, 'library', 'token.created', 'token schedules', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-04T05:47:48.507191Z"}', '\x31a4350f3ffff471cb71afd147664076da1ab952846b9963f984b35342d4861f', NULL, NULL, '', NULL);
+INSERT INTO redrive.audit VALUES (41, 1799041668546768, 'schedules', 'schedule.created', 'schedule initech/yearly', NULL, NULL, '{"handler": "report", "timing": "0 0 1 1 *", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}', '\x9891d092be0a1d33c6aeeff7d1cdbb99b2765adbf82b495870ad73c20d410357', 'admin', 'api', 'initech', NULL);
+INSERT INTO redrive.audit VALUES (42, 1799041668587405, 'schedules', 'schedule.triggered', 'schedule initech/yearly', 'missed', NULL, NULL, '\x3cd703d02f58dd761ed2287955efe31bffcebd204565b8bbabee87f0f190cade', 'admin', 'api', 'initech', NULL);
+INSERT INTO redrive.audit VALUES (43, 1799041670823605, 'library', 'delivery.cancelled', 'dlv_6wcvt0ep2yrfybykzyayrr74xr', 'wrong status', 'waiting', 'cancelled', '\xd38de83ecdc7f97fe1ca98f4bb750e9e2e2533ffbf142b7367ea66d5ecac9fd3', NULL, NULL, 'acme', NULL);
+INSERT INTO redrive.audit VALUES (44, 1799041672671617, 'library', 'token.created', 'token services', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-04T05:47:52.671617Z"}', '\xa7fa1289b53f594a1b74e4d1230f9e9732565e29e266702b049540ba24a4ee80', NULL, NULL, '', NULL);
+INSERT INTO redrive.audit VALUES (45, 1799041673811457, 'services', 'delivery.cancelled', 'dlv_7xqx9ptkzg0pnf5ny5jhya1ncm', 'wrong status', 'waiting', 'cancelled', '\x3cba926e6a204f79cf9a31cf7a1d20ef221eb0fcba4c6b5b542104d106ae2b18', 'admin', 'api', 'initech', NULL);
+INSERT INTO redrive.audit VALUES (46, 1799041683852397, 'library', 'token.created', 'token sweeps', NULL, NULL, '{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-04T05:48:03.852397Z"}', '\x0df9d60d0f5ddf3841d0edd218c26f91546fbd2a96fa5af9be1c9bc89e6e22e4', NULL, NULL, '', NULL);
+INSERT INTO redrive.audit VALUES (47, 1799041684801798, 'sweeps', 'sweep.run', 'sweep notes:2026-01-01T00:00Z', NULL, NULL, NULL, '\xb0aa4946bc9a409a74e089a7d2015b644972952a79aec10cbe7cc1a3fbab8a10', 'admin', 'api', '', NULL);
+INSERT INTO redrive.audit VALUES (48, 1799041686040054, 'sweeps', 'sweep.run', 'sweep contacts:2026-01-01T00:00Z', NULL, NULL, NULL, '\x051db83eecf716b165beb1a2f21f35471c0f0cc8b2326c13a330847d78cf45a3', 'admin', 'api', '', NULL);
+INSERT INTO redrive.audit VALUES (49, 1799041687162840, 'sweeps', 'sweep.run', 'sweep uploads:2026-01-01T00:00Z', NULL, NULL, NULL, '\x42862ea11b20049134cfb69eb28fd57b40f682bfe15907416e26fa03975ed769', 'admin', 'api', '', NULL);
 
 
 --
@@ -8511,79 +8511,79 @@ INSERT INTO redrive.audit VALUES (49, 1798990332676062, 'sweeps', 'sweep.run', '
 -- Data for Name: breaker_window; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.breaker_window VALUES ('dst_2akz25kzhtrdzq145fwdyvhc2s', 1798990322195923, 2, 2, '{"failing": {"jobs.other_status": 1798990323941102}, "succeeding": {"jobs.sync": 1798990324506628}, "streaks": {"jobs.other_status": 2}, "excused_until": 0, "probe": null, "is_probe_untried": false, "advanced_us": 0, "may_advance": true}', NULL, NULL, NULL, 1798990324506628, NULL);
+INSERT INTO redrive.breaker_window VALUES ('dst_5cmmjea6y037za7813cxhq4hvw', 1799041670675880, 2, 2, '{"failing": {"jobs.other_status": 1799041673342563}, "succeeding": {"jobs.sync": 1799041674351486}, "streaks": {"jobs.other_status": 2}, "excused_until": 0, "probe": null, "is_probe_untried": false, "advanced_us": 0, "may_advance": true}', NULL, NULL, NULL, 1799041674351486, NULL);
 
 
 --
 -- Data for Name: dead_letter; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (2, 6, 0, 1, 1798990317629797, 1798990317659001, 7880047832668983803, 1798990317659001, 0, 'open', 'mail', 'initech', NULL, '', 'permanent', 'rejected', 1798990317904147, NULL);
-INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (1, 5, 0, 1, 1798990316679074, 1798990316710818, 7880047832668983803, 1798990316710818, 0, 'open', 'mail', 'acme', NULL, '', 'permanent', 'rejected', 1798990317002187, 'exp_3ef4d07eefa33037');
+INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (2, 6, 0, 1, 1799041664361785, 1799041664395875, 7880047832668983803, 1799041664395875, 0, 'open', 'mail', 'initech', NULL, '', 'permanent', 'rejected', 1799041664726817, NULL);
+INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (1, 5, 0, 1, 1799041663147855, 1799041663177629, 7880047832668983803, 1799041663177629, 0, 'open', 'mail', 'acme', NULL, '', 'permanent', 'rejected', 1799041663526998, 'exp_3ef4d07eefa33037');
 
 
 --
 -- Data for Name: delivery; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.delivery VALUES (1, NULL, 8571161615956054111, 1799163113601916, 1798990313601916, 1798990313601916, 1, 1, 0, '\xcbaba5f921b21e187abc81e776513f98', '\xd298048ec8a4d35f4475bab1253f6c7a36831cbf1640a78e7ef9f71dfc4d0f1a', 'export', 'acme', NULL, '', 'order-4711', 'application/json', '\x7b227061676573223a327d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (2, NULL, 7880047832668983803, 1799163113898536, 1798990313898536, 1798990313898536, 24, 1, 0, '\x2e7378909dd72bf621e1b27679a818c3', '\xc74841b2681693c7920c0020286551a25b59518680bc9ac34e618203a306a2b3', 'mail', 'acme', NULL, '', 'dlv_6bnejzj8dj3rc7nf41wxv52fwr', 'application/json', '\x7b2261646472657373223a226578706f727473406578616d706c652e636f6d227d', '\xcbaba5f921b21e187abc81e776513f98', NULL);
-INSERT INTO redrive.delivery VALUES (3, NULL, 8571161615956054111, 1799163115103930, 1798990315103930, 1798990315103930, 1, 1, 0, '\x3b81362daa29b296e4de198af548974e', '\xd298048ec8a4d35f4475bab1253f6c7a36831cbf1640a78e7ef9f71dfc4d0f1a', 'export', 'initech', NULL, '', 'order-4711', 'application/json', '\x7b227061676573223a327d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (4, NULL, 7880047832668983803, 1799163115486947, 1798990315486947, 1798990315486947, 24, 1, 0, '\x9b3084f28d3c3ff775d75d62c6f47d3b', '\xc74841b2681693c7920c0020286551a25b59518680bc9ac34e618203a306a2b3', 'mail', 'initech', NULL, '', 'dlv_1vg4v2vah9pabe9qgshbtmh5te', 'application/json', '\x7b2261646472657373223a226578706f727473406578616d706c652e636f6d227d', '\x3b81362daa29b296e4de198af548974e', NULL);
-INSERT INTO redrive.delivery VALUES (5, NULL, 7880047832668983803, 1799163116465031, 1798990316465031, 1798990316465031, 24, 1, 0, '\x1c5f0675855c5991e825ee96bf1d0be3', '\xa024db68d6d0df640089b6b318e1eaddf94cad574106331c0f7797fa5c51f2ea', 'mail', 'acme', NULL, '', 'typo', 'application/json', '\x7b2261646472657373223a226e6f626f6479227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (6, NULL, 7880047832668983803, 1799163117437008, 1798990317437008, 1798990317437008, 24, 1, 0, '\x2f6e9cf9ce2ba678881a1ab318f6af39', '\xa024db68d6d0df640089b6b318e1eaddf94cad574106331c0f7797fa5c51f2ea', 'mail', 'initech', NULL, '', 'typo', 'application/json', '\x7b2261646472657373223a226e6f626f6479227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (7, NULL, 7880047832668983803, 1799163119467200, 1798990319467200, 1767225600000000, 24, 1, 0, '\xe944017cc7c5c6c6d3ff4a8d15786a59', '\x319770badb0ac52c3919ac4f8f8955a34a94aac9bbc5602fbf88d3324d7472ed', 'report', 'acme', NULL, '', 'schedule/yearly:2026-01-01T00:00Z', 'application/json', '\x7b22647565223a22323032362d30312d30315430303a30305a227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (8, NULL, 7880047832668983803, 1799163120508863, 1798990320508863, 1767225600000000, 24, 1, 0, '\x702d51c0ea083df8f36c1ba7f70c7fd2', '\x319770badb0ac52c3919ac4f8f8955a34a94aac9bbc5602fbf88d3324d7472ed', 'report', 'initech', NULL, '', 'schedule/yearly:2026-01-01T00:00Z', 'application/json', '\x7b22647565223a22323032362d30312d30315430303a30305a227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (9, 1, 2973221980644504153, 1799595121800167, 1798990321800167, 1798990321800167, 24, 1, 0, '\xf9cf6573a1c369b587ab30f1d1274459', '\x30de43493b01f998b124c9dc2979186157d3135ccb65ae2dfcf0b0f69543fafa', 'http/jobs.other_status', 'acme', NULL, 'dst_2akz25kzhtrdzq145fwdyvhc2s', 'jobs.other_status', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (10, 2, 2973221980644504153, 1799595122374868, 1798990322374868, 1798990322374868, 24, 1, 0, '\xbd067a14084b20a4c2cd893f827801a3', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc', 'http/jobs.sync', 'acme', NULL, 'dst_2akz25kzhtrdzq145fwdyvhc2s', 'jobs.sync', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (11, 3, 2973221980644504153, 1799595122776860, 1798990322776860, 1798990322776860, 24, 1, 0, '\xb2f5a3e079bd5a4ab6482143543ae31d', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc', 'http/pages.render', 'acme', NULL, 'dst_2bzwnykzzft5td3dggnhngyrhf', 'pages.render', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (12, 4, 2973221980644504153, 1799595123510517, 1798990323510517, 1798990323510517, 24, 1, 0, '\xd78b6c57ece4cf041a1a3993702ec6be', '\x30de43493b01f998b124c9dc2979186157d3135ccb65ae2dfcf0b0f69543fafa', 'http/jobs.other_status', 'initech', NULL, 'dst_2akz25kzhtrdzq145fwdyvhc2s', 'jobs.other_status', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (13, 5, 2973221980644504153, 1799595124199039, 1798990324199039, 1798990324199039, 24, 1, 0, '\x30dc4342f7741282099537271ba4a6d1', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc', 'http/jobs.sync', 'initech', NULL, 'dst_2akz25kzhtrdzq145fwdyvhc2s', 'jobs.sync', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (14, 6, 2973221980644504153, 1799595124653312, 1798990324653312, 1798990324653312, 24, 1, 0, '\xd7103a6c147af2f2e186d9423dfaec5f', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc', 'http/pages.render', 'initech', NULL, 'dst_2bzwnykzzft5td3dggnhngyrhf', 'pages.render', 'application/json', NULL, NULL, NULL);
-INSERT INTO redrive.delivery VALUES (15, NULL, 1454729716378184076, 1830526327582361, 1798990327582361, 1798990327582361, 24, 1, 0, '\x5e4e57fbb386fdd9556c7a772b881edd', '\xdfcfd02dd04a3a4c37b24b334ee0f4fe1abf0b4fa8c423a9cd83fac1114851be', 'cleanup', 'acme', NULL, 'notes', 'notes:2026-01-01T00:00Z/1', 'application/json', '\x7b22706f6c696379223a226e6f746573222c227377656570223a226e6f7465733a323032362d30312d30315430303a30305a227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (16, NULL, 1454729716378184076, 1830526327624803, 1798990327624803, 1798990327624803, 24, 1, 0, '\x396810ec5f972bea51fd238dfe2917f6', '\xdfcfd02dd04a3a4c37b24b334ee0f4fe1abf0b4fa8c423a9cd83fac1114851be', 'cleanup', 'redrive.no-tenant', NULL, 'notes', 'notes:2026-01-01T00:00Z/2', 'application/json', '\x7b22706f6c696379223a226e6f746573222c227377656570223a226e6f7465733a323032362d30312d30315430303a30305a227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (17, NULL, 1454729716378184076, 1830526328751088, 1798990328751088, 1798990328751088, 24, 1, 0, '\x5aee1d677de302fb989c9da09f082c63', '\x4f1e34eb7dadd679a53704e83515ea89dce0f78391e5f5e1e2b437be5a7b4c98', 'cleanup', 'acme', NULL, 'contacts', 'contacts:2026-01-01T00:00Z/1', 'application/json', '\x7b22706f6c696379223a22636f6e7461637473222c227377656570223a22636f6e74616374733a323032362d30312d30315430303a30305a227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (18, NULL, 1454729716378184076, 1830526329564142, 1798990329564142, 1798990329564142, 24, 1, 0, '\x235681590270c6410054534f68a25cd2', '\x45e3153a919084aad8fa1aa700eeaaf0b7f816c8e3f1ec69d939638e7950a4ad', 'cleanup', 'acme', NULL, 'uploads', 'uploads:2026-01-01T00:00Z/1', 'application/json', '\x7b22706f6c696379223a2275706c6f616473222c227377656570223a2275706c6f6164733a323032362d30312d30315430303a30305a227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (19, NULL, 4925758204652856760, 2115214329987813, 1798990329987813, 1798990329987813, 24, 1, 2, '\x9bc6d1cdad533a1b97567f7fe4022c7c', '\x71e12760fa3808b6c49ee042fd1b70d58b88b18dc9b30e08ea59e47c09e1e320', 'remove-file', 'acme', NULL, 'redrive.withheld', 'uploads:2026-01-01T00:00Z/c3e91ff73369c94c1386c327cda3a591/2', 'application/json', '\x7b2270617468223a227368617265642e706466227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (20, NULL, 7880047832668983803, 1799163130002016, 1798990330002016, 1798990330002016, 24, 1, 0, '\x00fe19cd01d12815fa903a0a0dea6969', '\x0533e3e52c77d41b76288df2a6108122eef9c94735b1c471c8ff94710866027a', 'remove-file', 'acme', NULL, '', 'uploads:2026-01-01T00:00Z/c3e91ff73369c94c1386c327cda3a591/1', 'application/json', '\x7b2270617468223a226f776e2e706466227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (21, NULL, 8571161615956054111, 1799163134656408, 1798990334656408, 1798990334656408, 1, 1, 0, '\x15fdbc6ad8b91b76585a149fed79cab4', '\xb76b4b483aa59a6cac53dccb65f50800fae258589738aa299fdf8b6351c1f921', 'export', 'globex', NULL, '', 'interrupted', 'application/json', '\x7b227061676573223a337d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (22, 7, 2973221980644504153, 1799595135544572, 1798990335544572, 1798990335544572, 24, 1, 0, '\x281697daa8c04ed255306aab42f83808', '\xd82acc13be93b45d2f0c6e79d3fcdacc861bc32d68d16fa3c1fe09d5499c2b06', 'http/jobs.import', 'acme', NULL, 'dst_2akz25kzhtrdzq145fwdyvhc2s', 'import-7', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (1, NULL, 8571161615956054111, 1799214459577034, 1799041659577034, 1799041659577034, 1, 1, 0, '\xcbaba5f921b21e187abc81e776513f98', '\xd298048ec8a4d35f4475bab1253f6c7a36831cbf1640a78e7ef9f71dfc4d0f1a', 'export', 'acme', NULL, '', 'order-4711', 'application/json', '\x7b227061676573223a327d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (2, NULL, 7880047832668983803, 1799214459964848, 1799041659964848, 1799041659964848, 24, 1, 0, '\x2e7378909dd72bf621e1b27679a818c3', '\xc74841b2681693c7920c0020286551a25b59518680bc9ac34e618203a306a2b3', 'mail', 'acme', NULL, '', 'dlv_6bnejzj8dj3rc7nf41wxv52fwr', 'application/json', '\x7b2261646472657373223a226578706f727473406578616d706c652e636f6d227d', '\xcbaba5f921b21e187abc81e776513f98', NULL);
+INSERT INTO redrive.delivery VALUES (3, NULL, 8571161615956054111, 1799214461161033, 1799041661161033, 1799041661161033, 1, 1, 0, '\x3b81362daa29b296e4de198af548974e', '\xd298048ec8a4d35f4475bab1253f6c7a36831cbf1640a78e7ef9f71dfc4d0f1a', 'export', 'initech', NULL, '', 'order-4711', 'application/json', '\x7b227061676573223a327d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (4, NULL, 7880047832668983803, 1799214461491346, 1799041661491346, 1799041661491346, 24, 1, 0, '\x9b3084f28d3c3ff775d75d62c6f47d3b', '\xc74841b2681693c7920c0020286551a25b59518680bc9ac34e618203a306a2b3', 'mail', 'initech', NULL, '', 'dlv_1vg4v2vah9pabe9qgshbtmh5te', 'application/json', '\x7b2261646472657373223a226578706f727473406578616d706c652e636f6d227d', '\x3b81362daa29b296e4de198af548974e', NULL);
+INSERT INTO redrive.delivery VALUES (5, NULL, 7880047832668983803, 1799214462925464, 1799041662925464, 1799041662925464, 24, 1, 0, '\x1c5f0675855c5991e825ee96bf1d0be3', '\xa024db68d6d0df640089b6b318e1eaddf94cad574106331c0f7797fa5c51f2ea', 'mail', 'acme', NULL, '', 'typo', 'application/json', '\x7b2261646472657373223a226e6f626f6479227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (6, NULL, 7880047832668983803, 1799214464079650, 1799041664079650, 1799041664079650, 24, 1, 0, '\x2f6e9cf9ce2ba678881a1ab318f6af39', '\xa024db68d6d0df640089b6b318e1eaddf94cad574106331c0f7797fa5c51f2ea', 'mail', 'initech', NULL, '', 'typo', 'application/json', '\x7b2261646472657373223a226e6f626f6479227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (7, NULL, 7880047832668983803, 1799214467021649, 1799041667021649, 1767225600000000, 24, 1, 0, '\xe944017cc7c5c6c6d3ff4a8d15786a59', '\x319770badb0ac52c3919ac4f8f8955a34a94aac9bbc5602fbf88d3324d7472ed', 'report', 'acme', NULL, '', 'schedule/yearly:2026-01-01T00:00Z', 'application/json', '\x7b22647565223a22323032362d30312d30315430303a30305a227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (8, NULL, 7880047832668983803, 1799214468598082, 1799041668598082, 1767225600000000, 24, 1, 0, '\x702d51c0ea083df8f36c1ba7f70c7fd2', '\x319770badb0ac52c3919ac4f8f8955a34a94aac9bbc5602fbf88d3324d7472ed', 'report', 'initech', NULL, '', 'schedule/yearly:2026-01-01T00:00Z', 'application/json', '\x7b22647565223a22323032362d30312d30315430303a30305a227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (9, 1, 2973221980644504153, 1799646470291210, 1799041670291210, 1799041670291210, 24, 1, 0, '\xdc66f407585ec3fcbf4ffe57b18393b8', '\x30de43493b01f998b124c9dc2979186157d3135ccb65ae2dfcf0b0f69543fafa', 'http/jobs.other_status', 'acme', NULL, 'dst_5cmmjea6y037za7813cxhq4hvw', 'jobs.other_status', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (10, 2, 2973221980644504153, 1799646470833039, 1799041670833039, 1799041670833039, 24, 1, 0, '\xbd9f00e989b32b4588833c2310967e75', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc', 'http/jobs.sync', 'acme', NULL, 'dst_5cmmjea6y037za7813cxhq4hvw', 'jobs.sync', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (11, 3, 2973221980644504153, 1799646471476579, 1799041671476579, 1799041671476579, 24, 1, 0, '\xdf5f0ef9fd08daffa61fa03ec7409703', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc', 'http/pages.render', 'acme', NULL, 'dst_5hph8wfkj02kcrs3q7ygn4481m', 'pages.render', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (12, 4, 2973221980644504153, 1799646472702240, 1799041672702240, 1799041672702240, 24, 1, 0, '\xfdbf536d4ff005aaf2d7c5947ca0d594', '\x30de43493b01f998b124c9dc2979186157d3135ccb65ae2dfcf0b0f69543fafa', 'http/jobs.other_status', 'initech', NULL, 'dst_5cmmjea6y037za7813cxhq4hvw', 'jobs.other_status', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (13, 5, 2973221980644504153, 1799646473858817, 1799041673858817, 1799041673858817, 24, 1, 0, '\xba2a340e729808a9279048d61389e4e7', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc', 'http/jobs.sync', 'initech', NULL, 'dst_5cmmjea6y037za7813cxhq4hvw', 'jobs.sync', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (14, 6, 2973221980644504153, 1799646474580226, 1799041674580226, 1799041674580226, 24, 1, 0, '\x55a6410f7ee777eb29c92a04ed378230', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc', 'http/pages.render', 'initech', NULL, 'dst_5hph8wfkj02kcrs3q7ygn4481m', 'pages.render', 'application/json', NULL, NULL, NULL);
+INSERT INTO redrive.delivery VALUES (15, NULL, 1454729716378184076, 1830577679144437, 1799041679144437, 1799041679144437, 24, 1, 0, '\x5e4e57fbb386fdd9556c7a772b881edd', '\xdfcfd02dd04a3a4c37b24b334ee0f4fe1abf0b4fa8c423a9cd83fac1114851be', 'cleanup', 'acme', NULL, 'notes', 'notes:2026-01-01T00:00Z/1', 'application/json', '\x7b22706f6c696379223a226e6f746573222c227377656570223a226e6f7465733a323032362d30312d30315430303a30305a227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (16, NULL, 1454729716378184076, 1830577679231332, 1799041679231332, 1799041679231332, 24, 1, 0, '\x396810ec5f972bea51fd238dfe2917f6', '\xdfcfd02dd04a3a4c37b24b334ee0f4fe1abf0b4fa8c423a9cd83fac1114851be', 'cleanup', 'redrive.no-tenant', NULL, 'notes', 'notes:2026-01-01T00:00Z/2', 'application/json', '\x7b22706f6c696379223a226e6f746573222c227377656570223a226e6f7465733a323032362d30312d30315430303a30305a227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (17, NULL, 1454729716378184076, 1830577680861421, 1799041680861421, 1799041680861421, 24, 1, 0, '\x5aee1d677de302fb989c9da09f082c63', '\x4f1e34eb7dadd679a53704e83515ea89dce0f78391e5f5e1e2b437be5a7b4c98', 'cleanup', 'acme', NULL, 'contacts', 'contacts:2026-01-01T00:00Z/1', 'application/json', '\x7b22706f6c696379223a22636f6e7461637473222c227377656570223a22636f6e74616374733a323032362d30312d30315430303a30305a227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (18, NULL, 1454729716378184076, 1830577681916038, 1799041681916038, 1799041681916038, 24, 1, 0, '\x235681590270c6410054534f68a25cd2', '\x45e3153a919084aad8fa1aa700eeaaf0b7f816c8e3f1ec69d939638e7950a4ad', 'cleanup', 'acme', NULL, 'uploads', 'uploads:2026-01-01T00:00Z/1', 'application/json', '\x7b22706f6c696379223a2275706c6f616473222c227377656570223a2275706c6f6164733a323032362d30312d30315430303a30305a227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (19, NULL, 4925758204652856760, 2115265682567494, 1799041682567494, 1799041682567494, 24, 1, 2, '\xfdb2d47f1b393e1d7be02e96bdadd02f', '\x71e12760fa3808b6c49ee042fd1b70d58b88b18dc9b30e08ea59e47c09e1e320', 'remove-file', 'acme', NULL, 'redrive.withheld', 'uploads:2026-01-01T00:00Z/1359442c7afcf6e3d5b620371ad4e70d/2', 'application/json', '\x7b2270617468223a227368617265642e706466227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (20, NULL, 7880047832668983803, 1799214482589313, 1799041682589313, 1799041682589313, 24, 1, 0, '\x56eba5bf043ff3a88aacdb88544e987b', '\x0533e3e52c77d41b76288df2a6108122eef9c94735b1c471c8ff94710866027a', 'remove-file', 'acme', NULL, '', 'uploads:2026-01-01T00:00Z/1359442c7afcf6e3d5b620371ad4e70d/1', 'application/json', '\x7b2270617468223a226f776e2e706466227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (21, NULL, 8571161615956054111, 1799214490866485, 1799041690866485, 1799041690866485, 1, 1, 0, '\x15fdbc6ad8b91b76585a149fed79cab4', '\xb76b4b483aa59a6cac53dccb65f50800fae258589738aa299fdf8b6351c1f921', 'export', 'globex', NULL, '', 'interrupted', 'application/json', '\x7b227061676573223a337d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (22, 7, 2973221980644504153, 1799646492179144, 1799041692179144, 1799041692179144, 24, 1, 0, '\x9f39f69a27c31642cc38056acdb5ab88', '\xd82acc13be93b45d2f0c6e79d3fcdacc861bc32d68d16fa3c1fe09d5499c2b06', 'http/jobs.import', 'acme', NULL, 'dst_5cmmjea6y037za7813cxhq4hvw', 'import-7', 'application/json', NULL, NULL, NULL);
 
 
 --
 -- Data for Name: delivery_state; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.delivery_state VALUES (1, 4537325336175002378, 2177638032986344761, 1799163113601916, 1798990313601916, 1, NULL, NULL, NULL, 0, 1, 1, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (2, 8769557094559502265, 1440133750536142262, 1799163113898536, 1798990313898536, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (3, 4537325336175002378, 8427623520622910034, 1799163115103930, 1798990315103930, 1, NULL, NULL, NULL, 0, 1, 1, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (4, 8769557094559502265, 6658917686293282363, 1799163115486947, 1798990315486947, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (5, 8769557094559502265, 1440133750536142262, 1799163116465031, 1798990316465031, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 4, 0, 0, 0, 'rejected', 7319285871356808177, 0, NULL, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (6, 8769557094559502265, 6658917686293282363, 1799163117437008, 1798990317437008, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 4, 0, 0, 0, 'rejected', 4208241572507219207, 0, NULL, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (7, 2849015702565580360, 7745743068794956224, 1799163119467200, 1767225600000000, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (8, 2849015702565580360, 4932881337535317784, 1799163120508863, 1767225600000000, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (9, 930519212205712222, 145943538475475855, 1799595121800167, 1798990326657598, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 1, 2, 5, 0, 1, 0, 'bad_response', 7319285871356808177, 1, NULL, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (10, 997172932887736141, 3341702232532759301, 1799595122374868, 1798990322374868, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (11, 4485328817820838474, 7654296083453735141, 1799595122776860, 1798990322776860, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (12, 930519212205712222, 9032699655075832439, 1799595123510517, 1798990328544546, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 1, 2, 5, 0, 1, 0, 'bad_response', 4208241572507219207, 1, NULL, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (13, 997172932887736141, 844305023173933723, 1799595124199039, 1798990324199039, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (14, 4485328817820838474, 5343717546907650075, 1799595124653312, 1798990324653312, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (16, 4226838477263479677, 6027292063706286138, 1830526327624803, 1798990327624803, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 2946756521332729783, 0, NULL, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (15, 4226838477263479677, 2860931632174279759, 1830526327582361, 1798990327582361, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (17, 4226838477263479677, 1092552004884624307, 1830526328751088, 1798990328751088, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (18, 4226838477263479677, 2001570675947621763, 1830526329564142, 1798990329564142, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (19, 2385112387811310003, 5035563824970643730, 2115214329987813, 1798990329987813, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 5, 0, 0, 0, NULL, 7319285871356808177, 0, NULL, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (20, 2385112387811310003, 5960083935761931629, 1799163130002016, 1798990330002016, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (21, 4537325336175002378, 5271389307587434076, 1799163134656408, 1798990334846500, 1, NULL, NULL, NULL, 0, 0, 1, 0, 0, 1, 2, 0, 0, 0, 0, 'shutdown', 2078065776465099072, 1, NULL, NULL, NULL, NULL, true);
-INSERT INTO redrive.delivery_state VALUES (22, 6072664823874419924, 8386942838894756327, 1799595135544572, 1798990335544572, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 0, 0, 0, NULL, 7319285871356808177, 0, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (1, 4537325336175002378, 2177638032986344761, 1799214459577034, 1799041659577034, 1, NULL, NULL, NULL, 0, 1, 1, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (2, 8769557094559502265, 1440133750536142262, 1799214459964848, 1799041659964848, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (3, 4537325336175002378, 8427623520622910034, 1799214461161033, 1799041661161033, 1, NULL, NULL, NULL, 0, 1, 1, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (4, 8769557094559502265, 6658917686293282363, 1799214461491346, 1799041661491346, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (5, 8769557094559502265, 1440133750536142262, 1799214462925464, 1799041662925464, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 4, 0, 0, 0, 'rejected', 7319285871356808177, 0, NULL, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (6, 8769557094559502265, 6658917686293282363, 1799214464079650, 1799041664079650, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 4, 0, 0, 0, 'rejected', 4208241572507219207, 0, NULL, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (7, 2849015702565580360, 7745743068794956224, 1799214467021649, 1767225600000000, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (8, 2849015702565580360, 4932881337535317784, 1799214468598082, 1767225600000000, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (9, 930519212205712222, 235445145266436438, 1799646470291210, 1799041674385529, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 1, 2, 5, 0, 1, 0, 'bad_response', 7319285871356808177, 1, NULL, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (10, 997172932887736141, 6110367611981748355, 1799646470833039, 1799041670833039, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (11, 4485328817820838474, 2929102602248179037, 1799646471476579, 1799041671476579, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (12, 930519212205712222, 5743247043679698060, 1799646472702240, 1799041676529608, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 1, 2, 5, 0, 1, 0, 'bad_response', 4208241572507219207, 1, NULL, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (13, 997172932887736141, 3634709349913798872, 1799646473858817, 1799041673858817, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (14, 4485328817820838474, 5063485784229273474, 1799646474580226, 1799041674580226, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 4208241572507219207, 0, NULL, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (16, 4226838477263479677, 6027292063706286138, 1830577679231332, 1799041679231332, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 2946756521332729783, 0, NULL, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (15, 4226838477263479677, 2860931632174279759, 1830577679144437, 1799041679144437, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (17, 4226838477263479677, 1092552004884624307, 1830577680861421, 1799041680861421, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (18, 4226838477263479677, 2001570675947621763, 1830577681916038, 1799041681916038, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (19, 2385112387811310003, 5035563824970643730, 2115265682567494, 1799041682567494, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 5, 0, 0, 0, NULL, 7319285871356808177, 0, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (20, 2385112387811310003, 5960083935761931629, 1799214482589313, 1799041682589313, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 7319285871356808177, 0, NULL, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (21, 4537325336175002378, 5271389307587434076, 1799214490866485, 1799041691318634, 1, NULL, NULL, NULL, 0, 0, 1, 0, 0, 1, 2, 0, 0, 0, 0, 'shutdown', 2078065776465099072, 1, NULL, NULL, NULL, NULL, true);
+INSERT INTO redrive.delivery_state VALUES (22, 6072664823874419924, 4221776923416977643, 1799646492179144, 1799041692179144, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 0, 0, 0, NULL, 7319285871356808177, 0, NULL, NULL, NULL, NULL, NULL);
 
 
 --
 -- Data for Name: destination; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.destination VALUES ('dst_2akz25kzhtrdzq145fwdyvhc2s', '', 'jobs', NULL, 'http://127.0.0.1:30557/jobs', 1, '{"acknowledge":"204","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":0,"headers":[],"max_response_body":65536,"overrides":[],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"reports_outcomes":true,"secrets":[{"ref":"env:JOBS_SECRET","until":null}],"service":{"concurrency":10,"is_declared":true,"job_types":["jobs.**","redrive.job.dead"],"long_type_count":0,"success_status":204,"timeout_s":30.0,"types":[]},"timeouts":{"connect":5.0,"dns":5.0,"first_byte":30.0,"tls":5.0,"total":30.0}}', NULL, NULL, 1798990310011060, 1798990310011060, 2973221980644504153, 24, 604800000000, NULL, NULL, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.destination VALUES ('dst_2bzwnykzzft5td3dggnhngyrhf', '', 'pages', NULL, 'http://127.0.0.1:30557/pages', 1, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":0,"headers":[],"max_response_body":65536,"overrides":[["2xx","delivered"]],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"reports_outcomes":true,"secrets":[{"ref":"env:JOBS_SECRET","until":null}],"service":{"allow_html":true,"concurrency":10,"is_declared":true,"job_types":["pages.**"],"long_type_count":0,"timeout_s":30.0,"types":[]},"timeouts":{"connect":5.0,"dns":5.0,"first_byte":30.0,"tls":5.0,"total":30.0}}', NULL, NULL, 1798990310011060, 1798990310011060, 2973221980644504153, 24, 604800000000, NULL, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.destination VALUES ('dst_5cmmjea6y037za7813cxhq4hvw', '', 'jobs', NULL, 'http://127.0.0.1:19260/jobs', 1, '{"acknowledge":"204","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":0,"headers":[],"max_response_body":65536,"overrides":[],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"reports_outcomes":true,"secrets":[{"ref":"env:JOBS_SECRET","until":null}],"service":{"concurrency":10,"is_declared":true,"job_types":["jobs.**","redrive.job.dead"],"long_type_count":0,"success_status":204,"timeout_s":30.0,"types":[]},"timeouts":{"connect":5.0,"dns":5.0,"first_byte":30.0,"tls":5.0,"total":30.0}}', NULL, NULL, 1799041655321541, 1799041655321541, 2973221980644504153, 24, 604800000000, NULL, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.destination VALUES ('dst_5hph8wfkj02kcrs3q7ygn4481m', '', 'pages', NULL, 'http://127.0.0.1:19260/pages', 1, '{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":0,"headers":[],"max_response_body":65536,"overrides":[["2xx","delivered"]],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"reports_outcomes":true,"secrets":[{"ref":"env:JOBS_SECRET","until":null}],"service":{"allow_html":true,"concurrency":10,"is_declared":true,"job_types":["pages.**"],"long_type_count":0,"timeout_s":30.0,"types":[]},"timeouts":{"connect":5.0,"dns":5.0,"first_byte":30.0,"tls":5.0,"total":30.0}}', NULL, NULL, 1799041655321541, 1799041655321541, 2973221980644504153, 24, 604800000000, NULL, NULL, NULL, NULL, NULL, NULL);
 
 
 --
@@ -8602,20 +8602,20 @@ INSERT INTO redrive.destination VALUES ('dst_2bzwnykzzft5td3dggnhngyrhf', '', 'p
 -- Data for Name: error_stack; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.error_stack VALUES (418246150965955520, 5, 1798990316710818, '[["redrive.domain.signals.Permanent","raised",[["shop.py",54,"mail",true,0]]]]');
+INSERT INTO redrive.error_stack VALUES (418246150965955520, 5, 1799041663177629, '[["redrive.domain.signals.Permanent","raised",[["shop.py",54,"mail",true,0]]]]');
 
 
 --
 -- Data for Name: event; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.event VALUES (1, 1798990321800167, NULL, NULL, 1, 1, '\xa7d07af454567146c5389725c048f958', 'jobs.other_status', 'jobs.other_status', 'acme', NULL, 'application/json', '\x30de43493b01f998b124c9dc2979186157d3135ccb65ae2dfcf0b0f69543fafa', '\x7b22737461747573223a3230307d', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.event VALUES (2, 1798990322374868, NULL, NULL, 1, 1, '\xa1c5d4675ddf177eedbf26765de85102', 'jobs.sync', 'jobs.sync', 'acme', NULL, 'application/json', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc', '\x7b7d', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.event VALUES (3, 1798990322776860, NULL, NULL, 1, 1, '\xefa92b3e5220cb5616128d4043b88c84', 'pages.render', 'pages.render', 'acme', NULL, 'application/json', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc', '\x7b7d', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.event VALUES (4, 1798990323510517, NULL, NULL, 1, 1, '\x663aff1cb4b9a16de860eb2513117d00', 'jobs.other_status', 'jobs.other_status', 'initech', NULL, 'application/json', '\x30de43493b01f998b124c9dc2979186157d3135ccb65ae2dfcf0b0f69543fafa', '\x7b22737461747573223a3230307d', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.event VALUES (5, 1798990324199039, NULL, NULL, 1, 1, '\xc22848fb4ee54c746bae1f938cf71a2f', 'jobs.sync', 'jobs.sync', 'initech', NULL, 'application/json', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc', '\x7b7d', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.event VALUES (6, 1798990324653312, NULL, NULL, 1, 1, '\xef48896d1f8fc9549405d0813215c1d0', 'pages.render', 'pages.render', 'initech', NULL, 'application/json', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc', '\x7b7d', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.event VALUES (7, 1798990335544572, NULL, NULL, 1, 1, '\x7325a7012b257ceaba02b54e12af050a', 'import-7', 'jobs.import', 'acme', NULL, 'application/json', '\xd82acc13be93b45d2f0c6e79d3fcdacc861bc32d68d16fa3c1fe09d5499c2b06', '\x7b2266696c65223a20377d', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.event VALUES (1, 1799041670291210, NULL, NULL, 1, 1, '\xa7d07af454567146c5389725c048f958', 'jobs.other_status', 'jobs.other_status', 'acme', NULL, 'application/json', '\x30de43493b01f998b124c9dc2979186157d3135ccb65ae2dfcf0b0f69543fafa', '\x7b22737461747573223a3230307d', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.event VALUES (2, 1799041670833039, NULL, NULL, 1, 1, '\xa1c5d4675ddf177eedbf26765de85102', 'jobs.sync', 'jobs.sync', 'acme', NULL, 'application/json', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc', '\x7b7d', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.event VALUES (3, 1799041671476579, NULL, NULL, 1, 1, '\xefa92b3e5220cb5616128d4043b88c84', 'pages.render', 'pages.render', 'acme', NULL, 'application/json', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc', '\x7b7d', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.event VALUES (4, 1799041672702240, NULL, NULL, 1, 1, '\x663aff1cb4b9a16de860eb2513117d00', 'jobs.other_status', 'jobs.other_status', 'initech', NULL, 'application/json', '\x30de43493b01f998b124c9dc2979186157d3135ccb65ae2dfcf0b0f69543fafa', '\x7b22737461747573223a3230307d', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.event VALUES (5, 1799041673858817, NULL, NULL, 1, 1, '\xc22848fb4ee54c746bae1f938cf71a2f', 'jobs.sync', 'jobs.sync', 'initech', NULL, 'application/json', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc', '\x7b7d', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.event VALUES (6, 1799041674580226, NULL, NULL, 1, 1, '\xef48896d1f8fc9549405d0813215c1d0', 'pages.render', 'pages.render', 'initech', NULL, 'application/json', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc', '\x7b7d', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.event VALUES (7, 1799041692179144, NULL, NULL, 1, 1, '\x7325a7012b257ceaba02b54e12af050a', 'import-7', 'jobs.import', 'acme', NULL, 'application/json', '\xd82acc13be93b45d2f0c6e79d3fcdacc861bc32d68d16fa3c1fe09d5499c2b06', '\x7b2266696c65223a20377d', NULL, NULL, NULL, NULL);
 
 
 --
@@ -8628,25 +8628,25 @@ INSERT INTO redrive.event VALUES (7, 1798990335544572, NULL, NULL, 1, 1, '\x7325
 -- Data for Name: event_type_use; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.event_type_use VALUES ('jobs.other_status', 1, 0, '', 1798990321823174);
-INSERT INTO redrive.event_type_use VALUES ('jobs.sync', 1, 0, '', 1798990322387851);
-INSERT INTO redrive.event_type_use VALUES ('pages.render', 1, 0, '', 1798990322789007);
-INSERT INTO redrive.event_type_use VALUES ('jobs.import', 1, 0, '', 1798990335563789);
+INSERT INTO redrive.event_type_use VALUES ('jobs.other_status', 1, 0, '', 1799041670314950);
+INSERT INTO redrive.event_type_use VALUES ('jobs.sync', 1, 0, '', 1799041670848076);
+INSERT INTO redrive.event_type_use VALUES ('pages.render', 1, 0, '', 1799041671496932);
+INSERT INTO redrive.event_type_use VALUES ('jobs.import', 1, 0, '', 1799041692232782);
 
 
 --
 -- Data for Name: expected_cause; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.expected_cause VALUES ('exp_3ef4d07eefa33037', 'acme', 'mail', NULL, NULL, 'rejected', NULL, '-', 'shop.py in mail', 7, 1798990319329085, 'ann', 'typos', '{}');
+INSERT INTO redrive.expected_cause VALUES ('exp_3ef4d07eefa33037', 'acme', 'mail', NULL, NULL, 'rejected', NULL, '-', 'shop.py in mail', 7, 1799041666756584, 'ann', 'typos', '{}');
 
 
 --
 -- Data for Name: failing_work; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.failing_work VALUES ('dst_2akz25kzhtrdzq145fwdyvhc2s', 'acme', 'http/jobs.other_status', 1798990322195923, 1798990322195923, 1, 17357, NULL, 0, NULL);
-INSERT INTO redrive.failing_work VALUES ('dst_2akz25kzhtrdzq145fwdyvhc2s', 'initech', 'http/jobs.other_status', 1798990323941102, 1798990323941102, 1, 17457, NULL, 0, NULL);
+INSERT INTO redrive.failing_work VALUES ('dst_5cmmjea6y037za7813cxhq4hvw', 'acme', 'http/jobs.other_status', 1799041670675880, 1799041670675880, 1, 15048, NULL, 0, NULL);
+INSERT INTO redrive.failing_work VALUES ('dst_5cmmjea6y037za7813cxhq4hvw', 'initech', 'http/jobs.other_status', 1799041673342563, 1799041673342563, 1, 19883, NULL, 0, NULL);
 
 
 --
@@ -8683,16 +8683,16 @@ INSERT INTO redrive.failing_work VALUES ('dst_2akz25kzhtrdzq145fwdyvhc2s', 'init
 -- Data for Name: gate; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (1, NULL, NULL, 0, NULL, 1798990310011060, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, 10, 1, 0, 2, 0, 0, 'dst_2akz25kzhtrdzq145fwdyvhc2s', 'configuration', 'configuration', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (2, NULL, NULL, 0, NULL, 1798990310011060, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, 10, 1, 0, 2, 0, 0, 'dst_2bzwnykzzft5td3dggnhngyrhf', 'configuration', 'configuration', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (4, NULL, NULL, 0, NULL, 1798990310983785, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, NULL, 1, 0, 3, 0, 0, 'staff', 'configuration', 'configuration', NULL, NULL, NULL, 1);
-INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (5, NULL, NULL, 0, NULL, 1798990310983785, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, 1, 1, 0, 3, 0, 0, 'export*', 'configuration', 'configuration', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (3, NULL, NULL, 0, 10, 1798990312028723, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, 5, 1, 0, 3, 0, 0, '*', 'operator', 'ann', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (7, NULL, NULL, 0, NULL, 1798990312226085, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, 20, 1, 0, 3, 0, 0, 'globex', 'operator', 'ann', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (8, NULL, NULL, 0, NULL, 1798990312426508, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, NULL, 1, 0, 3, 0, 0, 'exportstaff', 'operator', 'ann', NULL, NULL, NULL, 1);
-INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (11, NULL, NULL, 0, 50, 1798990312959840, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, NULL, 1, 0, 3, 0, 0, 'acme', 'operator', 'library', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (15, NULL, NULL, 0, 50, 1798990313295397, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, NULL, 1, 0, 3, 0, 0, 'initech', 'operator', 'limits', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (13, NULL, NULL, 0, NULL, 1798990313340093, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, 4, 1, 0, 2, 0, 0, '*', 'operator', 'limits', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (1, NULL, NULL, 0, NULL, 1799041655321541, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, 10, 1, 0, 2, 0, 0, 'dst_5cmmjea6y037za7813cxhq4hvw', 'configuration', 'configuration', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (2, NULL, NULL, 0, NULL, 1799041655321541, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, 10, 1, 0, 2, 0, 0, 'dst_5hph8wfkj02kcrs3q7ygn4481m', 'configuration', 'configuration', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (4, NULL, NULL, 0, NULL, 1799041656562518, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, NULL, 1, 0, 3, 0, 0, 'staff', 'configuration', 'configuration', NULL, NULL, NULL, 1);
+INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (5, NULL, NULL, 0, NULL, 1799041656562518, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, 1, 1, 0, 3, 0, 0, 'export*', 'configuration', 'configuration', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (3, NULL, NULL, 0, 10, 1799041657345791, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, 5, 1, 0, 3, 0, 0, '*', 'operator', 'ann', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (7, NULL, NULL, 0, NULL, 1799041657720315, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, 20, 1, 0, 3, 0, 0, 'globex', 'operator', 'ann', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (8, NULL, NULL, 0, NULL, 1799041658002842, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, NULL, 1, 0, 3, 0, 0, 'exportstaff', 'operator', 'ann', NULL, NULL, NULL, 1);
+INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (11, NULL, NULL, 0, 50, 1799041658739075, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, NULL, 1, 0, 3, 0, 0, 'acme', 'operator', 'library', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (15, NULL, NULL, 0, 50, 1799041659164510, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, NULL, 1, 0, 3, 0, 0, 'initech', 'operator', 'limits', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (13, NULL, NULL, 0, NULL, 1799041659282760, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, 4, 1, 0, 2, 0, 0, '*', 'operator', 'limits', NULL, NULL, NULL, NULL);
 INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (37, NULL, NULL, 0, NULL, NULL, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, NULL, 1, 0, 3, 0, 0, 'globex', 'inherited', NULL, NULL, NULL, NULL, NULL);
 INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (38, NULL, NULL, 0, NULL, NULL, NULL, 0, NULL, 0, NULL, NULL, 0, NULL, NULL, NULL, NULL, 1, 1, 0, 3, 0, 0, 'exportglobex', 'inherited', NULL, NULL, NULL, NULL, NULL);
 
@@ -8713,54 +8713,54 @@ INSERT INTO redrive.gate OVERRIDING SYSTEM VALUE VALUES (38, NULL, NULL, 0, NULL
 -- Data for Name: handler; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.handler VALUES ('cleanup', 1, 1454729716378184076, 24, 31536000000000, 1798990334752594);
-INSERT INTO redrive.handler VALUES ('export', 1, 8571161615956054111, 1, 172800000000, 1798990334752594);
-INSERT INTO redrive.handler VALUES ('mail', 1, 7880047832668983803, 24, 172800000000, 1798990334752594);
-INSERT INTO redrive.handler VALUES ('remove-file', 1, 7880047832668983803, 24, 172800000000, 1798990334752594);
-INSERT INTO redrive.handler VALUES ('report', 1, 7880047832668983803, 24, 172800000000, 1798990334752594);
-INSERT INTO redrive.handler VALUES ('sweep', 1, 1454729716378184076, 24, 31536000000000, 1798990334752594);
+INSERT INTO redrive.handler VALUES ('cleanup', 1, 1454729716378184076, 24, 31536000000000, 1799041691042816);
+INSERT INTO redrive.handler VALUES ('export', 1, 8571161615956054111, 1, 172800000000, 1799041691042816);
+INSERT INTO redrive.handler VALUES ('mail', 1, 7880047832668983803, 24, 172800000000, 1799041691042816);
+INSERT INTO redrive.handler VALUES ('remove-file', 1, 7880047832668983803, 24, 172800000000, 1799041691042816);
+INSERT INTO redrive.handler VALUES ('report', 1, 7880047832668983803, 24, 172800000000, 1799041691042816);
+INSERT INTO redrive.handler VALUES ('sweep', 1, 1454729716378184076, 24, 31536000000000, 1799041691042816);
 
 
 --
 -- Data for Name: handler_period; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.handler_period VALUES (1, 1798990260000000, 'export', 2, 1, 0, 1, 47668, '{"36": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798990260000000, 'mail', 2, 1, 0, 1, 6335, '{"24": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798988400000000, 'export', 2, 1, 0, 1, 47668, '{"36": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798988400000000, 'mail', 2, 1, 0, 1, 6335, '{"24": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798990260000000, 'export', 3, 1, 0, 1, 70137, '{"38": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798990260000000, 'mail', 3, 1, 0, 1, 282, '{"6": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798988400000000, 'export', 3, 1, 0, 1, 70137, '{"38": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798988400000000, 'mail', 3, 1, 0, 1, 282, '{"6": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798990260000000, 'mail', 0, 0, 1, 1, 1877, '{"17": 1}', '{"rejected": 1}');
-INSERT INTO redrive.handler_period VALUES (60, 1798988400000000, 'mail', 0, 0, 1, 1, 1877, '{"17": 1}', '{"rejected": 1}');
-INSERT INTO redrive.handler_period VALUES (1, 1798990260000000, 'mail', 1, 0, 1, 1, 2034, '{"18": 1}', '{"rejected": 1}');
-INSERT INTO redrive.handler_period VALUES (60, 1798988400000000, 'mail', 1, 0, 1, 1, 2034, '{"18": 1}', '{"rejected": 1}');
-INSERT INTO redrive.handler_period VALUES (1, 1798990260000000, 'report', 2, 1, 0, 1, 741, '{"12": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798988400000000, 'report', 2, 1, 0, 1, 741, '{"12": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798990320000000, 'report', 3, 1, 0, 1, 1232, '{"15": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798988400000000, 'report', 3, 1, 0, 1, 1232, '{"15": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798990320000000, 'http/jobs.other_status', 0, 0, 1, 1, 17357, '{"30": 1}', '{"bad_response": 1}');
-INSERT INTO redrive.handler_period VALUES (60, 1798988400000000, 'http/jobs.other_status', 0, 0, 1, 1, 17357, '{"30": 1}', '{"bad_response": 1}');
-INSERT INTO redrive.handler_period VALUES (1, 1798990320000000, 'http/jobs.sync', 1, 1, 0, 1, 9831, '{"27": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798988400000000, 'http/jobs.sync', 1, 1, 0, 1, 9831, '{"27": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798990320000000, 'http/pages.render', 2, 1, 0, 1, 11257, '{"28": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798988400000000, 'http/pages.render', 2, 1, 0, 1, 11257, '{"28": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798990320000000, 'http/jobs.other_status', 3, 0, 1, 1, 17457, '{"30": 1}', '{"bad_response": 1}');
-INSERT INTO redrive.handler_period VALUES (60, 1798988400000000, 'http/jobs.other_status', 3, 0, 1, 1, 17457, '{"30": 1}', '{"bad_response": 1}');
-INSERT INTO redrive.handler_period VALUES (1, 1798990320000000, 'http/jobs.sync', 0, 1, 0, 1, 13310, '{"29": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798988400000000, 'http/jobs.sync', 0, 1, 0, 1, 13310, '{"29": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798990320000000, 'http/pages.render', 1, 1, 0, 1, 12541, '{"28": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798988400000000, 'http/pages.render', 1, 1, 0, 1, 12541, '{"28": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798990320000000, 'cleanup', 2, 2, 0, 2, 158668, '{"37": 1, "41": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798988400000000, 'cleanup', 2, 2, 0, 2, 158668, '{"37": 1, "41": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798990320000000, 'cleanup', 3, 1, 0, 1, 76056, '{"39": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798988400000000, 'cleanup', 3, 1, 0, 1, 76056, '{"39": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798990320000000, 'cleanup', 0, 1, 0, 1, 88571, '{"40": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (1, 1798990320000000, 'remove-file', 0, 1, 0, 1, 295, '{"7": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798988400000000, 'cleanup', 0, 1, 0, 1, 88571, '{"40": 1}', '{}');
-INSERT INTO redrive.handler_period VALUES (60, 1798988400000000, 'remove-file', 0, 1, 0, 1, 295, '{"7": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1799041620000000, 'export', 2, 1, 0, 1, 45748, '{"36": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1799041620000000, 'mail', 2, 1, 0, 1, 2284, '{"19": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1799038800000000, 'export', 2, 1, 0, 1, 45748, '{"36": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1799038800000000, 'mail', 2, 1, 0, 1, 2284, '{"19": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1799041620000000, 'export', 3, 1, 0, 1, 41015, '{"35": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1799041620000000, 'mail', 3, 1, 0, 1, 381, '{"8": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1799038800000000, 'export', 3, 1, 0, 1, 41015, '{"35": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1799038800000000, 'mail', 3, 1, 0, 1, 381, '{"8": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1799041620000000, 'mail', 0, 0, 1, 1, 3468, '{"21": 1}', '{"rejected": 1}');
+INSERT INTO redrive.handler_period VALUES (60, 1799038800000000, 'mail', 0, 0, 1, 1, 3468, '{"21": 1}', '{"rejected": 1}');
+INSERT INTO redrive.handler_period VALUES (1, 1799041620000000, 'mail', 1, 0, 1, 1, 7424, '{"25": 1}', '{"rejected": 1}');
+INSERT INTO redrive.handler_period VALUES (60, 1799038800000000, 'mail', 1, 0, 1, 1, 7424, '{"25": 1}', '{"rejected": 1}');
+INSERT INTO redrive.handler_period VALUES (1, 1799041620000000, 'report', 2, 1, 0, 1, 3999, '{"22": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1799038800000000, 'report', 2, 1, 0, 1, 3999, '{"22": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1799041620000000, 'report', 3, 1, 0, 1, 1200, '{"15": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1799038800000000, 'report', 3, 1, 0, 1, 1200, '{"15": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1799041620000000, 'http/jobs.other_status', 0, 0, 1, 1, 15048, '{"29": 1}', '{"bad_response": 1}');
+INSERT INTO redrive.handler_period VALUES (60, 1799038800000000, 'http/jobs.other_status', 0, 0, 1, 1, 15048, '{"29": 1}', '{"bad_response": 1}');
+INSERT INTO redrive.handler_period VALUES (1, 1799041620000000, 'http/jobs.sync', 1, 1, 0, 1, 18004, '{"30": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1799038800000000, 'http/jobs.sync', 1, 1, 0, 1, 18004, '{"30": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1799041620000000, 'http/pages.render', 2, 1, 0, 1, 13526, '{"29": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1799038800000000, 'http/pages.render', 2, 1, 0, 1, 13526, '{"29": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1799041620000000, 'http/jobs.other_status', 3, 0, 1, 1, 19883, '{"31": 1}', '{"bad_response": 1}');
+INSERT INTO redrive.handler_period VALUES (60, 1799038800000000, 'http/jobs.other_status', 3, 0, 1, 1, 19883, '{"31": 1}', '{"bad_response": 1}');
+INSERT INTO redrive.handler_period VALUES (1, 1799041620000000, 'http/jobs.sync', 0, 1, 0, 1, 19791, '{"31": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1799038800000000, 'http/jobs.sync', 0, 1, 0, 1, 19791, '{"31": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1799041620000000, 'http/pages.render', 1, 1, 0, 1, 15346, '{"30": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1799038800000000, 'http/pages.render', 1, 1, 0, 1, 15346, '{"30": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1799041680000000, 'cleanup', 2, 2, 0, 2, 275021, '{"41": 1, "43": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1799038800000000, 'cleanup', 2, 2, 0, 2, 275021, '{"41": 1, "43": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1799041680000000, 'cleanup', 3, 1, 0, 1, 107319, '{"41": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1799038800000000, 'cleanup', 3, 1, 0, 1, 107319, '{"41": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1799041680000000, 'cleanup', 0, 1, 0, 1, 161170, '{"43": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (1, 1799041680000000, 'remove-file', 0, 1, 0, 1, 377, '{"8": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1799038800000000, 'cleanup', 0, 1, 0, 1, 161170, '{"43": 1}', '{}');
+INSERT INTO redrive.handler_period VALUES (60, 1799038800000000, 'remove-file', 0, 1, 0, 1, 377, '{"8": 1}', '{}');
 
 
 --
@@ -8773,28 +8773,28 @@ INSERT INTO redrive.handler_period VALUES (60, 1798988400000000, 'remove-file', 
 -- Data for Name: identity; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.identity VALUES (1, 1798990313601916, NULL, '\xcbaba5f921b21e187abc81e776513f98', '\xd298048ec8a4d35f4475bab1253f6c7a36831cbf1640a78e7ef9f71dfc4d0f1a');
-INSERT INTO redrive.identity VALUES (2, 1798990313898536, NULL, '\x2e7378909dd72bf621e1b27679a818c3', '\xc74841b2681693c7920c0020286551a25b59518680bc9ac34e618203a306a2b3');
-INSERT INTO redrive.identity VALUES (3, 1798990315103930, NULL, '\x3b81362daa29b296e4de198af548974e', '\xd298048ec8a4d35f4475bab1253f6c7a36831cbf1640a78e7ef9f71dfc4d0f1a');
-INSERT INTO redrive.identity VALUES (4, 1798990315486947, NULL, '\x9b3084f28d3c3ff775d75d62c6f47d3b', '\xc74841b2681693c7920c0020286551a25b59518680bc9ac34e618203a306a2b3');
-INSERT INTO redrive.identity VALUES (5, 1798990316465031, NULL, '\x1c5f0675855c5991e825ee96bf1d0be3', '\xa024db68d6d0df640089b6b318e1eaddf94cad574106331c0f7797fa5c51f2ea');
-INSERT INTO redrive.identity VALUES (6, 1798990317437008, NULL, '\x2f6e9cf9ce2ba678881a1ab318f6af39', '\xa024db68d6d0df640089b6b318e1eaddf94cad574106331c0f7797fa5c51f2ea');
-INSERT INTO redrive.identity VALUES (7, 1798990319467200, NULL, '\xe944017cc7c5c6c6d3ff4a8d15786a59', '\x319770badb0ac52c3919ac4f8f8955a34a94aac9bbc5602fbf88d3324d7472ed');
-INSERT INTO redrive.identity VALUES (8, 1798990320508863, NULL, '\x702d51c0ea083df8f36c1ba7f70c7fd2', '\x319770badb0ac52c3919ac4f8f8955a34a94aac9bbc5602fbf88d3324d7472ed');
-INSERT INTO redrive.identity VALUES (9, 1798990321800167, NULL, '\xf9cf6573a1c369b587ab30f1d1274459', '\x30de43493b01f998b124c9dc2979186157d3135ccb65ae2dfcf0b0f69543fafa');
-INSERT INTO redrive.identity VALUES (10, 1798990322374868, NULL, '\xbd067a14084b20a4c2cd893f827801a3', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc');
-INSERT INTO redrive.identity VALUES (11, 1798990322776860, NULL, '\xb2f5a3e079bd5a4ab6482143543ae31d', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc');
-INSERT INTO redrive.identity VALUES (12, 1798990323510517, NULL, '\xd78b6c57ece4cf041a1a3993702ec6be', '\x30de43493b01f998b124c9dc2979186157d3135ccb65ae2dfcf0b0f69543fafa');
-INSERT INTO redrive.identity VALUES (13, 1798990324199039, NULL, '\x30dc4342f7741282099537271ba4a6d1', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc');
-INSERT INTO redrive.identity VALUES (14, 1798990324653312, NULL, '\xd7103a6c147af2f2e186d9423dfaec5f', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc');
-INSERT INTO redrive.identity VALUES (15, 1798990327582361, NULL, '\x5e4e57fbb386fdd9556c7a772b881edd', '\xdfcfd02dd04a3a4c37b24b334ee0f4fe1abf0b4fa8c423a9cd83fac1114851be');
-INSERT INTO redrive.identity VALUES (16, 1798990327624803, NULL, '\x396810ec5f972bea51fd238dfe2917f6', '\xdfcfd02dd04a3a4c37b24b334ee0f4fe1abf0b4fa8c423a9cd83fac1114851be');
-INSERT INTO redrive.identity VALUES (17, 1798990328751088, NULL, '\x5aee1d677de302fb989c9da09f082c63', '\x4f1e34eb7dadd679a53704e83515ea89dce0f78391e5f5e1e2b437be5a7b4c98');
-INSERT INTO redrive.identity VALUES (18, 1798990329564142, NULL, '\x235681590270c6410054534f68a25cd2', '\x45e3153a919084aad8fa1aa700eeaaf0b7f816c8e3f1ec69d939638e7950a4ad');
-INSERT INTO redrive.identity VALUES (19, 1798990329987813, NULL, '\x9bc6d1cdad533a1b97567f7fe4022c7c', '\x71e12760fa3808b6c49ee042fd1b70d58b88b18dc9b30e08ea59e47c09e1e320');
-INSERT INTO redrive.identity VALUES (20, 1798990330002016, NULL, '\x00fe19cd01d12815fa903a0a0dea6969', '\x0533e3e52c77d41b76288df2a6108122eef9c94735b1c471c8ff94710866027a');
-INSERT INTO redrive.identity VALUES (21, 1798990334656408, NULL, '\x15fdbc6ad8b91b76585a149fed79cab4', '\xb76b4b483aa59a6cac53dccb65f50800fae258589738aa299fdf8b6351c1f921');
-INSERT INTO redrive.identity VALUES (22, 1798990335544572, NULL, '\x281697daa8c04ed255306aab42f83808', '\xd82acc13be93b45d2f0c6e79d3fcdacc861bc32d68d16fa3c1fe09d5499c2b06');
+INSERT INTO redrive.identity VALUES (1, 1799041659577034, NULL, '\xcbaba5f921b21e187abc81e776513f98', '\xd298048ec8a4d35f4475bab1253f6c7a36831cbf1640a78e7ef9f71dfc4d0f1a');
+INSERT INTO redrive.identity VALUES (2, 1799041659964848, NULL, '\x2e7378909dd72bf621e1b27679a818c3', '\xc74841b2681693c7920c0020286551a25b59518680bc9ac34e618203a306a2b3');
+INSERT INTO redrive.identity VALUES (3, 1799041661161033, NULL, '\x3b81362daa29b296e4de198af548974e', '\xd298048ec8a4d35f4475bab1253f6c7a36831cbf1640a78e7ef9f71dfc4d0f1a');
+INSERT INTO redrive.identity VALUES (4, 1799041661491346, NULL, '\x9b3084f28d3c3ff775d75d62c6f47d3b', '\xc74841b2681693c7920c0020286551a25b59518680bc9ac34e618203a306a2b3');
+INSERT INTO redrive.identity VALUES (5, 1799041662925464, NULL, '\x1c5f0675855c5991e825ee96bf1d0be3', '\xa024db68d6d0df640089b6b318e1eaddf94cad574106331c0f7797fa5c51f2ea');
+INSERT INTO redrive.identity VALUES (6, 1799041664079650, NULL, '\x2f6e9cf9ce2ba678881a1ab318f6af39', '\xa024db68d6d0df640089b6b318e1eaddf94cad574106331c0f7797fa5c51f2ea');
+INSERT INTO redrive.identity VALUES (7, 1799041667021649, NULL, '\xe944017cc7c5c6c6d3ff4a8d15786a59', '\x319770badb0ac52c3919ac4f8f8955a34a94aac9bbc5602fbf88d3324d7472ed');
+INSERT INTO redrive.identity VALUES (8, 1799041668598082, NULL, '\x702d51c0ea083df8f36c1ba7f70c7fd2', '\x319770badb0ac52c3919ac4f8f8955a34a94aac9bbc5602fbf88d3324d7472ed');
+INSERT INTO redrive.identity VALUES (9, 1799041670291210, NULL, '\xdc66f407585ec3fcbf4ffe57b18393b8', '\x30de43493b01f998b124c9dc2979186157d3135ccb65ae2dfcf0b0f69543fafa');
+INSERT INTO redrive.identity VALUES (10, 1799041670833039, NULL, '\xbd9f00e989b32b4588833c2310967e75', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc');
+INSERT INTO redrive.identity VALUES (11, 1799041671476579, NULL, '\xdf5f0ef9fd08daffa61fa03ec7409703', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc');
+INSERT INTO redrive.identity VALUES (12, 1799041672702240, NULL, '\xfdbf536d4ff005aaf2d7c5947ca0d594', '\x30de43493b01f998b124c9dc2979186157d3135ccb65ae2dfcf0b0f69543fafa');
+INSERT INTO redrive.identity VALUES (13, 1799041673858817, NULL, '\xba2a340e729808a9279048d61389e4e7', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc');
+INSERT INTO redrive.identity VALUES (14, 1799041674580226, NULL, '\x55a6410f7ee777eb29c92a04ed378230', '\x2f899668f4040d7b8822b5019944efd8e5de14a26495801223cd103135c2e9bc');
+INSERT INTO redrive.identity VALUES (15, 1799041679144437, NULL, '\x5e4e57fbb386fdd9556c7a772b881edd', '\xdfcfd02dd04a3a4c37b24b334ee0f4fe1abf0b4fa8c423a9cd83fac1114851be');
+INSERT INTO redrive.identity VALUES (16, 1799041679231332, NULL, '\x396810ec5f972bea51fd238dfe2917f6', '\xdfcfd02dd04a3a4c37b24b334ee0f4fe1abf0b4fa8c423a9cd83fac1114851be');
+INSERT INTO redrive.identity VALUES (17, 1799041680861421, NULL, '\x5aee1d677de302fb989c9da09f082c63', '\x4f1e34eb7dadd679a53704e83515ea89dce0f78391e5f5e1e2b437be5a7b4c98');
+INSERT INTO redrive.identity VALUES (18, 1799041681916038, NULL, '\x235681590270c6410054534f68a25cd2', '\x45e3153a919084aad8fa1aa700eeaaf0b7f816c8e3f1ec69d939638e7950a4ad');
+INSERT INTO redrive.identity VALUES (19, 1799041682567494, NULL, '\xfdb2d47f1b393e1d7be02e96bdadd02f', '\x71e12760fa3808b6c49ee042fd1b70d58b88b18dc9b30e08ea59e47c09e1e320');
+INSERT INTO redrive.identity VALUES (20, 1799041682589313, NULL, '\x56eba5bf043ff3a88aacdb88544e987b', '\x0533e3e52c77d41b76288df2a6108122eef9c94735b1c471c8ff94710866027a');
+INSERT INTO redrive.identity VALUES (21, 1799041690866485, NULL, '\x15fdbc6ad8b91b76585a149fed79cab4', '\xb76b4b483aa59a6cac53dccb65f50800fae258589738aa299fdf8b6351c1f921');
+INSERT INTO redrive.identity VALUES (22, 1799041692179144, NULL, '\x9f39f69a27c31642cc38056acdb5ab88', '\xd82acc13be93b45d2f0c6e79d3fcdacc861bc32d68d16fa3c1fe09d5499c2b06');
 
 
 --
@@ -8816,7 +8816,7 @@ INSERT INTO redrive.job_checkpoint VALUES (21, 1, '1');
 -- Data for Name: job_options; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.job_options VALUES (20, NULL, '{"reuse_check":"[1798990329985591, \"uploads\", \"acme\", \"remove-file\", [[\"upload\", [\"path\"], [\"path\"], false]], true]","priority":2}');
+INSERT INTO redrive.job_options VALUES (20, NULL, '{"reuse_check":"[1799041682562774, \"uploads\", \"acme\", \"remove-file\", [[\"upload\", [\"path\"], [\"path\"], false]], true]","priority":2}');
 
 
 --
@@ -8841,7 +8841,7 @@ INSERT INTO redrive.job_options VALUES (20, NULL, '{"reuse_check":"[179899032998
 -- Data for Name: ledger; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.ledger VALUES (1, 'development', 1798990309901144, 459496031580940033);
+INSERT INTO redrive.ledger VALUES (1, 'development', 1799041655249436, 2912117113130608968);
 
 
 --
@@ -8861,14 +8861,14 @@ INSERT INTO redrive.ledger_feature VALUES ('archives_without_tenant', 0, '0.10.0
 -- Data for Name: maintenance; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.maintenance VALUES ('job deaths subscribed dst_2akz25kzhtrdzq145fwdyvhc2s', 1798990310011060);
-INSERT INTO redrive.maintenance VALUES ('archives of ["notes", null]', 1798990311154282);
-INSERT INTO redrive.maintenance VALUES ('archives of ["uploads", null]', 1798990311154282);
-INSERT INTO redrive.maintenance VALUES ('services in use def5dba16c1544294f2c91bcf5fa54999b8761c35c6831e3cdd47e339f7f5914', 1798990311235535);
-INSERT INTO redrive.maintenance VALUES ('job deaths announced dst_2akz25kzhtrdzq145fwdyvhc2s', 1798990311248941);
-INSERT INTO redrive.maintenance VALUES ('cleanup policy contacts', 1798990326046432);
-INSERT INTO redrive.maintenance VALUES ('cleanup policy notes', 1798990326054957);
-INSERT INTO redrive.maintenance VALUES ('cleanup policy uploads', 1798990326055824);
+INSERT INTO redrive.maintenance VALUES ('job deaths subscribed dst_5cmmjea6y037za7813cxhq4hvw', 1799041655321541);
+INSERT INTO redrive.maintenance VALUES ('archives of ["notes", null]', 1799041656854874);
+INSERT INTO redrive.maintenance VALUES ('archives of ["uploads", null]', 1799041656854874);
+INSERT INTO redrive.maintenance VALUES ('services in use 0959228a5ede09bc0eee549f5a9b3117e567ab3649e9939c4003420c08058836', 1799041656971153);
+INSERT INTO redrive.maintenance VALUES ('cleanup policy contacts', 1799041676654228);
+INSERT INTO redrive.maintenance VALUES ('cleanup policy notes', 1799041676656909);
+INSERT INTO redrive.maintenance VALUES ('cleanup policy uploads', 1799041676658463);
+INSERT INTO redrive.maintenance VALUES ('job deaths announced dst_5cmmjea6y037za7813cxhq4hvw', 1799041687581851);
 
 
 --
@@ -8881,12 +8881,12 @@ INSERT INTO redrive.maintenance VALUES ('cleanup policy uploads', 17989903260558
 -- Data for Name: operator_token; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (1, 'tok_1h01knngn6sqd8wd37sshzaxw8', 'token', '\x0df8d283549d6c2e53ac67c1fd651cd19171a0810ec738636aab253be9ef8b1e', 'limits', 'admin', NULL, 1798990313134226, 'library', 1806766313134226, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (2, 'tok_170vjfm7hyrwarrppa9jsh8es0', 'token', '\x201a70a86c078d592c3c638c49729e43542e09f28a2e21767636b6ef11d58675', 'search', 'admin', NULL, 1798990315069707, 'library', 1806766315069707, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (3, 'tok_78rg5px2m6x0gj1x33wh4wsk25', 'token', '\xa283462323cd5a08086d65945178d36ca778a7b95b64776daf8e29b40ee4d622', 'expected', 'admin', NULL, 1798990317415244, 'library', 1806766317415244, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (4, 'tok_5qwypbgsv29d6zfvah21gnjrtm', 'token', '\xd47737a29c5e33581138585b81954743fdee847b64f4a6f824fddde55a289894', 'schedules', 'admin', NULL, 1798990320478793, 'library', 1806766320478793, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (5, 'tok_7m3d1qy91vs2v5ckyypwjpwft8', 'token', '\xf152ad5506d6ded14c65f440398003deb5ba8b01ab601f1efa7cbdc0a73c743b', 'services', 'admin', NULL, 1798990323473096, 'library', 1806766323473096, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (6, 'tok_19e1qzs9knbw4x0wm05bjkt1vd', 'token', '\x75a8dcd2aa685dac90bb3a221c422767142d0782b89f063538430400e9949158', 'sweeps', 'admin', NULL, 1798990330600802, 'library', 1806766330600802, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (1, 'tok_0c41rh2pc7kdq7m1r32h0t96ss', 'token', '\xeaf98bd6423179d6b1ad486f50f6aa9e232c292015364e65476e707544b64d48', 'limits', 'admin', NULL, 1799041658968150, 'library', 1806817658968150, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (2, 'tok_14j101976sdct0my0p9082tqn8', 'token', '\x5d36f5b6b58e6996a9acbcc6a48bfc1b74ab9acc80179601c7aed2a1969eb8a6', 'search', 'admin', NULL, 1799041661127977, 'library', 1806817661127977, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (3, 'tok_5wf82vxfz20qmevq4tpgck0q95', 'token', '\x34b7c148bce9cc661fe5d775958e2ab641e31f3c1e3b6ef3a6c0df011a9575d7', 'expected', 'admin', NULL, 1799041664046942, 'library', 1806817664046942, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (4, 'tok_4ehjec312vj6hf13tt4a1arfcv', 'token', '\xd144f7fbd571350231b6146bc9724c5ee7c722c49a3d27706fc81bb8c7916108', 'schedules', 'admin', NULL, 1799041668507191, 'library', 1806817668507191, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (5, 'tok_5j0n15y28vm04ry65mwdggjygp', 'token', '\x351edad5d9a17aebf07e71cd0e27878121ad717ebf67dc3c13230c9b843578e4', 'services', 'admin', NULL, 1799041672671617, 'library', 1806817672671617, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.operator_token OVERRIDING SYSTEM VALUE VALUES (6, 'tok_5y21gezazw1kde9a4wc8jvn3ct', 'token', '\x73dcc7349837e0df262f818aa31fad2186c4264446bbca33315502a58a7100c0', 'sweeps', 'admin', NULL, 1799041683852397, 'library', 1806817683852397, NULL, NULL, NULL, NULL);
 
 
 --
@@ -9009,91 +9009,91 @@ INSERT INTO redrive.retention VALUES (1, 0, 0, 0, 0, NULL);
 -- Data for Name: schema_migration; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.schema_migration VALUES (1, 'ledger', '37fb4e4eac82109b40ae3630624e4930769c48b021a5febb43034269bc674a50', false, 1798990309665119);
-INSERT INTO redrive.schema_migration VALUES (5, 'enqueue', '9afaf94c0a3d453804968b08cdfdcd1fa9b31d3fb11b10d6ef6c6e14cc56e355', false, 1798990309665870);
-INSERT INTO redrive.schema_migration VALUES (6, 'retention', '6cdfbe16bb832a9f3d13ecff444ea84689a650281ade6fafbe92708b077ff610', false, 1798990309668198);
-INSERT INTO redrive.schema_migration VALUES (8, 'gates', 'a0b5f301b4e409f47c002ce6931649234da3d9888e9fb0410b48b54e389a5a81', false, 1798990309693076);
-INSERT INTO redrive.schema_migration VALUES (13, 'admission', '94c2135d9f281c420649d32198b3196314dec25a6b23c95c0f173adee38cc3b7', false, 1798990309698110);
-INSERT INTO redrive.schema_migration VALUES (16, 'enqueue', '0ac295165f2df3d032b24086165fd38a3d8dae9e500d778f44d04141ac295ca2', false, 1798990309698710);
-INSERT INTO redrive.schema_migration VALUES (17, 'maintenance', '40dcdd5d3590d8e236fa48365a6deb630bc5d0a593a2f30b335d3ac1ab86f291', false, 1798990309699912);
-INSERT INTO redrive.schema_migration VALUES (18, 'audit', '9f88a3aec7b0240a485ca6342f61343f5144424249c5788a89a421ee568398eb', false, 1798990309700405);
-INSERT INTO redrive.schema_migration VALUES (19, 'redrives', '14b34daf42313330c840a27b5af85ffbece46e0ce8cc78caba4a51b2cd496301', false, 1798990309709992);
-INSERT INTO redrive.schema_migration VALUES (20, 'schedules', '23b0a10b984ca6583633ce9b5c88542af336e58717bc7580bd4658f2856d9c14', false, 1798990309712972);
-INSERT INTO redrive.schema_migration VALUES (21, 'counters', 'a66e593f6dfc727e3dfdfc0c83bab5d7189a4870bff87e2eb2a14243dacb626b', false, 1798990309718130);
-INSERT INTO redrive.schema_migration VALUES (22, 'access', 'c12be3837f9ee6b57f66653d3c26c6f839c6e34058d615b8939a4a5a98bd778f', false, 1798990309720434);
-INSERT INTO redrive.schema_migration VALUES (23, 'app_version', 'fca9213dfefb4114fd2594cdbee09ca451d1f96284e6f866196db7d13c288de4', false, 1798990309720614);
-INSERT INTO redrive.schema_migration VALUES (24, 'event_types', 'ff74fdbb2e3a323e875426e006cfa12f0584f3d96f1e6c72a551b0d0adaad8ef', false, 1798990309720737);
-INSERT INTO redrive.schema_migration VALUES (25, 'redrive_reasons', '8e28777f5bbb2bf3546d18e0be587e5d6840bf875f647f72515bd20142ed6d6d', false, 1798990309721205);
-INSERT INTO redrive.schema_migration VALUES (26, 'foreign_letters', '1a718bbc2e0e7cdd7c4d6cd79cc526d1099688ce85e5224d72541ad441a028ac', false, 1798990309729006);
-INSERT INTO redrive.schema_migration VALUES (27, 'error_details', '3d85601ea0a4b858cc3fc102d97aeae09d299eb97d7e8c3af6a5b29a8c9aa0fc', false, 1798990309730298);
-INSERT INTO redrive.schema_migration VALUES (28, 'reschedule', '8f1a22553085d75d0b233456d7df5bd5058ec0a99847506ecd49dbf8093b3113', false, 1798990309731129);
-INSERT INTO redrive.schema_migration VALUES (29, 'resends', '722239f7ba408c0b600f4df2a2c095c1afb7c2d833c2ccd39c148cb307c3d693', false, 1798990309731742);
-INSERT INTO redrive.schema_migration VALUES (30, 'pending_keys', '2d099241b278606e02206c8096d995c769ad6b9c5c837eb0a7b174bdd22b37b1', false, 1798990309733087);
-INSERT INTO redrive.schema_migration VALUES (31, 'job_results', '91e89ea43eb22677dc2fd354628f2bb31595782cffbdcd5ef916e9ed920eb9b9', false, 1798990309739402);
-INSERT INTO redrive.schema_migration VALUES (32, 'hot_path', '025d79e525e3574bfb02061ed26e815fe67f88d9784174aaaaa6ab3559617e64', false, 1798990309740196);
-INSERT INTO redrive.schema_migration VALUES (33, 'old_records', '5ade99234fdb32c4a2ebc96d2a9bc710e804aa373c5d39a657159d1d1dfb881d', false, 1798990309740931);
-INSERT INTO redrive.schema_migration VALUES (34, 'due_index', 'c39f44e41b5fc1d4deaa6a1448e341f4e5aa322350d36b4a2f115e4fa3954195', false, 1798990309741638);
-INSERT INTO redrive.schema_migration VALUES (35, 'endpoints', '1dafc81fc7b67800cad34dba41016c4da81dd52ecc45bb41e4c5e68879d16cfc', false, 1798990309751458);
-INSERT INTO redrive.schema_migration VALUES (36, 'failures', 'd86b6b89d5310aff6aa4690ef0393035ef78d68ac7f09d68d49a6ac4c810f789', false, 1798990309752392);
-INSERT INTO redrive.schema_migration VALUES (37, 'handlers', '9497e8c128886fef448f8b857d4cdf0535f3345c91af930fd1a16ccc08136e6f', false, 1798990309755245);
-INSERT INTO redrive.schema_migration VALUES (38, 'ordering', '683dd40d5bec02bf697ae82338d67a575be2007913479cad0c3ea722ac594e3e', false, 1798990309764369);
-INSERT INTO redrive.schema_migration VALUES (39, 'job_options', 'f68b5675520d33ea7f80ea79bc7cd3e3de1f0cab05609033e9792c54fb01fd30', false, 1798990309767817);
-INSERT INTO redrive.schema_migration VALUES (40, 'batches', '5962056aaec913a3686a05a8407b2070ec933ca0ce4fff5b6b9aa69e7981f267', false, 1798990309778688);
-INSERT INTO redrive.schema_migration VALUES (41, 'tenant_schedules', 'ee4597a244e77178784640921ca2ecfe699d5215eb8f77ecbce35ad1d7db4b1f', false, 1798990309781523);
-INSERT INTO redrive.schema_migration VALUES (42, 'imported_keys', '9f75b4bdf0ab3d2fbb3b96d47a0d2ead9edc7661af49f9ff28b2b20755827a75', false, 1798990309786332);
-INSERT INTO redrive.schema_migration VALUES (43, 'session_indexes', '157cbbe905ad01d7fd64fc5568645c3c3769603d7650ccdd0634f1670bb2934d', false, 1798990309787227);
-INSERT INTO redrive.schema_migration VALUES (44, 'default_retention', '12f2d16862f959a0e2492a37cfdbaabe2d55bdaad74f6610b6cf82c1d4e7870a', false, 1798990309787855);
-INSERT INTO redrive.schema_migration VALUES (45, 'features', '47c4c2c2bac0c0e14afccde51d68fd41945f34587ec1c47365bccd66780f2ebb', false, 1798990309796667);
-INSERT INTO redrive.schema_migration VALUES (46, 'feature_workers', '3e723b07934a70bb28279f9c469aa7d36f6a2d2b079a6e5fbb3270406ab80382', false, 1798990309796960);
-INSERT INTO redrive.schema_migration VALUES (47, 'feature_policies', 'ee2920a2701c163a8dcc0a85d3edf70b039a5727215774b4ca3ceae4b019bc20', false, 1798990309797156);
-INSERT INTO redrive.schema_migration VALUES (48, 'feature_destinations', '88fe402ecf05749fe82069db92ac33ba276aebb0e2a6a8eb3e3ca2476fbd2a20', false, 1798990309797509);
-INSERT INTO redrive.schema_migration VALUES (49, 'feature_events', 'eb44e3bf838386ca40b132063688338d4ccbb8195cbec489ae7106a1e0f56862', false, 1798990309797705);
-INSERT INTO redrive.schema_migration VALUES (50, 'feature_deliveries', 'a67d0150246202c57702bfcd1ab0ccc2f542c88d124b0f2e858d810e88dedaa0', false, 1798990309798139);
-INSERT INTO redrive.schema_migration VALUES (51, 'feature_job_options', 'ba3b957cd1ef9df60933aebc05b18cccee0d01b1a88526753a3581b0b4d73a52', false, 1798990309798391);
-INSERT INTO redrive.schema_migration VALUES (52, 'feature_ordering', 'b13dfa559e3d3dfef739a2cc3be7c50b6fb73a20f1f06eef663ea4094d3d2dbf', false, 1798990309798532);
-INSERT INTO redrive.schema_migration VALUES (53, 'feature_batches', 'a0ed2ecfd342d392ee02c3cb60559ffd29ff51a0266365c9aa5eaf51e688bed2', false, 1798990309798667);
-INSERT INTO redrive.schema_migration VALUES (54, 'feature_schedules', '9fc3f27b14fb49f083b6f256e64c008885cd1a941fd9a244af82ef41acdc96c7', false, 1798990309798802);
-INSERT INTO redrive.schema_migration VALUES (55, 'feature_recovery', '56ab5badf5a499992545b1438f233f4e0ee6794212f7ee2d6ecaee14fa59a41a', false, 1798990309802657);
-INSERT INTO redrive.schema_migration VALUES (56, 'feature_backfill', 'd53e1bc52ac60025d435fbaa7fa8c94a9f2d023aecdeeab03fc484695b6d169a', false, 1798990309804493);
-INSERT INTO redrive.schema_migration VALUES (57, 'order_names', '0355c4df9e82a67bc64c0680b8e0bd51a1edc7d56b7fb85502deb68fa197c386', false, 1798990309804950);
-INSERT INTO redrive.schema_migration VALUES (58, 'alerts', '509cba451d41f140c5cc74dba4078dfbfc10802c2373df43d75854e8b3628da8', false, 1798990309809731);
-INSERT INTO redrive.schema_migration VALUES (59, 'depth_indexes', '837dd8768a4cd1c06d2dd048e88b68c10bd31c2f3c51832f69d1c9dc046c2d41', false, 1798990309811246);
-INSERT INTO redrive.schema_migration VALUES (60, 'shared_members', '2bc16bc58a8e6d4fa8c25407d270e7a13944873a483c8bbe3f613e54af2dcc45', false, 1798990309811390);
-INSERT INTO redrive.schema_migration VALUES (61, 'reservations', '1f29aa1db9dc789bc1f1ab93688f2075d6933b4294d2a17fae6bcc34ea4e9789', false, 1798990309814765);
-INSERT INTO redrive.schema_migration VALUES (62, 'endpoint_backlogs', 'bd0801221f20c645519334caea58bc920ac68471968761e55d38df5117f18d8e', false, 1798990309814920);
-INSERT INTO redrive.schema_migration VALUES (63, 'foreign_tasks', '4cce65e1509a4679733a42bfb389d4ff1738d3d7ad6d8cd8fdc1aa75ed01f9b3', false, 1798990309816375);
-INSERT INTO redrive.schema_migration VALUES (64, 'replay_watches', '33bc944d3fc44f24bb05086f11cbcd3154270230778a4385790842dbff2e2e55', false, 1798990309816617);
-INSERT INTO redrive.schema_migration VALUES (65, 'tenant_erasure', '476da8ba1eaade613c70817d10e62c1dc5f8266aa1c79d0f1fd5d35ba6c75673', false, 1798990309823784);
-INSERT INTO redrive.schema_migration VALUES (66, 'erased_excerpts', '116a2cdaacb131699c675b9d64d7b828f3509edf17e22d0f4a997af4b346d237', false, 1798990309824347);
-INSERT INTO redrive.schema_migration VALUES (67, 'erased_previews', '34da81bb133a731f4b8db41f53c94fb4ebed3a9ed8b4ff557b02620fe2bcb44e', false, 1798990309824816);
-INSERT INTO redrive.schema_migration VALUES (68, 'erasure_indexes', 'b74455caa13cc00ac93d8f900eafeacdaa26b60d4a1fa8a9bc58a4ec61289cd1', false, 1798990309830511);
-INSERT INTO redrive.schema_migration VALUES (69, 'armed_watches', '0fa32890e9cd357bb9291711ab6bb43795b1f5dca73cc0d1b3d4f235c29c0738', false, 1798990309831111);
-INSERT INTO redrive.schema_migration VALUES (70, 'watched_members', 'e4f32135c4b56134bd152d09d9c347f99bf96187d6e6cd68fd3d67bd3255a11d', false, 1798990309831483);
-INSERT INTO redrive.schema_migration VALUES (71, 'watched_dead_letters', 'ab81bab1f23e6be086e9e65c8f986706d4bcb3b4da2adf04d8b4a4dd7d034738', false, 1798990309831749);
-INSERT INTO redrive.schema_migration VALUES (72, 'parking', '4660d4aebddfd5f54b5a4fd93301cd326cdb5b3aa376f93d7adb4207984e1f07', false, 1798990309839552);
-INSERT INTO redrive.schema_migration VALUES (73, 'parking_limits', 'c5bc64e8e026923fadebead749ceb6587e27bd4216a6d05ec84e859f742db1a0', false, 1798990309839993);
-INSERT INTO redrive.schema_migration VALUES (74, 'event_options', 'b65a0f0629674402672fff3eb2807abffa9e79fb30484a6553dc1bec9c8a011a', false, 1798990309840349);
-INSERT INTO redrive.schema_migration VALUES (75, 'event_schedules', '98493937bff3dcdc79de5ba0532e57f9ccdedb827b5d1f1970d776154e0e9822', false, 1798990309840637);
-INSERT INTO redrive.schema_migration VALUES (76, 'open_batches', '430345d38fcbcde73be59a4baf766eee93cb01e304d8b24cb1423e1a17ee0f06', false, 1798990309841348);
-INSERT INTO redrive.schema_migration VALUES (77, 'breaker_evidence', '2702f1f7b029cccce6e71a226ba4c7e674ecdc9f338d0e559f6a79ff40fec5e3', false, 1798990309841714);
-INSERT INTO redrive.schema_migration VALUES (78, 'pending_gaps', '9d85b65d65b0492b5d4581e2873ee3e59209dfde9f9b89b64d95f99d5b4ee728', false, 1798990309841826);
-INSERT INTO redrive.schema_migration VALUES (79, 'internal_destinations', '5af297b0bf619d282d31886a5bbbe4e0be5c96e3caf514771ca3fe570495dfec', false, 1798990309846660);
-INSERT INTO redrive.schema_migration VALUES (80, 'version_schemas', '3f9d77a5e843c28447ecc79c9536a00a5a7b3d65b59a27104db330145d56d791', false, 1798990309847792);
-INSERT INTO redrive.schema_migration VALUES (81, 'event_type_uses', '666c43af1bfc08aae869f578d2187033b09a376555ad6edf9d6b0f12b45cd030', false, 1798990309851319);
-INSERT INTO redrive.schema_migration VALUES (82, 'past_event_type_uses', 'fa00026511eb59f4b77506820bcd12002f90332f1719d1ce9cb2883d3083e6d7', false, 1798990309852682);
-INSERT INTO redrive.schema_migration VALUES (83, 'private_type_guard', 'ecfa72d3de8269514a7935a7b8ca9d5c2e9e375b48fea84f2a1249749125ec1c', false, 1798990309852852);
-INSERT INTO redrive.schema_migration VALUES (84, 'acknowledgements', 'e77038bb49109dd031a30d7dee675743c31522b5e2102865133cdb59d2fe1f48', false, 1798990309853723);
-INSERT INTO redrive.schema_migration VALUES (85, 'failing_work', '940ed04dd950247badb055f631bc4f78357e9e5bd25de11433e85da6484a3fb1', false, 1798990309859534);
-INSERT INTO redrive.schema_migration VALUES (86, 'permit_waiters', 'd2d93966738e79b3fca927ea5648ebbad60746ab9c807841f0748ba2bf69c375', false, 1798990309860027);
-INSERT INTO redrive.schema_migration VALUES (87, 'portal_role', '2c770e22ae9c24d72ca339ca3eef6a388d0b60f9d86bb8a23ec462e21c37cf6d', false, 1798990309860337);
-INSERT INTO redrive.schema_migration VALUES (88, 'repeat_index', '92813f6fcf2f998f7674a1c14e819ac52078f8d5ebf62b539ad8363c5549ccae', false, 1798990309860934);
-INSERT INTO redrive.schema_migration VALUES (89, 'reason_codes', 'ac6f7e88699fd9a97a3f439cc9171f3da1583d32c1b1cfb9ea980c9c1dad1882', false, 1798990309861265);
-INSERT INTO redrive.schema_migration VALUES (90, 'inherited_limits', '103eba1cee675338c036af871b220b3a1e21d679a39ffcf82d58506115765444', false, 1798990309861806);
-INSERT INTO redrive.schema_migration VALUES (91, 'schedule_watch', '3c81836a02e23f2000d34bbbfcb967f6afb35011ff026ccf3b9538c8a98bffd6', false, 1798990309862033);
-INSERT INTO redrive.schema_migration VALUES (92, 'expected_causes', '556f763c245ff9cb81cffed45ee46132a46762a22307f306b1b908b14b5e9c4d', false, 1798990309869602);
-INSERT INTO redrive.schema_migration VALUES (93, 'checkpoints', '78a5e61befc4f8462987db7cc15945a6995a26bddd31207817b7696ed1f71161', false, 1798990309870576);
-INSERT INTO redrive.schema_migration VALUES (94, 'halted_replays', '2ff80c7aedcbe53a07a03663f846e3d3dce0bf7211e2a0996e21315d3446f4fb', false, 1798990309871006);
-INSERT INTO redrive.schema_migration VALUES (0, '0.10.0', '3dc886c72dfc91e83cc5c46122bb245304d31fb7f14b79b85d4bf51971277f42', false, 1798990309897480);
+INSERT INTO redrive.schema_migration VALUES (1, 'ledger', '37fb4e4eac82109b40ae3630624e4930769c48b021a5febb43034269bc674a50', false, 1799041654960186);
+INSERT INTO redrive.schema_migration VALUES (5, 'enqueue', '9afaf94c0a3d453804968b08cdfdcd1fa9b31d3fb11b10d6ef6c6e14cc56e355', false, 1799041654960885);
+INSERT INTO redrive.schema_migration VALUES (6, 'retention', '6cdfbe16bb832a9f3d13ecff444ea84689a650281ade6fafbe92708b077ff610', false, 1799041654967912);
+INSERT INTO redrive.schema_migration VALUES (8, 'gates', 'a0b5f301b4e409f47c002ce6931649234da3d9888e9fb0410b48b54e389a5a81', false, 1799041654992029);
+INSERT INTO redrive.schema_migration VALUES (13, 'admission', '94c2135d9f281c420649d32198b3196314dec25a6b23c95c0f173adee38cc3b7', false, 1799041654993249);
+INSERT INTO redrive.schema_migration VALUES (16, 'enqueue', '0ac295165f2df3d032b24086165fd38a3d8dae9e500d778f44d04141ac295ca2', false, 1799041654993747);
+INSERT INTO redrive.schema_migration VALUES (17, 'maintenance', '40dcdd5d3590d8e236fa48365a6deb630bc5d0a593a2f30b335d3ac1ab86f291', false, 1799041654995528);
+INSERT INTO redrive.schema_migration VALUES (18, 'audit', '9f88a3aec7b0240a485ca6342f61343f5144424249c5788a89a421ee568398eb', false, 1799041654996149);
+INSERT INTO redrive.schema_migration VALUES (19, 'redrives', '14b34daf42313330c840a27b5af85ffbece46e0ce8cc78caba4a51b2cd496301', false, 1799041655016007);
+INSERT INTO redrive.schema_migration VALUES (20, 'schedules', '23b0a10b984ca6583633ce9b5c88542af336e58717bc7580bd4658f2856d9c14', false, 1799041655020675);
+INSERT INTO redrive.schema_migration VALUES (21, 'counters', 'a66e593f6dfc727e3dfdfc0c83bab5d7189a4870bff87e2eb2a14243dacb626b', false, 1799041655022096);
+INSERT INTO redrive.schema_migration VALUES (22, 'access', 'c12be3837f9ee6b57f66653d3c26c6f839c6e34058d615b8939a4a5a98bd778f', false, 1799041655025752);
+INSERT INTO redrive.schema_migration VALUES (23, 'app_version', 'fca9213dfefb4114fd2594cdbee09ca451d1f96284e6f866196db7d13c288de4', false, 1799041655025960);
+INSERT INTO redrive.schema_migration VALUES (24, 'event_types', 'ff74fdbb2e3a323e875426e006cfa12f0584f3d96f1e6c72a551b0d0adaad8ef', false, 1799041655026114);
+INSERT INTO redrive.schema_migration VALUES (25, 'redrive_reasons', '8e28777f5bbb2bf3546d18e0be587e5d6840bf875f647f72515bd20142ed6d6d', false, 1799041655027369);
+INSERT INTO redrive.schema_migration VALUES (26, 'foreign_letters', '1a718bbc2e0e7cdd7c4d6cd79cc526d1099688ce85e5224d72541ad441a028ac', false, 1799041655035662);
+INSERT INTO redrive.schema_migration VALUES (27, 'error_details', '3d85601ea0a4b858cc3fc102d97aeae09d299eb97d7e8c3af6a5b29a8c9aa0fc', false, 1799041655037143);
+INSERT INTO redrive.schema_migration VALUES (28, 'reschedule', '8f1a22553085d75d0b233456d7df5bd5058ec0a99847506ecd49dbf8093b3113', false, 1799041655039424);
+INSERT INTO redrive.schema_migration VALUES (29, 'resends', '722239f7ba408c0b600f4df2a2c095c1afb7c2d833c2ccd39c148cb307c3d693', false, 1799041655040357);
+INSERT INTO redrive.schema_migration VALUES (30, 'pending_keys', '2d099241b278606e02206c8096d995c769ad6b9c5c837eb0a7b174bdd22b37b1', false, 1799041655047699);
+INSERT INTO redrive.schema_migration VALUES (31, 'job_results', '91e89ea43eb22677dc2fd354628f2bb31595782cffbdcd5ef916e9ed920eb9b9', false, 1799041655050252);
+INSERT INTO redrive.schema_migration VALUES (32, 'hot_path', '025d79e525e3574bfb02061ed26e815fe67f88d9784174aaaaa6ab3559617e64', false, 1799041655056093);
+INSERT INTO redrive.schema_migration VALUES (33, 'old_records', '5ade99234fdb32c4a2ebc96d2a9bc710e804aa373c5d39a657159d1d1dfb881d', false, 1799041655057093);
+INSERT INTO redrive.schema_migration VALUES (34, 'due_index', 'c39f44e41b5fc1d4deaa6a1448e341f4e5aa322350d36b4a2f115e4fa3954195', false, 1799041655058105);
+INSERT INTO redrive.schema_migration VALUES (35, 'endpoints', '1dafc81fc7b67800cad34dba41016c4da81dd52ecc45bb41e4c5e68879d16cfc', false, 1799041655069360);
+INSERT INTO redrive.schema_migration VALUES (36, 'failures', 'd86b6b89d5310aff6aa4690ef0393035ef78d68ac7f09d68d49a6ac4c810f789', false, 1799041655074730);
+INSERT INTO redrive.schema_migration VALUES (37, 'handlers', '9497e8c128886fef448f8b857d4cdf0535f3345c91af930fd1a16ccc08136e6f', false, 1799041655080040);
+INSERT INTO redrive.schema_migration VALUES (38, 'ordering', '683dd40d5bec02bf697ae82338d67a575be2007913479cad0c3ea722ac594e3e', false, 1799041655091509);
+INSERT INTO redrive.schema_migration VALUES (39, 'job_options', 'f68b5675520d33ea7f80ea79bc7cd3e3de1f0cab05609033e9792c54fb01fd30', false, 1799041655094207);
+INSERT INTO redrive.schema_migration VALUES (40, 'batches', '5962056aaec913a3686a05a8407b2070ec933ca0ce4fff5b6b9aa69e7981f267', false, 1799041655111692);
+INSERT INTO redrive.schema_migration VALUES (41, 'tenant_schedules', 'ee4597a244e77178784640921ca2ecfe699d5215eb8f77ecbce35ad1d7db4b1f', false, 1799041655120357);
+INSERT INTO redrive.schema_migration VALUES (42, 'imported_keys', '9f75b4bdf0ab3d2fbb3b96d47a0d2ead9edc7661af49f9ff28b2b20755827a75', false, 1799041655121179);
+INSERT INTO redrive.schema_migration VALUES (43, 'session_indexes', '157cbbe905ad01d7fd64fc5568645c3c3769603d7650ccdd0634f1670bb2934d', false, 1799041655121993);
+INSERT INTO redrive.schema_migration VALUES (44, 'default_retention', '12f2d16862f959a0e2492a37cfdbaabe2d55bdaad74f6610b6cf82c1d4e7870a', false, 1799041655123839);
+INSERT INTO redrive.schema_migration VALUES (45, 'features', '47c4c2c2bac0c0e14afccde51d68fd41945f34587ec1c47365bccd66780f2ebb', false, 1799041655132066);
+INSERT INTO redrive.schema_migration VALUES (46, 'feature_workers', '3e723b07934a70bb28279f9c469aa7d36f6a2d2b079a6e5fbb3270406ab80382', false, 1799041655132397);
+INSERT INTO redrive.schema_migration VALUES (47, 'feature_policies', 'ee2920a2701c163a8dcc0a85d3edf70b039a5727215774b4ca3ceae4b019bc20', false, 1799041655132632);
+INSERT INTO redrive.schema_migration VALUES (48, 'feature_destinations', '88fe402ecf05749fe82069db92ac33ba276aebb0e2a6a8eb3e3ca2476fbd2a20', false, 1799041655133043);
+INSERT INTO redrive.schema_migration VALUES (49, 'feature_events', 'eb44e3bf838386ca40b132063688338d4ccbb8195cbec489ae7106a1e0f56862', false, 1799041655133244);
+INSERT INTO redrive.schema_migration VALUES (50, 'feature_deliveries', 'a67d0150246202c57702bfcd1ab0ccc2f542c88d124b0f2e858d810e88dedaa0', false, 1799041655133795);
+INSERT INTO redrive.schema_migration VALUES (51, 'feature_job_options', 'ba3b957cd1ef9df60933aebc05b18cccee0d01b1a88526753a3581b0b4d73a52', false, 1799041655134094);
+INSERT INTO redrive.schema_migration VALUES (52, 'feature_ordering', 'b13dfa559e3d3dfef739a2cc3be7c50b6fb73a20f1f06eef663ea4094d3d2dbf', false, 1799041655134275);
+INSERT INTO redrive.schema_migration VALUES (53, 'feature_batches', 'a0ed2ecfd342d392ee02c3cb60559ffd29ff51a0266365c9aa5eaf51e688bed2', false, 1799041655135850);
+INSERT INTO redrive.schema_migration VALUES (54, 'feature_schedules', '9fc3f27b14fb49f083b6f256e64c008885cd1a941fd9a244af82ef41acdc96c7', false, 1799041655136068);
+INSERT INTO redrive.schema_migration VALUES (55, 'feature_recovery', '56ab5badf5a499992545b1438f233f4e0ee6794212f7ee2d6ecaee14fa59a41a', false, 1799041655136652);
+INSERT INTO redrive.schema_migration VALUES (56, 'feature_backfill', 'd53e1bc52ac60025d435fbaa7fa8c94a9f2d023aecdeeab03fc484695b6d169a', false, 1799041655141264);
+INSERT INTO redrive.schema_migration VALUES (57, 'order_names', '0355c4df9e82a67bc64c0680b8e0bd51a1edc7d56b7fb85502deb68fa197c386', false, 1799041655143009);
+INSERT INTO redrive.schema_migration VALUES (58, 'alerts', '509cba451d41f140c5cc74dba4078dfbfc10802c2373df43d75854e8b3628da8', false, 1799041655144414);
+INSERT INTO redrive.schema_migration VALUES (59, 'depth_indexes', '837dd8768a4cd1c06d2dd048e88b68c10bd31c2f3c51832f69d1c9dc046c2d41', false, 1799041655146146);
+INSERT INTO redrive.schema_migration VALUES (60, 'shared_members', '2bc16bc58a8e6d4fa8c25407d270e7a13944873a483c8bbe3f613e54af2dcc45', false, 1799041655148229);
+INSERT INTO redrive.schema_migration VALUES (61, 'reservations', '1f29aa1db9dc789bc1f1ab93688f2075d6933b4294d2a17fae6bcc34ea4e9789', false, 1799041655149442);
+INSERT INTO redrive.schema_migration VALUES (62, 'endpoint_backlogs', 'bd0801221f20c645519334caea58bc920ac68471968761e55d38df5117f18d8e', false, 1799041655149665);
+INSERT INTO redrive.schema_migration VALUES (63, 'foreign_tasks', '4cce65e1509a4679733a42bfb389d4ff1738d3d7ad6d8cd8fdc1aa75ed01f9b3', false, 1799041655154232);
+INSERT INTO redrive.schema_migration VALUES (64, 'replay_watches', '33bc944d3fc44f24bb05086f11cbcd3154270230778a4385790842dbff2e2e55', false, 1799041655154607);
+INSERT INTO redrive.schema_migration VALUES (65, 'tenant_erasure', '476da8ba1eaade613c70817d10e62c1dc5f8266aa1c79d0f1fd5d35ba6c75673', false, 1799041655159212);
+INSERT INTO redrive.schema_migration VALUES (66, 'erased_excerpts', '116a2cdaacb131699c675b9d64d7b828f3509edf17e22d0f4a997af4b346d237', false, 1799041655159980);
+INSERT INTO redrive.schema_migration VALUES (67, 'erased_previews', '34da81bb133a731f4b8db41f53c94fb4ebed3a9ed8b4ff557b02620fe2bcb44e', false, 1799041655160715);
+INSERT INTO redrive.schema_migration VALUES (68, 'erasure_indexes', 'b74455caa13cc00ac93d8f900eafeacdaa26b60d4a1fa8a9bc58a4ec61289cd1', false, 1799041655165515);
+INSERT INTO redrive.schema_migration VALUES (69, 'armed_watches', '0fa32890e9cd357bb9291711ab6bb43795b1f5dca73cc0d1b3d4f235c29c0738', false, 1799041655167077);
+INSERT INTO redrive.schema_migration VALUES (70, 'watched_members', 'e4f32135c4b56134bd152d09d9c347f99bf96187d6e6cd68fd3d67bd3255a11d', false, 1799041655167673);
+INSERT INTO redrive.schema_migration VALUES (71, 'watched_dead_letters', 'ab81bab1f23e6be086e9e65c8f986706d4bcb3b4da2adf04d8b4a4dd7d034738', false, 1799041655168104);
+INSERT INTO redrive.schema_migration VALUES (72, 'parking', '4660d4aebddfd5f54b5a4fd93301cd326cdb5b3aa376f93d7adb4207984e1f07', false, 1799041655177939);
+INSERT INTO redrive.schema_migration VALUES (73, 'parking_limits', 'c5bc64e8e026923fadebead749ceb6587e27bd4216a6d05ec84e859f742db1a0', false, 1799041655180081);
+INSERT INTO redrive.schema_migration VALUES (74, 'event_options', 'b65a0f0629674402672fff3eb2807abffa9e79fb30484a6553dc1bec9c8a011a', false, 1799041655180625);
+INSERT INTO redrive.schema_migration VALUES (75, 'event_schedules', '98493937bff3dcdc79de5ba0532e57f9ccdedb827b5d1f1970d776154e0e9822', false, 1799041655181054);
+INSERT INTO redrive.schema_migration VALUES (76, 'open_batches', '430345d38fcbcde73be59a4baf766eee93cb01e304d8b24cb1423e1a17ee0f06', false, 1799041655182147);
+INSERT INTO redrive.schema_migration VALUES (77, 'breaker_evidence', '2702f1f7b029cccce6e71a226ba4c7e674ecdc9f338d0e559f6a79ff40fec5e3', false, 1799041655183946);
+INSERT INTO redrive.schema_migration VALUES (78, 'pending_gaps', '9d85b65d65b0492b5d4581e2873ee3e59209dfde9f9b89b64d95f99d5b4ee728', false, 1799041655184107);
+INSERT INTO redrive.schema_migration VALUES (79, 'internal_destinations', '5af297b0bf619d282d31886a5bbbe4e0be5c96e3caf514771ca3fe570495dfec', false, 1799041655185234);
+INSERT INTO redrive.schema_migration VALUES (80, 'version_schemas', '3f9d77a5e843c28447ecc79c9536a00a5a7b3d65b59a27104db330145d56d791', false, 1799041655188870);
+INSERT INTO redrive.schema_migration VALUES (81, 'event_type_uses', '666c43af1bfc08aae869f578d2187033b09a376555ad6edf9d6b0f12b45cd030', false, 1799041655195888);
+INSERT INTO redrive.schema_migration VALUES (82, 'past_event_type_uses', 'fa00026511eb59f4b77506820bcd12002f90332f1719d1ce9cb2883d3083e6d7', false, 1799041655199412);
+INSERT INTO redrive.schema_migration VALUES (83, 'private_type_guard', 'ecfa72d3de8269514a7935a7b8ca9d5c2e9e375b48fea84f2a1249749125ec1c', false, 1799041655199724);
+INSERT INTO redrive.schema_migration VALUES (84, 'acknowledgements', 'e77038bb49109dd031a30d7dee675743c31522b5e2102865133cdb59d2fe1f48', false, 1799041655201092);
+INSERT INTO redrive.schema_migration VALUES (85, 'failing_work', '940ed04dd950247badb055f631bc4f78357e9e5bd25de11433e85da6484a3fb1', false, 1799041655206161);
+INSERT INTO redrive.schema_migration VALUES (86, 'permit_waiters', 'd2d93966738e79b3fca927ea5648ebbad60746ab9c807841f0748ba2bf69c375', false, 1799041655208292);
+INSERT INTO redrive.schema_migration VALUES (87, 'portal_role', '2c770e22ae9c24d72ca339ca3eef6a388d0b60f9d86bb8a23ec462e21c37cf6d', false, 1799041655208806);
+INSERT INTO redrive.schema_migration VALUES (88, 'repeat_index', '92813f6fcf2f998f7674a1c14e819ac52078f8d5ebf62b539ad8363c5549ccae', false, 1799041655211360);
+INSERT INTO redrive.schema_migration VALUES (89, 'reason_codes', 'ac6f7e88699fd9a97a3f439cc9171f3da1583d32c1b1cfb9ea980c9c1dad1882', false, 1799041655212153);
+INSERT INTO redrive.schema_migration VALUES (90, 'inherited_limits', '103eba1cee675338c036af871b220b3a1e21d679a39ffcf82d58506115765444', false, 1799041655213228);
+INSERT INTO redrive.schema_migration VALUES (91, 'schedule_watch', '3c81836a02e23f2000d34bbbfcb967f6afb35011ff026ccf3b9538c8a98bffd6', false, 1799041655213675);
+INSERT INTO redrive.schema_migration VALUES (92, 'expected_causes', '556f763c245ff9cb81cffed45ee46132a46762a22307f306b1b908b14b5e9c4d', false, 1799041655218212);
+INSERT INTO redrive.schema_migration VALUES (93, 'checkpoints', '78a5e61befc4f8462987db7cc15945a6995a26bddd31207817b7696ed1f71161', false, 1799041655220963);
+INSERT INTO redrive.schema_migration VALUES (94, 'halted_replays', '2ff80c7aedcbe53a07a03663f846e3d3dce0bf7211e2a0996e21315d3446f4fb', false, 1799041655221627);
+INSERT INTO redrive.schema_migration VALUES (0, '0.10.0', '3dc886c72dfc91e83cc5c46122bb245304d31fb7f14b79b85d4bf51971277f42', false, 1799041655248541);
 
 
 --
@@ -9106,9 +9106,9 @@ INSERT INTO redrive.schema_migration VALUES (0, '0.10.0', '3dc886c72dfc91e83cc5c
 -- Data for Name: subscription; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.subscription VALUES ('dst_2akz25kzhtrdzq145fwdyvhc2s', 'jobs.**');
-INSERT INTO redrive.subscription VALUES ('dst_2akz25kzhtrdzq145fwdyvhc2s', 'redrive.job.dead');
-INSERT INTO redrive.subscription VALUES ('dst_2bzwnykzzft5td3dggnhngyrhf', 'pages.**');
+INSERT INTO redrive.subscription VALUES ('dst_5cmmjea6y037za7813cxhq4hvw', 'jobs.**');
+INSERT INTO redrive.subscription VALUES ('dst_5cmmjea6y037za7813cxhq4hvw', 'redrive.job.dead');
+INSERT INTO redrive.subscription VALUES ('dst_5hph8wfkj02kcrs3q7ygn4481m', 'pages.**');
 
 
 --
@@ -9121,49 +9121,49 @@ INSERT INTO redrive.subscription VALUES ('dst_2bzwnykzzft5td3dggnhngyrhf', 'page
 -- Data for Name: tenant_minute; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.tenant_minute VALUES (1798990260000000, 2, 'acme', 2, 280446, 247350);
-INSERT INTO redrive.tenant_minute VALUES (1798990260000000, 3, 'initech', 2, 431251, 324718);
-INSERT INTO redrive.tenant_minute VALUES (1798990260000000, 4, 'acme', 1, 214043, 214043);
-INSERT INTO redrive.tenant_minute VALUES (1798990260000000, 5, 'initech', 1, 192789, 192789);
-INSERT INTO redrive.tenant_minute VALUES (1798990260000000, 6, 'acme', 1, 31764719611509, 31764719611509);
-INSERT INTO redrive.tenant_minute VALUES (1798990320000000, 7, 'initech', 1, 31764720625202, 31764720625202);
-INSERT INTO redrive.tenant_minute VALUES (1798990320000000, 8, 'acme', 1, 217030, 217030);
-INSERT INTO redrive.tenant_minute VALUES (1798990320000000, 9, 'acme', 1, 166564, 166564);
-INSERT INTO redrive.tenant_minute VALUES (1798990320000000, 10, 'acme', 1, 123542, 123542);
-INSERT INTO redrive.tenant_minute VALUES (1798990320000000, 11, 'initech', 1, 253295, 253295);
-INSERT INTO redrive.tenant_minute VALUES (1798990320000000, 12, 'initech', 1, 209806, 209806);
-INSERT INTO redrive.tenant_minute VALUES (1798990320000000, 13, 'initech', 1, 126581, 126581);
-INSERT INTO redrive.tenant_minute VALUES (1798990320000000, 14, 'redrive.no-tenant', 1, 249187, 249187);
-INSERT INTO redrive.tenant_minute VALUES (1798990320000000, 14, 'acme', 1, 478225, 478225);
-INSERT INTO redrive.tenant_minute VALUES (1798990320000000, 15, 'acme', 1, 166655, 166655);
-INSERT INTO redrive.tenant_minute VALUES (1798990320000000, 16, 'acme', 2, 159521, 123743);
-INSERT INTO redrive.tenant_minute VALUES (1798990320000000, 20, 'globex', 1, 159048, 159048);
+INSERT INTO redrive.tenant_minute VALUES (1799041620000000, 2, 'acme', 2, 450196, 343925);
+INSERT INTO redrive.tenant_minute VALUES (1799041620000000, 3, 'initech', 2, 386315, 286977);
+INSERT INTO redrive.tenant_minute VALUES (1799041620000000, 4, 'acme', 1, 222391, 222391);
+INSERT INTO redrive.tenant_minute VALUES (1799041620000000, 5, 'initech', 1, 282135, 282135);
+INSERT INTO redrive.tenant_minute VALUES (1799041620000000, 6, 'acme', 1, 31816067258167, 31816067258167);
+INSERT INTO redrive.tenant_minute VALUES (1799041620000000, 7, 'initech', 1, 31816068914177, 31816068914177);
+INSERT INTO redrive.tenant_minute VALUES (1799041620000000, 8, 'acme', 1, 249420, 249420);
+INSERT INTO redrive.tenant_minute VALUES (1799041620000000, 9, 'acme', 1, 183029, 183029);
+INSERT INTO redrive.tenant_minute VALUES (1799041620000000, 10, 'acme', 1, 201293, 201293);
+INSERT INTO redrive.tenant_minute VALUES (1799041620000000, 11, 'initech', 1, 329869, 329869);
+INSERT INTO redrive.tenant_minute VALUES (1799041620000000, 12, 'initech', 1, 311990, 311990);
+INSERT INTO redrive.tenant_minute VALUES (1799041620000000, 13, 'initech', 1, 185180, 185180);
+INSERT INTO redrive.tenant_minute VALUES (1799041680000000, 14, 'redrive.no-tenant', 1, 415540, 415540);
+INSERT INTO redrive.tenant_minute VALUES (1799041680000000, 14, 'acme', 1, 771461, 771461);
+INSERT INTO redrive.tenant_minute VALUES (1799041680000000, 15, 'acme', 1, 218720, 218720);
+INSERT INTO redrive.tenant_minute VALUES (1799041680000000, 16, 'acme', 2, 279057, 211305);
+INSERT INTO redrive.tenant_minute VALUES (1799041680000000, 20, 'globex', 1, 387228, 387228);
 
 
 --
 -- Data for Name: tenant_occurrence; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.tenant_occurrence VALUES ('acme', 'yearly', 1767225600000000, 'run', 1798990319453270, 7);
-INSERT INTO redrive.tenant_occurrence VALUES ('initech', 'yearly', 1767225600000000, 'run', 1798990320506234, 8);
+INSERT INTO redrive.tenant_occurrence VALUES ('acme', 'yearly', 1767225600000000, 'run', 1799041667016826, 7);
+INSERT INTO redrive.tenant_occurrence VALUES ('initech', 'yearly', 1767225600000000, 'run', 1799041668587405, 8);
 
 
 --
 -- Data for Name: tenant_schedule; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.tenant_schedule VALUES ('acme', 'yearly', 'report', '0 0 1 1 *', '{}', 'latest', 86400000000, 'buffer_one', 0, 3207124962982717141, 1798990319435232, 1830297600000000, 1830297600000000, 7, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.tenant_schedule VALUES ('initech', 'yearly', 'report', '0 0 1 1 *', '{}', 'latest', 86400000000, 'buffer_one', 0, 487700889241988316, 1798990320493375, 1830297600000000, 1830297600000000, 8, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.tenant_schedule VALUES ('acme', 'yearly', 'report', '0 0 1 1 *', '{}', 'latest', 86400000000, 'buffer_one', 0, 723132684496685029, 1799041667002947, 1830297600000000, 1830297600000000, 7, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.tenant_schedule VALUES ('initech', 'yearly', 'report', '0 0 1 1 *', '{}', 'latest', 86400000000, 'buffer_one', 0, 4464340593934485057, 1799041668546768, 1830297600000000, 1830297600000000, 8, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
 
 
 --
 -- Data for Name: transition; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (1, 9, 1798990322355079, 1, 0, 'cancelled', NULL, 'library', 'wrong status', NULL, 'other');
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (2, 12, 1798990324182779, 1, 0, 'cancelled', NULL, 'services', 'wrong status', NULL, 'other');
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (3, 19, 1798990329987031, 0, 0, 'held', 'operator', 'redrive', 'a live row has the same upload(path)', NULL, 'other');
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (4, 19, 1798990329987031, 0, 0, 'cancelled', NULL, 'redrive', 'skipped, because a live row has the same upload(path)', NULL, 'other');
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (1, 9, 1799041670823605, 1, 0, 'cancelled', NULL, 'library', 'wrong status', NULL, 'other');
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (2, 12, 1799041673811457, 1, 0, 'cancelled', NULL, 'services', 'wrong status', NULL, 'other');
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (3, 19, 1799041682566354, 0, 0, 'held', 'operator', 'redrive', 'a live row has the same upload(path)', NULL, 'other');
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (4, 19, 1799041682566354, 0, 0, 'cancelled', NULL, 'redrive', 'skipped, because a live row has the same upload(path)', NULL, 'other');
 
 
 --
@@ -9176,204 +9176,203 @@ INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (4, 19, 1798990329
 -- Data for Name: work_counter; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.work_counter VALUES ('attempts', 'export', '', 'delivered ok', 2, 1, 1798990314181687);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'delivered ok', 2, 1, 1798990314181687);
-INSERT INTO redrive.work_counter VALUES ('completion', 'export', '', '1', 2, 1, 1798990314181687);
-INSERT INTO redrive.work_counter VALUES ('completion', 'export', '', 'sum', 2, 295018, 1798990314181687);
-INSERT INTO redrive.work_counter VALUES ('completion', 'mail', '', '1', 2, 1, 1798990314181687);
-INSERT INTO redrive.work_counter VALUES ('completion', 'mail', '', 'sum', 2, 39431, 1798990314181687);
-INSERT INTO redrive.work_counter VALUES ('duration', 'export', '', '0.05', 2, 1, 1798990314181687);
-INSERT INTO redrive.work_counter VALUES ('duration', 'export', '', 'sum', 2, 47668, 1798990314181687);
-INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', '0.05', 2, 1, 1798990314181687);
-INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', 'sum', 2, 6335, 1798990314181687);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.05', 2, 1, 1798990314181687);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'export', '', '', 2, 0, 1798990314181687);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'mail', '', '', 2, 0, 1798990314181687);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'export', '', 'delivered ok', 3, 1, 1798990315732835);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'delivered ok', 3, 1, 1798990315732835);
-INSERT INTO redrive.work_counter VALUES ('completion', 'export', '', '1', 3, 1, 1798990315732835);
-INSERT INTO redrive.work_counter VALUES ('completion', 'export', '', 'sum', 3, 394855, 1798990315732835);
-INSERT INTO redrive.work_counter VALUES ('completion', 'mail', '', '1', 3, 1, 1798990315732835);
-INSERT INTO redrive.work_counter VALUES ('completion', 'mail', '', 'sum', 3, 106815, 1798990315732835);
-INSERT INTO redrive.work_counter VALUES ('duration', 'export', '', '0.1', 3, 1, 1798990315732835);
-INSERT INTO redrive.work_counter VALUES ('duration', 'export', '', 'sum', 3, 70137, 1798990315732835);
-INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', '0.05', 3, 1, 1798990315732835);
-INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', 'sum', 3, 282, 1798990315732835);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.25', 3, 1, 1798990315732835);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'permanent rejected', 4, 1, 1798990316863414);
-INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', '0.05', 4, 1, 1798990316863414);
-INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', 'sum', 4, 1877, 1798990316863414);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'permanent rejected', 5, 1, 1798990317756868);
-INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', '0.05', 5, 1, 1798990317756868);
-INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', 'sum', 5, 2034, 1798990317756868);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'report', '', 'delivered ok', 6, 1, 1798990319770360);
-INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', '1', 6, 1, 1798990319770360);
-INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', 'sum', 6, 145050, 1798990319770360);
-INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', '0.05', 6, 1, 1798990319770360);
-INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', 'sum', 6, 741, 1798990319770360);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '+Inf', 6, 1, 1798990319770360);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'report', '', '', 6, 0, 1798990319770360);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'report', '', 'delivered ok', 7, 1, 1798990320770744);
-INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', '1', 7, 1, 1798990320770744);
-INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', 'sum', 7, 117571, 1798990320770744);
-INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', '0.05', 7, 1, 1798990320770744);
-INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', 'sum', 7, 1232, 1798990320770744);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '+Inf', 7, 1, 1798990320770744);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'http/jobs.other_status', 'dst_2akz25kzhtrdzq145fwdyvhc2s', 'unknown bad_response', 0, 1, 1798990322195923);
-INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.other_status', 'dst_2akz25kzhtrdzq145fwdyvhc2s', '0.05', 0, 1, 1798990322195923);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.25', 2, 2, 1798990322965342);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 2, 403988, 1798990322965342);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '1', 3, 2, 1798990323941102);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 3, 684546, 1798990323941102);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.25', 5, 2, 1798990324860361);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 5, 319370, 1798990324860361);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 6, 31764720338921, 1798990328279586);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 7, 31764720791857, 1798990329130274);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.25', 4, 3, 1798990334859278);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 4, 582897, 1798990334859278);
-INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.other_status', 'dst_2akz25kzhtrdzq145fwdyvhc2s', 'sum', 0, 17357, 1798990322195923);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'http/jobs.other_status', 'dst_2akz25kzhtrdzq145fwdyvhc2s', '', 0, 0, 1798990322195923);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'http/jobs.sync', 'dst_2akz25kzhtrdzq145fwdyvhc2s', 'delivered ok', 1, 1, 1798990322638431);
-INSERT INTO redrive.work_counter VALUES ('completion', 'http/jobs.sync', '', '1', 1, 1, 1798990322638431);
-INSERT INTO redrive.work_counter VALUES ('completion', 'http/jobs.sync', '', 'sum', 1, 176395, 1798990322638431);
-INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.sync', 'dst_2akz25kzhtrdzq145fwdyvhc2s', '0.05', 1, 1, 1798990322638431);
-INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.sync', 'dst_2akz25kzhtrdzq145fwdyvhc2s', 'sum', 1, 9831, 1798990322638431);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.25', 1, 1, 1798990322638431);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 1, 166564, 1798990322638431);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'http/jobs.sync', 'dst_2akz25kzhtrdzq145fwdyvhc2s', '', 1, 0, 1798990322638431);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'http/pages.render', 'dst_2bzwnykzzft5td3dggnhngyrhf', 'delivered ok', 2, 1, 1798990322965342);
-INSERT INTO redrive.work_counter VALUES ('completion', 'http/pages.render', '', '1', 2, 1, 1798990322965342);
-INSERT INTO redrive.work_counter VALUES ('completion', 'http/pages.render', '', 'sum', 2, 134799, 1798990322965342);
-INSERT INTO redrive.work_counter VALUES ('duration', 'http/pages.render', 'dst_2bzwnykzzft5td3dggnhngyrhf', '0.05', 2, 1, 1798990322965342);
-INSERT INTO redrive.work_counter VALUES ('duration', 'http/pages.render', 'dst_2bzwnykzzft5td3dggnhngyrhf', 'sum', 2, 11257, 1798990322965342);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'http/pages.render', 'dst_2bzwnykzzft5td3dggnhngyrhf', '', 2, 0, 1798990322965342);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'http/jobs.other_status', 'dst_2akz25kzhtrdzq145fwdyvhc2s', 'unknown bad_response', 3, 1, 1798990323941102);
-INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.other_status', 'dst_2akz25kzhtrdzq145fwdyvhc2s', '0.05', 3, 1, 1798990323941102);
-INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.other_status', 'dst_2akz25kzhtrdzq145fwdyvhc2s', 'sum', 3, 17457, 1798990323941102);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'http/jobs.sync', 'dst_2akz25kzhtrdzq145fwdyvhc2s', 'delivered ok', 4, 1, 1798990324506628);
-INSERT INTO redrive.work_counter VALUES ('completion', 'http/jobs.sync', '', '1', 4, 1, 1798990324506628);
-INSERT INTO redrive.work_counter VALUES ('completion', 'http/jobs.sync', '', 'sum', 4, 223116, 1798990324506628);
-INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.sync', 'dst_2akz25kzhtrdzq145fwdyvhc2s', '0.05', 4, 1, 1798990324506628);
-INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.sync', 'dst_2akz25kzhtrdzq145fwdyvhc2s', 'sum', 4, 13310, 1798990324506628);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'http/pages.render', 'dst_2bzwnykzzft5td3dggnhngyrhf', 'delivered ok', 5, 1, 1798990324860361);
-INSERT INTO redrive.work_counter VALUES ('completion', 'http/pages.render', '', '1', 5, 1, 1798990324860361);
-INSERT INTO redrive.work_counter VALUES ('completion', 'http/pages.render', '', 'sum', 5, 139122, 1798990324860361);
-INSERT INTO redrive.work_counter VALUES ('duration', 'http/pages.render', 'dst_2bzwnykzzft5td3dggnhngyrhf', '0.05', 5, 1, 1798990324860361);
-INSERT INTO redrive.work_counter VALUES ('duration', 'http/pages.render', 'dst_2bzwnykzzft5td3dggnhngyrhf', 'sum', 5, 12541, 1798990324860361);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'cleanup', 'notes', 'delivered ok', 6, 2, 1798990328279586);
-INSERT INTO redrive.work_counter VALUES ('completion', 'cleanup', '', '1', 6, 2, 1798990328279586);
-INSERT INTO redrive.work_counter VALUES ('completion', 'cleanup', '', 'sum', 6, 886080, 1798990328279586);
-INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'notes', '0.1', 6, 1, 1798990328279586);
-INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'notes', '0.25', 6, 1, 1798990328279586);
-INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'notes', 'sum', 6, 158668, 1798990328279586);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.25', 6, 1, 1798990328279586);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '1', 6, 1, 1798990328279586);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'cleanup', 'notes', '', 6, 0, 1798990328279586);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'cleanup', 'contacts', 'delivered ok', 7, 1, 1798990329130274);
-INSERT INTO redrive.work_counter VALUES ('completion', 'cleanup', '', '1', 7, 1, 1798990329130274);
-INSERT INTO redrive.work_counter VALUES ('completion', 'cleanup', '', 'sum', 7, 242711, 1798990329130274);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.25', 0, 2, 1798990330163401);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 0, 376551, 1798990330163401);
-INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'contacts', '0.1', 7, 1, 1798990329130274);
-INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'contacts', 'sum', 7, 76056, 1798990329130274);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.25', 7, 1, 1798990329130274);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'cleanup', 'contacts', '', 7, 0, 1798990329130274);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'cleanup', 'uploads', 'delivered ok', 0, 1, 1798990330163401);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'remove-file', '', 'delivered ok', 0, 1, 1798990330163401);
-INSERT INTO redrive.work_counter VALUES ('completion', 'cleanup', '', '1', 0, 1, 1798990330163401);
-INSERT INTO redrive.work_counter VALUES ('completion', 'cleanup', '', 'sum', 0, 212314, 1798990330163401);
-INSERT INTO redrive.work_counter VALUES ('completion', 'remove-file', '', '1', 0, 1, 1798990330163401);
-INSERT INTO redrive.work_counter VALUES ('completion', 'remove-file', '', 'sum', 0, 36073, 1798990330163401);
-INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'uploads', '0.1', 0, 1, 1798990330163401);
-INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'uploads', 'sum', 0, 88571, 1798990330163401);
-INSERT INTO redrive.work_counter VALUES ('duration', 'remove-file', '', '0.05', 0, 1, 1798990330163401);
-INSERT INTO redrive.work_counter VALUES ('duration', 'remove-file', '', 'sum', 0, 295, 1798990330163401);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.05', 0, 1, 1798990330163401);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'cleanup', 'uploads', '', 0, 0, 1798990330163401);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'remove-file', '', '', 0, 0, 1798990330163401);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'export', '', 'retryable shutdown', 4, 1, 1798990334859278);
-INSERT INTO redrive.work_counter VALUES ('duration', 'export', '', '0.05', 4, 1, 1798990334859278);
-INSERT INTO redrive.work_counter VALUES ('duration', 'export', '', 'sum', 4, 9920, 1798990334859278);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'export', '', 'delivered ok', 2, 1, 1799041660215136);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'delivered ok', 2, 1, 1799041660215136);
+INSERT INTO redrive.work_counter VALUES ('completion', 'export', '', '1', 2, 1, 1799041660215136);
+INSERT INTO redrive.work_counter VALUES ('completion', 'export', '', 'sum', 2, 389673, 1799041660215136);
+INSERT INTO redrive.work_counter VALUES ('completion', 'mail', '', '1', 2, 1, 1799041660215136);
+INSERT INTO redrive.work_counter VALUES ('completion', 'mail', '', 'sum', 2, 108555, 1799041660215136);
+INSERT INTO redrive.work_counter VALUES ('duration', 'export', '', '0.05', 2, 1, 1799041660215136);
+INSERT INTO redrive.work_counter VALUES ('duration', 'export', '', 'sum', 2, 45748, 1799041660215136);
+INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', '0.05', 2, 1, 1799041660215136);
+INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', 'sum', 2, 2284, 1799041660215136);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '1', 2, 1, 1799041660215136);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'export', '', '', 2, 0, 1799041660215136);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'mail', '', '', 2, 0, 1799041660215136);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'export', '', 'delivered ok', 3, 1, 1799041661777204);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'delivered ok', 3, 1, 1799041661777204);
+INSERT INTO redrive.work_counter VALUES ('completion', 'export', '', '1', 3, 1, 1799041661777204);
+INSERT INTO redrive.work_counter VALUES ('completion', 'export', '', 'sum', 3, 327992, 1799041661777204);
+INSERT INTO redrive.work_counter VALUES ('completion', 'mail', '', '1', 3, 1, 1799041661777204);
+INSERT INTO redrive.work_counter VALUES ('completion', 'mail', '', 'sum', 3, 99719, 1799041661777204);
+INSERT INTO redrive.work_counter VALUES ('duration', 'export', '', '0.05', 3, 1, 1799041661777204);
+INSERT INTO redrive.work_counter VALUES ('duration', 'export', '', 'sum', 3, 41015, 1799041661777204);
+INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', '0.05', 3, 1, 1799041661777204);
+INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', 'sum', 3, 381, 1799041661777204);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.25', 3, 1, 1799041661777204);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'permanent rejected', 4, 1, 1799041663322600);
+INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', '0.05', 4, 1, 1799041663322600);
+INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', 'sum', 4, 3468, 1799041663322600);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.25', 4, 1, 1799041663322600);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'permanent rejected', 5, 1, 1799041664531769);
+INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', '0.05', 5, 1, 1799041664531769);
+INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', 'sum', 5, 7424, 1799041664531769);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '1', 5, 1, 1799041664531769);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'report', '', 'delivered ok', 6, 1, 1799041667516592);
+INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', '1', 6, 1, 1799041667516592);
+INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', 'sum', 6, 240517, 1799041667516592);
+INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', '0.05', 6, 1, 1799041667516592);
+INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', 'sum', 6, 3999, 1799041667516592);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '+Inf', 6, 1, 1799041667516592);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'report', '', '', 6, 0, 1799041667516592);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'report', '', 'delivered ok', 7, 1, 1799041669134534);
+INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', '1', 7, 1, 1799041669134534);
+INSERT INTO redrive.work_counter VALUES ('completion', 'report', '', 'sum', 7, 317295, 1799041669134534);
+INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', '0.05', 7, 1, 1799041669134534);
+INSERT INTO redrive.work_counter VALUES ('duration', 'report', '', 'sum', 7, 1200, 1799041669134534);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '+Inf', 7, 1, 1799041669134534);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'http/jobs.other_status', 'dst_5cmmjea6y037za7813cxhq4hvw', 'unknown bad_response', 0, 1, 1799041670675880);
+INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.other_status', 'dst_5cmmjea6y037za7813cxhq4hvw', '0.05', 0, 1, 1799041670675880);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.25', 2, 2, 1799041671778374);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 2, 651489, 1799041671778374);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '1', 3, 2, 1799041673342563);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 3, 716184, 1799041673342563);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 5, 467315, 1799041674868998);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 6, 31816068445168, 1799041680278224);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 7, 31816069132897, 1799041681315614);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 4, 921609, 1799041691348236);
+INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.other_status', 'dst_5cmmjea6y037za7813cxhq4hvw', 'sum', 0, 15048, 1799041670675880);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'http/jobs.other_status', 'dst_5cmmjea6y037za7813cxhq4hvw', '', 0, 0, 1799041670675880);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'http/jobs.sync', 'dst_5cmmjea6y037za7813cxhq4hvw', 'delivered ok', 1, 1, 1799041671157462);
+INSERT INTO redrive.work_counter VALUES ('completion', 'http/jobs.sync', '', '1', 1, 1, 1799041671157462);
+INSERT INTO redrive.work_counter VALUES ('completion', 'http/jobs.sync', '', 'sum', 1, 201033, 1799041671157462);
+INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.sync', 'dst_5cmmjea6y037za7813cxhq4hvw', '0.05', 1, 1, 1799041671157462);
+INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.sync', 'dst_5cmmjea6y037za7813cxhq4hvw', 'sum', 1, 18004, 1799041671157462);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.25', 1, 1, 1799041671157462);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 1, 183029, 1799041671157462);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'http/jobs.sync', 'dst_5cmmjea6y037za7813cxhq4hvw', '', 1, 0, 1799041671157462);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'http/pages.render', 'dst_5hph8wfkj02kcrs3q7ygn4481m', 'delivered ok', 2, 1, 1799041671778374);
+INSERT INTO redrive.work_counter VALUES ('completion', 'http/pages.render', '', '1', 2, 1, 1799041671778374);
+INSERT INTO redrive.work_counter VALUES ('completion', 'http/pages.render', '', 'sum', 2, 214819, 1799041671778374);
+INSERT INTO redrive.work_counter VALUES ('duration', 'http/pages.render', 'dst_5hph8wfkj02kcrs3q7ygn4481m', '0.05', 2, 1, 1799041671778374);
+INSERT INTO redrive.work_counter VALUES ('duration', 'http/pages.render', 'dst_5hph8wfkj02kcrs3q7ygn4481m', 'sum', 2, 13526, 1799041671778374);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'http/pages.render', 'dst_5hph8wfkj02kcrs3q7ygn4481m', '', 2, 0, 1799041671778374);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'http/jobs.other_status', 'dst_5cmmjea6y037za7813cxhq4hvw', 'unknown bad_response', 3, 1, 1799041673342563);
+INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.other_status', 'dst_5cmmjea6y037za7813cxhq4hvw', '0.05', 3, 1, 1799041673342563);
+INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.other_status', 'dst_5cmmjea6y037za7813cxhq4hvw', 'sum', 3, 19883, 1799041673342563);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'http/jobs.sync', 'dst_5cmmjea6y037za7813cxhq4hvw', 'delivered ok', 4, 1, 1799041674351486);
+INSERT INTO redrive.work_counter VALUES ('completion', 'http/jobs.sync', '', '1', 4, 1, 1799041674351486);
+INSERT INTO redrive.work_counter VALUES ('completion', 'http/jobs.sync', '', 'sum', 4, 331781, 1799041674351486);
+INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.sync', 'dst_5cmmjea6y037za7813cxhq4hvw', '0.05', 4, 1, 1799041674351486);
+INSERT INTO redrive.work_counter VALUES ('duration', 'http/jobs.sync', 'dst_5cmmjea6y037za7813cxhq4hvw', 'sum', 4, 19791, 1799041674351486);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'http/pages.render', 'dst_5hph8wfkj02kcrs3q7ygn4481m', 'delivered ok', 5, 1, 1799041674868998);
+INSERT INTO redrive.work_counter VALUES ('completion', 'http/pages.render', '', '1', 5, 1, 1799041674868998);
+INSERT INTO redrive.work_counter VALUES ('completion', 'http/pages.render', '', 'sum', 5, 200526, 1799041674868998);
+INSERT INTO redrive.work_counter VALUES ('duration', 'http/pages.render', 'dst_5hph8wfkj02kcrs3q7ygn4481m', '0.05', 5, 1, 1799041674868998);
+INSERT INTO redrive.work_counter VALUES ('duration', 'http/pages.render', 'dst_5hph8wfkj02kcrs3q7ygn4481m', 'sum', 5, 15346, 1799041674868998);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.25', 5, 1, 1799041674868998);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'cleanup', 'notes', 'delivered ok', 6, 2, 1799041680278224);
+INSERT INTO redrive.work_counter VALUES ('completion', 'cleanup', '', '1', 6, 2, 1799041680278224);
+INSERT INTO redrive.work_counter VALUES ('completion', 'cleanup', '', 'sum', 6, 1462022, 1799041680278224);
+INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'notes', '0.25', 6, 2, 1799041680278224);
+INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'notes', 'sum', 6, 275021, 1799041680278224);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '1', 6, 2, 1799041680278224);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'cleanup', 'notes', '', 6, 0, 1799041680278224);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'cleanup', 'contacts', 'delivered ok', 7, 1, 1799041681315614);
+INSERT INTO redrive.work_counter VALUES ('completion', 'cleanup', '', '1', 7, 1, 1799041681315614);
+INSERT INTO redrive.work_counter VALUES ('completion', 'cleanup', '', 'sum', 7, 326039, 1799041681315614);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.25', 0, 3, 1799041682828093);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 0, 528477, 1799041682828093);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '1', 4, 2, 1799041691348236);
+INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'contacts', '0.25', 7, 1, 1799041681315614);
+INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'contacts', 'sum', 7, 107319, 1799041681315614);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.25', 7, 1, 1799041681315614);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'cleanup', 'contacts', '', 7, 0, 1799041681315614);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'cleanup', 'uploads', 'delivered ok', 0, 1, 1799041682828093);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'remove-file', '', 'delivered ok', 0, 1, 1799041682828093);
+INSERT INTO redrive.work_counter VALUES ('completion', 'cleanup', '', '1', 0, 1, 1799041682828093);
+INSERT INTO redrive.work_counter VALUES ('completion', 'cleanup', '', 'sum', 0, 372475, 1799041682828093);
+INSERT INTO redrive.work_counter VALUES ('completion', 'remove-file', '', '1', 0, 1, 1799041682828093);
+INSERT INTO redrive.work_counter VALUES ('completion', 'remove-file', '', 'sum', 0, 68129, 1799041682828093);
+INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'uploads', '0.25', 0, 1, 1799041682828093);
+INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'uploads', 'sum', 0, 161170, 1799041682828093);
+INSERT INTO redrive.work_counter VALUES ('duration', 'remove-file', '', '0.05', 0, 1, 1799041682828093);
+INSERT INTO redrive.work_counter VALUES ('duration', 'remove-file', '', 'sum', 0, 377, 1799041682828093);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'cleanup', 'uploads', '', 0, 0, 1799041682828093);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'remove-file', '', '', 0, 0, 1799041682828093);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'export', '', 'retryable shutdown', 4, 1, 1799041691348236);
+INSERT INTO redrive.work_counter VALUES ('duration', 'export', '', '0.05', 4, 1, 1799041691348236);
+INSERT INTO redrive.work_counter VALUES ('duration', 'export', '', 'sum', 4, 11612, 1799041691348236);
 
 
 --
 -- Data for Name: worker; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (1, 13660, 1798990311050639, 1798990311286251, 1798990311286251, 'wrk_3f0cb8206fe668f8', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (2, 13755, 1798990313756803, 1798990314237091, 1798990314237091, 'wrk_b29e92d09850cb14', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (12, 14382, 1798990324303576, 1798990324596008, 1798990324596008, 'wrk_3f6a4f39789cdddb', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (3, 13862, 1798990315284559, 1798990315786389, 1798990315786389, 'wrk_a09cc8d3d616eab1', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (4, 13923, 1798990316599898, 1798990316922370, 1798990316922370, 'wrk_75a3ba3f04ce5190', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (19, 14778, 1798990332739924, 1798990332869434, 1798990332869434, 'wrk_00261c59b5181225', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (5, 13990, 1798990317551280, 1798990317805426, 1798990317805426, 'wrk_7ccb8b1dc0a56bfa', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (13, 14382, 1798990324726336, 1798990324942347, 1798990324942347, 'wrk_7ad3874453cced9c', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (6, 14090, 1798990319537169, 1798990319942905, 1798990319942905, 'wrk_d4c154bbd8e639f1', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (7, 14164, 1798990320576210, 1798990320863383, 1798990320863383, 'wrk_8c0b6b42aa0c8768', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (8, 14221, 1798990321924449, 1798990322319481, 1798990322319481, 'wrk_0e3440323fcb8ee1', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (14, 14606, 1798990327782436, 1798990328413323, 1798990328413323, 'wrk_791d6a892cb1bcad', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (9, 14221, 1798990322456190, 1798990322734063, 1798990322734063, 'wrk_f1e1bfaaf902269c', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (10, 14221, 1798990322859943, 1798990323042563, 1798990323042563, 'wrk_6eda262ead1d1f16', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (11, 14382, 1798990323674438, 1798990324094296, 1798990324094296, 'wrk_4f590afb808fcf6a', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (15, 14606, 1798990328886259, 1798990329210433, 1798990329210433, 'wrk_89b1a8eec91ea28f', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (20, 15075, 1798990334752594, 1798990334862611, 1798990334862611, 'wrk_e9dc6d6e9c3d9dfb', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (16, 14606, 1798990329669144, 1798990330203636, 1798990330203636, 'wrk_c171878bdab1f5d3', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (17, 14778, 1798990331349618, 1798990331669045, 1798990331669045, 'wrk_f71acc0daf914dec', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (18, 14778, 1798990332127790, 1798990332403287, 1798990332403287, 'wrk_01da21f073fd0a0c', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (1, 31600, 1799041656692256, 1799041657052435, 1799041657052435, 'wrk_dd5eaceb12c558eb', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (2, 31997, 1799041659760297, 1799041660279907, 1799041660279907, 'wrk_e4f440b01807e5a3', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (12, 1593, 1799041673985801, 1799041674480666, 1799041674480666, 'wrk_031cf6a640efb0c3', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (3, 32321, 1799041661322568, 1799041661847161, 1799041661847161, 'wrk_db929e67f22395c8', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (4, 32626, 1799041663050926, 1799041663418722, 1799041663418722, 'wrk_2f47f783d08c35c1', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (19, 3568, 1799041687261653, 1799041687754528, 1799041687754528, 'wrk_3deaa6f9fddd4786', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (5, 456, 1799041664240388, 1799041664620673, 1799041664620673, 'wrk_5e8dedd6eca1ebff', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (13, 1593, 1799041674692606, 1799041675007842, 1799041675007842, 'wrk_b7073ce86ab6f3dc', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (6, 924, 1799041667125314, 1799041667729884, 1799041667729884, 'wrk_7b6f27b481354535', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (7, 1079, 1799041668747939, 1799041669321743, 1799041669321743, 'wrk_38219f6c02abe892', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (8, 1263, 1799041670433535, 1799041670788109, 1799041670788109, 'wrk_5d87a8c3e41b9e17', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (14, 2342, 1799041679479140, 1799041680391954, 1799041680391954, 'wrk_e40e9684b220aa9d', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (9, 1263, 1799041670908046, 1799041671395296, 1799041671395296, 'wrk_463d86808c052329', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (10, 1263, 1799041671599137, 1799041671906603, 1799041671906603, 'wrk_5c74d81e0d64d6da', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (11, 1593, 1799041672819187, 1799041673651078, 1799041673651078, 'wrk_5add71f730f17156', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (15, 2342, 1799041681007916, 1799041681428675, 1799041681428675, 'wrk_52387aeca2451b1e', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (20, 5032, 1799041691042816, 1799041691365738, 1799041691365738, 'wrk_5cc2fb9082e59910', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (16, 2342, 1799041682050675, 1799041683016203, 1799041683016203, 'wrk_5c43289667611d4c', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (17, 3568, 1799041685044928, 1799041685595060, 1799041685595060, 'wrk_a2226c2ba6f2724c', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (18, 3568, 1799041686174341, 1799041686550053, 1799041686550053, 'wrk_3a43310630ded6df', 'shop-host', '0.10.0', '[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
 
 
 --
 -- Data for Name: worker_minute; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.worker_minute VALUES (1798990260000000, 2, 3, 1, 224, 2, 54003);
-INSERT INTO redrive.worker_minute VALUES (1798990260000000, 3, 4, 2, 3614, 2, 70419);
-INSERT INTO redrive.worker_minute VALUES (1798990260000000, 4, 2, 1, 175, 1, 1877);
-INSERT INTO redrive.worker_minute VALUES (1798990260000000, 5, 2, 1, 175, 1, 2034);
-INSERT INTO redrive.worker_minute VALUES (1798990260000000, 6, 2, 1, 233, 1, 741);
-INSERT INTO redrive.worker_minute VALUES (1798990320000000, 7, 3, 2, 3205, 1, 1232);
-INSERT INTO redrive.worker_minute VALUES (1798990320000000, 8, 3, 2, 200, 1, 17357);
-INSERT INTO redrive.worker_minute VALUES (1798990320000000, 9, 3, 2, 181, 1, 9831);
-INSERT INTO redrive.worker_minute VALUES (1798990320000000, 10, 4, 3, 168, 1, 11257);
-INSERT INTO redrive.worker_minute VALUES (1798990320000000, 11, 3, 2, 185, 1, 17457);
-INSERT INTO redrive.worker_minute VALUES (1798990320000000, 12, 4, 3, 172, 1, 13310);
-INSERT INTO redrive.worker_minute VALUES (1798990320000000, 13, 4, 3, 167, 1, 12541);
-INSERT INTO redrive.worker_minute VALUES (1798990320000000, 14, 3, 1, 341, 2, 158668);
-INSERT INTO redrive.worker_minute VALUES (1798990320000000, 15, 2, 1, 47, 1, 76056);
-INSERT INTO redrive.worker_minute VALUES (1798990320000000, 16, 6, 4, 70, 2, 88866);
-INSERT INTO redrive.worker_minute VALUES (1798990320000000, 20, 1, 0, 168, 1, 9920);
+INSERT INTO redrive.worker_minute VALUES (1799041620000000, 2, 4, 2, 995, 2, 48032);
+INSERT INTO redrive.worker_minute VALUES (1799041620000000, 3, 3, 1, 1989, 2, 41396);
+INSERT INTO redrive.worker_minute VALUES (1799041620000000, 4, 2, 1, 5648, 1, 3468);
+INSERT INTO redrive.worker_minute VALUES (1799041620000000, 5, 2, 1, 250, 1, 7424);
+INSERT INTO redrive.worker_minute VALUES (1799041620000000, 6, 3, 2, 272, 1, 3999);
+INSERT INTO redrive.worker_minute VALUES (1799041620000000, 7, 2, 1, 384, 1, 1200);
+INSERT INTO redrive.worker_minute VALUES (1799041620000000, 8, 3, 2, 264, 1, 15048);
+INSERT INTO redrive.worker_minute VALUES (1799041620000000, 9, 3, 2, 273, 1, 18004);
+INSERT INTO redrive.worker_minute VALUES (1799041620000000, 10, 4, 3, 248, 1, 13526);
+INSERT INTO redrive.worker_minute VALUES (1799041620000000, 11, 3, 2, 422, 1, 19883);
+INSERT INTO redrive.worker_minute VALUES (1799041620000000, 12, 3, 2, 483, 1, 19791);
+INSERT INTO redrive.worker_minute VALUES (1799041620000000, 13, 4, 3, 696, 1, 15346);
+INSERT INTO redrive.worker_minute VALUES (1799041680000000, 14, 3, 1, 934, 2, 275021);
+INSERT INTO redrive.worker_minute VALUES (1799041680000000, 15, 3, 2, 53, 1, 107319);
+INSERT INTO redrive.worker_minute VALUES (1799041680000000, 16, 6, 4, 311, 2, 161547);
+INSERT INTO redrive.worker_minute VALUES (1799041680000000, 20, 1, 0, 374, 1, 11612);
 
 
 --
 -- Data for Name: redrive_archive; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
 --
 
-INSERT INTO redrive_cleanup.redrive_archive VALUES (1, '6d8b822e6b69f494904a2993e1fdcc51', 'notes', 'notes:2026-01-01T00:00Z', 'redrive.no-tenant', 'note', NULL, 1, 0, 0, 0, 1801668727906333, NULL, 1801668727906333, NULL);
-INSERT INTO redrive_cleanup.redrive_archive VALUES (2, 'c68be94354b88e77f9c2b92cbc163338', 'notes', 'notes:2026-01-01T00:00Z', 'acme', 'note', NULL, 1, 0, 0, 0, 1801668728084599, NULL, 1801668728084599, NULL);
+INSERT INTO redrive_cleanup.redrive_archive VALUES (1, 'b72095b4b008f2a05b1ba8a6f665b710', 'notes', 'notes:2026-01-01T00:00Z', 'redrive.no-tenant', 'note', NULL, 1, 0, 0, 0, 1801720079690915, NULL, 1801720079690915, NULL);
+INSERT INTO redrive_cleanup.redrive_archive VALUES (2, 'fb3c2ad42884e5b51b1e72e301003561', 'notes', 'notes:2026-01-01T00:00Z', 'acme', 'note', NULL, 1, 0, 0, 0, 1801720079952791, NULL, 1801720079952791, NULL);
 
 
 --
 -- Data for Name: redrive_archive_part_data; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
 --
 
-INSERT INTO redrive_cleanup.redrive_archive_part_data VALUES ('6d8b822e6b69f494904a2993e1fdcc51', 0, '{"table": "note", "columns": ["id", "tenant_id", "created_at", "contact_id"], "types": ["integer", "text", "timestamp without time zone", "integer"], "record": [0], "link": [], "row_key": null, "upgrade redrive to read this archive": true}', '', 1648721554635448832, 'note', 'e5bbc00f-bddc-40c2-a3a6-d40c336842dd', '{id,tenant_id,created_at,contact_id}');
-INSERT INTO redrive_cleanup.redrive_archive_part_data VALUES ('c68be94354b88e77f9c2b92cbc163338', 0, '{"table": "note", "columns": ["id", "tenant_id", "created_at", "contact_id"], "types": ["integer", "text", "timestamp without time zone", "integer"], "record": [0], "link": [], "row_key": null, "upgrade redrive to read this archive": true}', '', 1648721574891101658, 'note', 'e5bbc00f-bddc-40c2-a3a6-d40c336842dd', '{id,tenant_id,created_at,contact_id}');
+INSERT INTO redrive_cleanup.redrive_archive_part_data VALUES ('b72095b4b008f2a05b1ba8a6f665b710', 0, '{"table": "note", "columns": ["id", "tenant_id", "created_at", "contact_id"], "types": ["integer", "text", "timestamp without time zone", "integer"], "record": [0], "link": [], "row_key": null, "upgrade redrive to read this archive": true}', '', 1655613879135722203, 'note', '6ab731c2-a695-43b6-9148-3e026551db35', '{id,tenant_id,created_at,contact_id}');
+INSERT INTO redrive_cleanup.redrive_archive_part_data VALUES ('fb3c2ad42884e5b51b1e72e301003561', 0, '{"table": "note", "columns": ["id", "tenant_id", "created_at", "contact_id"], "types": ["integer", "text", "timestamp without time zone", "integer"], "record": [0], "link": [], "row_key": null, "upgrade redrive to read this archive": true}', '', 1655613909591454484, 'note', '6ab731c2-a695-43b6-9148-3e026551db35', '{id,tenant_id,created_at,contact_id}');
 
 
 --
 -- Data for Name: redrive_archive_row_data; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
 --
 
-INSERT INTO redrive_cleanup.redrive_archive_row_data VALUES (1648721554635448832, 1, 'note', '#pWFFJwdZtv/q6Hip2aE9Htd0', '{2,NULL,"2020-01-01 00:00:00",NULL}');
-INSERT INTO redrive_cleanup.redrive_archive_row_data VALUES (1648721574891101658, 1, 'note', '#pWFFJwdZtv/q6Hip2aE9Htd0', '{1,acme,"2020-01-01 00:00:00",1}');
+INSERT INTO redrive_cleanup.redrive_archive_row_data VALUES (1655613879135722203, 1, 'note', '#pWFFJwdZtv/q6Hip2aE9Htd0', '{2,NULL,"2020-01-01 00:00:00",NULL}');
+INSERT INTO redrive_cleanup.redrive_archive_row_data VALUES (1655613909591454484, 1, 'note', '#pWFFJwdZtv/q6Hip2aE9Htd0', '{1,acme,"2020-01-01 00:00:00",1}');
 
 
 --
 -- Data for Name: redrive_archive_source; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
 --
 
-INSERT INTO redrive_cleanup.redrive_archive_source VALUES ('e5bbc00f-bddc-40c2-a3a6-d40c336842dd', 17628, '18788/1245', 'public', 'note', false, '{}');
-INSERT INTO redrive_cleanup.redrive_archive_source VALUES ('ab2617d9-e998-4816-883f-39f99aa88626', 17635, '18788/1245', 'public', 'upload', false, '{}');
+INSERT INTO redrive_cleanup.redrive_archive_source VALUES ('6ab731c2-a695-43b6-9148-3e026551db35', 17636, '18796/1322', 'public', 'note', false, '{}');
+INSERT INTO redrive_cleanup.redrive_archive_source VALUES ('c0728e19-8a5e-4609-9619-e77b49040724', 17643, '18796/1322', 'public', 'upload', false, '{}');
 
 
 --
@@ -9404,39 +9403,39 @@ INSERT INTO redrive_cleanup.redrive_archive_source VALUES ('ab2617d9-e998-4816-8
 -- Data for Name: redrive_partition; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
 --
 
-INSERT INTO redrive_cleanup.redrive_partition VALUES ('dlv_1sd08erqwq5fn53z93hqz2j5zp', 'notes:2026-01-01T00:00Z', 2, 0, 'redrive.no-tenant', '{"tenant": "redrive.no-tenant", "after": null, "upto": null, "as_of": 1767225600000000}', 1, NULL, 1, 1, 0, 0, 0, 'f12e30e81d0d7e24dac1ae6191ba802f1584ab44aeea669622a2e31f659e20ee', 'done', NULL, 1798990327889172, 1798990327977353, NULL, 88220, '678066b9fcff', NULL);
-INSERT INTO redrive_cleanup.redrive_partition VALUES ('dlv_2y9sbzqcw6zqcnav3tewnrg7px', 'notes:2026-01-01T00:00Z', 1, 0, 'acme', '{"tenant": "acme", "after": null, "upto": null, "as_of": 1767225600000000}', 1, NULL, 1, 1, 0, 0, 0, 'bf112122d4397e555512685eeed439a07c3a2f630b47866e702c41cb444862aa', 'done', NULL, 1798990328063613, 1798990328114173, NULL, 50583, '678066b9fcff', NULL);
-INSERT INTO redrive_cleanup.redrive_partition VALUES ('dlv_7daq736r52q4te8wjq5rrm214s', 'contacts:2026-01-01T00:00Z', 2, 0, 'redrive.no-tenant', '{"tenant": "redrive.no-tenant", "after": null, "upto": null, "without_tenant": 1}', 0, NULL, 0, 0, 0, 0, 0, '', 'blocked', '1 without a tenant', NULL, 1798990328760559, NULL, NULL, NULL, NULL);
-INSERT INTO redrive_cleanup.redrive_partition VALUES ('dlv_2txrepezf30bxsh74xm2fggb33', 'contacts:2026-01-01T00:00Z', 1, 0, 'acme', '{"tenant": "acme", "after": null, "upto": null, "as_of": 1767225600000000, "blocked": 1, "blocked_by": {"archived note": 1}, "stuck_by": {}, "waiting": 1}', 1, NULL, 1, 1, 0, 0, 0, '3e8e6a845c65591de5bc8f61216c031f60bfe1f009907268887b4ffa6e83421b', 'done', '1 blocked by archived note', 1798990328933262, 1798990328976750, NULL, 55333, 'a0793f2d3203', NULL);
-INSERT INTO redrive_cleanup.redrive_partition VALUES ('dlv_13at0nj0kgrs0g0n2k9xma4q6j', 'uploads:2026-01-01T00:00Z', 1, 0, 'acme', '{"tenant": "acme", "after": null, "upto": null, "as_of": 1767225600000000}', 1, NULL, 1, 2, 0, 0, 0, 'd229e3bc8f4ad785e77fa4cfe96422adb9ab8f2e8dfce0b7e8a4bd0a21ed6606', 'done', NULL, 1798990329692314, 1798990329775824, NULL, 83529, 'a9a71e6a085a', NULL);
+INSERT INTO redrive_cleanup.redrive_partition VALUES ('dlv_1sd08erqwq5fn53z93hqz2j5zp', 'notes:2026-01-01T00:00Z', 2, 0, 'redrive.no-tenant', '{"tenant": "redrive.no-tenant", "after": null, "upto": null, "as_of": 1767225600000000}', 1, NULL, 1, 1, 0, 0, 0, 'ac50657335dc25a29ed2697ce83d8f9cce67bcffe75121edf0f107a8d7f0eaf6', 'done', NULL, 1799041679657063, 1799041679813915, NULL, 156906, '678066b9fcff', NULL);
+INSERT INTO redrive_cleanup.redrive_partition VALUES ('dlv_2y9sbzqcw6zqcnav3tewnrg7px', 'notes:2026-01-01T00:00Z', 1, 0, 'acme', '{"tenant": "acme", "after": null, "upto": null, "as_of": 1767225600000000}', 1, NULL, 1, 1, 0, 0, 0, '07c54fa750a2317949195a44e4dfb4b6e803afe090077ca001da851e796ff959', 'done', NULL, 1799041679926295, 1799041680018748, NULL, 92496, '678066b9fcff', NULL);
+INSERT INTO redrive_cleanup.redrive_partition VALUES ('dlv_7daq736r52q4te8wjq5rrm214s', 'contacts:2026-01-01T00:00Z', 2, 0, 'redrive.no-tenant', '{"tenant": "redrive.no-tenant", "after": null, "upto": null, "without_tenant": 1}', 0, NULL, 0, 0, 0, 0, 0, '', 'blocked', '1 without a tenant', NULL, 1799041680875670, NULL, NULL, NULL, NULL);
+INSERT INTO redrive_cleanup.redrive_partition VALUES ('dlv_2txrepezf30bxsh74xm2fggb33', 'contacts:2026-01-01T00:00Z', 1, 0, 'acme', '{"tenant": "acme", "after": null, "upto": null, "as_of": 1767225600000000, "blocked": 1, "blocked_by": {"archived note": 1}, "stuck_by": {}, "waiting": 1}', 1, NULL, 1, 1, 0, 0, 0, '444e7fa2a14e42c16de7bc628f176ba37c56fae1671ac1df0fb67f437c83416d', 'done', '1 blocked by archived note', 1799041681093263, 1799041681159842, NULL, 88630, 'a0793f2d3203', NULL);
+INSERT INTO redrive_cleanup.redrive_partition VALUES ('dlv_13at0nj0kgrs0g0n2k9xma4q6j', 'uploads:2026-01-01T00:00Z', 1, 0, 'acme', '{"tenant": "acme", "after": null, "upto": null, "as_of": 1767225600000000}', 1, NULL, 1, 2, 0, 0, 0, 'ba7d55855803ca990fb270034c720d157f223e74c1d0925b06da31699047953a', 'done', NULL, 1799041682139234, 1799041682284232, NULL, 145052, 'a9a71e6a085a', NULL);
 
 
 --
 -- Data for Name: redrive_policy; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
 --
 
-INSERT INTO redrive_cleanup.redrive_policy VALUES ('contacts', 'contact', '{"policy": {"type": "policy", "name": "contacts", "table": "contact", "tenant": "tenant_id", "age": "created_at", "keep_us": 0, "holds": null, "enabled": false}, "nodes": [{"type": "node", "table": "contact", "path": [], "declared": true}], "tables": [["contact", "public.contact"]], "current_names": [["contact", "public.contact"]], "hold_links": [], "timezone": "UTC", "hold_timezones": []}', '{17621}', 'd74b7ff4-1709-414a-b742-fd3577178941', '18754:1245');
-INSERT INTO redrive_cleanup.redrive_policy VALUES ('notes', 'note', '{"policy": {"type": "policy", "name": "notes", "table": "note", "tenant": "tenant_id", "age": "created_at", "keep_us": 0, "holds": null, "enabled": false, "archive_us": 2678400000000}, "nodes": [{"type": "node", "table": "note", "path": [], "declared": true}], "tables": [["note", "public.note"]], "current_names": [["note", "public.note"]], "hold_links": [["child", "public.note", ["declared contact_id"], "public.contact", ["id"], false, "", "", ""]], "timezone": "UTC", "hold_timezones": []}', '{17628}', 'b7525d61-9b71-4783-bd74-27048690d2b8', '18754:1245');
-INSERT INTO redrive_cleanup.redrive_policy VALUES ('uploads', 'upload', '{"policy": {"type": "policy", "name": "uploads", "table": "upload", "tenant": "tenant_id", "age": "created_at", "keep_us": 0, "holds": null, "enabled": false}, "nodes": [{"type": "node", "table": "upload", "path": [], "declared": true}], "tables": [["upload", "public.upload"]], "current_names": [["upload", "public.upload"]], "hold_links": [], "timezone": "UTC", "hold_timezones": []}', '{17635}', '44f5a80d-edc0-41de-a670-fd8c616e8214', '18754:1245');
+INSERT INTO redrive_cleanup.redrive_policy VALUES ('contacts', 'contact', '{"policy": {"type": "policy", "name": "contacts", "table": "contact", "tenant": "tenant_id", "age": "created_at", "keep_us": 0, "holds": null, "enabled": false}, "nodes": [{"type": "node", "table": "contact", "path": [], "declared": true}], "tables": [["contact", "public.contact"]], "current_names": [["contact", "public.contact"]], "hold_links": [], "timezone": "UTC", "hold_timezones": []}', '{17629}', 'd3372452-6038-4697-be37-c15c18002e1b', '18762:1322');
+INSERT INTO redrive_cleanup.redrive_policy VALUES ('notes', 'note', '{"policy": {"type": "policy", "name": "notes", "table": "note", "tenant": "tenant_id", "age": "created_at", "keep_us": 0, "holds": null, "enabled": false, "archive_us": 2678400000000}, "nodes": [{"type": "node", "table": "note", "path": [], "declared": true}], "tables": [["note", "public.note"]], "current_names": [["note", "public.note"]], "hold_links": [["child", "public.note", ["declared contact_id"], "public.contact", ["id"], false, "", "", ""]], "timezone": "UTC", "hold_timezones": []}', '{17636}', '72b5c2d2-bbec-4e1a-8f95-210d9d6d96f1', '18762:1322');
+INSERT INTO redrive_cleanup.redrive_policy VALUES ('uploads', 'upload', '{"policy": {"type": "policy", "name": "uploads", "table": "upload", "tenant": "tenant_id", "age": "created_at", "keep_us": 0, "holds": null, "enabled": false}, "nodes": [{"type": "node", "table": "upload", "path": [], "declared": true}], "tables": [["upload", "public.upload"]], "current_names": [["upload", "public.upload"]], "hold_links": [], "timezone": "UTC", "hold_timezones": []}', '{17643}', 'ebb78d4b-52d5-4622-b613-5dcf29077d43', '18762:1322');
 
 
 --
 -- Data for Name: redrive_receipt; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
 --
 
-INSERT INTO redrive_cleanup.redrive_receipt VALUES ('notes:2026-01-01T00:00Z', 2, 1, 1798990327889172, '678066b9fcff', NULL, 1767139200000000, 1, 0, '366fc2321b3bb8948ae9aa6e6a956e20b16b3aaaa0481b09f0b10e10b731f60e', 'f12e30e81d0d7e24dac1ae6191ba802f1584ab44aeea669622a2e31f659e20ee');
-INSERT INTO redrive_cleanup.redrive_receipt VALUES ('notes:2026-01-01T00:00Z', 1, 1, 1798990328063613, '678066b9fcff', NULL, 1767139200000000, 1, 0, '15a9907f7e6ae61e54f58ec7fda96c69dd027f6e57799a742dbf3066722ab43f', 'bf112122d4397e555512685eeed439a07c3a2f630b47866e702c41cb444862aa');
-INSERT INTO redrive_cleanup.redrive_receipt VALUES ('contacts:2026-01-01T00:00Z', 1, 1, 1798990328933262, 'a0793f2d3203', NULL, 1767139200000000, 1, 0, '2f6ce834f7b471e86d393701b237ba2320fb2ee2765b1c72614d2621d6c20e34', '3e8e6a845c65591de5bc8f61216c031f60bfe1f009907268887b4ffa6e83421b');
-INSERT INTO redrive_cleanup.redrive_receipt VALUES ('uploads:2026-01-01T00:00Z', 1, 1, 1798990329692314, 'a9a71e6a085a', NULL, 1767139200000000, 2, 0, '884891626ad1269d048bf996e22bf109a3a9483194ba0be5e320573247e81048', 'd229e3bc8f4ad785e77fa4cfe96422adb9ab8f2e8dfce0b7e8a4bd0a21ed6606');
+INSERT INTO redrive_cleanup.redrive_receipt VALUES ('notes:2026-01-01T00:00Z', 2, 1, 1799041679657063, '678066b9fcff', NULL, 1767139200000000, 1, 0, '51b99d24cd3bd138c998ba22ef1fc83ca67860d65ec3ad52fdc22b1ed8a41cd6', 'ac50657335dc25a29ed2697ce83d8f9cce67bcffe75121edf0f107a8d7f0eaf6');
+INSERT INTO redrive_cleanup.redrive_receipt VALUES ('notes:2026-01-01T00:00Z', 1, 1, 1799041679926295, '678066b9fcff', NULL, 1767139200000000, 1, 0, '1ee7d5242eb7dcc53859198b937aa329efffc1a469179fadbe2705dd12852d40', '07c54fa750a2317949195a44e4dfb4b6e803afe090077ca001da851e796ff959');
+INSERT INTO redrive_cleanup.redrive_receipt VALUES ('contacts:2026-01-01T00:00Z', 1, 1, 1799041681093263, 'a0793f2d3203', NULL, 1767139200000000, 1, 0, '4712e85e7dcfd7bb8d48ae7e270cc15149db5cb7864ad9caa6a61fe822efab02', '444e7fa2a14e42c16de7bc628f176ba37c56fae1671ac1df0fb67f437c83416d');
+INSERT INTO redrive_cleanup.redrive_receipt VALUES ('uploads:2026-01-01T00:00Z', 1, 1, 1799041682139234, 'a9a71e6a085a', NULL, 1767139200000000, 2, 0, '8351aae1732ea00336d605ce04418ddaa312143e8d202b9bf0e4fe80a5f5056f', 'ba7d55855803ca990fb270034c720d157f223e74c1d0925b06da31699047953a');
 
 
 --
 -- Data for Name: redrive_sweep; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
 --
 
-INSERT INTO redrive_cleanup.redrive_sweep VALUES ('notes:2026-01-01T00:00Z', 'notes', '678066b9fcff', 'note id tenant_id created_at - timezone UTC without_tenant archive 2678400000000', 1767225600000000, 1767139200000000, 1767139200000000, '3e966d26d0125754436c45a86b65c0b8', 1798990327539176, '["redrive.no-tenant", null]', 2, 2, 1798990327630143, NULL, NULL, NULL);
-INSERT INTO redrive_cleanup.redrive_sweep VALUES ('contacts:2026-01-01T00:00Z', 'contacts', 'a0793f2d3203', 'contact id tenant_id created_at - timezone UTC; reflected: note(contact_id)->contact', 1767225600000000, 1767139200000000, 1767139200000000, '90fe1c9a05ec18c295f775c0de52829f', 1798990328730946, '["acme", null]', 2, 1, 1798990328760559, NULL, NULL, NULL);
-INSERT INTO redrive_cleanup.redrive_sweep VALUES ('uploads:2026-01-01T00:00Z', 'uploads', 'a9a71e6a085a', 'upload id tenant_id created_at - timezone UTC after_delete remove-file - path', 1767225600000000, 1767139200000000, 1767139200000000, 'dd2c7c7175d111930d908429c8643cb6', 1798990329548791, '["acme", null]', 1, 1, 1798990329566769, NULL, NULL, NULL);
+INSERT INTO redrive_cleanup.redrive_sweep VALUES ('notes:2026-01-01T00:00Z', 'notes', '678066b9fcff', 'note id tenant_id created_at - timezone UTC without_tenant archive 2678400000000', 1767225600000000, 1767139200000000, 1767139200000000, 'a80c0c6981adf4538211402e0474323b', 1799041679062280, '["redrive.no-tenant", null]', 2, 2, 1799041679239798, NULL, NULL, NULL);
+INSERT INTO redrive_cleanup.redrive_sweep VALUES ('contacts:2026-01-01T00:00Z', 'contacts', 'a0793f2d3203', 'contact id tenant_id created_at - timezone UTC; reflected: note(contact_id)->contact', 1767225600000000, 1767139200000000, 1767139200000000, '0fa41a9f898d121e91e6edda8c089bcc', 1799041680836485, '["acme", null]', 2, 1, 1799041680875670, NULL, NULL, NULL);
+INSERT INTO redrive_cleanup.redrive_sweep VALUES ('uploads:2026-01-01T00:00Z', 'uploads', 'a9a71e6a085a', 'upload id tenant_id created_at - timezone UTC after_delete remove-file - path', 1767225600000000, 1767139200000000, 1767139200000000, '8ee37dc7eafc0ece5623568951b88638', 1799041681895908, '["acme", null]', 1, 1, 1799041681926072, NULL, NULL, NULL);
 
 
 SELECT pg_catalog.setval('redrive.batch_batch_seq', 1, false);

@@ -24,26 +24,26 @@ CREATE TABLE attempt (
   excerpt     TEXT, location TEXT, message TEXT, stack INTEGER,
   PRIMARY KEY (seq, fence)
 ) STRICT, WITHOUT ROWID;
-INSERT INTO "attempt" VALUES(1,1,0,1,2,1798990260031915,1798990260058996,15500,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
-INSERT INTO "attempt" VALUES(2,1,0,1,2,1798990260058996,1798990260073176,586,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
-INSERT INTO "attempt" VALUES(3,1,0,1,3,1798990260399887,1798990260433382,12873,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
-INSERT INTO "attempt" VALUES(4,1,0,1,3,1798990260438246,1798990260444124,542,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
-INSERT INTO "attempt" VALUES(5,1,0,1,4,1798990261044674,1798990261053758,3126,'permanent','rejected',NULL,NULL,NULL,0,0,NULL,'shop.py:54 in mail',NULL,418246150965955520);
-INSERT INTO "attempt" VALUES(6,1,0,1,5,1798990261511208,1798990261525561,3549,'permanent','rejected',NULL,NULL,NULL,0,0,NULL,'shop.py:54 in mail',NULL,418246150965955520);
-INSERT INTO "attempt" VALUES(7,1,0,1,6,1798990262922847,1798990262938131,968,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
-INSERT INTO "attempt" VALUES(8,1,0,1,7,1798990263510179,1798990263571419,6022,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
-INSERT INTO "attempt" VALUES(9,1,0,1,8,1798990264506361,1798990264541628,18356,'unknown','bad_response',200,NULL,1798990267491032,0,0,NULL,NULL,NULL,NULL);
-INSERT INTO "attempt" VALUES(10,1,0,1,9,1798990264767183,1798990264782462,9838,'delivered','ok',204,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
-INSERT INTO "attempt" VALUES(11,1,0,1,10,1798990264984287,1798990264995081,3444,'delivered','ok',200,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
-INSERT INTO "attempt" VALUES(12,1,0,1,11,1798990265246886,1798990265258758,4079,'unknown','bad_response',200,NULL,1798990269748374,0,0,NULL,NULL,NULL,NULL);
-INSERT INTO "attempt" VALUES(13,1,0,1,12,1798990265417630,1798990265426355,5715,'delivered','ok',204,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
-INSERT INTO "attempt" VALUES(14,1,0,1,13,1798990265544777,1798990265557223,10584,'delivered','ok',200,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
-INSERT INTO "attempt" VALUES(15,1,0,1,14,1798990267425313,1798990267470252,37704,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
-INSERT INTO "attempt" VALUES(16,1,0,1,14,1798990267334753,1798990267420993,74919,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
-INSERT INTO "attempt" VALUES(17,1,0,1,15,1798990267896738,1798990267979548,76037,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
-INSERT INTO "attempt" VALUES(18,1,0,1,16,1798990268357770,1798990268557011,189219,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
-INSERT INTO "attempt" VALUES(20,1,0,1,16,1798990268752746,1798990268760724,314,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
-INSERT INTO "attempt" VALUES(21,1,0,1,20,1798990272869235,1798990272885135,7737,'retryable','shutdown',NULL,0,1798990272885135,0,192,NULL,NULL,NULL,NULL);
+INSERT INTO "attempt" VALUES(1,1,0,1,2,1799041533088498,1799041533157042,27232,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
+INSERT INTO "attempt" VALUES(2,1,0,1,2,1799041533157042,1799041533173682,1355,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
+INSERT INTO "attempt" VALUES(3,1,0,1,3,1799041533811803,1799041533859957,28031,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
+INSERT INTO "attempt" VALUES(4,1,0,1,3,1799041533874356,1799041533888118,352,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
+INSERT INTO "attempt" VALUES(5,1,0,1,4,1799041535074522,1799041535110944,4149,'permanent','rejected',NULL,NULL,NULL,0,0,NULL,'shop.py:54 in mail',NULL,418246150965955520);
+INSERT INTO "attempt" VALUES(6,1,0,1,5,1799041535702822,1799041535738472,6537,'permanent','rejected',NULL,NULL,NULL,0,0,NULL,'shop.py:54 in mail',NULL,418246150965955520);
+INSERT INTO "attempt" VALUES(7,1,0,1,6,1799041538323510,1799041538355784,3851,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
+INSERT INTO "attempt" VALUES(8,1,0,1,7,1799041539076176,1799041539110894,6433,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
+INSERT INTO "attempt" VALUES(9,1,0,1,8,1799041540430444,1799041540459674,11765,'unknown','bad_response',200,NULL,1799041543168914,0,0,NULL,NULL,NULL,NULL);
+INSERT INTO "attempt" VALUES(10,1,0,1,9,1799041540714906,1799041540733472,13227,'delivered','ok',204,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
+INSERT INTO "attempt" VALUES(11,1,0,1,10,1799041541095359,1799041541111052,7741,'delivered','ok',200,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
+INSERT INTO "attempt" VALUES(12,1,0,1,11,1799041541982452,1799041542020293,19211,'unknown','bad_response',200,NULL,1799041546540504,0,0,NULL,NULL,NULL,NULL);
+INSERT INTO "attempt" VALUES(13,1,0,1,12,1799041542439016,1799041542454592,3290,'delivered','ok',204,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
+INSERT INTO "attempt" VALUES(14,1,0,1,13,1799041542682435,1799041542698629,8029,'delivered','ok',200,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
+INSERT INTO "attempt" VALUES(15,1,0,1,14,1799041547486602,1799041547597172,101527,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
+INSERT INTO "attempt" VALUES(16,1,0,1,14,1799041547291672,1799041547475527,158426,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
+INSERT INTO "attempt" VALUES(17,1,0,1,15,1799041548449776,1799041548736170,268508,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
+INSERT INTO "attempt" VALUES(18,1,0,1,16,1799041549641544,1799041549939336,259863,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
+INSERT INTO "attempt" VALUES(20,1,0,1,16,1799041550205711,1799041550224455,3389,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
+INSERT INTO "attempt" VALUES(21,1,0,1,20,1799041562066279,1799041562129261,16967,'retryable','shutdown',NULL,0,1799041562129261,0,192,NULL,NULL,NULL,NULL);
 CREATE TABLE audit (
   audit  INTEGER NOT NULL PRIMARY KEY,
   at     INTEGER NOT NULL,
@@ -55,55 +55,55 @@ CREATE TABLE audit (
   after  TEXT,
   digest BLOB    NOT NULL
 , role TEXT, source TEXT, tenant TEXT, reason_code TEXT) STRICT;
-INSERT INTO "audit" VALUES(1,1798990257833725,'ann','destination.add','dst_26qnkcefcjq63e2nnsm52vjma6',NULL,NULL,'{"acknowledge":"204","allow_http":true,"certificate":"retryable","event_types":["jobs.**","redrive.job.dead"],"reports_outcomes":true,"secrets":["env:JOBS_SECRET"],"service":{"concurrency":10,"is_declared":true,"job_types":["jobs.**","redrive.job.dead"],"long_type_count":0,"success_status":204,"timeout_s":30.0,"types":[]},"timeouts":{"first_byte":30.0},"url":"http://127.0.0.1:15409/..."}',X'E1514D6A33B010364686FD2285746CF0284579D805A26D9736F488E29E73D8B7',NULL,NULL,' unknown',NULL);
-INSERT INTO "audit" VALUES(2,1798990257833725,'ann','destination.add','dst_3c24s96wtcjnx1ttzdhz1sw0j2',NULL,NULL,'{"allow_http":true,"certificate":"retryable","event_types":["pages.**"],"overrides":["2xx=delivered"],"reports_outcomes":true,"secrets":["env:JOBS_SECRET"],"service":{"allow_html":true,"concurrency":10,"is_declared":true,"job_types":["pages.**"],"long_type_count":0,"timeout_s":30.0,"types":[]},"timeouts":{"first_byte":30.0},"url":"http://127.0.0.1:15409/..."}',X'6A89DE1E37CC78EFD2AFD181C422EECE362B534ACEEA26846B4017DA6E1AFF09',NULL,NULL,' unknown',NULL);
-INSERT INTO "audit" VALUES(3,1798990257833725,'configuration','limit.set','destination dst_26qnkcefcjq63e2nnsm52vjma6',NULL,NULL,'{"concurrency": 10, "weight": 1, "when_full": "refuse"}',X'5969F7E0968875B5A5CDE4ABF37C4D43BF7210F9874CBF72186CF9340A0B60FA',NULL,NULL,' unknown',NULL);
-INSERT INTO "audit" VALUES(4,1798990257833725,'configuration','limit.set','destination dst_3c24s96wtcjnx1ttzdhz1sw0j2',NULL,NULL,'{"concurrency": 10, "weight": 1, "when_full": "refuse"}',X'6309EA47710B96ED140BEA71F8867F143DCFD4FE930F792D5DF32CC42877C939',NULL,NULL,' unknown',NULL);
-INSERT INTO "audit" VALUES(5,1798990258365832,'configuration','limit.set','tenant *',NULL,NULL,'{"concurrency": 5, "weight": 1, "when_full": "refuse"}',X'4BB14A3D4D24184059460F4A68508DBEE3451C3A76EEA074FAE18AB618A81E27',NULL,NULL,'',NULL);
-INSERT INTO "audit" VALUES(6,1798990258365832,'configuration','limit.set','tenant staff',NULL,NULL,'{"exempt": true, "weight": 1, "when_full": "refuse"}',X'2E9A3135617CB390101E8AAD00622F1D8B331CA1876E2E12D35E73F3C1C4D240',NULL,NULL,'staff',NULL);
-INSERT INTO "audit" VALUES(7,1798990258365832,'configuration','limit.set','handler export for tenant *',NULL,NULL,'{"concurrency": 1, "weight": 1, "when_full": "refuse"}',X'7EB75904C7CEA84DF29BF9635F0DC62E74E094B34E113AAC8BED33B620B9E580',NULL,NULL,'',NULL);
-INSERT INTO "audit" VALUES(8,1798990258709469,'ann','limit.set','tenant *',NULL,'{"concurrency": 5, "weight": 1, "when_full": "refuse"}','{"concurrency": 5, "max_waiting": 10, "weight": 1, "when_full": "refuse"}',X'EEA95DC29BF27EC0F067F55AFEBFDCCD404EF2B8CA45FF274B30903AAC3357DE','admin','cli','',NULL);
-INSERT INTO "audit" VALUES(9,1798990258867074,'ann','limit.set','tenant globex',NULL,NULL,'{"concurrency": 20, "weight": 1, "when_full": "refuse"}',X'DC4CF7116E226439BC71183B8106CC2C58D613D194EA90C9B554E30009F638C1','admin','cli','globex',NULL);
-INSERT INTO "audit" VALUES(10,1798990259018776,'ann','limit.set','handler export for tenant staff',NULL,NULL,'{"exempt": true, "weight": 1, "when_full": "refuse"}',X'325D415FBF641DE931F78BC697CCF372855E9BDC28D96BA965E88EE837E012E6','admin','cli','staff',NULL);
-INSERT INTO "audit" VALUES(11,1798990259168969,'ann','limit.set','handler mail for tenant *',NULL,NULL,'{"burst": 5, "rate": "50/s", "weight": 1, "when_full": "refuse"}',X'23797D04AC71CCD065577F72DA6FF81D9144E20545F9396F7830F57D2DC30559','admin','cli','',NULL);
-INSERT INTO "audit" VALUES(12,1798990259346226,'ann','limit.cleared','handler mail for tenant *',NULL,'{"burst": 5, "rate": "50/s", "weight": 1, "when_full": "refuse"}',NULL,X'D5621AF6131DF631AE75419D44D20DA22C75DE10AFCCF9E1876C8A26B8329ED1','admin','cli','',NULL);
-INSERT INTO "audit" VALUES(13,1798990259458728,'library','limit.set','tenant acme',NULL,NULL,'{"max_waiting": 50, "weight": 1, "when_full": "refuse"}',X'E323ABD76013416C0A43D133545E66AF7A0FA9FEC24E59BFFCF88FE2B80E52E2',NULL,NULL,'acme',NULL);
-INSERT INTO "audit" VALUES(14,1798990259473865,'library','limit.set','handler export for tenant acme',NULL,NULL,'{"exempt": true, "weight": 1, "when_full": "refuse"}',X'0B2B9C85F346B7CB0208C523C2D369195E04869E8DFE2E8760A03EC5B0814D03',NULL,NULL,'acme',NULL);
-INSERT INTO "audit" VALUES(15,1798990259485526,'library','limit.set','destination *',NULL,NULL,'{"concurrency": 3, "weight": 1, "when_full": "refuse"}',X'1F2419A1F1799336F01D05A8B3229355B84DADDBCBC0A4C982C864A7D04875C6',NULL,NULL,'',NULL);
-INSERT INTO "audit" VALUES(16,1798990259495285,'library','limit.cleared','handler export for tenant acme',NULL,'{"exempt": true, "weight": 1, "when_full": "refuse"}',NULL,X'ADF69005A4AB0AE088C8E5972B3DC340E6E1B96D83DAD6CAB5AA975E3D84885C',NULL,NULL,'acme',NULL);
-INSERT INTO "audit" VALUES(17,1798990259594171,'library','token.created','token limits',NULL,NULL,'{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-03T15:30:59.594171Z"}',X'10E30D0EA01579180593CE694B8C0CE8DB013B81E84E0345DEB23387CCDBE29C',NULL,NULL,'',NULL);
-INSERT INTO "audit" VALUES(18,1798990259679473,'limits','limit.set','tenant initech',NULL,NULL,'{"max_waiting": 50, "weight": 1, "when_full": "refuse"}',X'01E2334C6D7B5E090CEDB5D8FA8DFCBB217370087C68F205DFF8B96FF635D0D7','admin','api','initech',NULL);
-INSERT INTO "audit" VALUES(19,1798990259695967,'limits','limit.set','handler export for tenant initech',NULL,NULL,'{"exempt": true, "weight": 1, "when_full": "refuse"}',X'7BDAEB910AD7300E7E52091701024FE7133AD238880A07F22589473A5284DB87','admin','api','initech',NULL);
-INSERT INTO "audit" VALUES(20,1798990259714918,'limits','limit.set','destination *',NULL,'{"concurrency": 3, "weight": 1, "when_full": "refuse"}','{"concurrency": 4, "weight": 1, "when_full": "refuse"}',X'95ED2C8F0D46C04AA6EA1EE1A69363DE449EE5322272724AD973AFEF79536541','admin','api','',NULL);
-INSERT INTO "audit" VALUES(21,1798990259729675,'limits','limit.cleared','handler export for tenant initech',NULL,'{"exempt": true, "weight": 1, "when_full": "refuse"}',NULL,X'F33825AAB70894405242B46C43EB53303341063D05C1E6DBC84A7B7A740D5CF7','admin','api','initech',NULL);
-INSERT INTO "audit" VALUES(22,1798990260308183,'library','token.created','token search',NULL,NULL,'{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-03T15:31:00.308183Z"}',X'963789DA69F3E689D9960AE9A69BD426C5F8CDB006E59C1B211A951C55031B49',NULL,NULL,'',NULL);
-INSERT INTO "audit" VALUES(23,1798990260593896,'search','delivery.payloads_searched','deliveries',NULL,NULL,'{"tenant": "initech", "deliveries": ["dlv_4v622f539w7zvqbntxcb3f8z9v"]}',X'5D5AC7216676CA4A9384E2B4387DD1876A1D9E37A80F77FE5D5D59374CA4D647','admin','api','initech',NULL);
-INSERT INTO "audit" VALUES(24,1798990260622294,'search','delivery.payloads_searched','deliveries',NULL,NULL,'{"tenant": "initech", "deliveries": ["dlv_1vg4v2vah9pabe9qgshbtmh5te"]}',X'2C71C1B84CAC868978264ABD5AA3AC9AF652FDEE82548134D5AFB8BE03969219','admin','api','initech',NULL);
-INSERT INTO "audit" VALUES(25,1798990260646841,'search','delivery.payloads_searched','deliveries',NULL,NULL,'{"tenant": "initech", "deliveries": ["dlv_1vg4v2vah9pabe9qgshbtmh5te"]}',X'F732F158603553ED2FD6035CF54B4FC41BAF664FF42706C44BE7533FC932FA4C','admin','api','initech',NULL);
-INSERT INTO "audit" VALUES(26,1798990260661979,'search','delivery.payloads_searched','deliveries',NULL,NULL,'{"tenant": "initech", "deliveries": []}',X'64199889B0FA628621BCC8AE78FB1F80FD30A7F6A0336481B5F7986DA4693A4E','admin','api','initech',NULL);
-INSERT INTO "audit" VALUES(27,1798990260851585,'ann','delivery.payloads_searched','deliveries',NULL,NULL,'{"tenant": "acme", "deliveries": ["dlv_6bnejzj8dj3rc7nf41wxv52fwr"]}',X'374567815B1D34C31FA65E52CD16CD09F04A2E054291D0FB45E0D52D7C925455','admin','cli','acme',NULL);
-INSERT INTO "audit" VALUES(28,1798990261181730,'library','dead.expected','exp_3ef4d07eefa33037','typos',NULL,'{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": "acme"}',X'8A611BED91323D34A78BF20F26A8F48223FDF018687DFE4A963DFED53E728BF6',NULL,NULL,'acme',NULL);
-INSERT INTO "audit" VALUES(29,1798990261181730,'library','dead.acknowledged','dead letters','typos',NULL,'{"dead_letters": 1, "asked": {"tenant": "acme", "handler": "mail", "state": "open", "generations": 3}}',X'24BA0AABE3DEF206B1414CFD91B68FA978F3C3D15D82D471F20680B3A1E72A23',NULL,NULL,'acme',NULL);
-INSERT INTO "audit" VALUES(30,1798990261189780,'library','dead.unmarked','exp_3ef4d07eefa33037','validated','{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": "acme"}',NULL,X'EF42C731DAF722D72BF4775068C7FF2A238C0F434C3444DB8788AB1EA8CEBE81',NULL,NULL,'acme',NULL);
-INSERT INTO "audit" VALUES(31,1798990261379168,'library','token.created','token expected',NULL,NULL,'{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-03T15:31:01.379168Z"}',X'0DDE97EA232D244043EEB01E12AB7B9B0E3626C07D455412C918DA2EF62BE7BC',NULL,NULL,'',NULL);
-INSERT INTO "audit" VALUES(32,1798990261673345,'expected','dead.expected','exp_83ab42c6fa6ccf48','typos',NULL,'{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": "initech"}',X'4496500872CCEF262805236B13857DC44C4080ADF5493B8B2F2644865A66D7AF','admin','api','initech',NULL);
-INSERT INTO "audit" VALUES(33,1798990261673345,'expected','dead.acknowledged','dead letters','typos',NULL,'{"dead_letters": 1, "asked": {"tenant": "initech", "handler": "mail", "state": "open", "generations": 3}}',X'E2FF9F2EC57DA261641C99677D374A058DFA4B2330B598C7DA5610417D7A1BD0','admin','api','initech',NULL);
-INSERT INTO "audit" VALUES(34,1798990261695027,'expected','dead.unmarked','exp_83ab42c6fa6ccf48','validated','{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": "initech"}',NULL,X'F534CCBC869A2365C0E820B23DB9A0B6D0948D958F8D4430AB557085254D16D0','admin','api','initech',NULL);
-INSERT INTO "audit" VALUES(35,1798990261951335,'ann','dead.expected','exp_ab88b072c6e50148','typos',NULL,'{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": null}',X'490048DA32C043205565DC3210A4F1339DDD7C003B962BB68A6DE250589886BB','admin','cli','',NULL);
-INSERT INTO "audit" VALUES(36,1798990262330226,'ann','dead.unmarked','exp_ab88b072c6e50148','only for acme','{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": null}',NULL,X'52D7395BEC13826400C39570E9F500964A38223228C5459961996491D0E861F8','admin','cli','',NULL);
-INSERT INTO "audit" VALUES(37,1798990262602785,'ann','dead.expected','exp_3ef4d07eefa33037','typos',NULL,'{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": "acme"}',X'CB0CA5F7C15BA353CB91286F9D8EBC5F608636004E9A9F02B12F339F9946CEFB','admin','cli','acme',NULL);
-INSERT INTO "audit" VALUES(38,1798990262762293,'library','schedule.created','schedule acme/yearly',NULL,NULL,'{"handler": "report", "timing": "0 0 1 1 *", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}',X'18FE650558B19546511CD2EC81BC5C47979CC5A0801E526487F2DE11F538DF2A',NULL,NULL,'acme',NULL);
-INSERT INTO "audit" VALUES(39,1798990262778212,'library','schedule.triggered','schedule acme/yearly','missed',NULL,NULL,X'96B920072F2E423620B86707F2FA4CAD80494BBB83B434695A1ED81CC1868440',NULL,NULL,'acme',NULL);
-INSERT INTO "audit" VALUES(40,1798990263264671,'library','token.created','token schedules',NULL,NULL,'{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-03T15:31:03.264671Z"}',X'4A52FE2A6E6AC85D28237355FDAC334F36F61F2862064E0C4AA59898265D2789',NULL,NULL,'',NULL);
-INSERT INTO "audit" VALUES(41,1798990263318182,'schedules','schedule.created','schedule initech/yearly',NULL,NULL,'{"handler": "report", "timing": "0 0 1 1 *", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}',X'5B1FB2A28CDA8ADF0329646C0EC20427676CFA4FD16DD2B65593B5D08194F9E2','admin','api','initech',NULL);
-INSERT INTO "audit" VALUES(42,1798990263341278,'schedules','schedule.triggered','schedule initech/yearly','missed',NULL,NULL,X'F3D953D35F6B0A4174B2418DACCC47A8ABC1D2D7AB4812AE3FB8FC2B9541B804','admin','api','initech',NULL);
-INSERT INTO "audit" VALUES(43,1798990264689975,'library','delivery.cancelled','dlv_46wp9xz8r3m8yjg426g54q56bp','wrong status','waiting','cancelled',X'7592B7151F11F724B1BBF93C782737461DD7404F98AC1B7A9A372FD5B8498965',NULL,NULL,'acme',NULL);
-INSERT INTO "audit" VALUES(44,1798990265153431,'library','token.created','token services',NULL,NULL,'{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-03T15:31:05.153431Z"}',X'50911DDA1DC947FE6D1347D4332D994FB3F86F858363C2D91E149938163DCE15',NULL,NULL,'',NULL);
-INSERT INTO "audit" VALUES(45,1798990265356535,'services','delivery.cancelled','dlv_1x5t8zm3chzf6pzxbq04se9nps','wrong status','waiting','cancelled',X'A67009E8BD4C6BCB855B09022973A1677E1505C407D79F66424C588DFB06FE46','admin','api','initech',NULL);
-INSERT INTO "audit" VALUES(46,1798990269068955,'library','token.created','token sweeps',NULL,NULL,'{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-03T15:31:09.068955Z"}',X'59034FD3147762C788155B45723A9F0B15679AD7150B7D732F69E71002D8AD63',NULL,NULL,'',NULL);
-INSERT INTO "audit" VALUES(47,1798990269590536,'sweeps','sweep.run','sweep notes:2026-01-01T00:00Z',NULL,NULL,NULL,X'8C0B27A112155AA49628E654D383648713F871088394CC0687FD40A1F16E429B','admin','api','',NULL);
-INSERT INTO "audit" VALUES(48,1798990270145497,'sweeps','sweep.run','sweep contacts:2026-01-01T00:00Z',NULL,NULL,NULL,X'14C4744D35466A1C1E6DF701137877EB6F2D184C8316FF1F61C33D1CB626292D','admin','api','',NULL);
-INSERT INTO "audit" VALUES(49,1798990270576917,'sweeps','sweep.run','sweep uploads:2026-01-01T00:00Z',NULL,NULL,NULL,X'604A23F8A31A314456F434788E1454D6B0CD16FB46F9CF2A97AA02A5F01506B5','admin','api','',NULL);
+INSERT INTO "audit" VALUES(1,1799041528077085,'ann','destination.add','dst_5m4kk1z0c0d51pfm4ebnpts5ns',NULL,NULL,'{"acknowledge":"204","allow_http":true,"certificate":"retryable","event_types":["jobs.**","redrive.job.dead"],"reports_outcomes":true,"secrets":["env:JOBS_SECRET"],"service":{"concurrency":10,"is_declared":true,"job_types":["jobs.**","redrive.job.dead"],"long_type_count":0,"success_status":204,"timeout_s":30.0,"types":[]},"timeouts":{"first_byte":30.0},"url":"http://127.0.0.1:25786/..."}',X'65DCFCBEF241424FE538CAF8C5FF2D60A4FFD2C2043092EE278156F2E9CA9579',NULL,NULL,' unknown',NULL);
+INSERT INTO "audit" VALUES(2,1799041528077085,'ann','destination.add','dst_1dj7npv76fbb0954j13whe5s40',NULL,NULL,'{"allow_http":true,"certificate":"retryable","event_types":["pages.**"],"overrides":["2xx=delivered"],"reports_outcomes":true,"secrets":["env:JOBS_SECRET"],"service":{"allow_html":true,"concurrency":10,"is_declared":true,"job_types":["pages.**"],"long_type_count":0,"timeout_s":30.0,"types":[]},"timeouts":{"first_byte":30.0},"url":"http://127.0.0.1:25786/..."}',X'298FF84AA44B8E96FEC2E58CFA91903C2CADFF972D9B01910D13FA81F461C7D1',NULL,NULL,' unknown',NULL);
+INSERT INTO "audit" VALUES(3,1799041528077085,'configuration','limit.set','destination dst_1dj7npv76fbb0954j13whe5s40',NULL,NULL,'{"concurrency": 10, "weight": 1, "when_full": "refuse"}',X'7916F11545CF98F70A4D84FA603BF5CED5883A9C9387FF06A3846132C1F11777',NULL,NULL,' unknown',NULL);
+INSERT INTO "audit" VALUES(4,1799041528077085,'configuration','limit.set','destination dst_5m4kk1z0c0d51pfm4ebnpts5ns',NULL,NULL,'{"concurrency": 10, "weight": 1, "when_full": "refuse"}',X'A31A035C629A25D771B016C8AA58B7FEF09A43DA8325D98DA35C18233F81FEB3',NULL,NULL,' unknown',NULL);
+INSERT INTO "audit" VALUES(5,1799041529418960,'configuration','limit.set','tenant *',NULL,NULL,'{"concurrency": 5, "weight": 1, "when_full": "refuse"}',X'C3A46A9D57A70467EAAE26B580A1110213E5C7F7AE7E571874D1867191B13824',NULL,NULL,'',NULL);
+INSERT INTO "audit" VALUES(6,1799041529418960,'configuration','limit.set','tenant staff',NULL,NULL,'{"exempt": true, "weight": 1, "when_full": "refuse"}',X'5868F5E397478E81D42B364BBB63A1E9FBC0FFB8822AA508D8FDA3F650045821',NULL,NULL,'staff',NULL);
+INSERT INTO "audit" VALUES(7,1799041529418960,'configuration','limit.set','handler export for tenant *',NULL,NULL,'{"concurrency": 1, "weight": 1, "when_full": "refuse"}',X'8062A83E25D80D231D1CB8CE00F4660AD8633352B67BE38549CB04A6DD4DA1E1',NULL,NULL,'',NULL);
+INSERT INTO "audit" VALUES(8,1799041530102998,'ann','limit.set','tenant *',NULL,'{"concurrency": 5, "weight": 1, "when_full": "refuse"}','{"concurrency": 5, "max_waiting": 10, "weight": 1, "when_full": "refuse"}',X'BF3076A85D6FC2455D7C423E246CF761971A93572533258DC2D17BBAF80DD8A4','admin','cli','',NULL);
+INSERT INTO "audit" VALUES(9,1799041530460160,'ann','limit.set','tenant globex',NULL,NULL,'{"concurrency": 20, "weight": 1, "when_full": "refuse"}',X'8E37ADF488F5DB2EA87BAC616C0D4E30C051A0F189B68FE3E2A5E2C8C98482AE','admin','cli','globex',NULL);
+INSERT INTO "audit" VALUES(10,1799041530864231,'ann','limit.set','handler export for tenant staff',NULL,NULL,'{"exempt": true, "weight": 1, "when_full": "refuse"}',X'D302BA7D90606E0AD673A5A164CEE9CF71A0723A9EB61A94F4172FE92EA94563','admin','cli','staff',NULL);
+INSERT INTO "audit" VALUES(11,1799041531183058,'ann','limit.set','handler mail for tenant *',NULL,NULL,'{"burst": 5, "rate": "50/s", "weight": 1, "when_full": "refuse"}',X'1B16C46DBE39580275C6D715F1DB2C23FAF7D61032C725E724D1B4E6CC7ED863','admin','cli','',NULL);
+INSERT INTO "audit" VALUES(12,1799041531487807,'ann','limit.cleared','handler mail for tenant *',NULL,'{"burst": 5, "rate": "50/s", "weight": 1, "when_full": "refuse"}',NULL,X'BFED62024651B3C2D0F82690D0C354E112F7238E7798A40FB8CCA4ECFDD63F45','admin','cli','',NULL);
+INSERT INTO "audit" VALUES(13,1799041531678235,'library','limit.set','tenant acme',NULL,NULL,'{"max_waiting": 50, "weight": 1, "when_full": "refuse"}',X'3570034C3A54123EA1AB45787F4C9CC90C2FBE578F75DF6A9B767E866FDD9F53',NULL,NULL,'acme',NULL);
+INSERT INTO "audit" VALUES(14,1799041531711361,'library','limit.set','handler export for tenant acme',NULL,NULL,'{"exempt": true, "weight": 1, "when_full": "refuse"}',X'2F022DC8C8AC0490731FFB372CA83E97BAF73A239B6E60567A2B6994AF8EBB43',NULL,NULL,'acme',NULL);
+INSERT INTO "audit" VALUES(15,1799041531718693,'library','limit.set','destination *',NULL,NULL,'{"concurrency": 3, "weight": 1, "when_full": "refuse"}',X'511B1171C410AB14ABECDFD78B66D8955DF7C6BC77720C76E16EFBB699FD03A3',NULL,NULL,'',NULL);
+INSERT INTO "audit" VALUES(16,1799041531742352,'library','limit.cleared','handler export for tenant acme',NULL,'{"exempt": true, "weight": 1, "when_full": "refuse"}',NULL,X'E19320646B89D317F70AEE9068EB8AD0341964BCE8C51765E0FB5D511BD26887',NULL,NULL,'acme',NULL);
+INSERT INTO "audit" VALUES(17,1799041532117502,'library','token.created','token limits',NULL,NULL,'{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-04T05:45:32.117502Z"}',X'BA5C9CCDED026CBB38108C4F1367A5C9E6A4479EF6F52C806452CAA8F7042F6E',NULL,NULL,'',NULL);
+INSERT INTO "audit" VALUES(18,1799041532460560,'limits','limit.set','tenant initech',NULL,NULL,'{"max_waiting": 50, "weight": 1, "when_full": "refuse"}',X'223D3FD2E7879E61EFFF1CC36EEA0BC38C4D08B7AA4F5BAE036C6A6003CE5863','admin','api','initech',NULL);
+INSERT INTO "audit" VALUES(19,1799041532526975,'limits','limit.set','handler export for tenant initech',NULL,NULL,'{"exempt": true, "weight": 1, "when_full": "refuse"}',X'A0648F565953FFA4108A14B002320EB0AB2CA005027702F0EF18B992FB26368B','admin','api','initech',NULL);
+INSERT INTO "audit" VALUES(20,1799041532546500,'limits','limit.set','destination *',NULL,'{"concurrency": 3, "weight": 1, "when_full": "refuse"}','{"concurrency": 4, "weight": 1, "when_full": "refuse"}',X'BBFE48212C64ADACB922FF00908CCD21FF3D66C1C3D98F667F9865E8028ED694','admin','api','',NULL);
+INSERT INTO "audit" VALUES(21,1799041532586739,'limits','limit.cleared','handler export for tenant initech',NULL,'{"exempt": true, "weight": 1, "when_full": "refuse"}',NULL,X'D23B48B2C60A7FF465F2E522369CD5880774CEB53C2FE593B73C89476FF04C1D','admin','api','initech',NULL);
+INSERT INTO "audit" VALUES(22,1799041533653177,'library','token.created','token search',NULL,NULL,'{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-04T05:45:33.653177Z"}',X'0726CE309F16F76D5215C6D513DFB3B88094307BE8D9D8F51A34DCFD7DE0C691',NULL,NULL,'',NULL);
+INSERT INTO "audit" VALUES(23,1799041534218365,'search','delivery.payloads_searched','deliveries',NULL,NULL,'{"tenant": "initech", "deliveries": ["dlv_4v622f539w7zvqbntxcb3f8z9v"]}',X'70B5868C192F53CD7CAFC7E6FA8E088D45F748051726A77E37664B15F906D436','admin','api','initech',NULL);
+INSERT INTO "audit" VALUES(24,1799041534265694,'search','delivery.payloads_searched','deliveries',NULL,NULL,'{"tenant": "initech", "deliveries": ["dlv_1vg4v2vah9pabe9qgshbtmh5te"]}',X'F7447DC1E6A7E2E0702DCAC60CDE38D88D7F51E31D3F0E577DEB81F8B530513A','admin','api','initech',NULL);
+INSERT INTO "audit" VALUES(25,1799041534296609,'search','delivery.payloads_searched','deliveries',NULL,NULL,'{"tenant": "initech", "deliveries": ["dlv_1vg4v2vah9pabe9qgshbtmh5te"]}',X'F7D0DF3F3F1388208D1CFCEA8810E32C7B41B51981E6C604F53C9D4E2479BF31','admin','api','initech',NULL);
+INSERT INTO "audit" VALUES(26,1799041534318176,'search','delivery.payloads_searched','deliveries',NULL,NULL,'{"tenant": "initech", "deliveries": []}',X'FC7D48DC35DFD2F6B46E85A33A8D5C637FDE5EE95E4CEB268AD1E54620315F14','admin','api','initech',NULL);
+INSERT INTO "audit" VALUES(27,1799041534661998,'ann','delivery.payloads_searched','deliveries',NULL,NULL,'{"tenant": "acme", "deliveries": ["dlv_6bnejzj8dj3rc7nf41wxv52fwr"]}',X'6886D22F3E19D1379D30D5FAB8A3A844BF2F4412F64556CC4421A0C10F30A3AF','admin','cli','acme',NULL);
+INSERT INTO "audit" VALUES(28,1799041535288177,'library','dead.expected','exp_3ef4d07eefa33037','typos',NULL,'{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": "acme"}',X'E23714837526DFEB14251BD053D1BAC2454479C11EFE5735ED6200B89CB1D002',NULL,NULL,'acme',NULL);
+INSERT INTO "audit" VALUES(29,1799041535288177,'library','dead.acknowledged','dead letters','typos',NULL,'{"dead_letters": 1, "asked": {"tenant": "acme", "handler": "mail", "state": "open", "generations": 3}}',X'C27A1DE78C7928E65D0A27C7C77F4DA318140E9D61DA5AA767D5147D8307BCB6',NULL,NULL,'acme',NULL);
+INSERT INTO "audit" VALUES(30,1799041535296188,'library','dead.unmarked','exp_3ef4d07eefa33037','validated','{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": "acme"}',NULL,X'EE8CA63BED37F8586A26CA7F1B9E9CB87D614DFF832BE853CE74934AA330EDD7',NULL,NULL,'acme',NULL);
+INSERT INTO "audit" VALUES(31,1799041535540118,'library','token.created','token expected',NULL,NULL,'{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-04T05:45:35.540118Z"}',X'32C5AB73C419B2ABD055B673A211E3133B29864B2BC6759B03694B35441E3F33',NULL,NULL,'',NULL);
+INSERT INTO "audit" VALUES(32,1799041535945647,'expected','dead.expected','exp_83ab42c6fa6ccf48','typos',NULL,'{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": "initech"}',X'9278241ADF6B56848D5BAB80C772CBDF56E36F2B070B063645FEABCE5D540D5A','admin','api','initech',NULL);
+INSERT INTO "audit" VALUES(33,1799041535945647,'expected','dead.acknowledged','dead letters','typos',NULL,'{"dead_letters": 1, "asked": {"tenant": "initech", "handler": "mail", "state": "open", "generations": 3}}',X'DFFDC64CDF028EA26F99E1B020E18A01FAEC3F619EBE5342D9A6660E2433E6D4','admin','api','initech',NULL);
+INSERT INTO "audit" VALUES(34,1799041535978459,'expected','dead.unmarked','exp_83ab42c6fa6ccf48','validated','{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": "initech"}',NULL,X'42124B25149D55CAAACDCDC2B51197AC5FC65F0DDE4458EC8EE22F42DC2F6F7D','admin','api','initech',NULL);
+INSERT INTO "audit" VALUES(35,1799041536673677,'ann','dead.expected','exp_ab88b072c6e50148','typos',NULL,'{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": null}',X'F77E15A1263154B6DDEF1E3374C41D557FA0CCD2E8AC9E01667DC9EA631F6652','admin','cli','',NULL);
+INSERT INTO "audit" VALUES(36,1799041537371726,'ann','dead.unmarked','exp_ab88b072c6e50148','only for acme','{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": null}',NULL,X'43ABF3C3C1CE4DC280FB36DD02108FA7B21FE481ECEA648587BFC05DF17620DA','admin','cli','',NULL);
+INSERT INTO "audit" VALUES(37,1799041537848879,'ann','dead.expected','exp_3ef4d07eefa33037','typos',NULL,'{"handler": "mail", "category": "rejected", "error": "-", "location": "shop.py in mail", "tenant": "acme"}',X'890147FA237144B3C262066547187A1FCAF92F2C8D619C58191988349639C4E3','admin','cli','acme',NULL);
+INSERT INTO "audit" VALUES(38,1799041538120643,'library','schedule.created','schedule acme/yearly',NULL,NULL,'{"handler": "report", "timing": "0 0 1 1 *", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}',X'FA1654F6FB365CDC3520B3B9A4B143BC279ADED2E4B0D880B5ADB9577E034458',NULL,NULL,'acme',NULL);
+INSERT INTO "audit" VALUES(39,1799041538164754,'library','schedule.triggered','schedule acme/yearly','missed',NULL,NULL,X'4226E9EA1C3FF603D5517C5FCA9EB6730ACD726A0B0DFB7FB6ABB5BF43D10F84',NULL,NULL,'acme',NULL);
+INSERT INTO "audit" VALUES(40,1799041538794034,'library','token.created','token schedules',NULL,NULL,'{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-04T05:45:38.794034Z"}',X'84C542DED38CAC88031F81A454FFE968579709D9140221128A356D7A6E30E8F5',NULL,NULL,'',NULL);
+INSERT INTO "audit" VALUES(41,1799041538818617,'schedules','schedule.created','schedule initech/yearly',NULL,NULL,'{"handler": "report", "timing": "0 0 1 1 *", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}',X'E4064BE8D1C67D2A6FBF878E9C294B573A273BE35054216F180EAB342F30747D','admin','api','initech',NULL);
+INSERT INTO "audit" VALUES(42,1799041538850482,'schedules','schedule.triggered','schedule initech/yearly','missed',NULL,NULL,X'FB15E0BB7AE08D34C4BA8BF13C9EB87C98D8C5A0E35829784C6C35F5254574D1','admin','api','initech',NULL);
+INSERT INTO "audit" VALUES(43,1799041540651198,'library','delivery.cancelled','dlv_0ysh33hdxfvh0naqkf112008ta','wrong status','waiting','cancelled',X'25AB3F04BD0E68DA3BB8971D49296F493E613AD7CBA11CAA7CB03E544D030B83',NULL,NULL,'acme',NULL);
+INSERT INTO "audit" VALUES(44,1799041541619180,'library','token.created','token services',NULL,NULL,'{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-04T05:45:41.619180Z"}',X'1F7FFC1AD8D635820A42B3AE466666730CD6691A2CD8FDCD3A05AC08DBBF258F',NULL,NULL,'',NULL);
+INSERT INTO "audit" VALUES(45,1799041542313158,'services','delivery.cancelled','dlv_22krjggzcz4n2e05w0cnbq6y3m','wrong status','waiting','cancelled',X'2EF08BB6899407B7BBB7C1BF426FE54BCA5528248C1998450A490B9EE4144971','admin','api','initech',NULL);
+INSERT INTO "audit" VALUES(46,1799041550783696,'library','token.created','token sweeps',NULL,NULL,'{"role": "admin", "tenants": null, "event_types": null, "expires_at": "2027-04-04T05:45:50.783696Z"}',X'06F99903FA88E3D36F37F3111241012E1608470C0CA13CABF7FF688970649AB6',NULL,NULL,'',NULL);
+INSERT INTO "audit" VALUES(47,1799041552770627,'sweeps','sweep.run','sweep notes:2026-01-01T00:00Z',NULL,NULL,NULL,X'937BE7B675C8EAECA4C459E13BD0B98FF9FB8EF7C5C32A1909110BA254621B73','admin','api','',NULL);
+INSERT INTO "audit" VALUES(48,1799041554190982,'sweeps','sweep.run','sweep contacts:2026-01-01T00:00Z',NULL,NULL,NULL,X'44315286B2F853E583DDFD3EDB68C99DDE60CDDB12871E9E333A1B50977FC80F','admin','api','',NULL);
+INSERT INTO "audit" VALUES(49,1799041554958108,'sweeps','sweep.run','sweep uploads:2026-01-01T00:00Z',NULL,NULL,NULL,X'FD7AAED152D5C50583EC43B2324569F86D5B051A40F6EEC691147C26A9D00127','admin','api','',NULL);
 CREATE TABLE batch (
   batch         INTEGER NOT NULL PRIMARY KEY,
   batch_id      BLOB    NOT NULL UNIQUE CHECK (length(batch_id) = 16),
@@ -153,12 +153,12 @@ CREATE TABLE breaker_window (
   succeeded   INTEGER NOT NULL,
   failed      INTEGER NOT NULL
 , evidence TEXT, search_cursor TEXT, searched_seq INTEGER, search_at INTEGER, healthy_at INTEGER, overloaded_until INTEGER) STRICT, WITHOUT ROWID;
-INSERT INTO "breaker_window" VALUES('dst_26qnkcefcjq63e2nnsm52vjma6',1798990264603665,2,2,'{"failing": {"jobs.other_status": 1798990265284104}, "succeeding": {"jobs.sync": 1798990265441056}, "streaks": {"jobs.other_status": 2}, "excused_until": 0, "probe": null, "is_probe_untried": false, "advanced_us": 0, "may_advance": true}',NULL,NULL,NULL,1798990265441056,NULL);
+INSERT INTO "breaker_window" VALUES('dst_5m4kk1z0c0d51pfm4ebnpts5ns',1799041540529599,2,2,'{"failing": {"jobs.other_status": 1799041542090592}, "succeeding": {"jobs.sync": 1799041542484388}, "streaks": {"jobs.other_status": 2}, "excused_until": 0, "probe": null, "is_probe_untried": false, "advanced_us": 0, "may_advance": true}',NULL,NULL,NULL,1799041542484388,NULL);
 CREATE TABLE clock (
   one INTEGER NOT NULL PRIMARY KEY CHECK (one = 1),
   now INTEGER NOT NULL
 ) STRICT;
-INSERT INTO "clock" VALUES(1,1798990273189334);
+INSERT INTO "clock" VALUES(1,1799041562661427);
 CREATE TABLE contact (id INTEGER PRIMARY KEY, tenant_id TEXT, created_at TIMESTAMP NOT NULL);
 INSERT INTO "contact" VALUES(1,'acme','2020-01-01 00:00:00');
 INSERT INTO "contact" VALUES(3,NULL,'2020-01-01 00:00:00');
@@ -181,8 +181,8 @@ CREATE TABLE dead_letter (
   died_at        INTEGER NOT NULL, acknowledged_at INTEGER, mark TEXT,
   UNIQUE (seq, generation)
 ) STRICT;
-INSERT INTO "dead_letter" VALUES(1,5,0,'open','mail','acme',NULL,'','permanent','rejected',1,1798990261044674,1798990261053758,0,7880047832668983803,1798990261053758,1798990261181730,'exp_3ef4d07eefa33037');
-INSERT INTO "dead_letter" VALUES(2,6,0,'open','mail','initech',NULL,'','permanent','rejected',1,1798990261511208,1798990261525561,0,7880047832668983803,1798990261525561,1798990261673345,NULL);
+INSERT INTO "dead_letter" VALUES(1,5,0,'open','mail','acme',NULL,'','permanent','rejected',1,1799041535074522,1799041535110944,0,7880047832668983803,1799041535110944,1799041535288177,'exp_3ef4d07eefa33037');
+INSERT INTO "dead_letter" VALUES(2,6,0,'open','mail','initech',NULL,'','permanent','rejected',1,1799041535702822,1799041535738472,0,7880047832668983803,1799041535738472,1799041535945647,NULL);
 CREATE TABLE delivery (
   seq              INTEGER NOT NULL PRIMARY KEY,
   delivery_id      BLOB    NOT NULL,
@@ -203,28 +203,28 @@ CREATE TABLE delivery (
   first_hold       INTEGER NOT NULL DEFAULT 0, parent BLOB, if_pending TEXT,
   CHECK ((event_seq IS NULL) <> (payload IS NULL))
 ) STRICT;
-INSERT INTO "delivery" VALUES(1,X'CBABA5F921B21E187ABC81E776513F98','export','acme',NULL,'','order-4711',NULL,X'7B227061676573223A327D','application/json',1,8571161615956054111,1,1799163059880852,1798990259880852,1798990259880852,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(2,X'2E7378909DD72BF621E1B27679A818C3','mail','acme',NULL,'','dlv_6bnejzj8dj3rc7nf41wxv52fwr',NULL,X'7B2261646472657373223A226578706F727473406578616D706C652E636F6D227D','application/json',1,7880047832668983803,24,1799163060054846,1798990260054846,1798990260054846,0,X'CBABA5F921B21E187ABC81E776513F98',NULL);
-INSERT INTO "delivery" VALUES(3,X'3B81362DAA29B296E4DE198AF548974E','export','initech',NULL,'','order-4711',NULL,X'7B227061676573223A327D','application/json',1,8571161615956054111,1,1799163060318489,1798990260318489,1798990260318489,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(4,X'9B3084F28D3C3FF775D75D62C6F47D3B','mail','initech',NULL,'','dlv_1vg4v2vah9pabe9qgshbtmh5te',NULL,X'7B2261646472657373223A226578706F727473406578616D706C652E636F6D227D','application/json',1,7880047832668983803,24,1799163060428237,1798990260428237,1798990260428237,0,X'3B81362DAA29B296E4DE198AF548974E',NULL);
-INSERT INTO "delivery" VALUES(5,X'1C5F0675855C5991E825EE96BF1D0BE3','mail','acme',NULL,'','typo',NULL,X'7B2261646472657373223A226E6F626F6479227D','application/json',1,7880047832668983803,24,1799163060953667,1798990260953667,1798990260953667,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(6,X'2F6E9CF9CE2BA678881A1AB318F6AF39','mail','initech',NULL,'','typo',NULL,X'7B2261646472657373223A226E6F626F6479227D','application/json',1,7880047832668983803,24,1799163061392564,1798990261392564,1798990261392564,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(7,X'E944017CC7C5C6C6D3FF4A8D15786A59','report','acme',NULL,'','schedule/yearly:2026-01-01T00:00Z',NULL,X'7B22647565223A22323032362D30312D30315430303A30305A227D','application/json',1,7880047832668983803,24,1799163062778212,1798990262778212,1767225600000000,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(8,X'702D51C0EA083DF8F36C1BA7F70C7FD2','report','initech',NULL,'','schedule/yearly:2026-01-01T00:00Z',NULL,X'7B22647565223A22323032362D30312D30315430303A30305A227D','application/json',1,7880047832668983803,24,1799163063341278,1798990263341278,1767225600000000,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(9,X'86E593DFA303A23D2810468149729976','http/jobs.other_status','acme',NULL,'dst_26qnkcefcjq63e2nnsm52vjma6','jobs.other_status',1,NULL,'application/json',1,2973221980644504153,24,1799595064368836,1798990264368836,1798990264368836,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(10,X'DB0C951081CCE92A25BDA54DCC7FD8F9','http/jobs.sync','acme',NULL,'dst_26qnkcefcjq63e2nnsm52vjma6','jobs.sync',2,NULL,'application/json',1,2973221980644504153,24,1799595064694981,1798990264694981,1798990264694981,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(11,X'2B4CF78A8705BAED3C7B3321A0B0D08D','http/pages.render','acme',NULL,'dst_3c24s96wtcjnx1ttzdhz1sw0j2','pages.render',3,NULL,'application/json',1,2973221980644504153,24,1799595064880650,1798990264880650,1798990264880650,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(12,X'3D2E91FA0D91FBCD6FF5770132E4D6D9','http/jobs.other_status','initech',NULL,'dst_26qnkcefcjq63e2nnsm52vjma6','jobs.other_status',4,NULL,'application/json',1,2973221980644504153,24,1799595065167999,1798990265167999,1798990265167999,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(13,X'113F141B6344C2D56BBA916439E8BE4F','http/jobs.sync','initech',NULL,'dst_26qnkcefcjq63e2nnsm52vjma6','jobs.sync',5,NULL,'application/json',1,2973221980644504153,24,1799595065364946,1798990265364946,1798990265364946,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(14,X'D628CBF59DEFC6B54EADBD5CE545226C','http/pages.render','initech',NULL,'dst_3c24s96wtcjnx1ttzdhz1sw0j2','pages.render',6,NULL,'application/json',1,2973221980644504153,24,1799595065480199,1798990265480199,1798990265480199,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(15,X'5E4E57FBB386FDD9556C7A772B881EDD','cleanup','acme',NULL,'notes','notes:2026-01-01T00:00Z/1',NULL,X'7B22706F6C696379223A226E6F746573222C227377656570223A226E6F7465733A323032362D30312D30315430303A30305A227D','application/json',1,1454729716378184076,24,1830526267192629,1798990267192629,1798990267192629,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(16,X'396810EC5F972BEA51FD238DFE2917F6','cleanup','redrive.no-tenant',NULL,'notes','notes:2026-01-01T00:00Z/2',NULL,X'7B22706F6C696379223A226E6F746573222C227377656570223A226E6F7465733A323032362D30312D30315430303A30305A227D','application/json',1,1454729716378184076,24,1830526267236189,1798990267236189,1798990267236189,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(17,X'5AEE1D677DE302FB989C9DA09F082C63','cleanup','acme',NULL,'contacts','contacts:2026-01-01T00:00Z/1',NULL,X'7B22706F6C696379223A22636F6E7461637473222C227377656570223A22636F6E74616374733A323032362D30312D30315430303A30305A227D','application/json',1,1454729716378184076,24,1830526267804974,1798990267804974,1798990267804974,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(18,X'235681590270C6410054534F68A25CD2','cleanup','acme',NULL,'uploads','uploads:2026-01-01T00:00Z/1',NULL,X'7B22706F6C696379223A2275706C6F616473222C227377656570223A2275706C6F6164733A323032362D30312D30315430303A30305A227D','application/json',1,1454729716378184076,24,1830526268244911,1798990268244911,1798990268244911,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(19,X'96F1D9B7E08CA1D7F46F3874474000F9','remove-file','acme',NULL,'redrive.withheld','uploads:2026-01-01T00:00Z/e2c4c9498332bf5f405170d5218a0b38/2',NULL,X'7B2270617468223A227368617265642E706466227D','application/json',1,4925758204652856760,24,2115214268682216,1798990268682216,1798990268682216,2,NULL,NULL);
-INSERT INTO "delivery" VALUES(20,X'85C3ADF216899508744A076EE08FF28B','remove-file','acme',NULL,'','uploads:2026-01-01T00:00Z/e2c4c9498332bf5f405170d5218a0b38/1',NULL,X'7B2270617468223A226F776E2E706466227D','application/json',1,7880047832668983803,24,1799163068694195,1798990268694195,1798990268694195,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(21,X'15FDBC6AD8B91B76585A149FED79CAB4','export','globex',NULL,'','interrupted',NULL,X'7B227061676573223A337D','application/json',1,8571161615956054111,1,1799163072757428,1798990272757428,1798990272757428,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(22,X'8B23E9CCFA4372AB16EEA18F3F85A48E','http/jobs.import','acme',NULL,'dst_26qnkcefcjq63e2nnsm52vjma6','import-7',7,NULL,'application/json',1,2973221980644504153,24,1799595073189334,1798990273189334,1798990273189334,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(1,X'CBABA5F921B21E187ABC81E776513F98','export','acme',NULL,'','order-4711',NULL,X'7B227061676573223A327D','application/json',1,8571161615956054111,1,1799214332898995,1799041532898995,1799041532898995,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(2,X'2E7378909DD72BF621E1B27679A818C3','mail','acme',NULL,'','dlv_6bnejzj8dj3rc7nf41wxv52fwr',NULL,X'7B2261646472657373223A226578706F727473406578616D706C652E636F6D227D','application/json',1,7880047832668983803,24,1799214333139657,1799041533139657,1799041533139657,0,X'CBABA5F921B21E187ABC81E776513F98',NULL);
+INSERT INTO "delivery" VALUES(3,X'3B81362DAA29B296E4DE198AF548974E','export','initech',NULL,'','order-4711',NULL,X'7B227061676573223A327D','application/json',1,8571161615956054111,1,1799214333667429,1799041533667429,1799041533667429,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(4,X'9B3084F28D3C3FF775D75D62C6F47D3B','mail','initech',NULL,'','dlv_1vg4v2vah9pabe9qgshbtmh5te',NULL,X'7B2261646472657373223A226578706F727473406578616D706C652E636F6D227D','application/json',1,7880047832668983803,24,1799214333851191,1799041533851191,1799041533851191,0,X'3B81362DAA29B296E4DE198AF548974E',NULL);
+INSERT INTO "delivery" VALUES(5,X'1C5F0675855C5991E825EE96BF1D0BE3','mail','acme',NULL,'','typo',NULL,X'7B2261646472657373223A226E6F626F6479227D','application/json',1,7880047832668983803,24,1799214334892888,1799041534892888,1799041534892888,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(6,X'2F6E9CF9CE2BA678881A1AB318F6AF39','mail','initech',NULL,'','typo',NULL,X'7B2261646472657373223A226E6F626F6479227D','application/json',1,7880047832668983803,24,1799214335554534,1799041535554534,1799041535554534,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(7,X'E944017CC7C5C6C6D3FF4A8D15786A59','report','acme',NULL,'','schedule/yearly:2026-01-01T00:00Z',NULL,X'7B22647565223A22323032362D30312D30315430303A30305A227D','application/json',1,7880047832668983803,24,1799214338164754,1799041538164754,1767225600000000,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(8,X'702D51C0EA083DF8F36C1BA7F70C7FD2','report','initech',NULL,'','schedule/yearly:2026-01-01T00:00Z',NULL,X'7B22647565223A22323032362D30312D30315430303A30305A227D','application/json',1,7880047832668983803,24,1799214338850482,1799041538850482,1767225600000000,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(9,X'1ECC4638B7AFDC41555E6F084400234A','http/jobs.other_status','acme',NULL,'dst_5m4kk1z0c0d51pfm4ebnpts5ns','jobs.other_status',1,NULL,'application/json',1,2973221980644504153,24,1799646340244342,1799041540244342,1799041540244342,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(10,X'16A2A6B9BC9CA3B5A80C814EB471DA49','http/jobs.sync','acme',NULL,'dst_5m4kk1z0c0d51pfm4ebnpts5ns','jobs.sync',2,NULL,'application/json',1,2973221980644504153,24,1799646340659083,1799041540659083,1799041540659083,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(11,X'23B057552DB59996BF49BBAADC04E74A','http/pages.render','acme',NULL,'dst_1dj7npv76fbb0954j13whe5s40','pages.render',3,NULL,'application/json',1,2973221980644504153,24,1799646340973879,1799041540973879,1799041540973879,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(12,X'429E25087D9F2544E017806557737874','http/jobs.other_status','initech',NULL,'dst_5m4kk1z0c0d51pfm4ebnpts5ns','jobs.other_status',4,NULL,'application/json',1,2973221980644504153,24,1799646341665630,1799041541665630,1799041541665630,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(13,X'5D7D1320C9B15E1C236A35FF94432035','http/jobs.sync','initech',NULL,'dst_5m4kk1z0c0d51pfm4ebnpts5ns','jobs.sync',5,NULL,'application/json',1,2973221980644504153,24,1799646342335421,1799041542335421,1799041542335421,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(14,X'AD33175A363A70A9D0FC32A6528E4CDD','http/pages.render','initech',NULL,'dst_1dj7npv76fbb0954j13whe5s40','pages.render',6,NULL,'application/json',1,2973221980644504153,24,1799646342569227,1799041542569227,1799041542569227,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(15,X'5E4E57FBB386FDD9556C7A772B881EDD','cleanup','acme',NULL,'notes','notes:2026-01-01T00:00Z/1',NULL,X'7B22706F6C696379223A226E6F746573222C227377656570223A226E6F7465733A323032362D30312D30315430303A30305A227D','application/json',1,1454729716378184076,24,1830577546958714,1799041546958714,1799041546958714,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(16,X'396810EC5F972BEA51FD238DFE2917F6','cleanup','redrive.no-tenant',NULL,'notes','notes:2026-01-01T00:00Z/2',NULL,X'7B22706F6C696379223A226E6F746573222C227377656570223A226E6F7465733A323032362D30312D30315430303A30305A227D','application/json',1,1454729716378184076,24,1830577547069403,1799041547069403,1799041547069403,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(17,X'5AEE1D677DE302FB989C9DA09F082C63','cleanup','acme',NULL,'contacts','contacts:2026-01-01T00:00Z/1',NULL,X'7B22706F6C696379223A22636F6E7461637473222C227377656570223A22636F6E74616374733A323032362D30312D30315430303A30305A227D','application/json',1,1454729716378184076,24,1830577548294633,1799041548294633,1799041548294633,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(18,X'235681590270C6410054534F68A25CD2','cleanup','acme',NULL,'uploads','uploads:2026-01-01T00:00Z/1',NULL,X'7B22706F6C696379223A2275706C6F616473222C227377656570223A2275706C6F6164733A323032362D30312D30315430303A30305A227D','application/json',1,1454729716378184076,24,1830577549414517,1799041549414517,1799041549414517,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(19,X'074A26DCD0EAF331E2642756573C1414','remove-file','acme',NULL,'redrive.withheld','uploads:2026-01-01T00:00Z/39c762043b9de0202cee13cab6bda438/2',NULL,X'7B2270617468223A227368617265642E706466227D','application/json',1,4925758204652856760,24,2115265550144206,1799041550144206,1799041550144206,2,NULL,NULL);
+INSERT INTO "delivery" VALUES(20,X'A067712B811FEDB15A82786679F91750','remove-file','acme',NULL,'','uploads:2026-01-01T00:00Z/39c762043b9de0202cee13cab6bda438/1',NULL,X'7B2270617468223A226F776E2E706466227D','application/json',1,7880047832668983803,24,1799214350157633,1799041550157633,1799041550157633,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(21,X'15FDBC6AD8B91B76585A149FED79CAB4','export','globex',NULL,'','interrupted',NULL,X'7B227061676573223A337D','application/json',1,8571161615956054111,1,1799214361836222,1799041561836222,1799041561836222,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(22,X'99885056FB9334A3478EACD0BED40637','http/jobs.import','acme',NULL,'dst_5m4kk1z0c0d51pfm4ebnpts5ns','import-7',7,NULL,'application/json',1,2973221980644504153,24,1799646362661427,1799041562661427,1799041562661427,0,NULL,NULL);
 CREATE TABLE delivery_state (
   seq              INTEGER NOT NULL PRIMARY KEY,
   route            INTEGER NOT NULL,       -- (handler, envelope version): who can execute it
@@ -253,28 +253,28 @@ CREATE TABLE delivery_state (
   CHECK (disposition <> 1 OR attempt >= 1),
   CHECK (disposition <> 0 OR attempt < max_attempts)   -- what waits can still start
 ) STRICT;
-INSERT INTO "delivery_state" VALUES(1,4537325336175002378,2177638032986344761,0,2,2,0,0,1,1,1799163059880852,1798990259880852,1,NULL,NULL,NULL,0,0,0,0,'ok',7319285871356808177,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(2,8769557094559502265,1440133750536142262,0,2,2,0,0,1,24,1799163060054846,1798990260054846,1,NULL,NULL,NULL,0,0,0,0,'ok',7319285871356808177,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(3,4537325336175002378,8427623520622910034,0,2,2,0,0,1,1,1799163060318489,1798990260318489,1,NULL,NULL,NULL,0,0,0,0,'ok',4208241572507219207,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(4,8769557094559502265,6658917686293282363,0,2,2,0,0,1,24,1799163060428237,1798990260428237,1,NULL,NULL,NULL,0,0,0,0,'ok',4208241572507219207,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(5,8769557094559502265,1440133750536142262,0,2,4,0,0,1,24,1799163060953667,1798990260953667,1,NULL,NULL,NULL,0,0,0,0,'rejected',7319285871356808177,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(6,8769557094559502265,6658917686293282363,0,2,4,0,0,1,24,1799163061392564,1798990261392564,1,NULL,NULL,NULL,0,0,0,0,'rejected',4208241572507219207,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(7,2849015702565580360,7745743068794956224,0,2,2,0,0,1,24,1799163062778212,1767225600000000,1,NULL,NULL,NULL,0,0,0,0,'ok',7319285871356808177,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(8,2849015702565580360,4932881337535317784,0,2,2,0,0,1,24,1799163063341278,1767225600000000,1,NULL,NULL,NULL,0,0,0,0,'ok',4208241572507219207,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(9,930519212205712222,5679671681161476777,1,2,5,0,0,1,24,1799595064368836,1798990267491032,1,NULL,NULL,NULL,0,0,1,0,'bad_response',7319285871356808177,1,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(10,997172932887736141,7555409088504981493,0,2,2,0,0,1,24,1799595064694981,1798990264694981,1,NULL,NULL,NULL,0,0,0,0,'ok',7319285871356808177,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(11,4485328817820838474,1603407109920592616,0,2,2,0,0,1,24,1799595064880650,1798990264880650,1,NULL,NULL,NULL,0,0,0,0,'ok',7319285871356808177,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(12,930519212205712222,3354902369206564566,1,2,5,0,0,1,24,1799595065167999,1798990269748374,1,NULL,NULL,NULL,0,0,1,0,'bad_response',4208241572507219207,1,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(13,997172932887736141,714498402509505640,0,2,2,0,0,1,24,1799595065364946,1798990265364946,1,NULL,NULL,NULL,0,0,0,0,'ok',4208241572507219207,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(14,4485328817820838474,8537637811258077641,0,2,2,0,0,1,24,1799595065480199,1798990265480199,1,NULL,NULL,NULL,0,0,0,0,'ok',4208241572507219207,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(15,4226838477263479677,2860931632174279759,0,2,2,0,0,1,24,1830526267192629,1798990267192629,1,NULL,NULL,NULL,0,0,0,0,'ok',7319285871356808177,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(16,4226838477263479677,6027292063706286138,0,2,2,0,0,1,24,1830526267236189,1798990267236189,1,NULL,NULL,NULL,0,0,0,0,'ok',2946756521332729783,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(17,4226838477263479677,1092552004884624307,0,2,2,0,0,1,24,1830526267804974,1798990267804974,1,NULL,NULL,NULL,0,0,0,0,'ok',7319285871356808177,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(18,4226838477263479677,2001570675947621763,0,2,2,0,0,1,24,1830526268244911,1798990268244911,1,NULL,NULL,NULL,0,0,0,0,'ok',7319285871356808177,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(19,2385112387811310003,5035563824970643730,0,2,5,0,0,0,24,2115214268682216,1798990268682216,0,NULL,NULL,NULL,0,0,0,0,NULL,7319285871356808177,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(20,2385112387811310003,5960083935761931629,0,2,2,0,0,1,24,1799163068694195,1798990268694195,1,NULL,NULL,NULL,0,0,0,0,'ok',7319285871356808177,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(21,4537325336175002378,5271389307587434076,1,2,0,0,0,0,1,1799163072757428,1798990272885135,1,NULL,NULL,NULL,0,0,0,0,'shutdown',2078065776465099072,1,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(22,6072664823874419924,3087141034632062314,0,2,0,0,0,0,24,1799595073189334,1798990273189334,0,NULL,NULL,NULL,0,0,0,0,NULL,7319285871356808177,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(1,4537325336175002378,2177638032986344761,0,2,2,0,0,1,1,1799214332898995,1799041532898995,1,NULL,NULL,NULL,0,0,0,0,'ok',7319285871356808177,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(2,8769557094559502265,1440133750536142262,0,2,2,0,0,1,24,1799214333139657,1799041533139657,1,NULL,NULL,NULL,0,0,0,0,'ok',7319285871356808177,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(3,4537325336175002378,8427623520622910034,0,2,2,0,0,1,1,1799214333667429,1799041533667429,1,NULL,NULL,NULL,0,0,0,0,'ok',4208241572507219207,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(4,8769557094559502265,6658917686293282363,0,2,2,0,0,1,24,1799214333851191,1799041533851191,1,NULL,NULL,NULL,0,0,0,0,'ok',4208241572507219207,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(5,8769557094559502265,1440133750536142262,0,2,4,0,0,1,24,1799214334892888,1799041534892888,1,NULL,NULL,NULL,0,0,0,0,'rejected',7319285871356808177,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(6,8769557094559502265,6658917686293282363,0,2,4,0,0,1,24,1799214335554534,1799041535554534,1,NULL,NULL,NULL,0,0,0,0,'rejected',4208241572507219207,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(7,2849015702565580360,7745743068794956224,0,2,2,0,0,1,24,1799214338164754,1767225600000000,1,NULL,NULL,NULL,0,0,0,0,'ok',7319285871356808177,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(8,2849015702565580360,4932881337535317784,0,2,2,0,0,1,24,1799214338850482,1767225600000000,1,NULL,NULL,NULL,0,0,0,0,'ok',4208241572507219207,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(9,930519212205712222,1115333159942773141,1,2,5,0,0,1,24,1799646340244342,1799041543168914,1,NULL,NULL,NULL,0,0,1,0,'bad_response',7319285871356808177,1,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(10,997172932887736141,4029921305502728422,0,2,2,0,0,1,24,1799646340659083,1799041540659083,1,NULL,NULL,NULL,0,0,0,0,'ok',7319285871356808177,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(11,4485328817820838474,7933726512684191929,0,2,2,0,0,1,24,1799646340973879,1799041540973879,1,NULL,NULL,NULL,0,0,0,0,'ok',7319285871356808177,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(12,930519212205712222,1549478533354379258,1,2,5,0,0,1,24,1799646341665630,1799041546540504,1,NULL,NULL,NULL,0,0,1,0,'bad_response',4208241572507219207,1,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(13,997172932887736141,6203442267808071008,0,2,2,0,0,1,24,1799646342335421,1799041542335421,1,NULL,NULL,NULL,0,0,0,0,'ok',4208241572507219207,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(14,4485328817820838474,6847099604934370144,0,2,2,0,0,1,24,1799646342569227,1799041542569227,1,NULL,NULL,NULL,0,0,0,0,'ok',4208241572507219207,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(15,4226838477263479677,2860931632174279759,0,2,2,0,0,1,24,1830577546958714,1799041546958714,1,NULL,NULL,NULL,0,0,0,0,'ok',7319285871356808177,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(16,4226838477263479677,6027292063706286138,0,2,2,0,0,1,24,1830577547069403,1799041547069403,1,NULL,NULL,NULL,0,0,0,0,'ok',2946756521332729783,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(17,4226838477263479677,1092552004884624307,0,2,2,0,0,1,24,1830577548294633,1799041548294633,1,NULL,NULL,NULL,0,0,0,0,'ok',7319285871356808177,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(18,4226838477263479677,2001570675947621763,0,2,2,0,0,1,24,1830577549414517,1799041549414517,1,NULL,NULL,NULL,0,0,0,0,'ok',7319285871356808177,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(19,2385112387811310003,5035563824970643730,0,2,5,0,0,0,24,2115265550144206,1799041550144206,0,NULL,NULL,NULL,0,0,0,0,NULL,7319285871356808177,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(20,2385112387811310003,5960083935761931629,0,2,2,0,0,1,24,1799214350157633,1799041550157633,1,NULL,NULL,NULL,0,0,0,0,'ok',7319285871356808177,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(21,4537325336175002378,5271389307587434076,1,2,0,0,0,0,1,1799214361836222,1799041562129261,1,NULL,NULL,NULL,0,0,0,0,'shutdown',2078065776465099072,1,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(22,6072664823874419924,945111642876725394,0,2,0,0,0,0,24,1799646362661427,1799041562661427,0,NULL,NULL,NULL,0,0,0,0,NULL,7319285871356808177,0,NULL,NULL,NULL);
 CREATE TABLE destination (
   destination_id TEXT    NOT NULL PRIMARY KEY,   -- immutable: it enters delivery IDs
   tenant         TEXT    NOT NULL,
@@ -289,8 +289,8 @@ CREATE TABLE destination (
   updated_at     INTEGER NOT NULL, credential TEXT, announced_at INTEGER, probe_at INTEGER, probe_seq INTEGER, disabled_code TEXT, coded_why TEXT,
   UNIQUE (tenant, name)
 ) STRICT;
-INSERT INTO "destination" VALUES('dst_26qnkcefcjq63e2nnsm52vjma6','','jobs',NULL,'http://127.0.0.1:15409/jobs',1,'{"acknowledge":"204","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":0,"headers":[],"max_response_body":65536,"overrides":[],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"reports_outcomes":true,"secrets":[{"ref":"env:JOBS_SECRET","until":null}],"service":{"concurrency":10,"is_declared":true,"job_types":["jobs.**","redrive.job.dead"],"long_type_count":0,"success_status":204,"timeout_s":30.0,"types":[]},"timeouts":{"connect":5.0,"dns":5.0,"first_byte":30.0,"tls":5.0,"total":30.0}}',NULL,NULL,1798990257833725,1798990257833725,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO "destination" VALUES('dst_3c24s96wtcjnx1ttzdhz1sw0j2','','pages',NULL,'http://127.0.0.1:15409/pages',1,'{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":0,"headers":[],"max_response_body":65536,"overrides":[["2xx","delivered"]],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"reports_outcomes":true,"secrets":[{"ref":"env:JOBS_SECRET","until":null}],"service":{"allow_html":true,"concurrency":10,"is_declared":true,"job_types":["pages.**"],"long_type_count":0,"timeout_s":30.0,"types":[]},"timeouts":{"connect":5.0,"dns":5.0,"first_byte":30.0,"tls":5.0,"total":30.0}}',NULL,NULL,1798990257833725,1798990257833725,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "destination" VALUES('dst_5m4kk1z0c0d51pfm4ebnpts5ns','','jobs',NULL,'http://127.0.0.1:25786/jobs',1,'{"acknowledge":"204","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":0,"headers":[],"max_response_body":65536,"overrides":[],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"reports_outcomes":true,"secrets":[{"ref":"env:JOBS_SECRET","until":null}],"service":{"concurrency":10,"is_declared":true,"job_types":["jobs.**","redrive.job.dead"],"long_type_count":0,"success_status":204,"timeout_s":30.0,"types":[]},"timeouts":{"connect":5.0,"dns":5.0,"first_byte":30.0,"tls":5.0,"total":30.0}}',NULL,NULL,1799041528077085,1799041528077085,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "destination" VALUES('dst_1dj7npv76fbb0954j13whe5s40','','pages',NULL,'http://127.0.0.1:25786/pages',1,'{"acknowledge":"2xx","allow_http":true,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":0,"headers":[],"max_response_body":65536,"overrides":[["2xx","delivered"]],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"reports_outcomes":true,"secrets":[{"ref":"env:JOBS_SECRET","until":null}],"service":{"allow_html":true,"concurrency":10,"is_declared":true,"job_types":["pages.**"],"long_type_count":0,"timeout_s":30.0,"types":[]},"timeouts":{"connect":5.0,"dns":5.0,"first_byte":30.0,"tls":5.0,"total":30.0}}',NULL,NULL,1799041528077085,1799041528077085,NULL,NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE endpoint_quota (
   tenant     TEXT    NOT NULL,
   action     TEXT    NOT NULL,
@@ -307,7 +307,7 @@ CREATE TABLE error_stack (
   used_at INTEGER NOT NULL,              -- when an attempt last referred to it, to within an hour
   frames  TEXT    NOT NULL               -- JSON, see domain/stack.py
 ) STRICT;
-INSERT INTO "error_stack" VALUES(418246150965955520,5,1798990261053758,'[["redrive.domain.signals.Permanent","raised",[["shop.py",54,"mail",true,0]]]]');
+INSERT INTO "error_stack" VALUES(418246150965955520,5,1799041535110944,'[["redrive.domain.signals.Permanent","raised",[["shop.py",54,"mail",true,0]]]]');
 CREATE TABLE event (
   event_seq        INTEGER NOT NULL PRIMARY KEY,
   event_id         BLOB    NOT NULL UNIQUE CHECK (length(event_id) = 16),
@@ -323,13 +323,13 @@ CREATE TABLE event (
   accepted_at      INTEGER NOT NULL,
   fan_out          INTEGER NOT NULL        -- frozen at the first publish
 , purged_at INTEGER, destination TEXT, payload_version INTEGER, delayed_until INTEGER, channels TEXT) STRICT;
-INSERT INTO "event" VALUES(1,X'A7D07AF454567146C5389725C048F958','jobs.other_status','jobs.other_status','acme',NULL,'application/json',X'7B22737461747573223A3230307D',X'30DE43493B01F998B124C9DC2979186157D3135CCB65AE2DFCF0B0F69543FAFA',1,NULL,1798990264368836,1,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO "event" VALUES(2,X'A1C5D4675DDF177EEDBF26765DE85102','jobs.sync','jobs.sync','acme',NULL,'application/json',X'7B7D',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1,NULL,1798990264694981,1,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO "event" VALUES(3,X'EFA92B3E5220CB5616128D4043B88C84','pages.render','pages.render','acme',NULL,'application/json',X'7B7D',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1,NULL,1798990264880650,1,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO "event" VALUES(4,X'663AFF1CB4B9A16DE860EB2513117D00','jobs.other_status','jobs.other_status','initech',NULL,'application/json',X'7B22737461747573223A3230307D',X'30DE43493B01F998B124C9DC2979186157D3135CCB65AE2DFCF0B0F69543FAFA',1,NULL,1798990265167999,1,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO "event" VALUES(5,X'C22848FB4EE54C746BAE1F938CF71A2F','jobs.sync','jobs.sync','initech',NULL,'application/json',X'7B7D',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1,NULL,1798990265364946,1,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO "event" VALUES(6,X'EF48896D1F8FC9549405D0813215C1D0','pages.render','pages.render','initech',NULL,'application/json',X'7B7D',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1,NULL,1798990265480199,1,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO "event" VALUES(7,X'7325A7012B257CEABA02B54E12AF050A','import-7','jobs.import','acme',NULL,'application/json',X'7B2266696C65223A20377D',X'D82ACC13BE93B45D2F0C6E79D3FCDACC861BC32D68D16FA3C1FE09D5499C2B06',1,NULL,1798990273189334,1,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "event" VALUES(1,X'A7D07AF454567146C5389725C048F958','jobs.other_status','jobs.other_status','acme',NULL,'application/json',X'7B22737461747573223A3230307D',X'30DE43493B01F998B124C9DC2979186157D3135CCB65AE2DFCF0B0F69543FAFA',1,NULL,1799041540244342,1,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "event" VALUES(2,X'A1C5D4675DDF177EEDBF26765DE85102','jobs.sync','jobs.sync','acme',NULL,'application/json',X'7B7D',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1,NULL,1799041540659083,1,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "event" VALUES(3,X'EFA92B3E5220CB5616128D4043B88C84','pages.render','pages.render','acme',NULL,'application/json',X'7B7D',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1,NULL,1799041540973879,1,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "event" VALUES(4,X'663AFF1CB4B9A16DE860EB2513117D00','jobs.other_status','jobs.other_status','initech',NULL,'application/json',X'7B22737461747573223A3230307D',X'30DE43493B01F998B124C9DC2979186157D3135CCB65AE2DFCF0B0F69543FAFA',1,NULL,1799041541665630,1,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "event" VALUES(5,X'C22848FB4EE54C746BAE1F938CF71A2F','jobs.sync','jobs.sync','initech',NULL,'application/json',X'7B7D',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1,NULL,1799041542335421,1,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "event" VALUES(6,X'EF48896D1F8FC9549405D0813215C1D0','pages.render','pages.render','initech',NULL,'application/json',X'7B7D',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1,NULL,1799041542569227,1,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "event" VALUES(7,X'7325A7012B257CEABA02B54E12AF050A','import-7','jobs.import','acme',NULL,'application/json',X'7B2266696C65223A20377D',X'D82ACC13BE93B45D2F0C6E79D3FCDACC861BC32D68D16FA3C1FE09D5499C2B06',1,NULL,1799041562661427,1,NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE event_schema (
   event_type TEXT    NOT NULL PRIMARY KEY,
   schema     TEXT    NOT NULL,
@@ -363,7 +363,7 @@ CREATE TABLE expected_cause (
   reason      TEXT    NOT NULL,
   surges      TEXT    NOT NULL DEFAULT '{}'  -- JSON: the start of each current surge, by a hash of its tenant
 ) STRICT, WITHOUT ROWID;
-INSERT INTO "expected_cause" VALUES('exp_3ef4d07eefa33037','acme','mail',NULL,NULL,'rejected',NULL,'-','shop.py in mail',7,1798990262602785,'ann','typos','{}');
+INSERT INTO "expected_cause" VALUES('exp_3ef4d07eefa33037','acme','mail',NULL,NULL,'rejected',NULL,'-','shop.py in mail',7,1799041537848879,'ann','typos','{}');
 CREATE TABLE failing_work (
   destination TEXT    NOT NULL,  -- empty for jobs without one
   tenant      TEXT    NOT NULL,
@@ -377,8 +377,8 @@ CREATE TABLE failing_work (
   queues      TEXT,              -- JSON: the route, share and flow of the queues with postponed jobs
   PRIMARY KEY (destination, tenant, handler)
 ) STRICT, WITHOUT ROWID;
-INSERT INTO "failing_work" VALUES('dst_26qnkcefcjq63e2nnsm52vjma6','acme','http/jobs.other_status',1798990264603665,1798990264603665,1,18356,NULL,0,NULL);
-INSERT INTO "failing_work" VALUES('dst_26qnkcefcjq63e2nnsm52vjma6','initech','http/jobs.other_status',1798990265284104,1798990265284104,1,4079,NULL,0,NULL);
+INSERT INTO "failing_work" VALUES('dst_5m4kk1z0c0d51pfm4ebnpts5ns','acme','http/jobs.other_status',1799041540529599,1799041540529599,1,11765,NULL,0,NULL);
+INSERT INTO "failing_work" VALUES('dst_5m4kk1z0c0d51pfm4ebnpts5ns','initech','http/jobs.other_status',1799041542090592,1799041542090592,1,19211,NULL,0,NULL);
 CREATE TABLE failure_snapshot (
   part        TEXT    NOT NULL PRIMARY KEY,
   computed_at INTEGER NOT NULL,
@@ -455,16 +455,16 @@ CREATE TABLE gate (
   probe_fence   INTEGER, probe_deadline INTEGER, waiters TEXT, exempt INTEGER,
   UNIQUE (kind, name)
 ) STRICT;
-INSERT INTO "gate" VALUES(1,2,'dst_26qnkcefcjq63e2nnsm52vjma6',NULL,NULL,NULL,NULL,0,10,1,NULL,0,'configuration','configuration',1798990257833725,NULL,0,NULL,NULL,0,0,NULL,NULL,0,0,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO "gate" VALUES(2,2,'dst_3c24s96wtcjnx1ttzdhz1sw0j2',NULL,NULL,NULL,NULL,0,10,1,NULL,0,'configuration','configuration',1798990257833725,NULL,0,NULL,NULL,0,0,NULL,NULL,0,0,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO "gate" VALUES(3,3,'*',NULL,NULL,NULL,NULL,0,5,1,10,0,'operator','ann',1798990258709469,NULL,0,NULL,NULL,0,0,NULL,NULL,0,0,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO "gate" VALUES(4,3,'staff',NULL,NULL,NULL,NULL,0,NULL,1,NULL,0,'configuration','configuration',1798990258365832,NULL,0,NULL,NULL,0,0,NULL,NULL,0,0,NULL,NULL,NULL,NULL,1);
-INSERT INTO "gate" VALUES(5,3,'export*',NULL,NULL,NULL,NULL,0,1,1,NULL,0,'configuration','configuration',1798990258365832,NULL,0,NULL,NULL,0,0,NULL,NULL,0,0,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO "gate" VALUES(6,3,'globex',NULL,NULL,NULL,NULL,0,20,1,NULL,0,'operator','ann',1798990258867074,NULL,0,NULL,NULL,0,0,NULL,NULL,0,0,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO "gate" VALUES(7,3,'exportstaff',NULL,NULL,NULL,NULL,0,NULL,1,NULL,0,'operator','ann',1798990259018776,NULL,0,NULL,NULL,0,0,NULL,NULL,0,0,NULL,NULL,NULL,NULL,1);
-INSERT INTO "gate" VALUES(8,3,'acme',NULL,NULL,NULL,NULL,0,NULL,1,50,0,'operator','library',1798990259458728,NULL,0,NULL,NULL,0,0,NULL,NULL,0,0,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO "gate" VALUES(10,2,'*',NULL,NULL,NULL,NULL,0,4,1,NULL,0,'operator','limits',1798990259714918,NULL,0,NULL,NULL,0,0,NULL,NULL,0,0,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO "gate" VALUES(11,3,'initech',NULL,NULL,NULL,NULL,0,NULL,1,50,0,'operator','limits',1798990259679473,NULL,0,NULL,NULL,0,0,NULL,NULL,0,0,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "gate" VALUES(1,2,'dst_1dj7npv76fbb0954j13whe5s40',NULL,NULL,NULL,NULL,0,10,1,NULL,0,'configuration','configuration',1799041528077085,NULL,0,NULL,NULL,0,0,NULL,NULL,0,0,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "gate" VALUES(2,2,'dst_5m4kk1z0c0d51pfm4ebnpts5ns',NULL,NULL,NULL,NULL,0,10,1,NULL,0,'configuration','configuration',1799041528077085,NULL,0,NULL,NULL,0,0,NULL,NULL,0,0,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "gate" VALUES(3,3,'*',NULL,NULL,NULL,NULL,0,5,1,10,0,'operator','ann',1799041530102998,NULL,0,NULL,NULL,0,0,NULL,NULL,0,0,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "gate" VALUES(4,3,'staff',NULL,NULL,NULL,NULL,0,NULL,1,NULL,0,'configuration','configuration',1799041529418960,NULL,0,NULL,NULL,0,0,NULL,NULL,0,0,NULL,NULL,NULL,NULL,1);
+INSERT INTO "gate" VALUES(5,3,'export*',NULL,NULL,NULL,NULL,0,1,1,NULL,0,'configuration','configuration',1799041529418960,NULL,0,NULL,NULL,0,0,NULL,NULL,0,0,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "gate" VALUES(6,3,'globex',NULL,NULL,NULL,NULL,0,20,1,NULL,0,'operator','ann',1799041530460160,NULL,0,NULL,NULL,0,0,NULL,NULL,0,0,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "gate" VALUES(7,3,'exportstaff',NULL,NULL,NULL,NULL,0,NULL,1,NULL,0,'operator','ann',1799041530864231,NULL,0,NULL,NULL,0,0,NULL,NULL,0,0,NULL,NULL,NULL,NULL,1);
+INSERT INTO "gate" VALUES(8,3,'acme',NULL,NULL,NULL,NULL,0,NULL,1,50,0,'operator','library',1799041531678235,NULL,0,NULL,NULL,0,0,NULL,NULL,0,0,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "gate" VALUES(10,2,'*',NULL,NULL,NULL,NULL,0,4,1,NULL,0,'operator','limits',1799041532546500,NULL,0,NULL,NULL,0,0,NULL,NULL,0,0,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "gate" VALUES(11,3,'initech',NULL,NULL,NULL,NULL,0,NULL,1,50,0,'operator','limits',1799041532460560,NULL,0,NULL,NULL,0,0,NULL,NULL,0,0,NULL,NULL,NULL,NULL,NULL);
 INSERT INTO "gate" VALUES(12,3,'exportglobex',NULL,NULL,NULL,NULL,0,1,1,NULL,0,'inherited',NULL,NULL,NULL,0,NULL,NULL,0,0,NULL,NULL,0,0,NULL,NULL,NULL,NULL,NULL);
 INSERT INTO "gate" VALUES(13,3,'globex',NULL,NULL,NULL,NULL,0,NULL,1,NULL,0,'inherited',NULL,NULL,NULL,0,NULL,NULL,0,0,NULL,NULL,0,0,NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE gate_event (
@@ -501,22 +501,22 @@ CREATE TABLE handler_period (
   categories TEXT    NOT NULL,  -- JSON object: failed attempts by category
   PRIMARY KEY (minutes, start_at, handler, shard)
 ) STRICT, WITHOUT ROWID;
-INSERT INTO "handler_period" VALUES(1,1798990260000000,'cleanup',0,4,0,4,377879,'{"35":1,"39":2,"44":1}','{}');
-INSERT INTO "handler_period" VALUES(1,1798990260000000,'export',0,2,0,2,28373,'{"30":1,"29":1}','{}');
-INSERT INTO "handler_period" VALUES(1,1798990260000000,'http/jobs.other_status',0,0,2,2,22435,'{"31":1,"22":1}','{"bad_response":2}');
-INSERT INTO "handler_period" VALUES(1,1798990260000000,'http/jobs.sync',0,2,0,2,15553,'{"27":1,"24":1}','{}');
-INSERT INTO "handler_period" VALUES(1,1798990260000000,'http/pages.render',0,2,0,2,14028,'{"21":1,"27":1}','{}');
-INSERT INTO "handler_period" VALUES(1,1798990260000000,'mail',0,2,2,4,7803,'{"11":1,"10":1,"20":1,"21":1}','{"rejected":2}');
-INSERT INTO "handler_period" VALUES(1,1798990260000000,'remove-file',0,1,0,1,314,'{"7":1}','{}');
-INSERT INTO "handler_period" VALUES(1,1798990260000000,'report',0,2,0,2,6990,'{"14":1,"24":1}','{}');
-INSERT INTO "handler_period" VALUES(60,1798988400000000,'cleanup',0,4,0,4,377879,'{"35":1,"39":2,"44":1}','{}');
-INSERT INTO "handler_period" VALUES(60,1798988400000000,'export',0,2,0,2,28373,'{"30":1,"29":1}','{}');
-INSERT INTO "handler_period" VALUES(60,1798988400000000,'http/jobs.other_status',0,0,2,2,22435,'{"31":1,"22":1}','{"bad_response":2}');
-INSERT INTO "handler_period" VALUES(60,1798988400000000,'http/jobs.sync',0,2,0,2,15553,'{"27":1,"24":1}','{}');
-INSERT INTO "handler_period" VALUES(60,1798988400000000,'http/pages.render',0,2,0,2,14028,'{"21":1,"27":1}','{}');
-INSERT INTO "handler_period" VALUES(60,1798988400000000,'mail',0,2,2,4,7803,'{"11":1,"10":1,"20":1,"21":1}','{"rejected":2}');
-INSERT INTO "handler_period" VALUES(60,1798988400000000,'remove-file',0,1,0,1,314,'{"7":1}','{}');
-INSERT INTO "handler_period" VALUES(60,1798988400000000,'report',0,2,0,2,6990,'{"14":1,"24":1}','{}');
+INSERT INTO "handler_period" VALUES(1,1799041500000000,'cleanup',0,4,0,4,788324,'{"40":1,"43":1,"46":2}','{}');
+INSERT INTO "handler_period" VALUES(1,1799041500000000,'export',0,2,0,2,55263,'{"33":2}','{}');
+INSERT INTO "handler_period" VALUES(1,1799041500000000,'http/jobs.other_status',0,0,2,2,30976,'{"28":1,"31":1}','{"bad_response":2}');
+INSERT INTO "handler_period" VALUES(1,1799041500000000,'http/jobs.sync',0,2,0,2,16517,'{"29":1,"21":1}','{}');
+INSERT INTO "handler_period" VALUES(1,1799041500000000,'http/pages.render',0,2,0,2,15770,'{"26":2}','{}');
+INSERT INTO "handler_period" VALUES(1,1799041500000000,'mail',0,2,2,4,12393,'{"16":1,"8":1,"22":1,"25":1}','{"rejected":2}');
+INSERT INTO "handler_period" VALUES(1,1799041500000000,'remove-file',0,1,0,1,3389,'{"21":1}','{}');
+INSERT INTO "handler_period" VALUES(1,1799041500000000,'report',0,2,0,2,10284,'{"22":1,"25":1}','{}');
+INSERT INTO "handler_period" VALUES(60,1799038800000000,'cleanup',0,4,0,4,788324,'{"40":1,"43":1,"46":2}','{}');
+INSERT INTO "handler_period" VALUES(60,1799038800000000,'export',0,2,0,2,55263,'{"33":2}','{}');
+INSERT INTO "handler_period" VALUES(60,1799038800000000,'http/jobs.other_status',0,0,2,2,30976,'{"28":1,"31":1}','{"bad_response":2}');
+INSERT INTO "handler_period" VALUES(60,1799038800000000,'http/jobs.sync',0,2,0,2,16517,'{"29":1,"21":1}','{}');
+INSERT INTO "handler_period" VALUES(60,1799038800000000,'http/pages.render',0,2,0,2,15770,'{"26":2}','{}');
+INSERT INTO "handler_period" VALUES(60,1799038800000000,'mail',0,2,2,4,12393,'{"16":1,"8":1,"22":1,"25":1}','{"rejected":2}');
+INSERT INTO "handler_period" VALUES(60,1799038800000000,'remove-file',0,1,0,1,3389,'{"21":1}','{}');
+INSERT INTO "handler_period" VALUES(60,1799038800000000,'report',0,2,0,2,10284,'{"22":1,"25":1}','{}');
 CREATE TABLE idempotent_handler (
   handler      TEXT    NOT NULL PRIMARY KEY,
   first_worker INTEGER NOT NULL
@@ -527,28 +527,28 @@ CREATE TABLE identity (
   payload_hash BLOB    NOT NULL,
   first_seen   INTEGER NOT NULL
 , purged_at INTEGER) STRICT;
-INSERT INTO "identity" VALUES(1,X'CBABA5F921B21E187ABC81E776513F98',X'D298048EC8A4D35F4475BAB1253F6C7A36831CBF1640A78E7EF9F71DFC4D0F1A',1798990259880852,NULL);
-INSERT INTO "identity" VALUES(2,X'2E7378909DD72BF621E1B27679A818C3',X'C74841B2681693C7920C0020286551A25B59518680BC9AC34E618203A306A2B3',1798990260054846,NULL);
-INSERT INTO "identity" VALUES(3,X'3B81362DAA29B296E4DE198AF548974E',X'D298048EC8A4D35F4475BAB1253F6C7A36831CBF1640A78E7EF9F71DFC4D0F1A',1798990260318489,NULL);
-INSERT INTO "identity" VALUES(4,X'9B3084F28D3C3FF775D75D62C6F47D3B',X'C74841B2681693C7920C0020286551A25B59518680BC9AC34E618203A306A2B3',1798990260428237,NULL);
-INSERT INTO "identity" VALUES(5,X'1C5F0675855C5991E825EE96BF1D0BE3',X'A024DB68D6D0DF640089B6B318E1EADDF94CAD574106331C0F7797FA5C51F2EA',1798990260953667,NULL);
-INSERT INTO "identity" VALUES(6,X'2F6E9CF9CE2BA678881A1AB318F6AF39',X'A024DB68D6D0DF640089B6B318E1EADDF94CAD574106331C0F7797FA5C51F2EA',1798990261392564,NULL);
-INSERT INTO "identity" VALUES(7,X'E944017CC7C5C6C6D3FF4A8D15786A59',X'319770BADB0AC52C3919AC4F8F8955A34A94AAC9BBC5602FBF88D3324D7472ED',1798990262778212,NULL);
-INSERT INTO "identity" VALUES(8,X'702D51C0EA083DF8F36C1BA7F70C7FD2',X'319770BADB0AC52C3919AC4F8F8955A34A94AAC9BBC5602FBF88D3324D7472ED',1798990263341278,NULL);
-INSERT INTO "identity" VALUES(9,X'86E593DFA303A23D2810468149729976',X'30DE43493B01F998B124C9DC2979186157D3135CCB65AE2DFCF0B0F69543FAFA',1798990264368836,NULL);
-INSERT INTO "identity" VALUES(10,X'DB0C951081CCE92A25BDA54DCC7FD8F9',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1798990264694981,NULL);
-INSERT INTO "identity" VALUES(11,X'2B4CF78A8705BAED3C7B3321A0B0D08D',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1798990264880650,NULL);
-INSERT INTO "identity" VALUES(12,X'3D2E91FA0D91FBCD6FF5770132E4D6D9',X'30DE43493B01F998B124C9DC2979186157D3135CCB65AE2DFCF0B0F69543FAFA',1798990265167999,NULL);
-INSERT INTO "identity" VALUES(13,X'113F141B6344C2D56BBA916439E8BE4F',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1798990265364946,NULL);
-INSERT INTO "identity" VALUES(14,X'D628CBF59DEFC6B54EADBD5CE545226C',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1798990265480199,NULL);
-INSERT INTO "identity" VALUES(15,X'5E4E57FBB386FDD9556C7A772B881EDD',X'DFCFD02DD04A3A4C37B24B334EE0F4FE1ABF0B4FA8C423A9CD83FAC1114851BE',1798990267192629,NULL);
-INSERT INTO "identity" VALUES(16,X'396810EC5F972BEA51FD238DFE2917F6',X'DFCFD02DD04A3A4C37B24B334EE0F4FE1ABF0B4FA8C423A9CD83FAC1114851BE',1798990267236189,NULL);
-INSERT INTO "identity" VALUES(17,X'5AEE1D677DE302FB989C9DA09F082C63',X'4F1E34EB7DADD679A53704E83515EA89DCE0F78391E5F5E1E2B437BE5A7B4C98',1798990267804974,NULL);
-INSERT INTO "identity" VALUES(18,X'235681590270C6410054534F68A25CD2',X'45E3153A919084AAD8FA1AA700EEAAF0B7F816C8E3F1EC69D939638E7950A4AD',1798990268244911,NULL);
-INSERT INTO "identity" VALUES(19,X'96F1D9B7E08CA1D7F46F3874474000F9',X'71E12760FA3808B6C49EE042FD1B70D58B88B18DC9B30E08EA59E47C09E1E320',1798990268682216,NULL);
-INSERT INTO "identity" VALUES(20,X'85C3ADF216899508744A076EE08FF28B',X'0533E3E52C77D41B76288DF2A6108122EEF9C94735B1C471C8FF94710866027A',1798990268694195,NULL);
-INSERT INTO "identity" VALUES(21,X'15FDBC6AD8B91B76585A149FED79CAB4',X'B76B4B483AA59A6CAC53DCCB65F50800FAE258589738AA299FDF8B6351C1F921',1798990272757428,NULL);
-INSERT INTO "identity" VALUES(22,X'8B23E9CCFA4372AB16EEA18F3F85A48E',X'D82ACC13BE93B45D2F0C6E79D3FCDACC861BC32D68D16FA3C1FE09D5499C2B06',1798990273189334,NULL);
+INSERT INTO "identity" VALUES(1,X'CBABA5F921B21E187ABC81E776513F98',X'D298048EC8A4D35F4475BAB1253F6C7A36831CBF1640A78E7EF9F71DFC4D0F1A',1799041532898995,NULL);
+INSERT INTO "identity" VALUES(2,X'2E7378909DD72BF621E1B27679A818C3',X'C74841B2681693C7920C0020286551A25B59518680BC9AC34E618203A306A2B3',1799041533139657,NULL);
+INSERT INTO "identity" VALUES(3,X'3B81362DAA29B296E4DE198AF548974E',X'D298048EC8A4D35F4475BAB1253F6C7A36831CBF1640A78E7EF9F71DFC4D0F1A',1799041533667429,NULL);
+INSERT INTO "identity" VALUES(4,X'9B3084F28D3C3FF775D75D62C6F47D3B',X'C74841B2681693C7920C0020286551A25B59518680BC9AC34E618203A306A2B3',1799041533851191,NULL);
+INSERT INTO "identity" VALUES(5,X'1C5F0675855C5991E825EE96BF1D0BE3',X'A024DB68D6D0DF640089B6B318E1EADDF94CAD574106331C0F7797FA5C51F2EA',1799041534892888,NULL);
+INSERT INTO "identity" VALUES(6,X'2F6E9CF9CE2BA678881A1AB318F6AF39',X'A024DB68D6D0DF640089B6B318E1EADDF94CAD574106331C0F7797FA5C51F2EA',1799041535554534,NULL);
+INSERT INTO "identity" VALUES(7,X'E944017CC7C5C6C6D3FF4A8D15786A59',X'319770BADB0AC52C3919AC4F8F8955A34A94AAC9BBC5602FBF88D3324D7472ED',1799041538164754,NULL);
+INSERT INTO "identity" VALUES(8,X'702D51C0EA083DF8F36C1BA7F70C7FD2',X'319770BADB0AC52C3919AC4F8F8955A34A94AAC9BBC5602FBF88D3324D7472ED',1799041538850482,NULL);
+INSERT INTO "identity" VALUES(9,X'1ECC4638B7AFDC41555E6F084400234A',X'30DE43493B01F998B124C9DC2979186157D3135CCB65AE2DFCF0B0F69543FAFA',1799041540244342,NULL);
+INSERT INTO "identity" VALUES(10,X'16A2A6B9BC9CA3B5A80C814EB471DA49',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1799041540659083,NULL);
+INSERT INTO "identity" VALUES(11,X'23B057552DB59996BF49BBAADC04E74A',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1799041540973879,NULL);
+INSERT INTO "identity" VALUES(12,X'429E25087D9F2544E017806557737874',X'30DE43493B01F998B124C9DC2979186157D3135CCB65AE2DFCF0B0F69543FAFA',1799041541665630,NULL);
+INSERT INTO "identity" VALUES(13,X'5D7D1320C9B15E1C236A35FF94432035',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1799041542335421,NULL);
+INSERT INTO "identity" VALUES(14,X'AD33175A363A70A9D0FC32A6528E4CDD',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1799041542569227,NULL);
+INSERT INTO "identity" VALUES(15,X'5E4E57FBB386FDD9556C7A772B881EDD',X'DFCFD02DD04A3A4C37B24B334EE0F4FE1ABF0B4FA8C423A9CD83FAC1114851BE',1799041546958714,NULL);
+INSERT INTO "identity" VALUES(16,X'396810EC5F972BEA51FD238DFE2917F6',X'DFCFD02DD04A3A4C37B24B334EE0F4FE1ABF0B4FA8C423A9CD83FAC1114851BE',1799041547069403,NULL);
+INSERT INTO "identity" VALUES(17,X'5AEE1D677DE302FB989C9DA09F082C63',X'4F1E34EB7DADD679A53704E83515EA89DCE0F78391E5F5E1E2B437BE5A7B4C98',1799041548294633,NULL);
+INSERT INTO "identity" VALUES(18,X'235681590270C6410054534F68A25CD2',X'45E3153A919084AAD8FA1AA700EEAAF0B7F816C8E3F1EC69D939638E7950A4AD',1799041549414517,NULL);
+INSERT INTO "identity" VALUES(19,X'074A26DCD0EAF331E2642756573C1414',X'71E12760FA3808B6C49EE042FD1B70D58B88B18DC9B30E08EA59E47C09E1E320',1799041550144206,NULL);
+INSERT INTO "identity" VALUES(20,X'A067712B811FEDB15A82786679F91750',X'0533E3E52C77D41B76288DF2A6108122EEF9C94735B1C471C8FF94710866027A',1799041550157633,NULL);
+INSERT INTO "identity" VALUES(21,X'15FDBC6AD8B91B76585A149FED79CAB4',X'B76B4B483AA59A6CAC53DCCB65F50800FAE258589738AA299FDF8B6351C1F921',1799041561836222,NULL);
+INSERT INTO "identity" VALUES(22,X'99885056FB9334A3478EACD0BED40637',X'D82ACC13BE93B45D2F0C6E79D3FCDACC861BC32D68D16FA3C1FE09D5499C2B06',1799041562661427,NULL);
 CREATE TABLE job_checkpoint (
   seq   INTEGER NOT NULL PRIMARY KEY,
   fence INTEGER NOT NULL,  -- of the attempt that saved it
@@ -573,7 +573,7 @@ CREATE TABLE job_options (
   pool    TEXT,           -- null for the default pool
   options TEXT NOT NULL   -- JSON, see domain/job_options.py
 ) STRICT;
-INSERT INTO "job_options" VALUES(20,NULL,'{"reuse_check":"[1798990268681735, \"uploads\", \"acme\", \"remove-file\", [[\"upload\", [\"path\"], [\"path\"], false]], true]","priority":2}');
+INSERT INTO "job_options" VALUES(20,NULL,'{"reuse_check":"[1799041550143716, \"uploads\", \"acme\", \"remove-file\", [[\"upload\", [\"path\"], [\"path\"], false]], true]","priority":2}');
 CREATE TABLE job_progress (
   seq      INTEGER NOT NULL PRIMARY KEY,
   fence    INTEGER NOT NULL,
@@ -607,7 +607,7 @@ CREATE TABLE ledger (
   created_at  INTEGER NOT NULL,
   registry    INTEGER NOT NULL DEFAULT 0   -- another random number with every change of the registry
 ) STRICT;
-INSERT INTO "ledger" VALUES(1,'development',1798990257329071,4409679260971971507);
+INSERT INTO "ledger" VALUES(1,'development',1799041526849787,3756736208273594464);
 CREATE TABLE ledger_feature (
   feature      TEXT    NOT NULL,
   writer       INTEGER NOT NULL,  -- always 0; PostgreSQL has concurrent writers
@@ -626,15 +626,15 @@ CREATE TABLE maintenance (
   job    TEXT    NOT NULL PRIMARY KEY,
   ran_at INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
-INSERT INTO "maintenance" VALUES('archives of ["notes", null]',1798990258467964);
-INSERT INTO "maintenance" VALUES('archives of ["uploads", null]',1798990258467964);
-INSERT INTO "maintenance" VALUES('cleanup policy contacts',1798990265990870);
-INSERT INTO "maintenance" VALUES('cleanup policy notes',1798990265997869);
-INSERT INTO "maintenance" VALUES('cleanup policy uploads',1798990266007078);
-INSERT INTO "maintenance" VALUES('job deaths announced dst_26qnkcefcjq63e2nnsm52vjma6',1798990258508878);
-INSERT INTO "maintenance" VALUES('job deaths subscribed dst_26qnkcefcjq63e2nnsm52vjma6',1798990257833725);
-INSERT INTO "maintenance" VALUES('services in use b25d3d35eb13219d6388eb83ff67ea031b039ba806e0d69c4fb61c081110c8c4',1798990258497194);
-INSERT INTO "maintenance" VALUES('worker in file 17839254368501377685:2163346',1798990272863740);
+INSERT INTO "maintenance" VALUES('archives of ["notes", null]',1799041529574475);
+INSERT INTO "maintenance" VALUES('archives of ["uploads", null]',1799041529574475);
+INSERT INTO "maintenance" VALUES('cleanup policy contacts',1799041543656326);
+INSERT INTO "maintenance" VALUES('cleanup policy notes',1799041543669487);
+INSERT INTO "maintenance" VALUES('cleanup policy uploads',1799041543671202);
+INSERT INTO "maintenance" VALUES('job deaths announced dst_5m4kk1z0c0d51pfm4ebnpts5ns',1799041555265104);
+INSERT INTO "maintenance" VALUES('job deaths subscribed dst_5m4kk1z0c0d51pfm4ebnpts5ns',1799041528077085);
+INSERT INTO "maintenance" VALUES('services in use dd8be900d3efa1d58c2dd9c3169d573681aa8b57ecb429fc71964895f2a18ed5',1799041529635006);
+INSERT INTO "maintenance" VALUES('worker in file 6211594018436064696:2162780',1799041562038645);
 CREATE TABLE managed_endpoint (
   destination_id  TEXT    NOT NULL PRIMARY KEY,
   description     TEXT    NOT NULL,
@@ -660,12 +660,12 @@ CREATE TABLE operator_token (
   ended_by    TEXT,
   event_types TEXT                            -- JSON; null: all
 ) STRICT;
-INSERT INTO "operator_token" VALUES(1,'tok_6ezr430the8fxgq70ssnr70ef6','token',X'713DCC19886151971DE81D58BEB0A5135A5D555CB436D73F84A8064736AA788D','limits','admin',NULL,1798990259594171,'library',1806766259594171,NULL,NULL,NULL,NULL);
-INSERT INTO "operator_token" VALUES(2,'tok_1r7pk3z1tnf57pgqbhxykyezt6','token',X'5C4990050E59B209D7DDDB8CE0FB4C33DB5E82B3100B266BE00EE70108B84732','search','admin',NULL,1798990260308183,'library',1806766260308183,NULL,NULL,NULL,NULL);
-INSERT INTO "operator_token" VALUES(3,'tok_14ca7f86jwja2y97kq7zb1kd45','token',X'33B4CEB9344B879E688EE7CB8C124F101F79C94BBBE1A1E2673327E5D5B43376','expected','admin',NULL,1798990261379168,'library',1806766261379168,NULL,NULL,NULL,NULL);
-INSERT INTO "operator_token" VALUES(4,'tok_2mnjwews3we9587nf42n6tvf2f','token',X'03F4038E59B8F8BB540EBCD7BA5E1C421D348CD3C5E628021F55456E53DB9897','schedules','admin',NULL,1798990263264671,'library',1806766263264671,NULL,NULL,NULL,NULL);
-INSERT INTO "operator_token" VALUES(5,'tok_5za6mag4dmfsbvff243tjq638z','token',X'A954C102E6A2030CEFA13E137F47DBAEB1CF4D98AD215C3C2C00422588DE1AB9','services','admin',NULL,1798990265153431,'library',1806766265153431,NULL,NULL,NULL,NULL);
-INSERT INTO "operator_token" VALUES(6,'tok_6jw7hgpyma9v22xp9ahxj3yran','token',X'6143D728D36ED9EEA91BFD7F11E9A90C1B612A1355C0DF8F56924E328AC2A411','sweeps','admin',NULL,1798990269068955,'library',1806766269068955,NULL,NULL,NULL,NULL);
+INSERT INTO "operator_token" VALUES(1,'tok_5954x2ww452hagxnbgsm716rfh','token',X'858A5248F99B82B7944491AD7FC4B9AF8BFA5BAAACDA464540D3CFA9F91BB5A7','limits','admin',NULL,1799041532117502,'library',1806817532117502,NULL,NULL,NULL,NULL);
+INSERT INTO "operator_token" VALUES(2,'tok_2k2c7gzy44xa4zs5330s9j0zbe','token',X'88A3CA2599BC935ADD27AB87C1368F9801022604467986CF4A1342594AE6A2A9','search','admin',NULL,1799041533653177,'library',1806817533653177,NULL,NULL,NULL,NULL);
+INSERT INTO "operator_token" VALUES(3,'tok_0yx6nprt4nhp0t18ck9djmnsyw','token',X'AC5B585BA507EA0C482DB1E0D09F79515AA185449A1913C81090EAF49BE48CA7','expected','admin',NULL,1799041535540118,'library',1806817535540118,NULL,NULL,NULL,NULL);
+INSERT INTO "operator_token" VALUES(4,'tok_1nb3b6nn0npb7rhr6g8s3ewmdm','token',X'9634BC1445AC8D340F291E379D3E3EE5E4B6A93937E4A783F5893DDAF6EE2117','schedules','admin',NULL,1799041538794034,'library',1806817538794034,NULL,NULL,NULL,NULL);
+INSERT INTO "operator_token" VALUES(5,'tok_5wegqgyjg51sz104ettgavezz7','token',X'203CF9DD2EDD4F8640286C5D3456392FC8644C71BBF79C522AC2C53C7995ECFB','services','admin',NULL,1799041541619180,'library',1806817541619180,NULL,NULL,NULL,NULL);
+INSERT INTO "operator_token" VALUES(6,'tok_2deq68v7mszax854twggyw1xfb','token',X'CB1EF41860564A987D9A12E8766D8A769B012636D985684F4ED512E2CD9DC8AB','sweeps','admin',NULL,1799041550783696,'library',1806817550783696,NULL,NULL,NULL,NULL);
 CREATE TABLE order_member (
   seq              INTEGER NOT NULL,
   key_id           INTEGER NOT NULL,  -- even for a lock, odd for a sequence
@@ -802,8 +802,8 @@ CREATE TABLE redrive_archive (
 	PRIMARY KEY (number), 
 	UNIQUE (id)
 );
-INSERT INTO "redrive_archive" VALUES(1,'cea1b09aa04f04f3a0bdfb4c832665ac','notes','notes:2026-01-01T00:00Z','redrive.no-tenant','note',NULL,1,0,0,0,1801668667000000,NULL,1801668667000000,NULL);
-INSERT INTO "redrive_archive" VALUES(2,'01bd1d156b0d7ebd232bbac997b9b9ce','notes','notes:2026-01-01T00:00Z','acme','note',NULL,1,0,0,0,1801668667000000,NULL,1801668667000000,NULL);
+INSERT INTO "redrive_archive" VALUES(1,'756e56a89f2cde032baa4a4ba9728802','notes','notes:2026-01-01T00:00Z','redrive.no-tenant','note',NULL,1,0,0,0,1801719947000000,NULL,1801719947000000,NULL);
+INSERT INTO "redrive_archive" VALUES(2,'c38df2233a938a7ac80e475c12a8aa9a','notes','notes:2026-01-01T00:00Z','acme','note',NULL,1,0,0,0,1801719947000000,NULL,1801719947000000,NULL);
 CREATE TABLE redrive_archive_part (
 	archive TEXT NOT NULL, 
 	position INTEGER NOT NULL, 
@@ -814,8 +814,8 @@ CREATE TABLE redrive_archive_part (
 	source INTEGER, 
 	PRIMARY KEY (archive, position)
 );
-INSERT INTO "redrive_archive_part" VALUES('cea1b09aa04f04f3a0bdfb4c832665ac',0,'{"table": "note", "columns": ["id", "tenant_id", "created_at", "contact_id"], "types": ["", "", "", ""], "record": [0], "link": [], "row_key": null, "upgrade redrive to read this archive": true}','',1648713422198151806,'note',NULL);
-INSERT INTO "redrive_archive_part" VALUES('01bd1d156b0d7ebd232bbac997b9b9ce',0,'{"table": "note", "columns": ["id", "tenant_id", "created_at", "contact_id"], "types": ["", "", "", ""], "record": [0], "link": [], "row_key": null, "upgrade redrive to read this archive": true}','',1648713431852551854,'note',NULL);
+INSERT INTO "redrive_archive_part" VALUES('756e56a89f2cde032baa4a4ba9728802',0,'{"table": "note", "columns": ["id", "tenant_id", "created_at", "contact_id"], "types": ["", "", "", ""], "record": [0], "link": [], "row_key": null, "upgrade redrive to read this archive": true}','',1655596106605610421,'note',NULL);
+INSERT INTO "redrive_archive_part" VALUES('c38df2233a938a7ac80e475c12a8aa9a',0,'{"table": "note", "columns": ["id", "tenant_id", "created_at", "contact_id"], "types": ["", "", "", ""], "record": [0], "link": [], "row_key": null, "upgrade redrive to read this archive": true}','',1655596126849493596,'note',NULL);
 CREATE TABLE redrive_archive_row (
 	part BIGINT NOT NULL, 
 	number INTEGER NOT NULL, 
@@ -825,8 +825,8 @@ CREATE TABLE redrive_archive_row (
 	cells TEXT NOT NULL, 
 	PRIMARY KEY (part, number)
 );
-INSERT INTO "redrive_archive_row" VALUES(1648713422198151806,1,NULL,'note','#pWFFJwdZtv/q6Hip2aE9Htd0','[2,null,"2020-01-01 00:00:00",null]');
-INSERT INTO "redrive_archive_row" VALUES(1648713431852551854,1,NULL,'note','#pWFFJwdZtv/q6Hip2aE9Htd0','[1,"acme","2020-01-01 00:00:00",1]');
+INSERT INTO "redrive_archive_row" VALUES(1655596106605610421,1,NULL,'note','#pWFFJwdZtv/q6Hip2aE9Htd0','[2,null,"2020-01-01 00:00:00",null]');
+INSERT INTO "redrive_archive_row" VALUES(1655596126849493596,1,NULL,'note','#pWFFJwdZtv/q6Hip2aE9Htd0','[1,"acme","2020-01-01 00:00:00",1]');
 CREATE TABLE redrive_guard (
     policy TEXT NOT NULL,
     table_name TEXT NOT NULL,
@@ -891,11 +891,11 @@ CREATE TABLE redrive_partition (
 	PRIMARY KEY (delivery), 
 	UNIQUE (sweep, number)
 );
-INSERT INTO "redrive_partition" VALUES('dlv_2y9sbzqcw6zqcnav3tewnrg7px','notes:2026-01-01T00:00Z',1,0,'acme','{"tenant": "acme", "after": null, "upto": null, "as_of": 1767225600000000}',1,NULL,1,1,0,0,0,'1b9380ffdeec3e7704b2dc8d28cf52a733a4ebfe239dc8eed982674ead62d332','done',NULL,1798990267433117,1798990267453554,NULL,20461,'678066b9fcff',NULL);
-INSERT INTO "redrive_partition" VALUES('dlv_1sd08erqwq5fn53z93hqz2j5zp','notes:2026-01-01T00:00Z',2,0,'redrive.no-tenant','{"tenant": "redrive.no-tenant", "after": null, "upto": null, "as_of": 1767225600000000}',1,NULL,1,1,0,0,0,'98c47203653e1b6e309a3c1230996508eb143507bfa2048c8e6c1750105b8df6','done',NULL,1798990267352751,1798990267393713,NULL,41006,'678066b9fcff',NULL);
-INSERT INTO "redrive_partition" VALUES('dlv_2txrepezf30bxsh74xm2fggb33','contacts:2026-01-01T00:00Z',1,0,'acme','{"tenant": "acme", "after": null, "upto": null, "as_of": 1767225600000000, "blocked": 1, "blocked_by": {"archived note": 1}, "stuck_by": {}, "waiting": 1}',1,NULL,1,1,0,0,0,'ebb70cfc99d7c6f2c6b5e9c2505bab1754b84fe5439c9867f5eea0b31ba9a88b','done','1 blocked by archived note',1798990267910512,1798990267936390,NULL,42200,'a0793f2d3203',NULL);
-INSERT INTO "redrive_partition" VALUES('dlv_7daq736r52q4te8wjq5rrm214s','contacts:2026-01-01T00:00Z',2,0,'redrive.no-tenant','{"tenant": "redrive.no-tenant", "after": null, "upto": null, "without_tenant": 1}',0,NULL,0,0,0,0,0,'','blocked','1 without a tenant',NULL,1798990267806847,NULL,NULL,NULL,NULL);
-INSERT INTO "redrive_partition" VALUES('dlv_13at0nj0kgrs0g0n2k9xma4q6j','uploads:2026-01-01T00:00Z',1,0,'acme','{"tenant": "acme", "after": null, "upto": null, "as_of": 1767225600000000}',1,NULL,1,2,0,0,0,'b379cc425670b3029ded24ede2922aa6d4eb57d07108d4d278a48a3fea3cb7a1','done',NULL,1798990268373875,1798990268494062,NULL,120221,'a9a71e6a085a',NULL);
+INSERT INTO "redrive_partition" VALUES('dlv_2y9sbzqcw6zqcnav3tewnrg7px','notes:2026-01-01T00:00Z',1,0,'acme','{"tenant": "acme", "after": null, "upto": null, "as_of": 1767225600000000}',1,NULL,1,1,0,0,0,'41766db5dfc481b323048abc5e0708c8adf1eec0677918cc6c2fd660634d8c21','done',NULL,1799041547496049,1799041547553375,NULL,57400,'678066b9fcff',NULL);
+INSERT INTO "redrive_partition" VALUES('dlv_1sd08erqwq5fn53z93hqz2j5zp','notes:2026-01-01T00:00Z',2,0,'redrive.no-tenant','{"tenant": "redrive.no-tenant", "after": null, "upto": null, "as_of": 1767225600000000}',1,NULL,1,1,0,0,0,'6f7818a4b4c0ba231050ca497114d863ed295276db89821dcf48f239a2b5667c','done',NULL,1799041547328609,1799041547418002,NULL,89470,'678066b9fcff',NULL);
+INSERT INTO "redrive_partition" VALUES('dlv_2txrepezf30bxsh74xm2fggb33','contacts:2026-01-01T00:00Z',1,0,'acme','{"tenant": "acme", "after": null, "upto": null, "as_of": 1767225600000000, "blocked": 1, "blocked_by": {"archived note": 1}, "stuck_by": {}, "waiting": 1}',1,NULL,1,1,0,0,0,'c3657110692e4135e2c27fcff74abf214e628b170c6f0d9aad0a287a4f2d455f','done','1 blocked by archived note',1799041548482291,1799041548588835,NULL,157706,'a0793f2d3203',NULL);
+INSERT INTO "redrive_partition" VALUES('dlv_7daq736r52q4te8wjq5rrm214s','contacts:2026-01-01T00:00Z',2,0,'redrive.no-tenant','{"tenant": "redrive.no-tenant", "after": null, "upto": null, "without_tenant": 1}',0,NULL,0,0,0,0,0,'','blocked','1 without a tenant',NULL,1799041548303302,NULL,NULL,NULL,NULL);
+INSERT INTO "redrive_partition" VALUES('dlv_13at0nj0kgrs0g0n2k9xma4q6j','uploads:2026-01-01T00:00Z',1,0,'acme','{"tenant": "acme", "after": null, "upto": null, "as_of": 1767225600000000}',1,NULL,1,2,0,0,0,'ea9a02be3e33b761010450f870f32f1e5c41a5b0649589425fc6ec4a8fd2c917','done',NULL,1799041549685280,1799041549840809,NULL,155572,'a9a71e6a085a',NULL);
 CREATE TABLE redrive_policy (
     policy TEXT NOT NULL,
     table_name TEXT NOT NULL,
@@ -921,10 +921,10 @@ CREATE TABLE redrive_receipt (
 	digest TEXT NOT NULL, 
 	PRIMARY KEY (sweep, partition, number)
 );
-INSERT INTO "redrive_receipt" VALUES('notes:2026-01-01T00:00Z',2,1,1798990267352751,'678066b9fcff',NULL,1767139200000000,1,0,'881d1f25d0a8f1dc1110690d5a4afee3a4a7e82eda86c61ce2897ff961646e2a','98c47203653e1b6e309a3c1230996508eb143507bfa2048c8e6c1750105b8df6');
-INSERT INTO "redrive_receipt" VALUES('notes:2026-01-01T00:00Z',1,1,1798990267433117,'678066b9fcff',NULL,1767139200000000,1,0,'5d9d02f90b45e191e0b88bd7c04e38d62a826ced576b1f622ef32edf10a9a1a2','1b9380ffdeec3e7704b2dc8d28cf52a733a4ebfe239dc8eed982674ead62d332');
-INSERT INTO "redrive_receipt" VALUES('contacts:2026-01-01T00:00Z',1,1,1798990267910512,'a0793f2d3203',NULL,1767139200000000,1,0,'d38c7e42c17e51b9ebb96ab3822e54828e2f7d00077eaec51603a210e58f7e94','ebb70cfc99d7c6f2c6b5e9c2505bab1754b84fe5439c9867f5eea0b31ba9a88b');
-INSERT INTO "redrive_receipt" VALUES('uploads:2026-01-01T00:00Z',1,1,1798990268373875,'a9a71e6a085a',NULL,1767139200000000,2,0,'cbbcdfe35868a91bf104e74897fc3b6a53ecf4cba5678f10042708aadcac26bc','b379cc425670b3029ded24ede2922aa6d4eb57d07108d4d278a48a3fea3cb7a1');
+INSERT INTO "redrive_receipt" VALUES('notes:2026-01-01T00:00Z',2,1,1799041547328609,'678066b9fcff',NULL,1767139200000000,1,0,'d90a452da10f2dd600007849340a72c95109815976ee995254067cc24ca2d879','6f7818a4b4c0ba231050ca497114d863ed295276db89821dcf48f239a2b5667c');
+INSERT INTO "redrive_receipt" VALUES('notes:2026-01-01T00:00Z',1,1,1799041547496049,'678066b9fcff',NULL,1767139200000000,1,0,'b8a7a70945b80b1511bd9446cf0f1bceefde220ea2950d82c97effb351c61741','41766db5dfc481b323048abc5e0708c8adf1eec0677918cc6c2fd660634d8c21');
+INSERT INTO "redrive_receipt" VALUES('contacts:2026-01-01T00:00Z',1,1,1799041548482291,'a0793f2d3203',NULL,1767139200000000,1,0,'d8a60e3bec7d12c686edbb765d7f5e5833fdcabbc5ddad07a15c7aa7b3aa1c63','c3657110692e4135e2c27fcff74abf214e628b170c6f0d9aad0a287a4f2d455f');
+INSERT INTO "redrive_receipt" VALUES('uploads:2026-01-01T00:00Z',1,1,1799041549685280,'a9a71e6a085a',NULL,1767139200000000,2,0,'4bd4ad4b27aacdb0f0a7c126676eadaf142609d78100b9df359779d798d8a292','ea9a02be3e33b761010450f870f32f1e5c41a5b0649589425fc6ec4a8fd2c917');
 CREATE TABLE redrive_sweep (
 	sweep TEXT NOT NULL, 
 	policy TEXT NOT NULL, 
@@ -944,9 +944,9 @@ CREATE TABLE redrive_sweep (
 	cancelled_why TEXT, 
 	PRIMARY KEY (sweep)
 );
-INSERT INTO "redrive_sweep" VALUES('notes:2026-01-01T00:00Z','notes','678066b9fcff','note id tenant_id created_at - timezone UTC without_tenant archive 2678400000000',1767225600000000,1767139200000000,1767139200000000,'5974a0db400fb76aec89708f2c3c1d48',1798990267160498,'["redrive.no-tenant", null]',2,2,1798990267238722,NULL,NULL,NULL);
-INSERT INTO "redrive_sweep" VALUES('contacts:2026-01-01T00:00Z','contacts','a0793f2d3203','contact id tenant_id created_at - timezone UTC; reflected: note(contact_id)->contact',1767225600000000,1767139200000000,1767139200000000,'8a38c11e8425acac8a48d6a4f0353f15',1798990267791275,'["acme", null]',2,1,1798990267806847,NULL,NULL,NULL);
-INSERT INTO "redrive_sweep" VALUES('uploads:2026-01-01T00:00Z','uploads','a9a71e6a085a','upload id tenant_id created_at - timezone UTC after_delete remove-file - path',1767225600000000,1767139200000000,1767139200000000,'28466d8e17f7ec0c50c6484bd2fa8dea',1798990268223799,'["acme", null]',1,1,1798990268253684,NULL,NULL,NULL);
+INSERT INTO "redrive_sweep" VALUES('notes:2026-01-01T00:00Z','notes','678066b9fcff','note id tenant_id created_at - timezone UTC without_tenant archive 2678400000000',1767225600000000,1767139200000000,1767139200000000,'16f9b226d04664cb6a07378a72077765',1799041546858015,'["redrive.no-tenant", null]',2,2,1799041547077317,NULL,NULL,NULL);
+INSERT INTO "redrive_sweep" VALUES('contacts:2026-01-01T00:00Z','contacts','a0793f2d3203','contact id tenant_id created_at - timezone UTC; reflected: note(contact_id)->contact',1767225600000000,1767139200000000,1767139200000000,'a4144ccf004513c760a896b8a5218481',1799041548242259,'["acme", null]',2,1,1799041548303302,NULL,NULL,NULL);
+INSERT INTO "redrive_sweep" VALUES('uploads:2026-01-01T00:00Z','uploads','a9a71e6a085a','upload id tenant_id created_at - timezone UTC after_delete remove-file - path',1767225600000000,1767139200000000,1767139200000000,'c49a71d20ce390d96e2d9c24aa1c58fc',1799041549368097,'["acme", null]',1,1,1799041549433546,NULL,NULL,NULL);
 CREATE TABLE rejection (
   code  TEXT    NOT NULL PRIMARY KEY,      -- the error's code
   count INTEGER NOT NULL
@@ -990,64 +990,64 @@ CREATE TABLE schema_migration (
   breaking   INTEGER NOT NULL,
   applied_at INTEGER NOT NULL
 ) STRICT;
-INSERT INTO "schema_migration" VALUES(1,'ledger','1824621a45ca1b823b483d23ee67c330a32390f8784c2f60917694f881c13484',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(2,'retention','dfe10af2fdf420a7df1e9c2922c575c1b3b7f41b42dff7afaa1bda0247f91ea9',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(3,'gates','27660d8ebc93106b7b3b558d2001c7fb1e97b5b5962a648a20c61dd38ca1fe10',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(4,'maintenance','20208d21c3e73a3a99c45962cfda0f834ebfbe6b783aed910e4686f2131c2b4e',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(5,'audit','8ae296671483002b70b66031ff34512ec1548d767311330ace98b0071cf8ffff',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(6,'redrives','92c756fe9742ad26c580bfc400146d04862cdc0a8a057db107e7aff56b64f20f',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(7,'schedules','ed55a12ac5c183635f13609180fc96c782a3886784b1453302868ee3aec0898c',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(8,'counters','0bcc9352be3e358ca80051f567efe5876c1485227a311f61d12dc9b27a686ef3',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(9,'access','979d4faed614f1ae7b351838c1f461cfbe315e89a3d6947e24f41cb7541a5ca6',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(10,'app_version','da1023e09ec1287eb3a80884a030e83337987f0ca1761199e4f33dc9a457d2e0',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(11,'event_types','223586946c1449d10b77535a87d7cee5316f9774cd0049319b81b23f4517cd06',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(12,'redrive_reasons','05a11430d278eb9e28e5359564ce6f7972ab814b098f0b7c516e3fb89c4d202f',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(13,'foreign_letters','7c6f39513d7f1800ce5166f9da750e14d5d083725f4b2dccae21d437999b12a2',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(14,'error_details','88a8cfc796e988791239c41b6bc98cccf0bc18e22082e74679b0371fc9a4352e',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(15,'resends','41435476be5b213bd455f3a8e7013acdf9061e1effeea28a6c4dd469d257f965',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(16,'pending_keys','706995378e3fa9280cdb88572abc2657f399a116c90f2239a06370c0826ad941',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(17,'job_results','b319596ac16612a1a89812357117a8a62665f8d7b162a359d7ac4ce7db2bd824',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(18,'old_records','e5dd2b823a365c7d3e42d16fb154caf0f101d07e42d3e3a5f0d70950f5324ec2',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(19,'endpoints','e3a4d5d41ac50a3599eaff5c8870c98699e633171301b6ccc8df9404520d3d36',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(20,'failures','37f1fe4ba78761dadd385abb74b3755ab9404fc917cdfe04d0ab514bd19ddbad',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(21,'handlers','6a76ea580038fa020b5801f953d81dc607ee1b869d8c200045cf908951364721',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(22,'ordering','ecc195383239428f01de89528abac78449d817383c34c54d3533237e7e89fddc',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(23,'job_options','cb9aa05c5c957a09bb05d61f88184f60d65aadf4560901d68bb45da83fd81d96',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(24,'batches','10e268dfeb736eadd27182e5b8353c1e769b88c8291f74486b9c38b254bf754c',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(25,'tenant_schedules','f493c884f540a12905af95f1825fe7c51b9a817d84296225d1b118f9a1f832a0',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(26,'imported_keys','f029c98c07d27b10ad5889edff4b58ae8f28bab58ba9cff96a28783e0d87dd6c',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(27,'session_indexes','a5376aeeaf8a241b4cbbf6f6cffe3d44342911bd2f0578885fb4ae9a43551b32',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(28,'default_retention','c25f56410990001935c8586fc793d938a574b2aebd080587a5559e6a7e351000',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(29,'features','12a6c9fbb10161623eaf380fea1d2d5aa904a5dde476289850b66749b1941eb0',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(30,'order_names','6e0eef5115c3aec543b6ab26e42cf8b40492168d76a30ac94ad6e37fcff650fc',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(31,'alerts','4314a6b8cbec216510ec20e4fa9d17950054c5bf7ac7075a0e5cf69581b159ce',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(32,'depth_indexes','7e97332b53075b846313cb13c17176feb00d7720ff437d19842f004b03cce95d',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(33,'shared_members','e9e3c6e9dfa85cf86971f07b13a4b9a3b0587ebb22000119972b475eae43ddae',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(34,'reservations','6c92fde09eff0970cbf89c502babaef800d3e0e5e59beaf1f3e136dd505d6f41',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(35,'endpoint_backlogs','ac4783df2b4c92806c08a2609349e8faef5575f492bba028b2a27b714fe0acfd',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(36,'foreign_tasks','2f30757ebb1e1d59db3b00c53cbb3a29d06a71c93f06685d18da52f6f5b1b4e4',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(37,'replay_watches','2ab66aae174db690940628a970ecd54d825e64befb9c4c34e798db8bb9dc2e39',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(38,'tenant_erasure','d5b5868ac6404605a45c8df85a9c2e379ca822d0d2ad0d1d5fdb669ca8916801',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(39,'erasure_indexes','ef7baf39b5c5264f643c00bd588edc2cb99650376070057e9958b64e44b89b63',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(40,'armed_watches','eb25a38b61ad4a0b83e72d5b5c858600a363d590e75d7fd1e4ff135ba5a61525',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(41,'event_options','ec98d2049337c2eaa4a4816bc7f4fc9ff63b57f72ba5650016c34f09ba7518c4',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(42,'event_schedules','59292b9e387ff5146815ae77d04968c3ed56f39593d37b22f93502e6d183308f',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(43,'open_batches','06c525d4b835e2699c6d201437373e64c12793722eefb692a450e63447036a10',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(44,'breaker_evidence','bdc76b2e6b8e6d6cea0eb6c4b620b10af8576212f399958d601ea77ce9c87eb6',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(45,'internal_destinations','5893abb730b01ac38da93f09f132a4da0c6b6b1ab7127a2255fad4803a292d6e',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(46,'version_schemas','3fd07f3d3b2b185050c0916a1caa06bba8d51a0200648ec19059ec6143905f47',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(47,'job_type_guard','3335e2f03d34b0599ab325ceed00f33ad1372df57fa44b009d369b25008c8df7',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(48,'event_type_uses','fd453df1c094ac21593b4d597805d617ae27de31ee8d6ea7994e69f996998be3',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(49,'acknowledgements','209393142393ee2bf3a3f42eb1ba0565c03eeff6fa183c07d206d39fafc50188',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(50,'failing_work','4ffbc2d30f01529553b5fe577969e4eed2281b1693b5f1e74c2bcb6a1df59c69',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(51,'permit_waiters','8f1e65ad4dc0125deff03b2ab7570521f9e47b99c74f01ffa00e15066051b0d3',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(52,'portal_role','bff61ea669c136bc0f1c7665dc228da73364a4b52da24b5acfa690f482987a65',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(53,'reason_codes','46f0acf10609ab0f35caeb76166e8bde7511aa5765b72ac69ad41e2215159b8f',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(54,'inherited_limits','4bef1f7dbcfddfcb73e49bb703de5313e64c598a99d9ee388e792309849464a0',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(55,'schedule_watch','bb73aa1fdc4f66d6ccf6394a62124eeb3a7a0cab7729e0a28e3bc73fe9c59596',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(56,'expected_causes','5d72b5454dee52a2e2a2a316255516c65f8f79af9fbf7fe52fbb369cb1e055e9',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(57,'checkpoints','4aa4c38396d673db7958c41cc1da7462f4d581077fcf6a3fca0fd4a95fdad3d1',0,1798990257329071);
-INSERT INTO "schema_migration" VALUES(58,'halted_replays','1848a88cef7053d198951f047bf6cd05c29885e3c203eb0b91b222d1d93b8d40',0,1798990257329071);
+INSERT INTO "schema_migration" VALUES(1,'ledger','1824621a45ca1b823b483d23ee67c330a32390f8784c2f60917694f881c13484',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(2,'retention','dfe10af2fdf420a7df1e9c2922c575c1b3b7f41b42dff7afaa1bda0247f91ea9',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(3,'gates','27660d8ebc93106b7b3b558d2001c7fb1e97b5b5962a648a20c61dd38ca1fe10',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(4,'maintenance','20208d21c3e73a3a99c45962cfda0f834ebfbe6b783aed910e4686f2131c2b4e',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(5,'audit','8ae296671483002b70b66031ff34512ec1548d767311330ace98b0071cf8ffff',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(6,'redrives','92c756fe9742ad26c580bfc400146d04862cdc0a8a057db107e7aff56b64f20f',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(7,'schedules','ed55a12ac5c183635f13609180fc96c782a3886784b1453302868ee3aec0898c',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(8,'counters','0bcc9352be3e358ca80051f567efe5876c1485227a311f61d12dc9b27a686ef3',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(9,'access','979d4faed614f1ae7b351838c1f461cfbe315e89a3d6947e24f41cb7541a5ca6',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(10,'app_version','da1023e09ec1287eb3a80884a030e83337987f0ca1761199e4f33dc9a457d2e0',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(11,'event_types','223586946c1449d10b77535a87d7cee5316f9774cd0049319b81b23f4517cd06',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(12,'redrive_reasons','05a11430d278eb9e28e5359564ce6f7972ab814b098f0b7c516e3fb89c4d202f',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(13,'foreign_letters','7c6f39513d7f1800ce5166f9da750e14d5d083725f4b2dccae21d437999b12a2',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(14,'error_details','88a8cfc796e988791239c41b6bc98cccf0bc18e22082e74679b0371fc9a4352e',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(15,'resends','41435476be5b213bd455f3a8e7013acdf9061e1effeea28a6c4dd469d257f965',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(16,'pending_keys','706995378e3fa9280cdb88572abc2657f399a116c90f2239a06370c0826ad941',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(17,'job_results','b319596ac16612a1a89812357117a8a62665f8d7b162a359d7ac4ce7db2bd824',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(18,'old_records','e5dd2b823a365c7d3e42d16fb154caf0f101d07e42d3e3a5f0d70950f5324ec2',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(19,'endpoints','e3a4d5d41ac50a3599eaff5c8870c98699e633171301b6ccc8df9404520d3d36',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(20,'failures','37f1fe4ba78761dadd385abb74b3755ab9404fc917cdfe04d0ab514bd19ddbad',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(21,'handlers','6a76ea580038fa020b5801f953d81dc607ee1b869d8c200045cf908951364721',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(22,'ordering','ecc195383239428f01de89528abac78449d817383c34c54d3533237e7e89fddc',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(23,'job_options','cb9aa05c5c957a09bb05d61f88184f60d65aadf4560901d68bb45da83fd81d96',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(24,'batches','10e268dfeb736eadd27182e5b8353c1e769b88c8291f74486b9c38b254bf754c',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(25,'tenant_schedules','f493c884f540a12905af95f1825fe7c51b9a817d84296225d1b118f9a1f832a0',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(26,'imported_keys','f029c98c07d27b10ad5889edff4b58ae8f28bab58ba9cff96a28783e0d87dd6c',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(27,'session_indexes','a5376aeeaf8a241b4cbbf6f6cffe3d44342911bd2f0578885fb4ae9a43551b32',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(28,'default_retention','c25f56410990001935c8586fc793d938a574b2aebd080587a5559e6a7e351000',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(29,'features','12a6c9fbb10161623eaf380fea1d2d5aa904a5dde476289850b66749b1941eb0',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(30,'order_names','6e0eef5115c3aec543b6ab26e42cf8b40492168d76a30ac94ad6e37fcff650fc',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(31,'alerts','4314a6b8cbec216510ec20e4fa9d17950054c5bf7ac7075a0e5cf69581b159ce',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(32,'depth_indexes','7e97332b53075b846313cb13c17176feb00d7720ff437d19842f004b03cce95d',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(33,'shared_members','e9e3c6e9dfa85cf86971f07b13a4b9a3b0587ebb22000119972b475eae43ddae',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(34,'reservations','6c92fde09eff0970cbf89c502babaef800d3e0e5e59beaf1f3e136dd505d6f41',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(35,'endpoint_backlogs','ac4783df2b4c92806c08a2609349e8faef5575f492bba028b2a27b714fe0acfd',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(36,'foreign_tasks','2f30757ebb1e1d59db3b00c53cbb3a29d06a71c93f06685d18da52f6f5b1b4e4',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(37,'replay_watches','2ab66aae174db690940628a970ecd54d825e64befb9c4c34e798db8bb9dc2e39',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(38,'tenant_erasure','d5b5868ac6404605a45c8df85a9c2e379ca822d0d2ad0d1d5fdb669ca8916801',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(39,'erasure_indexes','ef7baf39b5c5264f643c00bd588edc2cb99650376070057e9958b64e44b89b63',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(40,'armed_watches','eb25a38b61ad4a0b83e72d5b5c858600a363d590e75d7fd1e4ff135ba5a61525',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(41,'event_options','ec98d2049337c2eaa4a4816bc7f4fc9ff63b57f72ba5650016c34f09ba7518c4',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(42,'event_schedules','59292b9e387ff5146815ae77d04968c3ed56f39593d37b22f93502e6d183308f',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(43,'open_batches','06c525d4b835e2699c6d201437373e64c12793722eefb692a450e63447036a10',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(44,'breaker_evidence','bdc76b2e6b8e6d6cea0eb6c4b620b10af8576212f399958d601ea77ce9c87eb6',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(45,'internal_destinations','5893abb730b01ac38da93f09f132a4da0c6b6b1ab7127a2255fad4803a292d6e',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(46,'version_schemas','3fd07f3d3b2b185050c0916a1caa06bba8d51a0200648ec19059ec6143905f47',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(47,'job_type_guard','3335e2f03d34b0599ab325ceed00f33ad1372df57fa44b009d369b25008c8df7',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(48,'event_type_uses','fd453df1c094ac21593b4d597805d617ae27de31ee8d6ea7994e69f996998be3',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(49,'acknowledgements','209393142393ee2bf3a3f42eb1ba0565c03eeff6fa183c07d206d39fafc50188',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(50,'failing_work','4ffbc2d30f01529553b5fe577969e4eed2281b1693b5f1e74c2bcb6a1df59c69',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(51,'permit_waiters','8f1e65ad4dc0125deff03b2ab7570521f9e47b99c74f01ffa00e15066051b0d3',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(52,'portal_role','bff61ea669c136bc0f1c7665dc228da73364a4b52da24b5acfa690f482987a65',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(53,'reason_codes','46f0acf10609ab0f35caeb76166e8bde7511aa5765b72ac69ad41e2215159b8f',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(54,'inherited_limits','4bef1f7dbcfddfcb73e49bb703de5313e64c598a99d9ee388e792309849464a0',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(55,'schedule_watch','bb73aa1fdc4f66d6ccf6394a62124eeb3a7a0cab7729e0a28e3bc73fe9c59596',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(56,'expected_causes','5d72b5454dee52a2e2a2a316255516c65f8f79af9fbf7fe52fbb369cb1e055e9',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(57,'checkpoints','4aa4c38396d673db7958c41cc1da7462f4d581077fcf6a3fca0fd4a95fdad3d1',0,1799041526849787);
+INSERT INTO "schema_migration" VALUES(58,'halted_replays','1848a88cef7053d198951f047bf6cd05c29885e3c203eb0b91b222d1d93b8d40',0,1799041526849787);
 CREATE TABLE stored_secret (
   destination_id TEXT    NOT NULL,
   number         INTEGER NOT NULL,
@@ -1059,9 +1059,9 @@ CREATE TABLE subscription (
   filter         TEXT NOT NULL,
   PRIMARY KEY (destination_id, filter)
 ) STRICT, WITHOUT ROWID;
-INSERT INTO "subscription" VALUES('dst_26qnkcefcjq63e2nnsm52vjma6','jobs.**');
-INSERT INTO "subscription" VALUES('dst_26qnkcefcjq63e2nnsm52vjma6','redrive.job.dead');
-INSERT INTO "subscription" VALUES('dst_3c24s96wtcjnx1ttzdhz1sw0j2','pages.**');
+INSERT INTO "subscription" VALUES('dst_1dj7npv76fbb0954j13whe5s40','pages.**');
+INSERT INTO "subscription" VALUES('dst_5m4kk1z0c0d51pfm4ebnpts5ns','jobs.**');
+INSERT INTO "subscription" VALUES('dst_5m4kk1z0c0d51pfm4ebnpts5ns','redrive.job.dead');
 CREATE TABLE tenant_erasure (
   tenant      TEXT NOT NULL PRIMARY KEY,
   due_at      INTEGER,                -- when a worker may continue it; null once it has finished
@@ -1077,23 +1077,23 @@ CREATE TABLE tenant_minute (
   dwell_max INTEGER NOT NULL,
   PRIMARY KEY (minute, worker, tenant)
 ) STRICT, WITHOUT ROWID;
-INSERT INTO "tenant_minute" VALUES(1798990260000000,2,'acme',2,155213,151063);
-INSERT INTO "tenant_minute" VALUES(1798990260000000,3,'initech',2,91407,81398);
-INSERT INTO "tenant_minute" VALUES(1798990260000000,4,'acme',1,91007,91007);
-INSERT INTO "tenant_minute" VALUES(1798990260000000,5,'initech',1,118644,118644);
-INSERT INTO "tenant_minute" VALUES(1798990260000000,6,'acme',1,31764662922847,31764662922847);
-INSERT INTO "tenant_minute" VALUES(1798990260000000,7,'initech',1,31764663510179,31764663510179);
-INSERT INTO "tenant_minute" VALUES(1798990260000000,8,'acme',1,137525,137525);
-INSERT INTO "tenant_minute" VALUES(1798990260000000,9,'acme',1,72202,72202);
-INSERT INTO "tenant_minute" VALUES(1798990260000000,10,'acme',1,103637,103637);
-INSERT INTO "tenant_minute" VALUES(1798990260000000,11,'initech',1,78887,78887);
-INSERT INTO "tenant_minute" VALUES(1798990260000000,12,'initech',1,52684,52684);
-INSERT INTO "tenant_minute" VALUES(1798990260000000,13,'initech',1,64578,64578);
-INSERT INTO "tenant_minute" VALUES(1798990260000000,14,'acme',1,232684,232684);
-INSERT INTO "tenant_minute" VALUES(1798990260000000,14,'redrive.no-tenant',1,98564,98564);
-INSERT INTO "tenant_minute" VALUES(1798990260000000,15,'acme',1,91764,91764);
-INSERT INTO "tenant_minute" VALUES(1798990260000000,16,'acme',2,171410,112859);
-INSERT INTO "tenant_minute" VALUES(1798990260000000,20,'globex',1,111807,111807);
+INSERT INTO "tenant_minute" VALUES(1799041500000000,2,'acme',2,206888,189503);
+INSERT INTO "tenant_minute" VALUES(1799041500000000,3,'initech',2,167539,144374);
+INSERT INTO "tenant_minute" VALUES(1799041500000000,4,'acme',1,181634,181634);
+INSERT INTO "tenant_minute" VALUES(1799041500000000,5,'initech',1,148288,148288);
+INSERT INTO "tenant_minute" VALUES(1799041500000000,6,'acme',1,31815938323510,31815938323510);
+INSERT INTO "tenant_minute" VALUES(1799041500000000,7,'initech',1,31815939076176,31815939076176);
+INSERT INTO "tenant_minute" VALUES(1799041500000000,8,'acme',1,186102,186102);
+INSERT INTO "tenant_minute" VALUES(1799041500000000,9,'acme',1,55823,55823);
+INSERT INTO "tenant_minute" VALUES(1799041500000000,10,'acme',1,121480,121480);
+INSERT INTO "tenant_minute" VALUES(1799041500000000,11,'initech',1,316822,316822);
+INSERT INTO "tenant_minute" VALUES(1799041500000000,12,'initech',1,103595,103595);
+INSERT INTO "tenant_minute" VALUES(1799041500000000,13,'initech',1,113208,113208);
+INSERT INTO "tenant_minute" VALUES(1799041500000000,14,'acme',1,527888,527888);
+INSERT INTO "tenant_minute" VALUES(1799041500000000,14,'redrive.no-tenant',1,222269,222269);
+INSERT INTO "tenant_minute" VALUES(1799041500000000,15,'acme',1,155143,155143);
+INSERT INTO "tenant_minute" VALUES(1799041500000000,16,'acme',2,275105,227027);
+INSERT INTO "tenant_minute" VALUES(1799041560000000,20,'globex',1,230057,230057);
 CREATE TABLE tenant_occurrence (
   tenant     TEXT    NOT NULL,
   schedule   TEXT    NOT NULL,
@@ -1103,8 +1103,8 @@ CREATE TABLE tenant_occurrence (
   seq        INTEGER,           -- its delivery
   PRIMARY KEY (tenant, schedule, due_at)
 ) STRICT, WITHOUT ROWID;
-INSERT INTO "tenant_occurrence" VALUES('acme','yearly',1767225600000000,'run',1798990262778212,7);
-INSERT INTO "tenant_occurrence" VALUES('initech','yearly',1767225600000000,'run',1798990263341278,8);
+INSERT INTO "tenant_occurrence" VALUES('acme','yearly',1767225600000000,'run',1799041538164754,7);
+INSERT INTO "tenant_occurrence" VALUES('initech','yearly',1767225600000000,'run',1799041538850482,8);
 CREATE TABLE tenant_schedule (
   tenant     TEXT    NOT NULL,
   name       TEXT    NOT NULL,
@@ -1127,8 +1127,8 @@ CREATE TABLE tenant_schedule (
   PRIMARY KEY (tenant, name),
   CHECK ((paused_at IS NULL) = (check_at IS NOT NULL))
 ) STRICT;
-INSERT INTO "tenant_schedule" VALUES('acme','yearly','report','0 0 1 1 *','{}','latest',86400000000,'buffer_one',0,876727804736206514,1798990262762293,1830297600000000,1830297600000000,7,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO "tenant_schedule" VALUES('initech','yearly','report','0 0 1 1 *','{}','latest',86400000000,'buffer_one',0,336266314903224229,1798990263318182,1830297600000000,1830297600000000,8,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "tenant_schedule" VALUES('acme','yearly','report','0 0 1 1 *','{}','latest',86400000000,'buffer_one',0,2005276704339256360,1799041538120643,1830297600000000,1830297600000000,7,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "tenant_schedule" VALUES('initech','yearly','report','0 0 1 1 *','{}','latest',86400000000,'buffer_one',0,921495091113358718,1799041538818617,1830297600000000,1830297600000000,8,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE transition (
   transition INTEGER NOT NULL PRIMARY KEY,
   seq        INTEGER NOT NULL,
@@ -1140,10 +1140,10 @@ CREATE TABLE transition (
   actor      TEXT,
   reason     TEXT
 , amount INTEGER, reason_code TEXT) STRICT;
-INSERT INTO "transition" VALUES(1,9,1798990264689975,'cancelled',0,1,NULL,'library','wrong status',NULL,'other');
-INSERT INTO "transition" VALUES(2,12,1798990265356535,'cancelled',0,1,NULL,'services','wrong status',NULL,'other');
-INSERT INTO "transition" VALUES(3,19,1798990268682216,'held',0,0,'operator','redrive','a live row has the same upload(path)',NULL,'other');
-INSERT INTO "transition" VALUES(4,19,1798990268682216,'cancelled',0,0,NULL,'redrive','skipped, because a live row has the same upload(path)',NULL,'other');
+INSERT INTO "transition" VALUES(1,9,1799041540651198,'cancelled',0,1,NULL,'library','wrong status',NULL,'other');
+INSERT INTO "transition" VALUES(2,12,1799041542313158,'cancelled',0,1,NULL,'services','wrong status',NULL,'other');
+INSERT INTO "transition" VALUES(3,19,1799041550144206,'held',0,0,'operator','redrive','a live row has the same upload(path)',NULL,'other');
+INSERT INTO "transition" VALUES(4,19,1799041550144206,'cancelled',0,0,NULL,'redrive','skipped, because a live row has the same upload(path)',NULL,'other');
 CREATE TABLE upload (id INTEGER PRIMARY KEY, tenant_id TEXT, created_at TIMESTAMP NOT NULL, contact_id INTEGER, path TEXT);
 INSERT INTO "upload" VALUES(3,'acme','2100-01-01 00:00:00',2,'shared.pdf');
 INSERT INTO "upload" VALUES(4,NULL,'2020-01-01 00:00:00',2,'ignored.pdf');
@@ -1164,123 +1164,125 @@ CREATE TABLE work_counter (
   counted_at  INTEGER NOT NULL,
   PRIMARY KEY (counter, handler, destination, detail, shard)
 ) STRICT, WITHOUT ROWID;
-INSERT INTO "work_counter" VALUES('attempts','cleanup','contacts','delivered ok',7,1,1798990268015814);
-INSERT INTO "work_counter" VALUES('attempts','cleanup','notes','delivered ok',6,2,1798990267533599);
-INSERT INTO "work_counter" VALUES('attempts','cleanup','uploads','delivered ok',0,1,1798990268807622);
-INSERT INTO "work_counter" VALUES('attempts','export','','delivered ok',2,1,1798990260118160);
-INSERT INTO "work_counter" VALUES('attempts','export','','delivered ok',3,1,1798990260468598);
-INSERT INTO "work_counter" VALUES('attempts','export','','retryable shutdown',4,1,1798990272899371);
-INSERT INTO "work_counter" VALUES('attempts','http/jobs.other_status','dst_26qnkcefcjq63e2nnsm52vjma6','unknown bad_response',0,1,1798990264603665);
-INSERT INTO "work_counter" VALUES('attempts','http/jobs.other_status','dst_26qnkcefcjq63e2nnsm52vjma6','unknown bad_response',3,1,1798990265284104);
-INSERT INTO "work_counter" VALUES('attempts','http/jobs.sync','dst_26qnkcefcjq63e2nnsm52vjma6','delivered ok',1,1,1798990264804764);
-INSERT INTO "work_counter" VALUES('attempts','http/jobs.sync','dst_26qnkcefcjq63e2nnsm52vjma6','delivered ok',4,1,1798990265441056);
-INSERT INTO "work_counter" VALUES('attempts','http/pages.render','dst_3c24s96wtcjnx1ttzdhz1sw0j2','delivered ok',2,1,1798990265018827);
-INSERT INTO "work_counter" VALUES('attempts','http/pages.render','dst_3c24s96wtcjnx1ttzdhz1sw0j2','delivered ok',5,1,1798990265576420);
-INSERT INTO "work_counter" VALUES('attempts','mail','','delivered ok',2,1,1798990260118160);
-INSERT INTO "work_counter" VALUES('attempts','mail','','delivered ok',3,1,1798990260468598);
-INSERT INTO "work_counter" VALUES('attempts','mail','','permanent rejected',4,1,1798990261119508);
-INSERT INTO "work_counter" VALUES('attempts','mail','','permanent rejected',5,1,1798990261583306);
-INSERT INTO "work_counter" VALUES('attempts','remove-file','','delivered ok',0,1,1798990268807622);
-INSERT INTO "work_counter" VALUES('attempts','report','','delivered ok',6,1,1798990263027983);
-INSERT INTO "work_counter" VALUES('attempts','report','','delivered ok',7,1,1798990263616438);
-INSERT INTO "work_counter" VALUES('completion','cleanup','','1',0,1,1798990268807622);
-INSERT INTO "work_counter" VALUES('completion','cleanup','','1',6,2,1798990267533599);
-INSERT INTO "work_counter" VALUES('completion','cleanup','','1',7,1,1798990268015814);
-INSERT INTO "work_counter" VALUES('completion','cleanup','','sum',0,302078,1798990268807622);
-INSERT INTO "work_counter" VALUES('completion','cleanup','','sum',6,443871,1798990267533599);
-INSERT INTO "work_counter" VALUES('completion','cleanup','','sum',7,167801,1798990268015814);
-INSERT INTO "work_counter" VALUES('completion','export','','1',2,1,1798990260118160);
-INSERT INTO "work_counter" VALUES('completion','export','','1',3,1,1798990260468598);
-INSERT INTO "work_counter" VALUES('completion','export','','sum',2,166563,1798990260118160);
-INSERT INTO "work_counter" VALUES('completion','export','','sum',3,94271,1798990260468598);
-INSERT INTO "work_counter" VALUES('completion','http/jobs.sync','','1',1,1,1798990264804764);
-INSERT INTO "work_counter" VALUES('completion','http/jobs.sync','','1',4,1,1798990265441056);
-INSERT INTO "work_counter" VALUES('completion','http/jobs.sync','','sum',1,82040,1798990264804764);
-INSERT INTO "work_counter" VALUES('completion','http/jobs.sync','','sum',4,58399,1798990265441056);
-INSERT INTO "work_counter" VALUES('completion','http/pages.render','','1',2,1,1798990265018827);
-INSERT INTO "work_counter" VALUES('completion','http/pages.render','','1',5,1,1798990265576420);
-INSERT INTO "work_counter" VALUES('completion','http/pages.render','','sum',2,107081,1798990265018827);
-INSERT INTO "work_counter" VALUES('completion','http/pages.render','','sum',5,75162,1798990265576420);
-INSERT INTO "work_counter" VALUES('completion','mail','','1',2,1,1798990260118160);
-INSERT INTO "work_counter" VALUES('completion','mail','','1',3,1,1798990260468598);
-INSERT INTO "work_counter" VALUES('completion','mail','','sum',2,4736,1798990260118160);
-INSERT INTO "work_counter" VALUES('completion','mail','','sum',3,10551,1798990260468598);
-INSERT INTO "work_counter" VALUES('completion','remove-file','','1',0,1,1798990268807622);
-INSERT INTO "work_counter" VALUES('completion','remove-file','','sum',0,58865,1798990268807622);
-INSERT INTO "work_counter" VALUES('completion','report','','1',6,1,1798990263027983);
-INSERT INTO "work_counter" VALUES('completion','report','','1',7,1,1798990263616438);
-INSERT INTO "work_counter" VALUES('completion','report','','sum',6,145603,1798990263027983);
-INSERT INTO "work_counter" VALUES('completion','report','','sum',7,174923,1798990263616438);
-INSERT INTO "work_counter" VALUES('deaths','','','',0,2,1798990261525561);
-INSERT INTO "work_counter" VALUES('duration','cleanup','contacts','0.1',7,1,1798990268015814);
-INSERT INTO "work_counter" VALUES('duration','cleanup','contacts','sum',7,76037,1798990268015814);
-INSERT INTO "work_counter" VALUES('duration','cleanup','notes','0.05',6,1,1798990267533599);
-INSERT INTO "work_counter" VALUES('duration','cleanup','notes','0.1',6,1,1798990267533599);
-INSERT INTO "work_counter" VALUES('duration','cleanup','notes','sum',6,112623,1798990267533599);
-INSERT INTO "work_counter" VALUES('duration','cleanup','uploads','0.25',0,1,1798990268807622);
-INSERT INTO "work_counter" VALUES('duration','cleanup','uploads','sum',0,189219,1798990268807622);
-INSERT INTO "work_counter" VALUES('duration','export','','0.05',2,1,1798990260118160);
-INSERT INTO "work_counter" VALUES('duration','export','','0.05',3,1,1798990260468598);
-INSERT INTO "work_counter" VALUES('duration','export','','0.05',4,1,1798990272899371);
-INSERT INTO "work_counter" VALUES('duration','export','','sum',2,15500,1798990260118160);
-INSERT INTO "work_counter" VALUES('duration','export','','sum',3,12873,1798990260468598);
-INSERT INTO "work_counter" VALUES('duration','export','','sum',4,7737,1798990272899371);
-INSERT INTO "work_counter" VALUES('duration','http/jobs.other_status','dst_26qnkcefcjq63e2nnsm52vjma6','0.05',0,1,1798990264603665);
-INSERT INTO "work_counter" VALUES('duration','http/jobs.other_status','dst_26qnkcefcjq63e2nnsm52vjma6','0.05',3,1,1798990265284104);
-INSERT INTO "work_counter" VALUES('duration','http/jobs.other_status','dst_26qnkcefcjq63e2nnsm52vjma6','sum',0,18356,1798990264603665);
-INSERT INTO "work_counter" VALUES('duration','http/jobs.other_status','dst_26qnkcefcjq63e2nnsm52vjma6','sum',3,4079,1798990265284104);
-INSERT INTO "work_counter" VALUES('duration','http/jobs.sync','dst_26qnkcefcjq63e2nnsm52vjma6','0.05',1,1,1798990264804764);
-INSERT INTO "work_counter" VALUES('duration','http/jobs.sync','dst_26qnkcefcjq63e2nnsm52vjma6','0.05',4,1,1798990265441056);
-INSERT INTO "work_counter" VALUES('duration','http/jobs.sync','dst_26qnkcefcjq63e2nnsm52vjma6','sum',1,9838,1798990264804764);
-INSERT INTO "work_counter" VALUES('duration','http/jobs.sync','dst_26qnkcefcjq63e2nnsm52vjma6','sum',4,5715,1798990265441056);
-INSERT INTO "work_counter" VALUES('duration','http/pages.render','dst_3c24s96wtcjnx1ttzdhz1sw0j2','0.05',2,1,1798990265018827);
-INSERT INTO "work_counter" VALUES('duration','http/pages.render','dst_3c24s96wtcjnx1ttzdhz1sw0j2','0.05',5,1,1798990265576420);
-INSERT INTO "work_counter" VALUES('duration','http/pages.render','dst_3c24s96wtcjnx1ttzdhz1sw0j2','sum',2,3444,1798990265018827);
-INSERT INTO "work_counter" VALUES('duration','http/pages.render','dst_3c24s96wtcjnx1ttzdhz1sw0j2','sum',5,10584,1798990265576420);
-INSERT INTO "work_counter" VALUES('duration','mail','','0.05',2,1,1798990260118160);
-INSERT INTO "work_counter" VALUES('duration','mail','','0.05',3,1,1798990260468598);
-INSERT INTO "work_counter" VALUES('duration','mail','','0.05',4,1,1798990261119508);
-INSERT INTO "work_counter" VALUES('duration','mail','','0.05',5,1,1798990261583306);
-INSERT INTO "work_counter" VALUES('duration','mail','','sum',2,586,1798990260118160);
-INSERT INTO "work_counter" VALUES('duration','mail','','sum',3,542,1798990260468598);
-INSERT INTO "work_counter" VALUES('duration','mail','','sum',4,3126,1798990261119508);
-INSERT INTO "work_counter" VALUES('duration','mail','','sum',5,3549,1798990261583306);
-INSERT INTO "work_counter" VALUES('duration','remove-file','','0.05',0,1,1798990268807622);
-INSERT INTO "work_counter" VALUES('duration','remove-file','','sum',0,314,1798990268807622);
-INSERT INTO "work_counter" VALUES('duration','report','','0.05',6,1,1798990263027983);
-INSERT INTO "work_counter" VALUES('duration','report','','0.05',7,1,1798990263616438);
-INSERT INTO "work_counter" VALUES('duration','report','','sum',6,968,1798990263027983);
-INSERT INTO "work_counter" VALUES('duration','report','','sum',7,6022,1798990263616438);
-INSERT INTO "work_counter" VALUES('queue_wait','','','+Inf',6,1,1798990263027983);
-INSERT INTO "work_counter" VALUES('queue_wait','','','+Inf',7,1,1798990263616438);
-INSERT INTO "work_counter" VALUES('queue_wait','','','0.01',2,1,1798990260118160);
-INSERT INTO "work_counter" VALUES('queue_wait','','','0.05',3,1,1798990260468598);
-INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',0,3,1798990268807622);
-INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',1,1,1798990264804764);
-INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',2,2,1798990265018827);
-INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',3,2,1798990265284104);
-INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',4,3,1798990272899371);
-INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',5,2,1798990265576420);
-INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',6,2,1798990267533599);
-INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',7,1,1798990268015814);
-INSERT INTO "work_counter" VALUES('queue_wait','','','sum',0,308935,1798990268807622);
-INSERT INTO "work_counter" VALUES('queue_wait','','','sum',1,72202,1798990264804764);
-INSERT INTO "work_counter" VALUES('queue_wait','','','sum',2,258850,1798990265018827);
-INSERT INTO "work_counter" VALUES('queue_wait','','','sum',3,170294,1798990265284104);
-INSERT INTO "work_counter" VALUES('queue_wait','','','sum',4,255498,1798990272899371);
-INSERT INTO "work_counter" VALUES('queue_wait','','','sum',5,183222,1798990265576420);
-INSERT INTO "work_counter" VALUES('queue_wait','','','sum',6,31764663254095,1798990267533599);
-INSERT INTO "work_counter" VALUES('queue_wait','','','sum',7,31764663601943,1798990268015814);
-INSERT INTO "work_counter" VALUES('receiver_duplicates','cleanup','contacts','',7,0,1798990268015814);
-INSERT INTO "work_counter" VALUES('receiver_duplicates','cleanup','notes','',6,0,1798990267533599);
-INSERT INTO "work_counter" VALUES('receiver_duplicates','cleanup','uploads','',0,0,1798990268807622);
-INSERT INTO "work_counter" VALUES('receiver_duplicates','export','','',2,0,1798990260118160);
-INSERT INTO "work_counter" VALUES('receiver_duplicates','http/jobs.other_status','dst_26qnkcefcjq63e2nnsm52vjma6','',0,0,1798990264603665);
-INSERT INTO "work_counter" VALUES('receiver_duplicates','http/jobs.sync','dst_26qnkcefcjq63e2nnsm52vjma6','',1,0,1798990264804764);
-INSERT INTO "work_counter" VALUES('receiver_duplicates','http/pages.render','dst_3c24s96wtcjnx1ttzdhz1sw0j2','',2,0,1798990265018827);
-INSERT INTO "work_counter" VALUES('receiver_duplicates','mail','','',2,0,1798990260118160);
-INSERT INTO "work_counter" VALUES('receiver_duplicates','remove-file','','',0,0,1798990268807622);
-INSERT INTO "work_counter" VALUES('receiver_duplicates','report','','',6,0,1798990263027983);
+INSERT INTO "work_counter" VALUES('attempts','cleanup','contacts','delivered ok',7,1,1799041548855174);
+INSERT INTO "work_counter" VALUES('attempts','cleanup','notes','delivered ok',6,2,1799041547703611);
+INSERT INTO "work_counter" VALUES('attempts','cleanup','uploads','delivered ok',0,1,1799041550313708);
+INSERT INTO "work_counter" VALUES('attempts','export','','delivered ok',2,1,1799041533242477);
+INSERT INTO "work_counter" VALUES('attempts','export','','delivered ok',3,1,1799041533966484);
+INSERT INTO "work_counter" VALUES('attempts','export','','retryable shutdown',4,1,1799041562147835);
+INSERT INTO "work_counter" VALUES('attempts','http/jobs.other_status','dst_5m4kk1z0c0d51pfm4ebnpts5ns','unknown bad_response',0,1,1799041540529599);
+INSERT INTO "work_counter" VALUES('attempts','http/jobs.other_status','dst_5m4kk1z0c0d51pfm4ebnpts5ns','unknown bad_response',3,1,1799041542090592);
+INSERT INTO "work_counter" VALUES('attempts','http/jobs.sync','dst_5m4kk1z0c0d51pfm4ebnpts5ns','delivered ok',1,1,1799041540798488);
+INSERT INTO "work_counter" VALUES('attempts','http/jobs.sync','dst_5m4kk1z0c0d51pfm4ebnpts5ns','delivered ok',4,1,1799041542484388);
+INSERT INTO "work_counter" VALUES('attempts','http/pages.render','dst_1dj7npv76fbb0954j13whe5s40','delivered ok',2,1,1799041541162173);
+INSERT INTO "work_counter" VALUES('attempts','http/pages.render','dst_1dj7npv76fbb0954j13whe5s40','delivered ok',5,1,1799041542719520);
+INSERT INTO "work_counter" VALUES('attempts','mail','','delivered ok',2,1,1799041533242477);
+INSERT INTO "work_counter" VALUES('attempts','mail','','delivered ok',3,1,1799041533966484);
+INSERT INTO "work_counter" VALUES('attempts','mail','','permanent rejected',4,1,1799041535227402);
+INSERT INTO "work_counter" VALUES('attempts','mail','','permanent rejected',5,1,1799041535799270);
+INSERT INTO "work_counter" VALUES('attempts','remove-file','','delivered ok',0,1,1799041550313708);
+INSERT INTO "work_counter" VALUES('attempts','report','','delivered ok',6,1,1799041538431517);
+INSERT INTO "work_counter" VALUES('attempts','report','','delivered ok',7,1,1799041539179704);
+INSERT INTO "work_counter" VALUES('completion','cleanup','','1',0,1,1799041550313708);
+INSERT INTO "work_counter" VALUES('completion','cleanup','','1',6,2,1799041547703611);
+INSERT INTO "work_counter" VALUES('completion','cleanup','','1',7,1,1799041548855174);
+INSERT INTO "work_counter" VALUES('completion','cleanup','','sum',0,486890,1799041550313708);
+INSERT INTO "work_counter" VALUES('completion','cleanup','','sum',6,1010110,1799041547703611);
+INSERT INTO "work_counter" VALUES('completion','cleanup','','sum',7,423651,1799041548855174);
+INSERT INTO "work_counter" VALUES('completion','export','','1',2,1,1799041533242477);
+INSERT INTO "work_counter" VALUES('completion','export','','1',3,1,1799041533966484);
+INSERT INTO "work_counter" VALUES('completion','export','','sum',2,216735,1799041533242477);
+INSERT INTO "work_counter" VALUES('completion','export','','sum',3,172405,1799041533966484);
+INSERT INTO "work_counter" VALUES('completion','http/jobs.sync','','1',1,1,1799041540798488);
+INSERT INTO "work_counter" VALUES('completion','http/jobs.sync','','1',4,1,1799041542484388);
+INSERT INTO "work_counter" VALUES('completion','http/jobs.sync','','sum',1,69050,1799041540798488);
+INSERT INTO "work_counter" VALUES('completion','http/jobs.sync','','sum',4,106885,1799041542484388);
+INSERT INTO "work_counter" VALUES('completion','http/pages.render','','1',2,1,1799041541162173);
+INSERT INTO "work_counter" VALUES('completion','http/pages.render','','1',5,1,1799041542719520);
+INSERT INTO "work_counter" VALUES('completion','http/pages.render','','sum',2,129221,1799041541162173);
+INSERT INTO "work_counter" VALUES('completion','http/pages.render','','sum',5,121237,1799041542719520);
+INSERT INTO "work_counter" VALUES('completion','mail','','1',2,1,1799041533242477);
+INSERT INTO "work_counter" VALUES('completion','mail','','1',3,1,1799041533966484);
+INSERT INTO "work_counter" VALUES('completion','mail','','sum',2,18740,1799041533242477);
+INSERT INTO "work_counter" VALUES('completion','mail','','sum',3,23517,1799041533966484);
+INSERT INTO "work_counter" VALUES('completion','remove-file','','1',0,1,1799041550313708);
+INSERT INTO "work_counter" VALUES('completion','remove-file','','sum',0,51467,1799041550313708);
+INSERT INTO "work_counter" VALUES('completion','report','','1',6,1,1799041538431517);
+INSERT INTO "work_counter" VALUES('completion','report','','1',7,1,1799041539179704);
+INSERT INTO "work_counter" VALUES('completion','report','','sum',6,162607,1799041538431517);
+INSERT INTO "work_counter" VALUES('completion','report','','sum',7,232127,1799041539179704);
+INSERT INTO "work_counter" VALUES('deaths','','','',0,2,1799041535738472);
+INSERT INTO "work_counter" VALUES('duration','cleanup','contacts','0.5',7,1,1799041548855174);
+INSERT INTO "work_counter" VALUES('duration','cleanup','contacts','sum',7,268508,1799041548855174);
+INSERT INTO "work_counter" VALUES('duration','cleanup','notes','0.25',6,2,1799041547703611);
+INSERT INTO "work_counter" VALUES('duration','cleanup','notes','sum',6,259953,1799041547703611);
+INSERT INTO "work_counter" VALUES('duration','cleanup','uploads','0.5',0,1,1799041550313708);
+INSERT INTO "work_counter" VALUES('duration','cleanup','uploads','sum',0,259863,1799041550313708);
+INSERT INTO "work_counter" VALUES('duration','export','','0.05',2,1,1799041533242477);
+INSERT INTO "work_counter" VALUES('duration','export','','0.05',3,1,1799041533966484);
+INSERT INTO "work_counter" VALUES('duration','export','','0.05',4,1,1799041562147835);
+INSERT INTO "work_counter" VALUES('duration','export','','sum',2,27232,1799041533242477);
+INSERT INTO "work_counter" VALUES('duration','export','','sum',3,28031,1799041533966484);
+INSERT INTO "work_counter" VALUES('duration','export','','sum',4,16967,1799041562147835);
+INSERT INTO "work_counter" VALUES('duration','http/jobs.other_status','dst_5m4kk1z0c0d51pfm4ebnpts5ns','0.05',0,1,1799041540529599);
+INSERT INTO "work_counter" VALUES('duration','http/jobs.other_status','dst_5m4kk1z0c0d51pfm4ebnpts5ns','0.05',3,1,1799041542090592);
+INSERT INTO "work_counter" VALUES('duration','http/jobs.other_status','dst_5m4kk1z0c0d51pfm4ebnpts5ns','sum',0,11765,1799041540529599);
+INSERT INTO "work_counter" VALUES('duration','http/jobs.other_status','dst_5m4kk1z0c0d51pfm4ebnpts5ns','sum',3,19211,1799041542090592);
+INSERT INTO "work_counter" VALUES('duration','http/jobs.sync','dst_5m4kk1z0c0d51pfm4ebnpts5ns','0.05',1,1,1799041540798488);
+INSERT INTO "work_counter" VALUES('duration','http/jobs.sync','dst_5m4kk1z0c0d51pfm4ebnpts5ns','0.05',4,1,1799041542484388);
+INSERT INTO "work_counter" VALUES('duration','http/jobs.sync','dst_5m4kk1z0c0d51pfm4ebnpts5ns','sum',1,13227,1799041540798488);
+INSERT INTO "work_counter" VALUES('duration','http/jobs.sync','dst_5m4kk1z0c0d51pfm4ebnpts5ns','sum',4,3290,1799041542484388);
+INSERT INTO "work_counter" VALUES('duration','http/pages.render','dst_1dj7npv76fbb0954j13whe5s40','0.05',2,1,1799041541162173);
+INSERT INTO "work_counter" VALUES('duration','http/pages.render','dst_1dj7npv76fbb0954j13whe5s40','0.05',5,1,1799041542719520);
+INSERT INTO "work_counter" VALUES('duration','http/pages.render','dst_1dj7npv76fbb0954j13whe5s40','sum',2,7741,1799041541162173);
+INSERT INTO "work_counter" VALUES('duration','http/pages.render','dst_1dj7npv76fbb0954j13whe5s40','sum',5,8029,1799041542719520);
+INSERT INTO "work_counter" VALUES('duration','mail','','0.05',2,1,1799041533242477);
+INSERT INTO "work_counter" VALUES('duration','mail','','0.05',3,1,1799041533966484);
+INSERT INTO "work_counter" VALUES('duration','mail','','0.05',4,1,1799041535227402);
+INSERT INTO "work_counter" VALUES('duration','mail','','0.05',5,1,1799041535799270);
+INSERT INTO "work_counter" VALUES('duration','mail','','sum',2,1355,1799041533242477);
+INSERT INTO "work_counter" VALUES('duration','mail','','sum',3,352,1799041533966484);
+INSERT INTO "work_counter" VALUES('duration','mail','','sum',4,4149,1799041535227402);
+INSERT INTO "work_counter" VALUES('duration','mail','','sum',5,6537,1799041535799270);
+INSERT INTO "work_counter" VALUES('duration','remove-file','','0.05',0,1,1799041550313708);
+INSERT INTO "work_counter" VALUES('duration','remove-file','','sum',0,3389,1799041550313708);
+INSERT INTO "work_counter" VALUES('duration','report','','0.05',6,1,1799041538431517);
+INSERT INTO "work_counter" VALUES('duration','report','','0.05',7,1,1799041539179704);
+INSERT INTO "work_counter" VALUES('duration','report','','sum',6,3851,1799041538431517);
+INSERT INTO "work_counter" VALUES('duration','report','','sum',7,6433,1799041539179704);
+INSERT INTO "work_counter" VALUES('queue_wait','','','+Inf',6,1,1799041538431517);
+INSERT INTO "work_counter" VALUES('queue_wait','','','+Inf',7,1,1799041539179704);
+INSERT INTO "work_counter" VALUES('queue_wait','','','0.05',0,1,1799041550313708);
+INSERT INTO "work_counter" VALUES('queue_wait','','','0.05',2,1,1799041533242477);
+INSERT INTO "work_counter" VALUES('queue_wait','','','0.05',3,1,1799041533966484);
+INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',0,2,1799041550313708);
+INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',1,1,1799041540798488);
+INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',2,2,1799041541162173);
+INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',3,1,1799041533966484);
+INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',4,3,1799041562147835);
+INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',5,2,1799041542719520);
+INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',6,1,1799041547703611);
+INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',7,1,1799041548855174);
+INSERT INTO "work_counter" VALUES('queue_wait','','','1',3,1,1799041542090592);
+INSERT INTO "work_counter" VALUES('queue_wait','','','1',6,1,1799041547703611);
+INSERT INTO "work_counter" VALUES('queue_wait','','','sum',0,461207,1799041550313708);
+INSERT INTO "work_counter" VALUES('queue_wait','','','sum',1,55823,1799041540798488);
+INSERT INTO "work_counter" VALUES('queue_wait','','','sum',2,328368,1799041541162173);
+INSERT INTO "work_counter" VALUES('queue_wait','','','sum',3,484361,1799041542090592);
+INSERT INTO "work_counter" VALUES('queue_wait','','','sum',4,515286,1799041562147835);
+INSERT INTO "work_counter" VALUES('queue_wait','','','sum',5,261496,1799041542719520);
+INSERT INTO "work_counter" VALUES('queue_wait','','','sum',6,31815939073667,1799041547703611);
+INSERT INTO "work_counter" VALUES('queue_wait','','','sum',7,31815939231319,1799041548855174);
+INSERT INTO "work_counter" VALUES('receiver_duplicates','cleanup','contacts','',7,0,1799041548855174);
+INSERT INTO "work_counter" VALUES('receiver_duplicates','cleanup','notes','',6,0,1799041547703611);
+INSERT INTO "work_counter" VALUES('receiver_duplicates','cleanup','uploads','',0,0,1799041550313708);
+INSERT INTO "work_counter" VALUES('receiver_duplicates','export','','',2,0,1799041533242477);
+INSERT INTO "work_counter" VALUES('receiver_duplicates','http/jobs.other_status','dst_5m4kk1z0c0d51pfm4ebnpts5ns','',0,0,1799041540529599);
+INSERT INTO "work_counter" VALUES('receiver_duplicates','http/jobs.sync','dst_5m4kk1z0c0d51pfm4ebnpts5ns','',1,0,1799041540798488);
+INSERT INTO "work_counter" VALUES('receiver_duplicates','http/pages.render','dst_1dj7npv76fbb0954j13whe5s40','',2,0,1799041541162173);
+INSERT INTO "work_counter" VALUES('receiver_duplicates','mail','','',2,0,1799041533242477);
+INSERT INTO "work_counter" VALUES('receiver_duplicates','remove-file','','',0,0,1799041550313708);
+INSERT INTO "work_counter" VALUES('receiver_duplicates','report','','',6,0,1799041538431517);
 CREATE TABLE worker (
   worker     INTEGER NOT NULL PRIMARY KEY,
   name       TEXT    NOT NULL UNIQUE,      -- random per process start: a reused host name or PID means nothing
@@ -1292,26 +1294,26 @@ CREATE TABLE worker (
   seen_at    INTEGER NOT NULL,
   stopped_at INTEGER
 , slots INTEGER NOT NULL DEFAULT 0, app_version TEXT, webhook_slots INTEGER NOT NULL DEFAULT 0, pools TEXT) STRICT;
-INSERT INTO "worker" VALUES(1,'wrk_5726bc125b31edc8','shop-host',10210,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798990258430700,1798990258541282,1798990258541282,1,NULL,0,'[]');
-INSERT INTO "worker" VALUES(2,'wrk_8186a3d985deb532','shop-host',10275,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798990260015438,1798990260144690,1798990260144690,1,NULL,0,'[]');
-INSERT INTO "worker" VALUES(3,'wrk_77eeb1c3c7df905e','shop-host',10322,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798990260389850,1798990260512714,1798990260512714,1,NULL,0,'[]');
-INSERT INTO "worker" VALUES(4,'wrk_08beda461211d003','shop-host',10372,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798990261036132,1798990261153594,1798990261153594,1,NULL,0,'[]');
-INSERT INTO "worker" VALUES(5,'wrk_ea2e53bb7abd84ba','shop-host',10468,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798990261494201,1798990261622766,1798990261622766,1,NULL,0,'[]');
-INSERT INTO "worker" VALUES(6,'wrk_e53ea226b88f1c93','shop-host',10555,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798990262894219,1798990263093717,1798990263093717,1,NULL,0,'[]');
-INSERT INTO "worker" VALUES(7,'wrk_ad3c77578d75bd8b','shop-host',10591,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798990263491862,1798990263678224,1798990263678224,1,NULL,0,'[]');
-INSERT INTO "worker" VALUES(8,'wrk_12812884825e5aa5','shop-host',10658,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798990264490236,1798990264670300,1798990264670300,1,NULL,0,'[]');
-INSERT INTO "worker" VALUES(9,'wrk_8b08134b72302c96','shop-host',10658,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798990264755446,1798990264870203,1798990264870203,1,NULL,0,'[]');
-INSERT INTO "worker" VALUES(10,'wrk_eaa6b3a344bab011','shop-host',10658,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798990264969528,1798990265035602,1798990265035602,1,NULL,0,'[]');
-INSERT INTO "worker" VALUES(11,'wrk_7333ca2409ea815f','shop-host',10755,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798990265239236,1798990265325302,1798990265325302,1,NULL,0,'[]');
-INSERT INTO "worker" VALUES(12,'wrk_831d26630eac65fc','shop-host',10755,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798990265410662,1798990265463263,1798990265463263,1,NULL,0,'[]');
-INSERT INTO "worker" VALUES(13,'wrk_bf23d386c4a52192','shop-host',10755,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798990265538968,1798990265617764,1798990265617764,1,NULL,0,'[]');
-INSERT INTO "worker" VALUES(14,'wrk_c931e98962cdc511','shop-host',10924,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798990267320549,1798990267591678,1798990267591678,1,NULL,0,'[]');
-INSERT INTO "worker" VALUES(15,'wrk_d4bd3d7af7907426','shop-host',10924,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798990267891631,1798990268046690,1798990268046690,1,NULL,0,'[]');
-INSERT INTO "worker" VALUES(16,'wrk_f25eb71529fb9568','shop-host',10924,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798990268347651,1798990268837134,1798990268837134,1,NULL,0,'[]');
-INSERT INTO "worker" VALUES(17,'wrk_359f3773d1931d44','shop-host',11323,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798990269739712,1798990269903260,1798990269903260,1,NULL,0,'[]');
-INSERT INTO "worker" VALUES(18,'wrk_6ee3a6b5dbc5a99f','shop-host',11323,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798990270267146,1798990270376312,1798990270376312,1,NULL,0,'[]');
-INSERT INTO "worker" VALUES(19,'wrk_fe27d130a10bed39','shop-host',11323,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798990270660234,1798990270765896,1798990270765896,1,NULL,0,'[]');
-INSERT INTO "worker" VALUES(20,'wrk_b723b5c37e9e985c','shop-host',12009,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798990272863740,1798990272914258,1798990272914258,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(1,'wrk_32b68fb33a123d2a','shop-host',22533,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1799041529518276,1799041529690897,1799041529690897,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(2,'wrk_1a4c402f600591c0','shop-host',22678,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1799041533065334,1799041533283006,1799041533283006,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(3,'wrk_a25317e23bbf4f9c','shop-host',22731,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1799041533792077,1799041534015476,1799041534015476,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(4,'wrk_a79fbf1efeb92fa6','shop-host',22790,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1799041535062474,1799041535252093,1799041535252093,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(5,'wrk_a4731be91dedd6e1','shop-host',22846,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1799041535688085,1799041535861211,1799041535861211,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(6,'wrk_88f30d9e3a04920a','shop-host',22913,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1799041538307263,1799041538538550,1799041538538550,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(7,'wrk_f091932e465856fa','shop-host',22943,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1799041539052049,1799041539268102,1799041539268102,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(8,'wrk_648add864cb77904','shop-host',22994,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1799041540412827,1799041540626929,1799041540626929,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(9,'wrk_cec976cef16c6d09','shop-host',22994,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1799041540702170,1799041540928753,1799041540928753,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(10,'wrk_9834f855cc3eeb2f','shop-host',22994,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1799041541078172,1799041541243656,1799041541243656,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(11,'wrk_3843af17db8b0d4f','shop-host',23128,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1799041541946601,1799041542220751,1799041542220751,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(12,'wrk_01f06ab49606a5eb','shop-host',23128,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1799041542423988,1799041542533539,1799041542533539,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(13,'wrk_dc78701d429a608c','shop-host',23128,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1799041542666531,1799041542759263,1799041542759263,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(14,'wrk_69ff6da1bf7e8275','shop-host',23273,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1799041547271489,1799041547791747,1799041547791747,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(15,'wrk_145c5e9ceba2da75','shop-host',23273,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1799041548434519,1799041548892800,1799041548892800,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(16,'wrk_861d1ff851805380','shop-host',23273,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1799041549618614,1799041550376370,1799041550376370,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(17,'wrk_823d68abce6921db','shop-host',23458,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1799041553096985,1799041553469781,1799041553469781,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(18,'wrk_db70e24c279407ee','shop-host',23458,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1799041554314649,1799041554447111,1799041554447111,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(19,'wrk_c1e9a94e80c540b0','shop-host',23458,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1799041555122853,1799041555314703,1799041555314703,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(20,'wrk_af1e34bd8a7bee31','shop-host',23809,'0.10.0','[["cleanup", 1], ["export", 1], ["mail", 1], ["remove-file", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1799041562038645,1799041562151920,1799041562151920,1,NULL,0,'[]');
 CREATE TABLE worker_minute (
   minute    INTEGER NOT NULL,
   worker    INTEGER NOT NULL,
@@ -1322,22 +1324,22 @@ CREATE TABLE worker_minute (
   busy      INTEGER NOT NULL,               -- microseconds that attempts took
   PRIMARY KEY (minute, worker)
 ) STRICT, WITHOUT ROWID;
-INSERT INTO "worker_minute" VALUES(1798990260000000,2,3,1,0,2,16086);
-INSERT INTO "worker_minute" VALUES(1798990260000000,3,3,1,0,2,13415);
-INSERT INTO "worker_minute" VALUES(1798990260000000,4,2,1,0,1,3126);
-INSERT INTO "worker_minute" VALUES(1798990260000000,5,2,1,0,1,3549);
-INSERT INTO "worker_minute" VALUES(1798990260000000,6,2,1,0,1,968);
-INSERT INTO "worker_minute" VALUES(1798990260000000,7,2,1,0,1,6022);
-INSERT INTO "worker_minute" VALUES(1798990260000000,8,3,2,0,1,18356);
-INSERT INTO "worker_minute" VALUES(1798990260000000,9,3,2,0,1,9838);
-INSERT INTO "worker_minute" VALUES(1798990260000000,10,3,2,0,1,3444);
-INSERT INTO "worker_minute" VALUES(1798990260000000,11,3,2,0,1,4079);
-INSERT INTO "worker_minute" VALUES(1798990260000000,12,3,2,0,1,5715);
-INSERT INTO "worker_minute" VALUES(1798990260000000,13,3,2,0,1,10584);
-INSERT INTO "worker_minute" VALUES(1798990260000000,14,3,1,0,2,112623);
-INSERT INTO "worker_minute" VALUES(1798990260000000,15,2,1,0,1,76037);
-INSERT INTO "worker_minute" VALUES(1798990260000000,16,4,2,0,2,189533);
-INSERT INTO "worker_minute" VALUES(1798990260000000,20,1,0,0,1,7737);
+INSERT INTO "worker_minute" VALUES(1799041500000000,2,3,1,0,2,28587);
+INSERT INTO "worker_minute" VALUES(1799041500000000,3,3,1,0,2,28383);
+INSERT INTO "worker_minute" VALUES(1799041500000000,4,2,1,0,1,4149);
+INSERT INTO "worker_minute" VALUES(1799041500000000,5,2,1,0,1,6537);
+INSERT INTO "worker_minute" VALUES(1799041500000000,6,2,1,0,1,3851);
+INSERT INTO "worker_minute" VALUES(1799041500000000,7,2,1,0,1,6433);
+INSERT INTO "worker_minute" VALUES(1799041500000000,8,3,2,0,1,11765);
+INSERT INTO "worker_minute" VALUES(1799041500000000,9,3,2,0,1,13227);
+INSERT INTO "worker_minute" VALUES(1799041500000000,10,3,2,0,1,7741);
+INSERT INTO "worker_minute" VALUES(1799041500000000,11,3,2,0,1,19211);
+INSERT INTO "worker_minute" VALUES(1799041500000000,12,3,2,0,1,3290);
+INSERT INTO "worker_minute" VALUES(1799041500000000,13,3,2,0,1,8029);
+INSERT INTO "worker_minute" VALUES(1799041500000000,14,3,1,0,2,259953);
+INSERT INTO "worker_minute" VALUES(1799041500000000,15,2,1,0,1,268508);
+INSERT INTO "worker_minute" VALUES(1799041500000000,16,4,2,0,2,263252);
+INSERT INTO "worker_minute" VALUES(1799041560000000,20,1,0,0,1,16967);
 CREATE INDEX delivery_by_tenant ON delivery (tenant, seq);
 CREATE INDEX delivery_by_destination ON delivery (destination, seq);
 CREATE INDEX delivery_by_event ON delivery (event_seq) WHERE event_seq IS NOT NULL;
