@@ -26,7 +26,7 @@ from redrive.domain.actor import Actor, Role, require_permission
 from redrive.domain.identity import KeyPart
 from redrive.domain.values import tenant_name
 from redrive.errors import Forbidden
-from redrive.process.argument_types import reports_wrong_types
+from redrive.process.argument_types import read_signature, reports_wrong_types
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -130,7 +130,7 @@ def operation(
     declaration = Operation(role, action, partition, endpoint, customers, read_only, link_issuers)
 
     def decorate(method: Callable[P, R]) -> Callable[P, R]:
-        names = list(inspect.signature(method).parameters)
+        names = list(read_signature(method).parameters)
         position = names.index("actor")
         tenant_position = names.index("tenant") if "tenant" in names else None
 
@@ -175,7 +175,7 @@ def request_fields(method: Callable[..., Any], route: RouteDeclaration | None = 
     """
     endpoint = route or declaration_of(method).endpoint
     assert endpoint is not None
-    _, *parameters = inspect.signature(method).parameters.values()
+    _, *parameters = read_signature(method).parameters.values()
     placeholders = re.findall(r"{(\w+)}", endpoint.path)
     names = [*placeholders, *(parameter.name.removesuffix("_us") for parameter in parameters[len(placeholders) :])]
     return {

@@ -7,6 +7,7 @@ import inspect
 from typing import Any, Final, TypeVar, cast
 
 from redrive.domain.actor import Actor
+from redrive.process.argument_types import read_signature
 
 T = TypeVar("T")
 _UNBOUND_METHODS: Final = ("destination_names", "labels")
@@ -36,4 +37,4 @@ class _ActorProxy:
 
 
 def _takes_actor(function: Any) -> bool:
-    return "actor" in inspect.signature(function).parameters
+    return "actor" in read_signature(function).parameters

@@ -197,7 +197,7 @@ def command(
     from redrive.ledger.queries.criteria import PARAMETERS, refuse_empty
 
     def attach(function: Callable[..., int | None]) -> Callable[..., None]:
-        function_params = dict(inspect.signature(function, eval_str=True).parameters)
+        function_params = dict(inspect.signature(function, eval_str=True).parameters)  # noqa: TID251
         function_params.pop("session")
         function_params.pop("options", None)
         flags = {name: setting_options()[name] for name in (*COMMON_SETTINGS, *settings)}
@@ -243,7 +243,7 @@ def default(group: typer.Typer, *, settings: Sequence[str] = ()) -> Callable[[Ca
     """
 
     def attach(function: Callable[..., int | None]) -> None:
-        function_params = dict(inspect.signature(function, eval_str=True).parameters)
+        function_params = dict(inspect.signature(function, eval_str=True).parameters)  # noqa: TID251
         function_params.pop("session")
         flags = {name: setting_options()[name] for name in (*COMMON_SETTINGS, *settings)}
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import inspect
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any, Concatenate, ParamSpec, TypeVar, get_args, get_origin
@@ -17,7 +16,7 @@ from redrive.domain.key_json import write_key
 from redrive.domain.values import check_label, duration_us, long_duration_us, tenant_name
 from redrive.endpoints.records import Endpoint
 from redrive.endpoints.service import Endpoints
-from redrive.process.argument_types import ReportsWrongTypes
+from redrive.process.argument_types import ReportsWrongTypes, read_signature
 from redrive.webhooks.secrets import SecretUnavailable
 
 P = ParamSpec("P")
@@ -27,7 +26,7 @@ R = TypeVar("R")
 def _remote(method: Callable[Concatenate[Any, P], R]) -> Callable[Concatenate[RemoteEndpoints, P], R]:
     """Derive a client method with the same arguments and result as a method of ``Endpoints``."""
     route = ENDPOINT_ROUTES[method.__name__]
-    parameters, signature = request_fields(method, route), inspect.signature(method)
+    parameters, signature = request_fields(method, route), read_signature(method)
     result_type = type_hints(method)["return"]
 
     @functools.wraps(method, updated=())

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import inspect
 from collections.abc import Callable, Sequence
 from datetime import datetime, timedelta
 from typing import Any, Concatenate, ParamSpec, TypeVar, get_args, get_origin, get_type_hints
@@ -13,7 +12,7 @@ from redrive.client.http import Http, format_path
 from redrive.client.records import decode
 from redrive.domain.gates import Rate
 from redrive.domain.values import check_label
-from redrive.process.argument_types import ReportsWrongTypes
+from redrive.process.argument_types import ReportsWrongTypes, read_signature
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -41,7 +40,7 @@ def remote(
     """
     endpoint, parameters = declaration_of(method).endpoint, request_fields(method)
     assert endpoint is not None
-    signature, result_type = inspect.signature(method), get_type_hints(method)["return"]
+    signature, result_type = read_signature(method), get_type_hints(method)["return"]
     optional_actor = {**signature.parameters, "actor": signature.parameters["actor"].replace(default=actor)}
     signature = signature.replace(parameters=list(optional_actor.values()))
     is_list = get_origin(result_type) in (Sequence, list)

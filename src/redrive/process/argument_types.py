@@ -1,4 +1,4 @@
-"""Errors for arguments of the wrong type.
+"""Reading signatures, and errors for arguments of the wrong type.
 
 Arguments are compared with their annotations only after a call has raised ``AttributeError`` or ``TypeError``, or a
 database driver has rejected a statement. A call that works therefore pays for no check, and keeps working even if its
@@ -23,6 +23,19 @@ C = TypeVar("C", bound=type)
 _SYMPTOMS: Final = (AttributeError, TypeError)
 _TEXT: Final = re.compile(r"(str|Sequence\[str\]|tuple\[str, \.\.\.\])( \| \w+)*")
 """Annotations of names and IDs. An error that another type causes there often does not name that type."""
+
+
+def read_signature(function: Callable[..., Any], *, follow_wrapped: bool = True) -> inspect.Signature:
+    """Return a function's signature, with forward references for the annotations that cannot be evaluated yet.
+
+    From Python 3.14, an unquoted annotation can use a name that is defined later, or only for type checkers (PEP 649).
+    """
+    options: dict[str, Any] = {}
+    if sys.version_info >= (3, 14):
+        from annotationlib import Format
+
+        options["annotation_format"] = Format.FORWARDREF
+    return inspect.signature(function, follow_wrapped=follow_wrapped, **options)  # noqa: TID251
 
 
 class WrongArgumentType(InvalidInput, TypeError):
@@ -101,7 +114,7 @@ def _blame_argument(function: Any, args: tuple[Any, ...], kwargs: dict[str, Any]
     if isinstance(error, InvalidInput) or not (isinstance(error, _SYMPTOMS) or _is_rejected_statement(error)):
         return
     try:
-        bound = inspect.signature(function).bind(*args, **kwargs)
+        bound = read_signature(function).bind(*args, **kwargs)
     except TypeError:  # Python has reported a missing or unknown argument
         return
     for name, value in bound.arguments.items():

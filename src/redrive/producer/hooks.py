@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from redrive.errors import ConfigError
+from redrive.process.argument_types import read_signature
 from redrive.worker.middleware import Middleware, name_of
 
 if TYPE_CHECKING:
@@ -102,7 +103,7 @@ def _register(
         raise error
     try:
         with contextlib.suppress(ValueError):  # some built-in functions have no signature
-            inspect.signature(function, follow_wrapped=False).bind(*parameters)
+            read_signature(function, follow_wrapped=False).bind(*parameters)
     except TypeError:
         raise error from None
     if function not in functions:

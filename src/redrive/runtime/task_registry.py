@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Protocol, 
 from redrive.domain.envelope import Undecodable
 from redrive.errors import ConfigError, PayloadInvalid, UnknownHandler
 from redrive.ledger.base import EnqueueRequest, PublishRequest
+from redrive.process.argument_types import read_signature
 from redrive.producer.job_spec import prepare_job, scheduled_spec
 from redrive.runtime.registry import HandlerRegistry
 from redrive.tasks.names import default_name
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
 P = ParamSpec("P")
 R = TypeVar("R")
 
-_OPTIONS: Final = inspect.signature(HandlerRegistry.handler).parameters.keys() - {"self"}
+_OPTIONS: Final = read_signature(HandlerRegistry.handler).parameters.keys() - {"self"}
 
 
 class _Untyped:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import inspect
-import sys
 import typing
 from collections.abc import Callable, Mapping
 from functools import cached_property
@@ -14,6 +13,7 @@ from types import GenericAlias, SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
 
 from redrive.errors import ConfigError, PayloadInvalid
+from redrive.process.argument_types import read_signature
 from redrive.tasks.decorators import accepts, may_inject
 from redrive.tasks.scalar_codec import ScalarCodec, create_codec, require_pydantic
 from redrive.worker.context import Context
@@ -44,7 +44,7 @@ class Arguments:
         self._function = function
         self._namespace = getattr(inspect.unwrap(function), "__globals__", {})
         self._may_inject = may_inject(function)
-        signature = _signature(function)
+        signature = read_signature(function)
         parameters = list(signature.parameters.values())
         context = self._context_annotation(parameters)
         self.takes_context = context is not None
@@ -232,12 +232,3 @@ def split_tags(payload: dict[str, Any]) -> tuple[dict[str, Any], Mapping[str, An
         case [label, dict(tags)] if label == _TAGS_LABEL:
             return {name: stored for name, stored in payload.items() if name != _TAGS}, tags
     return payload, _NO_TAGS
-
-
-def _signature(function: Callable[..., Any]) -> inspect.Signature:
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
-
-        return inspect.signature(function, annotation_format=Format.FORWARDREF)
-    else:
-        return inspect.signature(function)

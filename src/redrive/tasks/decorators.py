@@ -7,6 +7,8 @@ import inspect
 from collections.abc import Callable
 from typing import Any
 
+from redrive.process.argument_types import read_signature
+
 
 def may_inject(function: Callable[..., Any]) -> bool:
     """Return whether a decorator may add arguments, so that the wrapped function's signature is not the caller's."""
@@ -39,7 +41,7 @@ def _only_forwards(wrapper: Any) -> bool:
 def accepts(function: Callable[..., Any], args: list[Any], kwargs: dict[str, Any]) -> bool:
     """Return whether the outermost wrapper's own signature accepts a call."""
     try:
-        inspect.signature(function, follow_wrapped=False).bind(*args, **kwargs)
+        read_signature(function, follow_wrapped=False).bind(*args, **kwargs)
     except TypeError:
         return False
     except ValueError:  # it has no signature

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
-import inspect
 import json
 import logging
 import re
@@ -33,7 +32,7 @@ from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.ledger.queries.search import search_deliveries
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.pools import pool_of
-from redrive.process.argument_types import ReportsWrongTypes
+from redrive.process.argument_types import ReportsWrongTypes, read_signature
 from redrive.process.shared_loop import run_in_shared_loop
 from redrive.process.unix import require_unix
 from redrive.queues.url import DATABASE
@@ -523,7 +522,7 @@ def _arguments_of(work: SandboxDelivery, name: str | Task[..., Any] | DjangoTask
         return payload
     if isinstance(name, str | Task) or payload.get("task") != name.module_path:
         return split_tags(payload)[0]
-    parameters = list(inspect.signature(name.func).parameters)[name.takes_context :]
+    parameters = list(read_signature(name.func).parameters)[name.takes_context :]
     return dict(zip(parameters, payload.get("args", ()), strict=False)) | payload.get("kwargs", {})
 
 

@@ -39,6 +39,7 @@ from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.ports import HandlerDefaults, LeaseGuard
 from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.errors import ConfigError, RedriveError
+from redrive.process.argument_types import read_signature
 from redrive.process.deferred_import import DeferredModule
 from redrive.process.running_job import RUNNING_JOB
 from redrive.process.threads import to_daemon_thread
@@ -594,7 +595,7 @@ def check_function(function: object, param: str = "handler") -> None:
     if is_generator or not callable(function):
         raise ConfigError(f"{param} must be a function (context, payload) and not a generator", param=param)
     try:
-        signature = inspect.signature(function, follow_wrapped=False)  # a decorator may supply arguments
+        signature = read_signature(function, follow_wrapped=False)  # a decorator may supply arguments
     except (TypeError, ValueError):  # some built-in functions have no signature
         return
     try:

@@ -11,6 +11,7 @@ import pytest
 from psycopg.conninfo import conninfo_to_dict
 from tests.support.django_rig import Project
 from tests.support.django_rig import django6 as django6
+from tests.support.lazy_annotations import each_header
 from tests.support.pages import ROOT, examples
 
 from redrive.ledger.postgres.connect import PostgresUrl
@@ -72,6 +73,43 @@ def parent():
     with transaction.atomic():
         async_parent.enqueue()
         transaction.on_commit(lambda: child.enqueue("on_commit"))
+"""
+LAZY_TASKS = """
+from typing import TYPE_CHECKING
+
+from django.tasks import task
+
+from redrive.contrib.django import app
+
+if TYPE_CHECKING:
+    from django.tasks import TaskContext
+    from shop.types import Name
+
+@app.schedule("greetings", every="1d", payload={"name": "everyone"})
+@task(takes_context=True)
+def greet(context: TaskContext, name: Name):
+    print("hello", name)
+"""
+LAZY_SUITE = """
+from django.test import TransactionTestCase
+from redrive.contrib.django.testing import DjangoSandbox
+from redrive.contrib.django.views import _has_permission
+from shop.tasks.lazy import greet
+
+class User:
+    def has_perm(self, permission: Name, obj: Model):
+        return True
+
+class Lazy(TransactionTestCase):
+    def test_console_permission(self):
+        assert _has_permission(User(), "redrive.viewer")
+
+    def test_sandbox_and_schedule(self):
+        with DjangoSandbox() as box:
+            greet.enqueue("ada")
+            box.assert_enqueued(greet, {"name": "ada"})
+            box.run_for("25h")
+            assert len(box.deliveries(greet)) > 1
 """
 ENQUEUE_FOR_TENANTS = """
 from django.db import connection, transaction
@@ -286,6 +324,17 @@ def test_django_tasks_inherit_the_running_jobs_tenant(on_sqlite: Project, django
     output = on_sqlite.manage("redrive", "worker", "--burst", "--slots", "1")
     assert "child async acme" in output
     assert "child on_commit acme" in output
+
+
+@each_header
+def test_django_tasks_run_with_lazy_annotations(on_sqlite: Project, django6: str, header: str) -> None:
+    on_sqlite.python = django6
+    (on_sqlite.folder / "shop/tasks/lazy.py").write_text(header + LAZY_TASKS)
+    on_sqlite.manage("migrate")
+    on_sqlite.manage("redrive", "enqueue", "shop.tasks.lazy.greet", '{"name": "zoe"}', "--unique")
+    assert "hello zoe" in on_sqlite.manage("redrive", "worker", "--burst")
+    (on_sqlite.folder / "suites/lazy.py").write_text(header + LAZY_SUITE)
+    on_sqlite.test("suites.lazy")
 
 
 @pytest.mark.promise("limits-inherited")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import inspect
 import threading
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
@@ -25,6 +24,7 @@ from redrive.errors import ADD_LEDGER_HINT, CREATE_LEDGER_HINT, RUN_INIT_HINT, C
 from redrive.ledger import opening
 from redrive.ledger.base import Ledger, WriteRequest
 from redrive.operations.results import Results
+from redrive.process.argument_types import read_signature
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.results import Job
 from redrive.worker.settings import WorkerSettings
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 MANAGE_COMMAND: Final = "python manage.py redrive"
 WORKER_APP: Final = "redrive.contrib.django.worker:app"
-_OPTIONS: Final = inspect.signature(Redrive).parameters.keys() - {"ledger", "environment"}
+_OPTIONS: Final = read_signature(Redrive).parameters.keys() - {"ledger", "environment"}
 
 
 class DjangoRedrive(Redrive):

@@ -22,6 +22,7 @@ from redrive.contrib.django.asgi_adapter import call_asgi
 from redrive.contrib.django.conf import check_keys, read_config
 from redrive.contrib.django.discovery import discover_tasks
 from redrive.errors import ConfigError
+from redrive.process.argument_types import read_signature
 from redrive.process.event_loops import isolate_event_loops
 
 if TYPE_CHECKING:
@@ -60,7 +61,7 @@ def _portal() -> Portal:
     except ImportError as exc:
         raise ImproperlyConfigured("The portal is not installed: pip install 'redrive[console]'") from exc
     options = read_config().portal
-    check_keys("REDRIVE['PORTAL']", options, inspect.signature(Portal).parameters.keys() - {"app", "resolve_tenant"})
+    check_keys("REDRIVE['PORTAL']", options, read_signature(Portal).parameters.keys() - {"app", "resolve_tenant"})
     if "name" not in options:
         raise ImproperlyConfigured("REDRIVE['PORTAL'] needs your product's name, such as {'name': 'Shop'}")
     if read_config().portal_tenant is not None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
@@ -23,6 +22,7 @@ from redrive.contrib.django.discovery import discover_tasks
 from redrive.contrib.django.tenant_schemas import is_in_tenant_schema
 from redrive.domain.actor import Actor, Role
 from redrive.domain.hints import HintBuilder
+from redrive.process.argument_types import read_signature
 
 if TYPE_CHECKING:
     from redrive.console import Console
@@ -43,7 +43,7 @@ def actor_from_permissions(request: HttpRequest) -> Actor | None:
 def _has_permission(user: Any, permission: str) -> bool:
     """Check a global permission, also if the user model's ``has_perm`` requires its object argument."""
     try:
-        inspect.signature(user.has_perm).bind(permission)
+        read_signature(user.has_perm).bind(permission)
     except TypeError:
         return bool(user.has_perm(permission, None))
     return bool(user.has_perm(permission))

@@ -12,6 +12,7 @@ from typing import Any, Final, Self
 
 from redrive.contrib.django.backend.tasks_api import InvalidTask, Task, normalize_json
 from redrive.errors import PayloadInvalid, UnknownHandler
+from redrive.process.argument_types import read_signature
 
 DECLARED: Final[dict[str, Task]] = {}
 """The tasks that this process has declared for a redrive backend, by module path."""
@@ -59,7 +60,7 @@ class TaskCall:
         kwargs = dict(payload or {})
         if kwargs.get("task") == task.module_path:
             return cls.parse(payload)
-        if "due" not in inspect.signature(task.func).parameters:
+        if "due" not in read_signature(task.func).parameters:
             kwargs.pop("due", None)
         return cls(task.module_path, kwargs=kwargs, priority=task.priority)
 
@@ -68,7 +69,7 @@ class TaskCall:
         """Raise :class:`PayloadInvalid` unless a payload's arguments match the parameters of a task."""
         call = cls.parse_for(task, payload)
         try:
-            inspect.signature(task.func).bind(*[None] * task.takes_context, *call.args, **call.kwargs)
+            read_signature(task.func).bind(*[None] * task.takes_context, *call.args, **call.kwargs)
         except TypeError as exc:
             raise PayloadInvalid(str(exc)) from None
 
