@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.support.duties import run_duties
 from tests.support.reads_support import (
     BUSY,
     LEDGERS,
@@ -23,8 +24,10 @@ from tests.support.reads_support import (
 
 from redrive import UNIQUE, Conflict, InvalidInput, JobSpec, Redrive
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.identity import to_text
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.errors import TooMuchWaiting
+from redrive.ledger.stats.duties import DutyKind
 from redrive.ledger.tables.retention import RetentionRules
 
 REPLACING: list[dict[str, Any]] = [{"if_pending": "replace"}, {"if_pending": "reschedule"}, {"debounce": 5}]
@@ -113,8 +116,52 @@ def test_enqueue_merges_into_a_pending_retry_while_a_newer_job_runs(app: Redrive
     assert harness.reserve()
     harness.end(lease, BUSY)
     before = waiting_jobs(harness)
-    assert app.enqueue("job", key=1, if_pending="keep").delivery_id == first.delivery_id
+    assert app.enqueue("job", key=1, if_pending="keep").replaced == first.delivery_id
     assert waiting_jobs(harness) == before
+
+
+@pytest.mark.promise("pending-key-reruns")
+@pytest.mark.promise("pending-key-budget")
+@pytest.mark.parametrize("options", OPTIONS)
+def test_unchanged_call_gives_an_attempted_job_a_new_id_and_continues_its_budget_and_backoff(
+    app: Redrive, harness: LedgerHarness, options: dict[str, Any]
+) -> None:
+    job, attempted_ids, delays = app.enqueue("job", key=1, **options), set(), []
+    for _ in range(POLICY.max_attempts - 1):
+        attempted_ids.add(bytes(harness.attempt(BUSY).delivery_id))
+        before = waiting_jobs(harness)
+        delays.append(before[0][0] - harness.now)
+        previous, job = job, app.enqueue("job", key=1, **options)
+        assert (job.created, job.replaced) == (True, previous.delivery_id)
+        assert app.enqueue("job", key=1, **options).delivery_id == job.delivery_id
+        assert waiting_jobs(harness) == before
+    attempted_ids.add(bytes(harness.attempt(BUSY).delivery_id))
+    assert (len(attempted_ids), app.operations.show(job.delivery_id).disposition) == (POLICY.max_attempts, "dead")
+    assert delays[1] > delays[0]
+
+
+@pytest.mark.parametrize("mode", ["keep", "replace"])
+def test_attempted_job_keeps_its_settings_and_position_under_its_new_id(
+    app: Redrive, harness: LedgerHarness, mode: str
+) -> None:
+    settings = {"priority": 1, "scope": "eu", "destination": "crm", "sequence": "a", "metadata": {"by": "ann"}}
+    first = app.enqueue("job", key=1, if_pending=mode, **settings)
+    follower = app.enqueue("job", key=2, destination="crm", sequence="a")
+    run_duties(app, DutyKind.TURNS)
+    harness.attempt(BUSY)
+    if mode == "keep":
+        with pytest.raises(Conflict):
+            app.enqueue("job", "changed", key=1, if_pending=mode)
+        settings = {"priority": 3, "lock": "b", "metadata": {"by": "bob"}, "pool": "other"}
+    renewed, duplicate = app.enqueue_many([JobSpec("job", key=1, if_pending=mode, **settings)] * 2)
+    assert (renewed.replaced, duplicate.delivery_id) == (first.delivery_id, renewed.delivery_id)
+    view = app.operations.show(renewed.delivery_id)
+    assert (view.priority, view.scope, view.destination, view.sequence, view.lock) == (1, "eu", "crm", "a", None)
+    for job in (renewed, follower):
+        run_duties(app, DutyKind.TURNS)
+        lease = harness.attempt(OK)
+        assert to_text("dlv", bytes(lease.delivery_id)) == job.delivery_id
+        assert ("ann" in (lease.options or "")) == (job is renewed)
 
 
 @pytest.mark.parametrize(

@@ -190,9 +190,11 @@ class Model:
         if not (request.lock or request.sequence):
             request = replace(request, lock=old.lock, sequence=old.sequence, blocks=old.blocks)
         request = replace(request, pool=request.pool or old.pool)
-        if request.merge == "keep" or replace(request, merge=old.merge, delay_s=old.delay_s) == old:
+        is_unchanged = request.merge == "keep" or replace(request, merge=old.merge, delay_s=old.delay_s) == old
+        if is_unchanged and not pending.start_count:
             return pending
-        job = self._create_successor(pending, request)
+        job = self._create_successor(pending, old if is_unchanged else request)
+        job.position = pending.position if is_unchanged else job.position
         job.first_requested_s, job.not_before_s = pending.first_requested_s, pending.not_before_s
         job.attempts_left, job.was_attempted = pending.attempts_left, pending.was_attempted
         job.is_held, job.retry_after_ends_s = pending.is_held, pending.retry_after_ends_s

@@ -193,7 +193,9 @@ def _decide_counted_attempt(
             ambiguous=ambiguous,
             flags=flags,
         )
-    delay_us = policy.delay(delivery.attempt + delivery.unstarted, jitter_sample, outcome.retry_after_us)
+    # A replacement lacks the attempts that the replaced jobs used, and continues their backoff.
+    inherited = 0 if delivery.generation else max(0, policy.max_attempts - delivery.max_attempts)
+    delay_us = policy.delay(inherited + delivery.attempt + delivery.unstarted, jitter_sample, outcome.retry_after_us)
     if outcome.may_be_running:
         delay_us = max(delay_us, outcome.retry_after_us or 0)
     if flags._value_ & _SNOOZED:

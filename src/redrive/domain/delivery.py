@@ -179,6 +179,7 @@ class DeliverySnapshot(NamedTuple):
     cancel_requested: bool = False
     unstarted: int = 0
     """Earlier requests that a service never started, which left the attempt's number unused."""
+    generation: int = 0
 
 
 class NewDelivery(NamedTuple):

@@ -267,7 +267,8 @@ class GuaranteeRules:
     def _check_delay(self, attempt: LedgerRow) -> Iterator[str]:
         """Report a retry delay outside the range that the policy's backoff, jitter and Retry-After allow."""
         policy = self.ledger.policies[self.grants[attempt["generation"]][2]]
-        exponent = attempt["number"] - 1 + self._count_unstarted_before(attempt)
+        inherited = 0 if attempt["generation"] else policy["max_attempts"] - self.facts["max_attempts"]
+        exponent = inherited + attempt["number"] - 1 + self._count_unstarted_before(attempt)
         backoff = policy["base"] * Fraction(round(policy["factor"] * 1000), 1000) ** exponent
         capped_backoff = int(min(backoff, policy["cap"]))
         min_delay, max_delay = (

@@ -74,6 +74,22 @@ def test_replacement_keeps_the_due_time_and_the_remaining_budget(shop):
     assert shop.work(after=600) == [1, 2]
 
 
+@pytest.mark.promise("services-pending")
+@pytest.mark.parametrize("option", ["if_pending => 'keep'", "if_pending => 'reschedule'", "debounce => '0'"])
+def test_change_after_an_attempt_reaches_a_service_that_deduplicates(shop, option):
+    shop.saas.hooks.answers["/jobs"] = 500
+    first = shop.publish(f"{option}, priority => 1, sequence => 'a'")
+    shop.publish("sequence => 'a'", payload=2, key="later")
+    shop.work()
+    second = shop.publish(option if "keep" in option else f"{option}, priority => 1")
+    before, after = shop.show(first), shop.show(second)
+    assert (second.decided, before.disposition, after.priority, after.sequence) == ("created", "cancelled", 1, "a")
+    assert after.max_attempts == before.max_attempts - 1
+    shop.saas.hooks.answers["/jobs"] = 204
+    assert shop.work(after=600) == [1, 1, 2]
+    assert len({headers["webhook-id"] for _, headers, _ in shop.saas.hooks.seen}) == 3
+
+
 def test_debounce_postpones_up_to_max_wait_and_reschedule_moves_the_job(shop):
     first = shop.publish("debounce => '1 minute'")
     due_at = shop.show(first).available_at

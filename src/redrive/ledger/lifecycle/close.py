@@ -236,6 +236,7 @@ def _retry_state(row: StateRow) -> DeliverySnapshot:
         row.own_faults,
         bool(row.ambiguous),
         bool(row.cancel_requested),
+        generation=row.generation,
     )
 
 

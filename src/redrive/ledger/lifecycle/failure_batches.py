@@ -63,7 +63,12 @@ def group_failures(closings: Sequence[AttemptCompletion]) -> dict[FailureBatchKe
         if (policy := policies.get_cached(lease.policy_version)) is None:
             continue  # close_one loads it
         state = DeliverySnapshot(
-            Disposition.LEASED, lease.attempt, lease.max_attempts, lease.deadline_at, 0, lease.ambiguous
+            Disposition.LEASED,
+            lease.attempt,
+            lease.max_attempts,
+            lease.deadline_at,
+            ambiguous=lease.ambiguous,
+            generation=lease.generation,
         )
         decision = decide(state, outcome, policy, lease.started_at, completion.u)
         cause, flags = decision.cause, decision.flags._value_

@@ -97,6 +97,13 @@ def _content(job: _PendingJob | NewDelivery) -> tuple[object, ...]:
     return bytes(job.payload_hash), job.envelope_version, job.scope, job.destination, job.priority
 
 
+def _with_content_of(job: _PendingJob, item: NewDelivery) -> NewDelivery:
+    """Drop the settings of a call that leaves the pending job as it is."""
+    return item._replace(
+        envelope_version=job.envelope_version, scope=job.scope, destination=job.destination, ordering=None, options=None
+    )
+
+
 @dataclass(frozen=True, slots=True)
 class _Merger:
     tx: Tx
@@ -122,11 +129,15 @@ class _Merger:
                 timing = timing.debounced(min(due_at, first_at + merge.max_wait))
             elif merge.mode is MergeMode.RESCHEDULE:
                 timing = timing.rescheduled(due_at, now)
-            if merge.mode is MergeMode.KEEP or not self._changes(pending, item):
+            if merge.mode is not MergeMode.KEEP and self._changes(pending, item):
+                result = self._replace(Succession.REPLACEMENT, pending, item, timing, now)
+            elif pending.fence and bytes(pending.payload_hash) == item.payload_hash:
+                # A receiver may have recorded the pending job's ID, and would skip its retry as a duplicate.
+                result = self._replace(Succession.RENEWAL, pending, _with_content_of(pending, item), timing, now)
+            else:
                 if timing != current:
                     self._apply_timing(pending, current, timing, merge.mode, now)
                 return self.store(item._replace(delivery_id=bytes(pending.delivery_id)))[0]  # records the duplicate
-            result = self._replace(pending, item, timing, now)
         else:
             result, first_at = self.store(item)[0], now
         earlier_seqs_json = json.dumps([job.seq for job in unfinished_jobs])
@@ -196,8 +207,10 @@ class _Merger:
         if new.deadline_at != job.deadline_at:
             self.tx.run(sql("pending_job_extend"), (job.seq, new.deadline_at))
 
-    def _replace(self, job: _PendingJob, item: NewDelivery, timing: PendingTiming, now: int) -> EnqueueResult:
-        """Cancel a job, whose payload is immutable, and create its successor."""
+    def _replace(
+        self, kind: Succession, job: _PendingJob, item: NewDelivery, timing: PendingTiming, now: int
+    ) -> EnqueueResult:
+        """Cancel a job, whose ID and payload are immutable, and create its successor."""
         tx, old_id = self.tx, bytes(job.delivery_id)
         predecessor = Predecessor(
             seq=job.seq,
@@ -214,7 +227,7 @@ class _Merger:
             tx, now, [LockedDelivery(job.seq, job.disposition, 0, job.fence)], self.order.producer, reason, code=code
         )
         draft = item._replace(available_at=timing.due_at)
-        result = create_successor(tx, Succession.REPLACEMENT, predecessor, draft, lambda new: self.store(new)[0])
+        result = create_successor(tx, kind, predecessor, draft, lambda new: self.store(new)[0])
         entry = (REPLACES, "attempted" if job.attempted else None, to_text("dlv", old_id), timing.deadline_at, 0)
         tx.run(sql("pending_job_note"), (result.seq, ledger_now(tx, now), *entry))
         return MatchedJob.of(result, replaced=old_id)

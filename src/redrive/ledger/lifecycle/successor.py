@@ -30,6 +30,8 @@ class Succession(enum.IntEnum):
     CORRECTION = 1
     COPY = 2
     """An event is resent or backfilled, or an imported message is copied."""
+    RENEWAL = 3
+    """An enqueue with ``if_pending`` or ``debounce`` gives an attempted job a new ID, and changes nothing else."""
 
 
 class Inherits(enum.Enum):
@@ -41,15 +43,15 @@ class Inherits(enum.Enum):
 
 
 # fmt: off
-INHERITANCE: Final[Mapping[str, tuple[Inherits, Inherits, Inherits]]] = {
-    #                     replacement          correction       copy
-    "lock_and_sequence": (Inherits.UNLESS_SET, Inherits.ALWAYS, Inherits.ALWAYS),
-    "position":          (Inherits.NEVER,      Inherits.ALWAYS, Inherits.ALWAYS),
-    "batch_role":        (Inherits.ALWAYS,     Inherits.ALWAYS, Inherits.NEVER),
-    "pool_and_options":  (Inherits.UNLESS_SET, Inherits.ALWAYS, Inherits.ALWAYS),
-    "priority":          (Inherits.NEVER,      Inherits.ALWAYS, Inherits.NEVER),
-    "attempts_and_age":  (Inherits.ALWAYS,     Inherits.NEVER,  Inherits.NEVER),
-    "hold":              (Inherits.ALWAYS,     Inherits.NEVER,  Inherits.NEVER),
+INHERITANCE: Final[Mapping[str, tuple[Inherits, ...]]] = {
+    #                     replacement          correction       copy             renewal
+    "lock_and_sequence": (Inherits.UNLESS_SET, Inherits.ALWAYS, Inherits.ALWAYS, Inherits.ALWAYS),
+    "position":          (Inherits.NEVER,      Inherits.ALWAYS, Inherits.ALWAYS, Inherits.ALWAYS),
+    "batch_role":        (Inherits.ALWAYS,     Inherits.ALWAYS, Inherits.NEVER,  Inherits.ALWAYS),
+    "pool_and_options":  (Inherits.UNLESS_SET, Inherits.ALWAYS, Inherits.ALWAYS, Inherits.ALWAYS),
+    "priority":          (Inherits.NEVER,      Inherits.ALWAYS, Inherits.NEVER,  Inherits.ALWAYS),
+    "attempts_and_age":  (Inherits.ALWAYS,     Inherits.NEVER,  Inherits.NEVER,  Inherits.ALWAYS),
+    "hold":              (Inherits.ALWAYS,     Inherits.NEVER,  Inherits.NEVER,  Inherits.ALWAYS),
 }
 """A replacement has the newest data, so it joins the end of its sequence. The others precede all newer deliveries."""
 # fmt: on

@@ -130,7 +130,8 @@ DECLARE
   event_id constant bytea :=
     coalesce({schema}.event_of_delivery_1(decode(part ->> 'ids', 'hex')), decode(part #>> '{event, id}', 'hex'));
   head     constant jsonb := part #> '{event, head}' || jsonb_build_object(
-    'due', draft -> 'due', 'deadline', draft -> 'deadline', 'max_attempts', draft -> 'max_attempts', 'hold', draft -> 'hold');
+    'due', draft -> 'due', 'deadline', draft -> 'deadline', 'max_attempts', draft -> 'max_attempts', 'hold', draft -> 'hold',
+    'priority', draft -> 'priority', 'scope', draft -> 'scope');
 BEGIN
   SELECT p.ord, p.seqs[1], p.decided, p.info INTO ord, seq, decided, info
   FROM {schema}.publish_2(NULL, jsonb_build_array(head)::text, event_id, decode(part ->> 'hashes', 'hex'), body,

@@ -91,7 +91,7 @@ BEGIN
     new_due := greatest(job.due_at, requested_at);
   END IF;
 
-  IF merge_mode <> 'keep' THEN
+  IF merge_mode <> 'keep' OR (job.fence > 0 AND job.payload_hash = decode(part ->> 'hashes', 'hex')) THEN
     successor := {schema}.replacement_1(part, draft, job, unenrolled -> job.seq::text, new_due, new_end);
   END IF;
   IF successor IS NULL THEN
@@ -147,31 +147,43 @@ END
 $$;
 
 -- Return a part with the properties that its job inherits from a pending job (see INHERITANCE in lifecycle/successor.py).
--- Return null if the part differs from that job only in its due time.
+-- Return null if the part changes only that job's due time, and the job has not been attempted under its own ID.
 CREATE OR REPLACE FUNCTION {schema}.replacement_1(part jsonb, draft {schema}.delivery_kind, job record,
                                                   old_ordering jsonb, new_due bigint, new_end bigint)
 RETURNS jsonb LANGUAGE plpgsql AS $$
 DECLARE
   old_options  constant jsonb := coalesce(job.options::jsonb, '{}') - 'priority';
-  new_options  constant jsonb := old_options || coalesce((part ->> 'options')::json #>> '{0, 1}', '{}')::jsonb - 'priority';
-  new_ordering constant jsonb := nullif(part #> '{orderings, 0}', 'null');
-  named_pool   constant text := nullif(new_options ->> 'pool', 'default');
+  new_options  jsonb := old_options || coalesce((part ->> 'options')::json #>> '{0, 1}', '{}')::jsonb - 'priority';
+  new_ordering jsonb := nullif(part #> '{orderings, 0}', 'null');
+  old_place    bigint;
+  named_pool   text;
   is_unchanged constant boolean :=
     (job.payload_hash, job.envelope_version, job.scope, job.destination, job.priority, old_options) IS NOT DISTINCT FROM
     (decode(part ->> 'hashes', 'hex'), draft.envelope_version, draft.scope, draft.destination, draft.priority, new_options);
 BEGIN
-  IF is_unchanged AND new_ordering IS NULL THEN
+  IF is_unchanged AND new_ordering IS NULL AND job.fence = 0 THEN
     RETURN NULL;
   END IF;
   IF job.is_ordered THEN
     SELECT jsonb_build_object('lock', max(m.name) FILTER (WHERE m.key_id & 1 = 0),
                               'sequence', max(m.name) FILTER (WHERE m.key_id & 1 = 1),
-                              'blocks_when_dead', max(m.blocks_when_dead) = 1, 'position', NULL)
-    INTO old_ordering FROM ({statement order_of(job.seq)}) m HAVING count(*) > 0;
+                              'blocks_when_dead', max(m.blocks_when_dead) = 1),
+           max(m.place) FILTER (WHERE m.key_id & 1 = 1)
+    INTO old_ordering, old_place FROM ({statement order_of(job.seq)}) m HAVING count(*) > 0;
   END IF;
-  IF is_unchanged AND new_ordering = old_ordering THEN
-    RETURN NULL;
+  old_ordering := nullif(old_ordering, 'null') || '{"position": null}';
+  IF part #>> '{merge, mode}' = 'keep' OR (is_unchanged AND (new_ordering IS NULL OR new_ordering = old_ordering)) THEN
+    IF job.fence = 0 THEN
+      RETURN NULL;
+    END IF;
+    -- A renewal: only the ID changes.
+    SELECT job.envelope_version, job.scope, job.destination, job.priority, s.route, s.flow
+    INTO draft.envelope_version, draft.scope, draft.destination, draft.priority, draft.route, draft.flow
+    FROM {schema}.delivery_state s WHERE s.seq = job.seq;
+    new_options := old_options;
+    new_ordering := old_ordering || jsonb_build_object('position', old_place);
   END IF;
+  named_pool := nullif(new_options ->> 'pool', 'default');
   draft.due := new_due;
   draft.deadline := new_end;
   draft.max_attempts := least(job.attempts_left, draft.max_attempts);
