@@ -26,7 +26,7 @@ from redrive import UNIQUE, Conflict, InvalidInput, JobSpec, Redrive
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
-from redrive.errors import TooMuchWaiting
+from redrive.errors import ResultTimeout, TooMuchWaiting
 from redrive.ledger.stats.duties import DutyKind
 from redrive.ledger.tables.retention import RetentionRules
 
@@ -138,6 +138,21 @@ def test_unchanged_call_gives_an_attempted_job_a_new_id_and_continues_its_budget
     attempted_ids.add(bytes(harness.attempt(BUSY).delivery_id))
     assert (len(attempted_ids), app.operations.show(job.delivery_id).disposition) == (POLICY.max_attempts, "dead")
     assert delays[1] > delays[0]
+
+
+def test_result_follows_replacements_only_while_the_arguments_are_the_same(
+    app: Redrive, harness: LedgerHarness
+) -> None:
+    outdated = app.enqueue("job", "old", key=1, if_pending="replace")
+    first = app.enqueue("job", "new", key=1, if_pending="replace")
+    for _ in range(2):
+        harness.attempt(BUSY)
+        assert app.enqueue("job", "new", key=1, if_pending="keep").replaced
+    with pytest.raises(ResultTimeout):
+        app.results.wait(first.delivery_id, timeout=0)
+    harness.attempt(OK)
+    assert app.results.wait(first.delivery_id) is None
+    assert [app.operations.result(job.delivery_id).state for job in (outdated, first)] == ["cancelled", "delivered"]
 
 
 @pytest.mark.parametrize("mode", ["keep", "replace"])

@@ -14,7 +14,8 @@ from tests.support.copies import copy_of
 from tests.support.engine_support import assert_verified, attempt_outcomes, drain, running_worker, show_delivery
 from tests.support.waiting import until, until_async
 
-from redrive import Context, InvalidInput, Permanent, Policy, Redrive, Retry, Snooze, WorkerSettings
+from redrive import Context, InvalidInput, Permanent, Policy, Redrive, Retry, Snooze, WorkerSettings, current_context
+from redrive.domain.gates import Gate, GateKind
 from redrive.errors import Conflict
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.testing import Sandbox
@@ -287,9 +288,10 @@ def test_job_with_a_checkpoint_does_not_absorb_new_work(app, saves):
         raise Snooze(timedelta(hours=1))
 
     call = reindex.using(key=9, if_pending="keep")
-    call.enqueue()
+    first = call.enqueue()
     asyncio.run(app.work(burst=True))
-    assert [call.enqueue().created for _ in range(2)] == [saves, False]
+    second, third = call.enqueue(), call.enqueue()
+    assert (second.replaced, third.delivery_id) == (None if saves else first.delivery_id, second.delivery_id)
 
 
 @pytest.mark.parametrize("value", [object(), float("nan"), "é" * 2048], ids=["object", "nan", "large"])
@@ -376,3 +378,117 @@ def test_staging_copy_cancels_a_job_with_a_checkpoint_and_keeps_the_value_for_re
             7,
         )
         assert_verified(staging)
+
+
+@pytest.fixture
+def sandbox(url):
+    with Sandbox(Redrive("sqlite:///unused.db"), ledger=url if url.startswith("postgres") else None) as sandbox:
+        yield sandbox
+        assert_verified(sandbox.app)
+
+
+@pytest.mark.parametrize("step", ["plain", "transactional", "async", "retried"])
+def test_equal_members_of_different_steps_all_join_the_batch_once(app, engine, step):
+    tickets, failures = [], [True] * (step == "retried")
+    sell = app.task(name="sell")(lambda kind: tickets.append(kind))
+
+    def add(batch, *kinds, connection=None):
+        batch.add([sell.spec(kind) for kind in kinds], connection=connection)
+
+    def import_pages(ctx: Context) -> None:
+        add(batch := app.current_batch(), "cover")
+        for page in range(ctx.saved or 0, 4):
+            if step == "transactional":
+                with engine.begin() as connection:
+                    add(batch, "adult", connection=connection)
+                    ctx.checkpoint(page + 1, connection)
+                    add(batch, "adult", connection=connection)
+                continue
+            add(batch, "adult", "adult")
+            if page == 2 and failures and failures.pop():
+                raise Retry
+            ctx.checkpoint(page + 1)
+
+    async def import_pages_async(ctx: Context) -> None:
+        await (batch := await app.current_batch_async()).add_async([sell.spec("cover")])
+        for page in range(ctx.saved or 0, 4):
+            await batch.add_async([sell.spec("adult")] * 2)
+            await ctx.checkpoint_async(page + 1)
+
+    task = app.task(name="import", policy=quick(2))(import_pages_async if step == "async" else import_pages)
+    app._control.checkpoints.interrupts = True
+    (member,) = app.batches.members(app.batch([task.spec()]).id).items
+    drain(app)
+    assert attempt_outcomes(app, member.delivery).count(FREE_STOP) >= 3
+    assert sorted(tickets) == ["adult"] * 8 + ["cover"]
+
+
+@pytest.mark.parametrize("callee", ["parameter", "current_context", "async"])
+def test_task_that_is_called_directly_does_not_share_its_callers_checkpoint(sandbox, callee):
+    app, pages = sandbox.app, []
+
+    @app.task
+    def export_event(ctx: Context, event: int) -> None:
+        for page in range(ctx.saved or 0, 3):
+            pages.append((event, page))
+            ctx.checkpoint(page + 1)
+
+    @app.task
+    def export_without_parameter(event: int) -> None:
+        export_event.function(current_context(), event)
+
+    @app.task
+    async def export_async(ctx: Context, event: int) -> None:
+        for page in range(ctx.saved or 0, 3):
+            pages.append((event, page))
+            await ctx.checkpoint_async(page + 1)
+
+    @app.task(max_attempts=1)
+    async def export_all(ctx: Context) -> None:
+        for event in range(ctx.saved or 0, 3):
+            if callee == "async":
+                await export_async(event)
+            else:
+                await asyncio.to_thread(export_event if callee == "parameter" else export_without_parameter, event)
+            sandbox.clock.advance(1)
+            await ctx.checkpoint_async(event + 1)
+
+    job = export_all.enqueue()
+    sandbox.drain(interrupt=True)
+    assert pages == [(event, page) for event in range(3) for page in range(3)]
+    assert attempt_outcomes(app, job.delivery_id) == [FREE_STOP] * 3 + [DELIVERED]
+
+
+@pytest.mark.parametrize("obstacle", ["limit", "lock"])
+def test_stopped_job_continues_before_the_jobs_that_were_behind_it(sandbox, obstacle):
+    app, pages = sandbox.app, []
+
+    @app.task(name="export")
+    def export(ctx: Context, number: int) -> None:
+        for page in range(ctx.saved or 0, 3):
+            pages.append((number, page))
+            sandbox.clock.advance(1)
+            ctx.checkpoint(page + 1)
+
+    if obstacle == "limit":
+        app.limits.set(Gate(GateKind.HANDLER, "export"), concurrency=1)
+    for number in range(4):
+        export.using(tenant="acme", lock="export" if obstacle == "lock" else None).enqueue(number)
+        sandbox.clock.advance(number % 2)
+    sandbox.drain(interrupt=True)
+    assert pages == [(number, page) for number in range(4) for page in range(3)]
+
+
+@pytest.mark.slow
+def test_time_before_a_stop_does_not_count_as_waiting(app):
+    deploys = Deploys(app)
+
+    @app.task
+    def export(ctx: Context) -> None:
+        deploys.happen(ctx)
+        ctx.checkpoint(1)
+
+    job = export.enqueue()
+    due_at = show_delivery(app, job.delivery_id).available_at
+    deploys.run(1)
+    assert show_delivery(app, job.delivery_id).available_at > due_at

@@ -98,7 +98,7 @@ def decide(
     - A request that a service never started does not count, but lengthens the backoff as if it did.
     - A job that its service may still be running waits until its timeout has passed.
     - A snoozed attempt never counts, and waits for the requested time without backoff or jitter.
-    - A stop at a new checkpoint is a snooze without a wait.
+    - A stop at a new checkpoint is a snooze without a wait. The ledger keeps its place in the queue.
     - A failure with the flag ``FINAL`` is treated as the last attempt.
     - A pending cancellation overrides every outcome except success.
     """

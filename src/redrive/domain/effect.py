@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable, Mapping
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Protocol
 
 from redrive.domain.outcome import SUCCESS, Category, Flag, OutcomeKind
 
@@ -102,7 +102,14 @@ def raised_unlisted(attempt: AttemptRecord) -> bool:
     return attempt.outcome == OutcomeKind.PERMANENT and attempt.category == Category.HANDLER_ERROR
 
 
-def stopped_at_checkpoint(attempt: AttemptRecord) -> bool:
+class _Ending(Protocol):
+    @property
+    def category(self) -> str: ...
+    @property
+    def flags(self) -> int: ...
+
+
+def stopped_at_checkpoint(attempt: _Ending) -> bool:
     """Return whether a shutdown ended the attempt at a new checkpoint, so that the job has partly run."""
     return attempt.category == Category.SHUTDOWN and bool(attempt.flags & Flag.SNOOZED)
 

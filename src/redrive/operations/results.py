@@ -14,6 +14,7 @@ from functools import partial
 from typing import Any, Final
 
 from redrive.domain.delivery import Disposition
+from redrive.domain.identity import from_text
 from redrive.domain.values import duration_us
 from redrive.errors import JobCancelled, JobFailed, ResultTimeout, ResultUnavailable
 from redrive.ledger.base import Ledger
@@ -39,9 +40,20 @@ class JobResult:
     """The reason that the return value could not be stored, if any."""
 
 
+def _find_job(tx: Tx, delivery_id: str) -> tuple[int, Disposition | None]:
+    """Return the seq and state of a job or, if it was replaced by one with the same arguments, of that job."""
+    seq = timeline.resolve_seq(tx, delivery_id)
+    while True:
+        state = next((Disposition(row[0]) for row in tx.rows(sql("job_state"), (seq,))), None)
+        ids = tx.rows(sql("result_replacement"), (seq,)) if state is Disposition.CANCELLED else ()
+        if not (ids and (equal := tx.rows(sql("result_equal_job"), (seq, from_text("dlv", ids[0][0]))))):
+            return seq, state
+        seq = equal[0][0]
+
+
 def read_result(tx: Tx, delivery_id: str) -> JobResult:
     """Read a job's state and return value. Raises :class:`NotFound` if it does not exist or was deleted."""
-    seq = timeline.resolve_seq(tx, delivery_id)
+    seq, _ = _find_job(tx, delivery_id)
     state = timeline.load_delivery(tx, seq).disposition
     value, omitted = next(iter(tx.rows(sql("result_find"), (seq,))), (None, None))
     return JobResult(state, None if value is None else json.loads(value), omitted)
@@ -106,8 +118,8 @@ def _poll_intervals(timeout: float | timedelta | str | None) -> Iterator[float]:
 
 
 def _is_finished(delivery_id: str, tx: Tx) -> bool:
-    rows = tx.rows(sql("job_state"), (timeline.resolve_seq(tx, delivery_id),))
-    return not rows or Disposition(rows[0][0]).terminal
+    _, state = _find_job(tx, delivery_id)
+    return state is None or state.terminal
 
 
 def _read_value(delivery_id: str, tx: Tx) -> Any:
@@ -115,12 +127,13 @@ def _read_value(delivery_id: str, tx: Tx) -> Any:
     result = read_result(tx, delivery_id)
     hint = f"for details, run: redrive why {delivery_id}"
     if result.state == "dead":
-        view = timeline.load_delivery(tx, timeline.resolve_seq(tx, delivery_id))
+        view = timeline.load_delivery(tx, _find_job(tx, delivery_id)[0])
         last_outcome = timeline.result_text(
             view.last_category or "-", view.last_status, view.last_error, view.last_location
         )
         raise JobFailed(
-            f"job {delivery_id} ({view.handler}) was dead-lettered; last outcome: {last_outcome}", hint=hint
+            f"job {view.id} ({view.handler}) was dead-lettered; last outcome: {last_outcome}",
+            hint=f"for details, run: redrive why {view.id}",
         )
     if result.state == "cancelled":
         raise JobCancelled(f"job {delivery_id} was cancelled", hint=hint)

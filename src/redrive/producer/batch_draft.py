@@ -95,6 +95,7 @@ class BatchDraft:
         self._additions = _Additions()
         if self._adding_job is not None:
             self._additions = _ADDED_BY_ATTEMPT.setdefault(self._adding_job, self._additions)
+        self._position: tuple[str, ...] = ()
         self._keyless_counts: Counter[bytes] = Counter()
         self._new_member: tuple[int, bytes] | None = None
         self._traced: list[tuple[str, EnqueueResult]] = []
@@ -187,13 +188,26 @@ class BatchDraft:
         return replace(spec, tenant=str(self.tenant)) if inherits else spec
 
     def _stabilize_key(self, spec: JobSpec) -> JobSpec:
-        """Give a keyless job that a running job adds a key that is the same in each attempt, whatever the order."""
+        """Give a keyless job that a running job adds a key that is the same in each attempt, whatever the order.
+
+        Equal jobs are numbered from the latest checkpoint, because the next attempt does not repeat earlier steps.
+        """
         if self._adding_job is None or spec.key is not UNIQUE or spec.if_pending or spec.debounce is not None:
             return spec
         origin = (self.batch_id, self._adding_job.delivery_id, spec.handler, spec.destination, spec.scope)
-        content = identity.derive_id("member", *origin, canonical_json(spec.payload))
+        content = identity.derive_id("member", *origin, canonical_json(spec.payload), *self._position)
         self._keyless_counts[content] += 1
         return replace(spec, key=(content.hex(), self._additions.counts[content] + self._keyless_counts[content]))
+
+    def read_position(self) -> None:
+        """Read the running job's committed checkpoint, if it has one. Call this before collecting its members."""
+        if self._adding_job is not None and (checkpoint := self._adding_job._committed_checkpoint()) is not None:
+            self._position = (checkpoint,)
+
+    async def read_position_async(self) -> None:
+        """Run :meth:`read_position` without blocking the event loop."""
+        if self._adding_job is not None and self._adding_job._uses_checkpoints:
+            await self._producer._call_in_thread(self.read_position)
 
     @property
     def may_follow_rollback(self) -> bool:

@@ -64,6 +64,7 @@ class Batch(ReportsWrongTypes):
         with batch_draft.BatchDraft(self._app, self.tenant, allow_unknown, connection, self.id) as draft:
             if draft.may_follow_rollback:
                 draft.detect_rollbacks()
+            draft.read_position()
             draft.collect(specs)
             return draft.commit(draft.extend)
 
@@ -74,6 +75,7 @@ class Batch(ReportsWrongTypes):
         with batch_draft.BatchDraft(self._app, self.tenant, allow_unknown, connection, self.id) as draft:
             if draft.may_follow_rollback:
                 await draft.detect_rollbacks_async()
+            await draft.read_position_async()
             await draft.collect_async(specs)
             return await draft.commit_async(draft.extend)
 

@@ -5,11 +5,12 @@ from __future__ import annotations
 import copy
 import dataclasses
 import functools
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final, Generic, ParamSpec, Self, TypeVar, Unpack
+from collections.abc import Callable, Coroutine
+from typing import TYPE_CHECKING, Any, Final, Generic, ParamSpec, Self, TypeVar, Unpack, cast
 
 from redrive.domain.outcome import Category
 from redrive.errors import InvalidInput, PayloadInvalid
+from redrive.process.running_job import direct_call
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import Producer
 from redrive.producer.results import Job
@@ -64,15 +65,15 @@ class Task(Generic[P, R]):
         return f"<Task {self.name}>"
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
-        if not self._arguments.takes_context:
-            return self.function(*args, **kwargs)
         context = current_context()
-        if context is None and self._arguments.requires_context:
+        if context is None and self._arguments.takes_context and self._arguments.requires_context:
             raise InvalidInput(
                 f"task {self.name} needs a Context, but was called outside a job",
                 hint="use .enqueue(...), call .function(context, ...), or annotate the parameter Context | None",
             )
-        return self.function(context, *args, **kwargs)
+        with direct_call():
+            result = self.function(*[context] * self._arguments.takes_context, *args, **kwargs)
+        return cast("R", _await_directly(result)) if context is not None and isinstance(result, Coroutine) else result
 
     def using(self, **options: Unpack[EnqueueOptions]) -> Self:
         """Return a copy of this task that enqueues with the given options.
@@ -125,6 +126,11 @@ class Task(Generic[P, R]):
         def __getattr__(self, name):
             advice = f": {_CELERY_ADVICE[name]}" if name in _CELERY_ADVICE else ""
             raise AttributeError(f"a redrive task has no attribute {name!r}{advice}")
+
+
+async def _await_directly(coroutine: Coroutine[Any, Any, R]) -> R:
+    with direct_call():
+        return await coroutine
 
 
 def build_handler(task: Task[..., Any]) -> Function:

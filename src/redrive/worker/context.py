@@ -18,7 +18,7 @@ from redrive.domain.pools import DEFAULT_POOL
 from redrive.domain.ports import LeaseGuard
 from redrive.domain.results import EncodedResult, JobProgress, check_progress, encode_checkpoint
 from redrive.errors import Conflict, LedgerError
-from redrive.process.running_job import running_job
+from redrive.process.running_job import is_direct_call, running_job
 
 CloseIn = Callable[[Any, Lease, Outcome], CompletionStatus]
 CloseInAsync = Callable[[Any, Lease, Outcome], Awaitable[CompletionStatus]]
@@ -100,6 +100,7 @@ class Context:
         "_outcome",
         "_saved",
         "_stops_next",
+        "_uses_checkpoints",
     )
 
     def __init__(
@@ -128,6 +129,8 @@ class Context:
         """Whether the attempt was ended because the ledger would refuse its checkpoints."""
         self._stops_next = False
         """Whether the next checkpoint ends the attempt even inside a transaction."""
+        self._uses_checkpoints = False
+        """Whether the attempt has read or saved a checkpoint. Until then, it repeats the steps of earlier attempts."""
 
     @property
     def delivery_id(self) -> str:
@@ -207,6 +210,8 @@ class Context:
     @property
     def saved(self) -> Any:
         """The last value that an earlier attempt passed to :meth:`checkpoint`, or None."""
+        if is_direct_call():
+            return None
         if self._control is not None and self._control.checkpoints.awaits_upgrade():
             self._awaits_upgrade = True
             raise StoppedAtCheckpoint  # before the first step, which could not be saved
@@ -217,7 +222,7 @@ class Context:
 
         If the worker is stopping, this also ends the attempt by raising a ``BaseException``. That ending uses no
         attempt if the value has changed. Inside a transaction, the call returns so that you can commit, and the next
-        checkpoint ends the attempt.
+        checkpoint ends the attempt. A task that the job calls directly saves nothing, and its :attr:`saved` is None.
 
         Args:
             value: Up to 4 KiB of JSON, such as the last ID that was processed.
@@ -229,8 +234,7 @@ class Context:
             InvalidInput: The value is not JSON or is too large, or the connection is unsuitable.
         """
         encoded = encode_checkpoint(value)
-        if self._control is not None:
-            store = self._control.checkpoints
+        if store := self._checkpoint_store():
             self._after_checkpoint(store, store.save(self._lease, encoded, self._initial_checkpoint(), connection))
 
     async def checkpoint_async(self, value: object, connection: Any = None) -> None:
@@ -241,15 +245,29 @@ class Context:
             connection: An async connection or session with an open transaction on the ledger's database.
         """
         encoded = encode_checkpoint(value)
-        if self._control is not None:
-            store = self._control.checkpoints
+        if store := self._checkpoint_store():
             write = await store.save_async(self._lease, encoded, self._initial_checkpoint(), connection)
             self._after_checkpoint(store, write)
+
+    def _checkpoint_store(self) -> CheckpointStore | None:
+        """Return the store for a checkpoint, or None if the checkpoint only shows that the job is making progress."""
+        if is_direct_call():
+            self._guard.note_progress()
+            return None
+        return None if self._control is None else self._control.checkpoints
+
+    def _committed_checkpoint(self) -> str | None:
+        """Return the checkpoint from which the next attempt would reach the current step, or None for the beginning."""
+        if self._control is None or not self._uses_checkpoints:
+            return None
+        checkpoint = self._control.checkpoints.load(self._lease)
+        return None if checkpoint == NO_CHECKPOINT else checkpoint
 
     def _initial_checkpoint(self) -> str:
         """Return the value from which this attempt continues. It is loaded on first use, so other jobs pay nothing."""
         if self._control is None:
             return NO_CHECKPOINT
+        self._uses_checkpoints = True
         if self._saved is None:
             store = self._control.checkpoints
             store.handlers.add(self._lease.handler)

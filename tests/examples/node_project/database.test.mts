@@ -353,6 +353,22 @@ for (const [name, publish] of Object.entries(publishers)) {
     assert.equal(await decide(2, { ifPending: 'keep' }), 'created')
   })
 
+  test(`${name} gives an attempted job a new ID, so that once() runs the merged change`, async () => {
+    for (const merge of [{ ifPending: 'keep' }, { ifPending: 'replace' }, { ifPending: 'reschedule' }, { debounce: 1 }] as const) {
+      const options = { ...newKey(), ...merge }
+      const first = await publish(1, options)
+      for (const change of [
+        'disposition = 1, attempt = 1, fence = 1, leased_by = 1, started_at = 1, leased_until = 2',
+        'disposition = 0, leased_by = NULL, started_at = NULL, leased_until = NULL',
+      ]) {
+        await admin.query(`UPDATE queue.delivery_state SET ${change} WHERE seq = (SELECT max(seq) FROM queue.delivery)`)
+      }
+      const [second, third] = [await publish(1, options), await publish(1, options)]
+      assert.deepEqual([second?.decided, third?.decided, third?.deliveries], ['created', 'duplicate', second?.deliveries])
+      assert.notDeepEqual(second?.deliveries, first?.deliveries)
+    }
+  })
+
   test(`${name} passes debounce, maxWait and priority`, async () => {
     const options = { ...newKey(), maxWait: '3 hours', priority: 0 }
     assert.deepEqual([(await publish(1, { ...options, debounce: 3_600_000 }))?.decided, await hoursUntilDue()], ['created', 1])

@@ -13,7 +13,7 @@ from typing import Final
 from redrive.domain import identity
 from redrive.domain.decide import MIN_DEFERRAL
 from redrive.domain.delivery import AFTER_SUCCESS, MAX_RECORDED_DUPLICATES, Disposition, HoldReason, Lane
-from redrive.domain.effect import AttemptRecord, leaves_open, may_have_taken_effect
+from redrive.domain.effect import AttemptRecord, leaves_open, may_have_taken_effect, stopped_at_checkpoint
 from redrive.domain.ordering import BLOCKED_OFFSET_US
 from redrive.domain.outcome import Category, Flag, OutcomeKind
 from redrive.domain.pending import REPLACES
@@ -447,7 +447,9 @@ class ConsistencyRules:
         """
         facts = self.facts
         lane = Lane.REDRIVE if self.latest else Lane.FRESH
-        if any(attempt.next_at is not None for attempt in self.current):
+        retries = [attempt for attempt in self.current if attempt.next_at is not None]
+        # A stop at a checkpoint keeps the lane, but 0.10.0 treated it as a retry.
+        if retries and (self.state.lane == Lane.RETRY or not all(map(stopped_at_checkpoint, retries))):
             lane = Lane.RETRY
         cancel_requested = any(entry.kind == "cancel_requested" for entry in self.history.transitions)
         route = _cached_route_id(

@@ -26,6 +26,7 @@ from redrive.domain.delivery import (
     LeaseKey,
     lease_key,
 )
+from redrive.domain.effect import stopped_at_checkpoint
 from redrive.domain.gates import DEFAULT_BLOCK_US, blocked_until, blocks_destination
 from redrive.domain.handlers import is_http_job
 from redrive.domain.metrics import WorkerCounter
@@ -46,6 +47,7 @@ from redrive.ledger.lifecycle import deadlines, holds
 from redrive.ledger.lifecycle import halt as halt
 from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, notify_subscribers
 from redrive.ledger.lifecycle.dead_letter_log import DEAD_LETTER_LOGGER
+from redrive.ledger.lifecycle.reschedule import restore_place
 from redrive.ledger.lifecycle.transitions import record_transition
 from redrive.ledger.limits import adaptive_rate, gates
 from redrive.ledger.statements import sql
@@ -289,6 +291,7 @@ def _apply_decision(
     decision.copy_to(completion.receipt)
     counts_as_attempt = decision.entry is EntryKind.ATTEMPT
     is_waiting = decision.disposition is Disposition.WAITING
+    keeps_place = is_waiting and stopped_at_checkpoint(decision)
     # A delivery withdrawn to its replay keeps its delay, so it is not released again any earlier.
     next_at = now + decision.delay_us if is_waiting or not create_dead_letter else None
     if counts_as_attempt:
@@ -325,7 +328,7 @@ def _apply_decision(
             int(decision.disposition),
             decision.attempt,
             next_at if next_at is not None else row.available_at,
-            int(Lane.RETRY) if counts_as_attempt and is_waiting else None,
+            int(Lane.RETRY) if counts_as_attempt and is_waiting and not keeps_place else None,
             int(decision.hold),
             0 if counts_as_attempt else row.deferrals + 1,
             int(decision.ambiguous),
@@ -333,6 +336,8 @@ def _apply_decision(
             0 if counts_as_attempt else row.own_faults + (completion.outcome.category is Category.OWN_FAULT),
         ),
     )
+    if keeps_place:
+        restore_place(tx, now, completion.seq, row.available_at)
     if decision.hold is HoldReason.DESTINATION_DISABLED and is_waiting:
         _release_if_enabled(tx, now, completion.seq, row.destination)
     if decision.disposition is Disposition.DEAD and create_dead_letter:

@@ -28,3 +28,19 @@ DELETE FROM {schema}.job_checkpoint WHERE seq = ANY ($1::text::bigint[])
 
 -- name: purge_checkpoint (sqlite)
 DELETE FROM job_checkpoint WHERE seq IN (SELECT value FROM json_each(?1))
+
+-- name: next_in_queue
+-- The due time of the first job that waits behind a stopped job for the same workers. $1 seq $2 its due time $3 now
+SELECT available_at FROM {schema}.delivery_state
+WHERE disposition = 0 AND hold = 0 AND route = (SELECT s.route FROM {schema}.delivery_state s WHERE s.seq = $1::bigint)
+  AND priority = (SELECT s.priority FROM {schema}.delivery_state s WHERE s.seq = $1::bigint)
+  AND available_at BETWEEN $2::bigint AND $3::bigint AND seq <> $1::bigint
+ORDER BY route, priority, available_at LIMIT 1
+
+-- name: state_make_ready
+-- Put a due job in the ready queue at once, or a claim in progress could give its permit to the next job. $1 seq
+UPDATE {schema}.delivery_state SET stage = 0 WHERE seq = $1::bigint AND stage + 0 = 1
+
+-- name: lock_queue_lead
+-- Move a job to the head of its lock's queue, if it is in one. $1 seq
+UPDATE {schema}.order_queue SET place = 0 WHERE seq = $1::bigint AND key_id & 1 = 0

@@ -14,6 +14,18 @@ SELECT 1 FROM {schema}.job_result WHERE seq = $1::bigint
 -- Read without a lock, for polling. $1 seq
 SELECT disposition FROM {schema}.delivery_state WHERE seq = $1::bigint
 
+-- name: result_replacement
+-- The ID of the job that replaced a job. $1 seq
+SELECT substr({transition_code}, length('replaced:') + 1) FROM {schema}.transition
+WHERE seq = $1::bigint AND kind = 'cancelled' AND {transition_code} LIKE 'replaced:%'
+
+-- name: result_equal_job
+-- The seq of a job, if it has the same payload as another. $1 the other's seq $2 delivery ID
+SELECT seq FROM {schema}.identity
+WHERE delivery_id = $2::bytea AND payload_hash = (
+  SELECT i.payload_hash FROM {schema}.identity i
+  WHERE i.delivery_id = (SELECT d.delivery_id FROM {schema}.delivery d WHERE d.seq = $1::bigint))
+
 -- name: lease_expiry
 -- When a lease expires. There is no row if it has ended. $1 seq $2 fence $3 started_at
 SELECT leased_until FROM {schema}.delivery_state

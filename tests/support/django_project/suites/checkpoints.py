@@ -2,6 +2,7 @@
 
 from functools import partial
 
+from asgiref.sync import async_to_sync
 from django.contrib.auth.models import Group
 from django.db import transaction
 from django.test import TestCase, TransactionTestCase
@@ -40,6 +41,25 @@ def create_groups_on_commit():
     return ctx.fence
 
 
+@task
+def count_to_three():
+    ctx = current_context()
+    numbers = range(ctx.saved or 0, 3)
+    for number in numbers:
+        ctx.checkpoint(number + 1)
+    return len(numbers)
+
+
+@task
+def create_groups_with_calls():
+    ctx = current_context()
+    for number in range(ctx.saved or 0, 3):
+        assert count_to_three.call() == async_to_sync(count_to_three.acall)() == 3
+        Group.objects.create(name=number)
+        ctx.checkpoint(number + 1)
+    return ctx.fence
+
+
 class Interrupted:
     def check(self, interrupted_task, runs):
         with DjangoSandbox() as sandbox:
@@ -51,6 +71,9 @@ class Interrupted:
 
     def test_each_step_commits_with_its_checkpoint(self):
         self.check(create_groups, runs=3)
+
+    def test_called_task_does_not_share_the_checkpoint(self):
+        self.check(create_groups_with_calls, runs=4)
 
     def test_async_task_continues(self):
         self.check(create_groups_async, runs=4)

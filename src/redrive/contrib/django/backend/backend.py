@@ -29,14 +29,30 @@ from redrive.domain.values import MAX_NAME
 from redrive.errors import InvalidInput, NotFound, UnknownHandler
 from redrive.ledger.records import DeadLetterView
 from redrive.ledger.tx import Tx
+from redrive.process.running_job import direct_call
 
 _IS_LOGGED: Final = ContextVar("redrive_failure_is_logged", default=False)
 """Set while Django's receiver would log a failure again, and send a mail for each job."""
 
 
+class _Task(Task):  # type: ignore[misc]
+    """A task whose direct calls do not share the checkpoint of the job that makes them."""
+
+    __slots__ = ()
+
+    def call(self, /, *args: Any, **kwargs: Any) -> Any:
+        with direct_call():
+            return super().call(*args, **kwargs)
+
+    async def acall(self, /, *args: Any, **kwargs: Any) -> Any:
+        with direct_call():
+            return await super().acall(*args, **kwargs)
+
+
 class RedriveBackend(BaseTaskBackend):  # type: ignore[misc]
     """A backend for ``settings.TASKS``. Django creates one instance per thread."""
 
+    task_class = _Task
     supports_defer = True
     supports_async_task = True
     supports_get_result = True
