@@ -358,7 +358,7 @@ for (const [name, publish] of Object.entries(publishers)) {
       const options = { ...newKey(), ...merge }
       const first = await publish(1, options)
       for (const change of [
-        'disposition = 1, attempt = 1, fence = 1, leased_by = 1, started_at = 1, leased_until = 2',
+        'disposition = 1, attempt = 1, fence = 1, leased_by = 1, started_at = available_at, leased_until = deadline_at',
         'disposition = 0, leased_by = NULL, started_at = NULL, leased_until = NULL',
       ]) {
         await admin.query(`UPDATE queue.delivery_state SET ${change} WHERE seq = (SELECT max(seq) FROM queue.delivery)`)
