@@ -152,6 +152,26 @@ def test_no_scheduled_run_is_skipped_while_another_worker_takes_over_sending_job
         assert until(lambda: rows(fleet.producer, "SELECT decision FROM @job_occurrence")) == [("run",)]
 
 
+@pytest.mark.slow
+@on_redis
+@pytest.mark.promise("schedule-definitions")
+@pytest.mark.full_except("sqlite-redis")
+def test_changed_schedule_runs_while_the_previous_deploy_still_has_a_relay(fleet: Fleet) -> None:
+    old, new = (
+        fleet.app(schedules={"yearly": {"cron": "@yearly", "handler": "other", "payload": {"release": release}}})
+        for release in (1, 2)
+    )
+    releases: list[int] = []
+    for app in (old, new):
+        app.handler("other")(lambda ctx, payload: releases.append(payload["release"]))
+    with fleet.running(old):
+        until(fleet.has_relay)
+        with fleet.running(new):
+            until(lambda: rows(fleet.producer, "SELECT worker FROM @job_schedule") == [(2,)])
+            new.schedules.run("yearly")
+            assert until(lambda: releases) == [2]
+
+
 @on_postgres
 @on_redis
 @pytest.mark.full

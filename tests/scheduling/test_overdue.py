@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 from starlette.testclient import TestClient
 from tests.support.cli_rig import ok, run
+from tests.support.wording import mentions
 
 from redrive import Policy, Redrive, Retry, Snooze
 from redrive.console import Console
@@ -109,6 +110,58 @@ def test_schedule_that_no_worker_declares_is_announced_once_and_its_command_reti
     ok(*shlex.split(fleet.blockers()[0].command)[1:], *connection)
     assert "schedule remove billing" in notice["command"]
     assert fleet.blockers() == []
+
+
+@pytest.mark.promise("schedule-catch-up")
+@pytest.mark.parametrize("catch_up", ["latest", "all"])
+@pytest.mark.full_except("sqlite-all", "postgres-latest")
+def test_restoring_an_overdue_schedule_starts_its_run_unless_it_was_removed(fleet: Fleet, catch_up: str) -> None:
+    for is_removed in (False, True):
+        fleet.schedule(None, catch_up=catch_up)
+        fleet.declared = None
+        fleet.work("50m", "10m")
+        assert fleet.incidents() == [("schedule", "billing", None)]
+        if is_removed:
+            fleet.operator.schedules.remove("billing", reason="retired")
+        fleet.schedule(None, catch_up=catch_up)
+        assert fleet.blockers() == []
+        assert [entry.disposition for entry in fleet.operator.schedules.history("billing")] == ["delivered"]
+
+
+@pytest.mark.promise("schedule-definitions")
+@pytest.mark.parametrize(("every", "gap"), [("1h", "20m"), ("2h", "12h")], ids=["same timing", "other timing"])
+@pytest.mark.full_except("sqlite-same timing", "postgres-other timing")
+def test_burst_workers_of_two_applications_with_one_schedule_name_are_an_incident_everywhere(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch, every: str, gap: str
+) -> None:
+    fleet.notices = []
+    for _ in range(3):
+        for fleet.task, fleet.declared in (("bill", {"every": "1h"}), ("invoice", {"every": every})):
+            fleet.work(gap)
+    fleet.work("1m")
+    assert fleet.incidents() == [("schedule", "billing", None)]
+    assert fleet.blockers("acme") == []
+    (notice,) = [notice for notice in fleet.notices if "conflicting" in notice["summary"]][:1]
+    assert (notice["code"], mentions(notice["summary"], "bill (", "invoice (")) == ("schedule_stuck", True)
+    assert TestClient(Console(fleet.operator)).get("/healthz").json()["status"] == "work_stopped"
+    monkeypatch.setitem(sys.modules, "billing_shop", ModuleType("billing_shop"))
+    sys.modules["billing_shop"].app = fleet.operator
+    for words in (("status",), ("schedule", "list")):
+        result = run(*words, "--fail", "--app", "billing_shop:app")
+        assert (result.code, "conflicting" in result.out) == (5, True)
+    ok(*shlex.split(fleet.blockers()[0].command)[1:], "--app", "billing_shop:app")
+    fleet.work(gap, gap, gap)
+    assert fleet.blockers() == []
+
+
+@pytest.mark.promise("schedule-definitions")
+@pytest.mark.full_except("sqlite")
+def test_deploy_and_rollback_of_burst_workers_are_no_conflict(fleet: Fleet) -> None:
+    for fleet.task in ("bill", "invoice", "bill"):
+        fleet.schedule(None)
+        for _ in range(4):
+            fleet.work("30m")
+            assert fleet.blockers() == []
 
 
 @KINDS

@@ -58,6 +58,9 @@ class ScheduleHarness(LedgerHarness):
     def tick(self, *definitions: Schedule, worker: int | None = None) -> None:
         self.scheduler(*definitions, worker=worker).tick(threading.Event())
 
+    def stop_worker(self, worker: int) -> None:
+        self.change("UPDATE @worker SET stopped_at = ?, seen_at = ? WHERE worker = ?", self.now, self.now, worker)
+
     def rows(self) -> list[str]:
         """What was decided, as ``09:00 run``."""
         occurrences = self.ask("SELECT due_at, decision FROM @job_occurrence ORDER BY schedule, due_at")
@@ -138,57 +141,50 @@ def test_changing_a_schedules_timing_records_its_missed_runs_as_skipped_instead_
     assert harness.rows()[2:] == ["10:10 run"]
 
 
-@pytest.mark.promise("schedule-edit")
+@pytest.mark.promise("schedule-catch-up")
 @pytest.mark.parametrize(
-    ("routes", "life", "before"),
+    ("options", "decisions"),
     [
-        ('[["job",1]]', HOUR, "edited"),
-        ('[["other",1],["webhook",1]]', HOUR, "superseded"),
-        ('[["job",1]]', SECOND, "superseded"),
+        ({}, "superseded superseded run"),
+        ({"catch_up": "all", "overlap": "allow", "window": "2h"}, "outside_window run run"),
+        ({"catch_up": "skip"}, "outside_window outside_window outside_window"),
     ],
-    ids=["its application", "another application", "a worker that had hardly begun"],
+    ids=["latest", "all", "skip"],
 )
-@pytest.mark.full_except("sqlite")
-def test_readded_schedule_does_not_run_times_that_were_due_while_it_was_removed(
-    harness: ScheduleHarness, routes: str, life: int, before: str
+def test_schedule_that_was_missing_from_a_deploy_follows_catch_up_and_window(
+    harness: ScheduleHarness, options: dict[str, str], decisions: str
 ) -> None:
-    stop = "UPDATE @worker SET stopped_at = ?, seen_at = ? WHERE worker = ?"
-    harness.tick(HOURLY)
-    harness.change(stop, harness.now, harness.now, harness.worker)
-    harness.pass_time(3 * HOUR + MINUTE - life)
-    worker_without_schedule = harness.register("w2", routes)
-    harness.pass_time(life)
-    harness.change(stop, harness.now, harness.now, worker_without_schedule)
-    harness.tick(HOURLY, worker=harness.register("w3"))
-    expected_runs = [] if before == "edited" else ["11:00 run"]
-    assert harness.rows() == ["09:00 " + before, "10:00 " + before, *(expected_runs or ["11:00 edited"])]
-    assert harness.work() == len(expected_runs)
-    harness.pass_time(HOUR)
-    harness.tick(HOURLY, worker=harness.register("w4"))
-    assert harness.rows()[3:] == ["12:00 run"]
+    hourly = build("report", cron="0 * * * *", handler="job", **options)
+    harness.tick(hourly)
+    harness.stop_worker(harness.worker)
+    worker_without_schedule = harness.register("w2")
+    harness.pass_time(3 * HOUR + 20 * MINUTE)
+    harness.stop_worker(worker_without_schedule)
+    harness.tick(hourly, worker=harness.register("w3"))
+    assert [row.split()[1] for row in harness.rows()] == decisions.split()
+    assert harness.work() == decisions.count("run")
 
 
-@pytest.mark.promise("schedule-edit", "schedule-pause")
+@pytest.mark.promise("schedule-catch-up", "schedule-pause")
 @pytest.mark.parametrize("restored_first", [True, False], ids=["put back, then resumed", "resumed, then put back"])
 @pytest.mark.full_except("sqlite")
-def test_schedule_that_was_removed_paused_and_added_back_does_not_run_its_missed_times_on_resume(
+def test_schedule_that_was_paused_while_missing_from_a_deploy_catches_up_on_the_time_before_the_pause(
     harness: ScheduleHarness, restored_first: bool
 ) -> None:
-    stop = "UPDATE @worker SET stopped_at = ?, seen_at = ? WHERE worker = ?"
     schedules = Schedules(harness.ledger, {"report": HOURLY})
     harness.tick(HOURLY)
-    harness.change(stop, harness.now, harness.now, harness.worker)
+    harness.stop_worker(harness.worker)
     worker_without_schedule = harness.register("w2", '[["job",1]]')
-    harness.pass_time(4 * HOUR + 30 * MINUTE)
+    harness.pass_time(2 * HOUR + 30 * MINUTE)
     schedules.pause("report", reason="audit")
     harness.pass_time(HOUR)
-    harness.change(stop, harness.now, harness.now, worker_without_schedule)
+    harness.stop_worker(worker_without_schedule)
     restored_worker = harness.register("w3")
     if restored_first:
         harness.tick(HOURLY, worker=restored_worker)
     schedules.resume("report")
     harness.tick(HOURLY, worker=restored_worker)
-    assert (len(harness.rows()), harness.work()) == (5, 0)
+    assert (harness.rows(), harness.work()) == (["09:00 paused", "10:00 run", "11:00 paused"], 1)
 
 
 @pytest.mark.promise("schedule-edit")
@@ -232,6 +228,132 @@ def test_newest_live_worker_defines_the_schedule_timing_during_a_deploy(harness:
     harness.pass_time(5 * MINUTE)
     harness.tick(HOURLY)
     assert harness.ask(timing) == [("0 * * * *", harness.worker)], "nobody is left who says otherwise"
+
+
+CLEANUP = {"every": "10m", "handler": "job", "overlap": "allow", "payload": {"table": "carts"}}
+CHANGES = pytest.mark.parametrize(
+    "change",
+    [{"handler": "other"}, {"payload": {"table": "logs"}}, {"every": "20m"}, {"tenant": "acme"}],
+    ids=["handler", "payload", "timing", "tenant"],
+)
+
+
+class Deployment:
+    """Long-running workers, each with its own definition of the schedule ``cleanup``."""
+
+    def __init__(self, harness: ScheduleHarness) -> None:
+        self.harness = harness
+        self.schedulers: dict[int, Scheduler] = {}
+        self.runs: list[tuple[int, Schedule]] = []
+
+    def start(self, definition: Schedule, **options: Any) -> int:
+        worker = self.harness.register(f"worker {self.harness.now} {len(self.schedulers)}")
+        self.schedulers[worker] = Scheduler(self.harness.ledger, [definition], self._deliver, lambda: worker, **options)
+        self.schedulers[worker].tick(threading.Event())
+        return worker
+
+    def _deliver(self, schedule: Schedule, due: int) -> NewDelivery:
+        self.runs.append((due, schedule))
+        return self.harness.deliver(schedule, due)
+
+    def stop(self, worker: int) -> None:
+        del self.schedulers[worker]
+        self.harness.stop_worker(worker)
+        for scheduler in self.schedulers.values():
+            scheduler.tick_now()
+
+    def run_for(self, minutes: int) -> list[Schedule]:
+        """Let the workers poll, oldest first, and return the definition of each new run."""
+        earlier_count = len(self.runs)
+        for _ in range(minutes // 10):
+            self.harness.pass_time(10 * MINUTE)
+            self.harness.change("UPDATE @worker SET seen_at = ? WHERE stopped_at IS NULL", self.harness.now)
+            for scheduler in self.schedulers.values():
+                scheduler.tick(threading.Event())
+        assert len(self.runs) == len({due for due, _ in self.runs})
+        return [schedule for _, schedule in self.runs[earlier_count:]]
+
+    def is_in_conflict(self) -> bool:
+        health = self.harness.ledger.read_sync(lambda tx: survey_health(tx, self.harness.now))
+        severities = [blocker.severity for blocker in health.blockers if blocker.code == "schedule_stuck"]
+        (view,) = Schedules(self.harness.ledger, {}).list()
+        assert severities == (["incident"] if view.trouble(self.harness.now) else [])
+        return bool(severities)
+
+
+@pytest.mark.slow
+@pytest.mark.promise("schedule-definitions")
+@CHANGES
+def test_two_applications_with_one_schedule_name_are_an_incident_until_one_gives_it_up(
+    harness: ScheduleHarness, change: dict[str, Any]
+) -> None:
+    workers, schedules = Deployment(harness), Schedules(harness.ledger, {})
+    shop, billing = build("cleanup", **CLEANUP), build("cleanup", **CLEANUP | change)
+    shop_worker, billing_worker = workers.start(shop), workers.start(billing)
+    workers.run_for(40)
+    workers.stop(shop_worker)
+    workers.start(shop)  # a restart does not make the conflict look like a deploy
+    workers.run_for(10)
+    assert not workers.is_in_conflict()
+    workers.run_for(10)
+    assert workers.is_in_conflict()
+    schedules.pause("cleanup", reason="renaming")
+    assert not workers.is_in_conflict()
+    schedules.resume("cleanup")
+    assert workers.is_in_conflict()
+    workers.stop(billing_worker)
+    assert workers.run_for(20) == [shop] * 2
+    assert not workers.is_in_conflict()
+
+
+@pytest.mark.slow
+@pytest.mark.promise("schedule-definitions")
+@CHANGES
+def test_newest_definition_runs_once_and_without_an_incident_during_a_deploy_and_its_rollback(
+    harness: ScheduleHarness, change: dict[str, Any]
+) -> None:
+    workers = Deployment(harness)
+    old, new = build("cleanup", **CLEANUP), build("cleanup", **CLEANUP | change)
+    previous = [workers.start(old)]
+    for definition in (new, old, new):
+        workers.run_for(80)
+        started = [workers.start(definition), workers.start(definition)]
+        workers.stop(started.pop())
+        assert workers.run_for(40) == [definition] * (2 if str(definition.timing) == "every 20m" else 4)
+        assert not workers.is_in_conflict()
+        workers.stop(previous.pop())
+        previous = started
+
+
+@pytest.mark.promise("schedule-definitions")
+def test_worker_that_drains_for_hours_is_not_in_conflict_with_its_successor(harness: ScheduleHarness) -> None:
+    workers, new = Deployment(harness), build("cleanup", **CLEANUP | {"handler": "other"})
+    workers.start(build("cleanup", **CLEANUP), is_draining=lambda: len(workers.schedulers) > 1)
+    workers.start(new)
+    assert workers.run_for(80) == [new] * 8
+    assert not workers.is_in_conflict()
+
+
+@pytest.mark.promise("schedule-definitions")
+def test_aborted_deploy_does_not_make_the_remaining_workers_skip_a_run(harness: ScheduleHarness) -> None:
+    workers, old = Deployment(harness), build("cleanup", **CLEANUP, catch_up="skip")
+    old_worker, canary = workers.start(old), workers.start(replace(old, payload={}))
+    harness.pass_time(10 * MINUTE - SECOND)
+    workers.stop(canary)
+    harness.pass_time(40 * SECOND)
+    harness.tick(old, worker=old_worker)
+    assert harness.rows() == ["08:10 run"]
+
+
+@pytest.mark.promise("schedule-definitions")
+@pytest.mark.parametrize("handler", ["job", "other"])
+def test_newer_worker_of_an_earlier_release_is_compared_by_its_handler(harness: ScheduleHarness, handler: str) -> None:
+    workers = Deployment(harness)
+    workers.start(build("cleanup", **CLEANUP))
+    harness.change("UPDATE @job_schedule SET worker = ?, handler = ?", harness.register("0.10.0"), handler)
+    assert len(workers.run_for(60)) == (6 if handler == "job" else 0)
+    health = harness.ledger.read_sync(lambda tx: survey_health(tx, harness.now))
+    assert any("conflicting" in blocker.summary for blocker in health.blockers) == (handler == "other")
 
 
 @pytest.mark.promise("schedule-catch-up")

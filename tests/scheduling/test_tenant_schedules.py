@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import json
+import sys
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
-from tests.support.cli_rig import ok, run
+from tests.support.cli_rig import CliResult, ok, run
 from tests.support.raw_sql import dump
 
 from redrive import UNIQUE, Policy, Redrive
@@ -20,6 +22,7 @@ from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
+from redrive.domain.schedule import format_due_time
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, UnknownHandler
 from redrive.insight.missing_handlers import check_handlers
@@ -375,6 +378,62 @@ def test_manual_run_happens_once_and_leaves_the_timing_and_the_pause(shop: Shop)
     assert [(job.id, job.tenant) for job in shop.jobs()] == [(first.delivery, "acme")]
     view = schedules.get("digest", tenant="acme")
     assert (view.next_at, view.running, view.paused_why) == (next_at, True, "unpaid")
+
+
+@pytest.mark.promise("schedule-run-repeatable")
+@pytest.mark.parametrize("decision", ["paused", "outside_window", "superseded"])
+def test_skipped_time_runs_once_on_request(shop: Shop, decision: str) -> None:
+    schedules = shop.app.tenant_schedules
+    window = "10m" if decision == "outside_window" else "1d"
+    schedules.set("digest", "report", tenant="acme", every="1h", overlap="allow", window=window)
+    if decision == "paused":
+        schedules.pause("digest", tenant="acme", reason="unpaid")
+        shop.now += HOUR
+        schedules.resume("digest", tenant="acme")
+    shop.tick(HOUR if decision == "paused" else 2 * HOUR)
+    assert shop.decisions("acme") == [decision, "run"]
+    first, second = (schedules.run("digest", datetime(2027, 3, 27, 9, tzinfo=UTC), tenant="acme") for _ in range(2))
+    assert (first, shop.decisions("acme")) == (second, ["run", "run"])
+    assert sorted(job.key[-6:] for job in shop.jobs()) == ["09:00Z", "10:00Z"]
+
+
+@pytest.mark.slow
+@pytest.mark.promise("schedule-commands")
+@pytest.mark.parametrize(("is_remote", "overlap"), [(False, "buffer_one"), (True, "allow")], ids=["direct", "api"])
+def test_cli_runs_and_backfills_a_tenants_skipped_times(
+    url: str, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch, is_remote: bool, overlap: str
+) -> None:
+    shop = Shop(url)
+    shop.now -= 1000 * DAY  # over the API, the command's own clock decides which times have passed
+    request.addfinalizer(shop.app.close)
+    shop.app.init()
+    app, schedules = shop.app, shop.app.tenant_schedules
+    app.schedule("digest", cron="@yearly")(lambda ctx, payload: None)
+    for tenant in ("acme", "zenith"):
+        schedules.set("digest", "report", tenant=tenant, every="1h", overlap=overlap)
+        schedules.pause("digest", tenant=tenant, reason="unpaid")
+    times = [format_due_time(schedules.get("digest", tenant="acme").next_at + hours * HOUR) for hours in range(4)]
+    shop.now = schedules.get("digest", tenant="acme").next_at + 2 * HOUR
+    schedules.resume("digest", tenant="acme")
+    monkeypatch.setitem(sys.modules, "digest_shop", SimpleNamespace(app=app))
+    token, _ = app.tokens.create("ada", Role.OPERATOR)
+    with closing(AsgiServer(Api(app, read_config=False), "127.0.0.1", 0, only=True)) as server:
+        connection = ("--ledger", server.address) if is_remote else ("--app", "digest_shop:app")
+
+        def schedule(*words: str) -> CliResult:
+            arguments = ("schedule", *words, "digest", "--tenant", "acme", "-o", "json", *connection)
+            return run(*arguments, env={"REDRIVE_TOKEN": token})
+
+        backfill = ("backfill", "--from", times[0], "--to", times[3])
+        assert (schedule(*backfill, "--dry-run").code, shop.jobs()) == (0, [])
+        assert len({schedule("run", "--at", times[1]).json["delivery"] for _ in range(2)}) == 1
+        app.run(burst=True)
+        if overlap != "allow":
+            assert (schedule(*backfill).code, len(shop.jobs())) == (6, 2)
+            app.run(burst=True)
+        assert [schedule(*backfill).json["requested"] for _ in range(2)] == [2 if overlap == "allow" else 1, 0]
+    app.run(burst=True)
+    assert sorted((tenant, payload["due"]) for tenant, payload in shop.ran) == [("acme", at) for at in times[:3]]
 
 
 def test_manual_run_needs_the_handler(shop: Shop) -> None:

@@ -131,6 +131,24 @@ def test_test_sandbox_runs_a_schedule_only_when_triggered_explicitly(tmp_path: P
         assert due_times == ["2026-08-22T02:00Z"]
 
 
+@pytest.mark.parametrize(("name", "task_name"), [("invoice", "invoice"), ("send invoice", "send_invoice")])
+def test_schedule_can_have_the_name_of_its_task(url: str, name: str, task_name: str) -> None:
+    days_billed: list[int] = []
+    with Redrive(url, environment="test") as app:
+
+        @app.task(name=task_name)
+        def invoice(days: int) -> None:
+            days_billed.append(days)
+
+        with pytest.raises(ConfigError, match="already a handler"):
+            app.schedule(name, cron="@yearly")(lambda context, job: None)
+        app.schedule(name, cron="@yearly", payload={"days": 30})(invoice)
+        app.init()
+        app.schedules.run(name)
+        app.run(burst=True)
+    assert days_billed == [30]
+
+
 def test_schedule_with_a_missing_handler_fails_worker_startup(tmp_path: Path) -> None:
     with Redrive(f"sqlite:///{tmp_path}/r.db", schedules={"report": {"cron": "@daily"}}) as app:
         app.init()

@@ -10,7 +10,7 @@ import time
 from collections.abc import Awaitable, Callable, Generator, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from redrive.config.alert_target import AlertTarget, AlertWebhook, resolve_alert_target
 from redrive.domain.handlers import CLEANUP, OWN_RETENTION, SWEEP, WEBHOOK
@@ -81,6 +81,7 @@ class DutyHost:
     report_requested: asyncio.Event | None = None
     discover_pools: Callable[[], Awaitable[bool]] | None = None
     exits_when_idle: bool = False
+    is_draining: Callable[[], bool] = lambda: False
 
 
 def create_duties(app: Application, host: DutyHost) -> list[Duty]:
@@ -122,7 +123,9 @@ def _job_duties(app: Application, host: DutyHost) -> Iterator[Duty]:
     if host.discover_pools is not None:
         yield pool_discovery(host.discover_pools)
     if app.known_schedules:
-        yield _Schedules(create_scheduler(app, host.number))
+        yield _Schedules(
+            create_scheduler(app, host.number, is_burst=host.exits_when_idle, is_draining=host.is_draining)
+        )
     if app._runs_schedules:
         tick = in_thread(TenantScheduler(app.ledger, {*app.job_handlers, WEBHOOK}, app._prepare_runs).tick)
         yield FunctionDuty(
@@ -215,13 +218,13 @@ def create_auto_disabler(app: Application) -> AutoDisabler:
     )
 
 
-def create_scheduler(app: Application, number: Callable[[], int]) -> Scheduler:
-    """Create the scheduler. ``number()`` returns the worker's ID in the ledger."""
+def create_scheduler(app: Application, number: Callable[[], int], **options: Any) -> Scheduler:
+    """Create the scheduler. ``number()`` returns the worker's ID in the ledger. ``options`` go to the class."""
     check_schedules(app)
     enqueue = partial(prepare_scheduled_job, app.job_handlers, app.max_payload_bytes)
     has_events = any(schedule.event_type for schedule in app.known_schedules.values())
     prepare = app._prepare_runs if has_events or app.hooks.registered.enqueue else None
-    return Scheduler(app.ledger, app.known_schedules.values(), enqueue, number, prepare=prepare)
+    return Scheduler(app.ledger, app.known_schedules.values(), enqueue, number, prepare=prepare, **options)
 
 
 def schedules_retention(app: Application) -> bool:

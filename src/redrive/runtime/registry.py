@@ -293,7 +293,6 @@ class HandlerRegistry(Producer):
             payload=payload,
             tenant=tenant,
         )
-        register_handler = self.handler(definition.handler, **options)
 
         def register(function: F) -> F:
             if name in self._schedules:
@@ -301,7 +300,7 @@ class HandlerRegistry(Producer):
             if handler := self._scheduled_handler(function, definition.payload, options):
                 self._schedules[name] = replace(definition, handler=handler)
             else:
-                register_handler(function)
+                self.handler(definition.handler, **options)(function)
                 self._schedules[name] = definition
             return function
 

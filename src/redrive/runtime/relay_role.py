@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from redrive.errors import RedriveError
 from redrive.ledger.maintenance.election import release_turn, try_acquire_turn
+from redrive.ledger.tables.schedule_definitions import definition_digest
 from redrive.process.threads import to_daemon_thread
 from redrive.queues.broker import TicketBroker
 from redrive.queues.relay import Relay
@@ -42,7 +43,7 @@ class RelayRole:
         self._broker = broker
         self.routes = sorted(worker_routes(app))
         self.pools = pool_routes(app)
-        schedules = sorted((schedule.name, str(schedule.timing)) for schedule in app.known_schedules.values())
+        schedules = sorted(map(definition_digest, app.known_schedules.values()))
         # Processes with the same broker, handlers, schedules, retention and use of alerts elect one relay between them.
         fingerprint = (
             broker.where,

@@ -320,9 +320,8 @@ def _host(
     async def discover_pools() -> bool:
         return not is_dormant() and await pools.discover(worker.wake)  # a dormant worker leaves this to the relay
 
-    return DutyHost(
-        roles, lambda: worker.number, worker.reap, worker.report, worker.tally.urgent, discover_pools, exits_when_idle
-    )
+    host = DutyHost(roles, lambda: worker.number, worker.reap, worker.report, worker.tally.urgent, discover_pools)
+    return replace(host, exits_when_idle=exits_when_idle, is_draining=lambda: worker.is_stopping)
 
 
 def _from_any_thread(*callbacks: Callable[[], object]) -> Callable[[], None]:

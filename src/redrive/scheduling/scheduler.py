@@ -3,7 +3,7 @@
 Any number of schedulers can share a ledger. The decision for a due time and its delivery are written in one
 transaction, under a lock on the schedule.
 
-During a deployment, workers may disagree about a schedule's timing. The newest live worker's definition wins, and
+During a deployment, workers may disagree about a schedule's definition. The newest live worker's definition wins, and
 workers with a different one ignore the schedule.
 """
 
@@ -12,14 +12,16 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Callable, Iterable, Sequence
-from functools import partial
+from functools import lru_cache, partial
 from typing import Final
 
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.schedule import DueDecision, Overlap, Schedule, decide_due_times, elapsed_due_times, starts_at
+from redrive.domain.units import MINUTE
 from redrive.errors import Conflict, InvalidInput, LedgerError, RedriveError
 from redrive.ledger.base import Ledger
-from redrive.ledger.tables import schedules
+from redrive.ledger.tables import schedule_definitions, schedules
+from redrive.ledger.tables.schedule_definitions import REFRESH_US, Declaration, definition_digest, list_declarations
 from redrive.ledger.tables.schedule_timing import read_timing
 from redrive.ledger.tables.schedules import ScheduleState
 from redrive.ledger.tx import Tx
@@ -46,7 +48,8 @@ class Scheduler:
     """Runs or skips the due times of an application's schedules.
 
     ``deliver`` builds the delivery for a due time. ``worker`` returns this worker's number. If the application has
-    enqueue middleware or scheduled events, ``prepare`` is used instead of ``deliver``.
+    enqueue middleware or scheduled events, ``prepare`` is used instead of ``deliver``. ``is_burst`` marks a worker that
+    exits when idle. A worker that ``is_draining`` no longer counts as using its definitions.
     """
 
     def __init__(
@@ -57,14 +60,18 @@ class Scheduler:
         worker: Callable[[], int],
         *,
         prepare: PrepareRuns | None = None,
+        is_burst: bool = False,
+        is_draining: Callable[[], bool] = lambda: False,
     ) -> None:
-        self._prepare = prepare
+        self._prepare, self._is_burst, self._is_draining = prepare, is_burst, is_draining
         self._rejected_until: dict[str, int] = {}
         self._ledger = ledger
         self._schedules = tuple(known)
+        self._digests = {schedule.name: definition_digest(schedule) for schedule in self._schedules}
         self._build_delivery = deliver
         self._worker_number = worker
         self._next_poll_at = 0
+        self._read_declarations = lru_cache(1)(lambda minute_and_owners: ledger.peek_sync(list_declarations))
 
     @property
     def is_due(self) -> bool:
@@ -86,7 +93,7 @@ class Scheduler:
         With a broker, another process (the relay) runs them. Without this record, the worker would look like a
         deployment from which they were removed.
         """
-        self.tick_now()  # first skip the due times of any period in which they really were removed
+        self.tick_now()
         names = [schedule.name for schedule in self._schedules]
         self._ledger.transact_sync(lambda tx, now: schedules.declare(tx, now, names), "maintenance")
 
@@ -99,17 +106,24 @@ class Scheduler:
             return False
         now = self._ledger.estimate()
         states = {state.name: state for state in self._ledger.peek_sync(lambda tx: schedules.list_schedules(tx, now))}
+        declarations = self._read_declarations((now // MINUTE, *(state.worker for state in states.values())))
         had_work, failures = False, list[Exception]()
         for schedule in self._schedules:
-            if now < self._rejected_until.get(schedule.name, 0):
-                continue
-            if self._has_work(schedule, states.get(schedule.name), now):
-                had_work = True
-                try:
+            state, declared = states.get(schedule.name), declarations[schedule.name]
+            applies = state is None or not self._is_overruled(schedule, state, declared)
+            fresh_digests = {entry.digest for entry in declared if now - entry.seen_at < REFRESH_US}
+            is_stale = self._digests[schedule.name] not in fresh_digests and not self._is_draining()
+            is_rejected = now < self._rejected_until.get(schedule.name, 0)
+            try:
+                if state is None or is_stale or (applies and self._should_take_over(state)):
+                    self._read_declarations.cache_clear()
+                    self._ledger.transact_sync(partial(self._register, schedule), "maintenance")
+                if applies and not is_rejected and self._has_work(schedule, state, now):
+                    had_work = True
                     while self._advance(schedule) and not stop.is_set():
                         pass
-                except Exception as exc:
-                    failures.append(exc)
+            except Exception as exc:
+                failures.append(exc)
         next_due_times = [
             states[definition.name].next_at
             for definition in self._schedules
@@ -144,14 +158,24 @@ class Scheduler:
             else:
                 _log.error("%s", message, exc_info=exc)
             self._rejected_until[schedule.name] = self._ledger.estimate() + REJECTED_RETRY_US
-            self._ledger.transact_sync(partial(self._take_over, schedule), "maintenance")
             return False
 
-    def _take_over(self, schedule: Schedule, tx: Tx, now: int) -> None:
-        """Become the owner of a schedule that cannot advance, which would otherwise look removed after a restart."""
-        state = schedules.lock(tx, now, schedule.name)
-        if state is not None and state.timing == str(schedule.timing) and self._should_take_over(state):
-            schedules.save_progress(tx, state._replace(handler=schedule.handler, worker=self._worker_number()))
+    def _register(self, schedule: Schedule, tx: Tx, now: int) -> None:
+        """Record this worker's definition, and take over the schedule unless a newer worker has it."""
+        name, timing, worker = schedule.name, str(schedule.timing), self._worker_number()
+        while (state := schedules.lock(tx, now, name)) is None:
+            schedules.insert_schedule(tx, now, name, timing, schedule.handler, worker, next(schedule.timing.after(now)))
+        declared = list_declarations(tx)[name]
+        is_overruled = self._is_overruled(schedule, state, declared)
+        owns = not is_overruled and (state.worker == worker or self._should_take_over(state))
+        label = f"{schedule.event_type or schedule.handler} ({timing})"
+        own = Declaration(self._digests[name], label, owner=worker if owns else 0)
+        schedule_definitions.declare(tx, now, name, own, worker, is_burst=self._is_burst)
+        if owns and state.timing == timing:  # otherwise, _switch_timing takes over
+            schedules.save_progress(tx, state._replace(handler=schedule.handler, worker=worker))
+        if is_overruled and state.live and all(entry.owner != state.worker for entry in declared):
+            other = Declaration("", f"{state.handler} ({state.timing})")  # releases up to 0.10.0 declare nothing
+            schedule_definitions.declare(tx, now, name, other, state.worker)
 
     def _process_prepared(
         self, schedule: Schedule, runs: list[ScheduledRun], insert: InsertRuns, tx: Tx, now: int
@@ -184,7 +208,7 @@ class Scheduler:
         Only then does it need a write transaction. Most polls do not.
         """
         if state is None or state.timing != str(schedule.timing):
-            return state is None or not self._is_overruled(state)
+            return True
         # A schedule is busy while its previous run is unfinished.
         can_start = not state.busy or schedule.overlap is Overlap.ALLOW
         if state.next_at <= now and (can_start or schedule.overlap is Overlap.SKIP or state.paused_at is not None):
@@ -195,34 +219,27 @@ class Scheduler:
         """Return whether this worker should take over the schedule from an older or stopped worker."""
         return state.worker < self._worker_number() or not state.live
 
-    def _is_overruled(self, state: ScheduleState) -> bool:
-        """Return whether the stored timing wins because a newer, recently seen (``counts``) worker defines it."""
-        return state.counts and state.worker > self._worker_number()
+    def _is_overruled(self, schedule: Schedule, state: ScheduleState, declared: Sequence[Declaration]) -> bool:
+        """Return whether a newer, recently seen (``counts``) worker has another definition of the schedule."""
+        digests = {entry.digest for entry in declared if entry.owner == state.worker}  # none up to release 0.10.0
+        is_same = self._digests[schedule.name] in digests if digests else state.handler == schedule.handler
+        is_newer = state.counts and state.worker > self._worker_number()
+        return is_newer and not (is_same and state.timing == str(schedule.timing))
 
     def _process_chunk(
         self, schedule: Schedule, tx: Tx, now: int, enqueue: Callable[[list[ScheduledRun]], Sequence[int]] | None = None
     ) -> bool:
         """Enqueue or skip one chunk of the schedule's elapsed due times, and return whether more may remain.
 
-        In the stored ``state``, due times up to ``decided_at`` are already processed, ``live`` means that the worker
-        that owns the schedule is running, and ``busy`` means that the previous run is unfinished.
+        In the stored ``state``, due times up to ``decided_at`` are already processed, and ``busy`` means that the
+        previous run is unfinished.
         """
         state = schedules.lock(tx, now, schedule.name)
-        if state is None:
-            first_due_at = next(schedule.timing.after(now))
-            schedules.insert_schedule(
-                tx, now, schedule.name, str(schedule.timing), schedule.handler, self._worker_number(), first_due_at
-            )
+        if state is None or self._is_overruled(schedule, state, list_declarations(tx)[schedule.name]):
             return False
         if state.timing != str(schedule.timing):
-            # The definition has changed. Use this worker's timing, unless a newer worker stored the other one.
-            return not self._is_overruled(state) and self._switch_timing(schedule, state, tx, now)
+            return self._switch_timing(schedule, state, tx, now)
         paused = state.paused_at is not None
-        if state.next_at <= now and not state.live:
-            removed_until = schedules.last_undeclared_at(tx, state, self._worker_number())
-            if removed_until is not None and removed_until > state.decided_at:
-                self._skip_removed_period(schedule, state, removed_until, tx, now)
-                return True
         due_times, has_more = elapsed_due_times(schedule.timing, state.decided_at, now, CHUNK_SIZE)
         decisions = decide_due_times(schedule, due_times, now, more=has_more, paused=paused, busy=state.busy)
         existing_runs = schedules.handled_due_times(tx, schedule.name, due_times)
@@ -240,23 +257,12 @@ class Scheduler:
         last_decided_at = decisions[-1][0] if decisions else state.decided_at
         state = state._replace(
             handler=schedule.handler,
-            worker=self._worker_number() if self._should_take_over(state) else state.worker,
             decided_at=last_decided_at,
             next_at=next(schedule.timing.after(last_decided_at)),
             run_seq=seqs[-1] if seqs else state.run_seq,
         )
         schedules.save_progress(tx, state)
         return has_more and bool(decisions)
-
-    @staticmethod
-    def _skip_removed_period(schedule: Schedule, state: ScheduleState, until: int, tx: Tx, now: int) -> None:
-        """Skip the due times from a period in which the application ran without this schedule."""
-        due_times, has_more = elapsed_due_times(schedule.timing, state.decided_at, until, CHUNK_SIZE)
-        schedules.record(tx, now, schedule.name, [(at, DueDecision.EDITED, None) for at in due_times])
-        last_decided_at = due_times[-1] if has_more else until
-        schedules.save_progress(
-            tx, state._replace(decided_at=last_decided_at, next_at=next(schedule.timing.after(last_decided_at)))
-        )
 
     def _startable_requests(self, schedule: Schedule, tx: Tx, *, busy: bool) -> list[int]:
         """Return the requested runs that can start now: all if overlap is allowed, otherwise at most one."""

@@ -34,6 +34,7 @@ from redrive.ledger.records import Record
 from redrive.ledger.statements import ALL_ROWS
 from redrive.ledger.tables import schedules
 from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.schedule_definitions import find_conflicts
 from redrive.ledger.tables.schedule_timing import read_timing
 from redrive.ledger.tables.schedules import Occurrence, ScheduleState
 from redrive.ledger.tx import Tx
@@ -78,13 +79,15 @@ class ScheduleView(Record):
     paused_why: str | None
     sweep_problem: str | None = None
     """For a schedule of sweeps, the reason why its policy's latest sweep is incomplete or cannot start."""
+    conflict: str | None = None
+    """In a list of schedules, the different definitions that workers have kept declaring under this name."""
 
     def trouble(self, now: int) -> str | None:
         """Describe the schedule's problem at time ``now``, or return None if it is healthy or paused."""
         if self.paused_at is not None:
             return None
-        if self.sweep_problem is not None:
-            return self.sweep_problem
+        if problem := self.conflict or self.sweep_problem:
+            return problem
         if self.running:
             return "late: the previous run is unfinished" if self.next_at < now - MAX_WAIT else None
         if self.next_at < now - MAX_START_DELAY:
@@ -121,6 +124,9 @@ class Schedules:
             views = {state.name: _schedule_view(tx, state) for state in schedules.list_schedules(tx, now)}
             for definition in self._definitions.values():
                 views.setdefault(definition.name, _schedule_view(tx, _initial_state(definition, now)))
+            for name, (_, conflict) in find_conflicts(tx, now).items():
+                if name in views:
+                    views[name] = replace(views[name], conflict=conflict)
             return [views[name] for name in sorted(views)]
 
         return [self._with_sweep(view) for view in self._ledger.read_sync(query)]
@@ -280,14 +286,7 @@ class Schedules:
         begin, end, timing = utc_us(since, "since"), utc_us(until, "until"), self.timing(name)
 
         def write(tx: Tx, now: int) -> int:
-            due_times, has_more = elapsed_due_times(timing, begin - 1, min(end - 1, now), MAX_DUE_TIMES)
-            if has_more:
-                raise InvalidInput(
-                    f"the range contains more than {MAX_DUE_TIMES:,} due times",
-                    param="until",
-                    hint="split the backfill into shorter ranges",
-                )
-            return self._request_runs(tx, now, name, due_times, reason, actor)
+            return self._request_runs(tx, now, name, backfill_times(timing, begin, end, now), reason, actor)
 
         return self._ledger.transact_sync(write)
 
@@ -384,18 +383,10 @@ class Schedules:
         return self._ledger.transact_sync(write)
 
     def _due_before_pause(self, tx: Tx, now: int, state: ScheduleState) -> Sequence[int]:
-        """Return the runs that were already overdue when the pause began, and that ``catch_up`` allows to run now.
-
-        Due times from a period in which the deployed application did not define this schedule are excluded.
-        """
+        """Return the runs that were already overdue when the pause began, and that ``catch_up`` allows to run now."""
         paused_at = state.paused_at or 0
-        removed_until = None if state.live else schedules.last_undeclared_at(tx, state)
         occurrences = reversed(schedules.history(tx, state.name, paused_at, DueDecision.PAUSED, ALL_ROWS))
-        due_times = [
-            occurrence.due_at
-            for occurrence in occurrences
-            if occurrence.decided_at >= paused_at and occurrence.due_at > (removed_until or 0)
-        ]
+        due_times = [occurrence.due_at for occurrence in occurrences if occurrence.decided_at >= paused_at]
         definition = self._definitions.get(state.name) or Schedule(state.name, read_timing(state.timing), state.handler)
         # The scheduler applies the overlap rule when it starts the runs.
         decisions = decide_due_times(replace(definition, overlap=Overlap.ALLOW), due_times, now)
@@ -442,6 +433,15 @@ class Schedules:
             state = _initial_state(self._definitions[name], now)
             schedules.insert_schedule(tx, now, name, state.timing, state.handler, 0, state.next_at)
         return state
+
+
+def backfill_times(timing: Timing, since: int, until: int, now: int) -> list[int]:
+    """Return the past due times in the range ``[since, until)``. Raises :class:`InvalidInput` if there are too many."""
+    due_times, has_more = elapsed_due_times(timing, since - 1, min(until - 1, now), MAX_DUE_TIMES)
+    if has_more:
+        hint = "split the backfill into shorter ranges"
+        raise InvalidInput(f"the range contains more than {MAX_DUE_TIMES:,} due times", param="until", hint=hint)
+    return due_times
 
 
 def _skip_paused_times(tx: Tx, now: int, state: ScheduleState) -> None:

@@ -340,8 +340,8 @@ class TenantSchedules:
 
         Args:
             name: The schedule's name.
-            at: The run's due time, timezone-aware and truncated to the second. Defaults to now. Each due time is
-                processed once, so a call with ``at`` is idempotent.
+            at: The run's due time, timezone-aware and truncated to the second. Defaults to now. It can be a time that
+                was skipped. Each due time runs once, so a call with ``at`` is idempotent.
             tenant: Tenant that owns the schedule. Defaults to the caller's only tenant, or ``default``.
             reason: Explanation for the audit log.
             actor: Name recorded in the audit log.
@@ -369,7 +369,7 @@ class TenantSchedules:
 
         def write(tx: Tx, now: int) -> OccurrenceView:
             locked = _resolve(tx, actor, tenant, name, lock=True)
-            if earlier := _find_occurrence(tx, locked, due_at):
+            if earlier := _find_run(tx, locked, due_at):
                 return earlier
             if (_audited(locked), locked.payload) != (_audited(row), row.payload):
                 raise Conflict(f"{name} has just been changed", param="name", hint="review it, and try again")
@@ -380,7 +380,7 @@ class TenantSchedules:
             tenant_schedules.update(tx, locked._replace(run_seq=seq))
             tenant_schedules.record(tx, now, [(locked, due_at, DueDecision.RUN, seq)])
             append_audit(tx, now, actor, "schedule.triggered", _target(locked), reason, tenant=locked.tenant)
-            return cast("OccurrenceView", _find_occurrence(tx, locked, due_at))
+            return cast("OccurrenceView", _find_run(tx, locked, due_at))
 
         with self._prepare([ScheduledRun(with_tenant_keys(schedule), due_at, due_at)]) as insert:
             return self._ledger.transact_sync(write, "enqueue")
@@ -485,10 +485,8 @@ def _resolve(tx: Tx, actor: str, tenant: str, name: str, *, lock: bool = False) 
     return row
 
 
-def _find_occurrence(tx: Tx, row: TenantScheduleRow, due_at: int) -> OccurrenceView | None:
-    latest = (
-        Occurrence(*columns) for columns in tenant_schedules.history(tx, row.tenant, row.name, due_at + 1, None, 1)
-    )
+def _find_run(tx: Tx, row: TenantScheduleRow, due_at: int) -> OccurrenceView | None:
+    latest = map(Occurrence._make, tenant_schedules.history(tx, row.tenant, row.name, due_at + 1, "run", 1))
     return next((_occurrence_view(row.name, occurrence) for occurrence in latest if occurrence.due_at == due_at), None)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import tomllib
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -13,12 +14,14 @@ from tests.support.cleanup_rig import AT, DUE, POLICY, SWEEP, Shop, run_worker
 from tests.support.cli_rig import ok, run
 from tests.support.console_rig import SAME_ORIGIN
 from tests.support.exposition import read
+from tests.support.swept_support import HOLDS, Swept
 
 from redrive import Redrive
 from redrive.api import Api
 from redrive.console import Console
 from redrive.domain.actor import Role
 from redrive.errors import Conflict
+from redrive.testing.clock import Clock
 
 CHILDREN = POLICY + 'children = [{ table = "line", column = "note_id" }]\n'
 LIMITED = CHILDREN + 'max_share = "60%"\n'
@@ -201,3 +204,29 @@ def test_confirm_accepts_yes(shop: Shop) -> None:
     shop.settings(LIMITED)
     run("sweep", "run", "notes", "--at", AT)
     assert not ok("sweep", "confirm", SWEEP, "--reason", "backlog", "--yes", "-o", "json").json["awaits_confirmation"]
+
+
+@pytest.mark.slow
+@pytest.mark.promise("schedule-catch-up")
+def test_sweep_that_catches_up_uses_its_due_time_and_the_current_policy_and_holds(swept: Swept) -> None:
+    swept.ledger = swept.url
+    swept.make()
+    notes = {1: "2023-01-01", 2: "2023-01-01", 3: "2025-01-01 06:00:00", 4: "2025-06-01"}
+    swept.do(*(f"INSERT INTO note VALUES ({note}, 'acme', '{at}')" for note, at in notes.items()))
+    clock = Clock(datetime(2026, 1, 1, 1, tzinfo=UTC))
+
+    def deploy(keep: str, *, has_schedule: bool) -> None:
+        policy = {"table": "note", "tenant": "tenant", "age": "at", "keep": keep, "holds": HOLDS}
+        schedules = tomllib.loads(SCHEDULE)["schedules"] if has_schedule else None
+        with Redrive(swept.ledger, cleanup={"notes": policy}, schedules=schedules, clock=clock) as app:
+            app.handler("ship")(lambda ctx, payload: None)
+            app.init()
+            app.sweeps.install()
+            app.run(burst=True)
+        clock.advance("4h")
+
+    for has_schedule in (True, False, False):
+        deploy("30d", has_schedule=has_schedule)
+    swept.do("INSERT INTO hold (id, tenant, note) VALUES (1, 'acme', 2)")
+    deploy("365d", has_schedule=True)
+    assert swept.notes() == [2, 3, 4]  # 2 is held, 3 expired after the due time, and 4 only under the old policy

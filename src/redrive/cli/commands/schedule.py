@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime
 from itertools import islice
 from typing import TYPE_CHECKING, Annotated
 
@@ -14,9 +15,10 @@ from redrive.cli.output import Cell, format_time, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_instant
 from redrive.domain.timing import Cron
-from redrive.errors import Forbidden, NotFound
+from redrive.domain.values import utc_us
+from redrive.errors import Conflict, Forbidden, NotFound
 from redrive.ledger.tables.schedule_timing import read_timing
-from redrive.scheduling.schedules import OccurrenceView, ScheduleView
+from redrive.scheduling.schedules import MAX_DUE_TIMES, OccurrenceView, ScheduleView, backfill_times
 from redrive.scheduling.tenant_schedules import TenantScheduleView
 
 if TYPE_CHECKING:
@@ -27,7 +29,8 @@ if TYPE_CHECKING:
 group = typer.Typer(help="Inspect, trigger or pause scheduled jobs.", no_args_is_help=True)
 Name = Annotated[str, typer.Argument(help="Schedule name", metavar="NAME")]
 Fail = Annotated[
-    bool, typer.Option("--fail", help="Exit with 5 if a schedule is late, failed, or has an incomplete sweep")
+    bool,
+    typer.Option("--fail", help="Exit with 5 if a schedule is late, failed, in conflict, or has an incomplete sweep"),
 ]
 Limit = Annotated[int, typer.Option("--limit", "-n", help="Maximum number of results", min=1, max=1000, metavar="N")]
 
@@ -157,12 +160,13 @@ def run(
     """Trigger one run of a schedule, even if it is paused.
 
     A worker starts the run within seconds, or after the previous run if runs may not overlap. With --at, the command is
-    idempotent, so an external scheduler can safely call it.
+    idempotent, so an external scheduler can safely call it. A tenant's schedule (--tenant) refuses a run that would
+    have to wait.
 
     Example: redrive schedule run report --at 2026-08-21T02:00Z
     """
     due_time = None if at is None else read_instant(at, "at")
-    occurrence = _schedules(session).run(name, due_time, reason=reason, actor=session.actor)
+    occurrence = _service_for(session, name).run(name, due_time, reason=reason, actor=session.actor)
     if not session.out.is_table:
         session.out.document(occurrence.as_dict())
     elif occurrence.delivery is None:
@@ -188,15 +192,37 @@ def backfill(
 ) -> int | None:
     """Run a schedule for the due times that it missed in a past period, oldest first.
 
+    A tenant's schedule (--tenant) stops with exit code 6 at a run that would have to wait. Repeat the command later.
+
     Example: redrive schedule backfill report --from 2026-08-01T00:00Z --to 2026-08-08T00:00Z
     """
     begin, end = read_instant(since, "from"), read_instant(until, "to")
-    run_count = _schedules(session).backfill(name, begin, end, reason=reason, actor=session.actor)
+    if (view := _find_tenant_schedule(session, name)) is None:
+        run_count = _schedules(session).backfill(name, begin, end, reason=reason, actor=session.actor)
+    else:
+        run_count = _backfill_tenant(session, view, begin, end, reason)
     if session.out.is_table:
         session.out.line(f"{plural(run_count, 'run')} of {name} requested")
     else:
         session.out.document({"schedule": name, "requested": run_count})
     return 0
+
+
+def _backfill_tenant(
+    session: CliSession, view: TenantScheduleView, since: datetime, until: datetime, reason: str | None
+) -> int:
+    """Enqueue the runs that a tenant's schedule missed, and return their number."""
+    schedules = session.backend().tenant_schedules
+    due_times = backfill_times(read_timing(view.timing), utc_us(since), utc_us(until), session.now())
+    runs = schedules.history(view.name, decision="run", limit=MAX_DUE_TIMES, before=until)
+    missed = sorted(set(due_times) - {run.due_at for run in runs})
+    for index, due_at in enumerate(missed):
+        try:
+            schedules.run(view.name, datetime.fromtimestamp(due_at / 1e6, UTC), reason=reason, actor=session.actor)
+        except Conflict as exc:
+            message = f"enqueued {index} of {plural(len(missed), 'missed run')}: {exc.message}"
+            raise Conflict(message, param="name", hint="repeat this command when that run has finished") from None
+    return len(missed)
 
 
 def pause(session: CliSession, name: Name, reason: Reason) -> int | None:
@@ -294,8 +320,8 @@ def _state_text(view: ScheduleView | TenantScheduleView, now: int) -> str:
 
 command(group, "list", settings=("tenant",))(list_)
 command(group, "next", settings=("tenant",))(next_)
-command(group, "run", settings=("actor",), changes=True)(run)
-command(group, "backfill", settings=("actor",), changes=True)(backfill)
+command(group, "run", settings=("actor", "tenant"), changes=True)(run)
+command(group, "backfill", settings=("actor", "tenant"), changes=True)(backfill)
 command(group, "pause", settings=("actor", "tenant"), changes=True)(pause)
 command(group, "resume", settings=("actor", "tenant"), changes=True)(resume)
 command(group, "remove", settings=("actor", "tenant"), changes=True)(remove)

@@ -25,6 +25,7 @@ from redrive.insight.health.wording import Wording, of_tenant, tenant_option
 from redrive.ledger.stats import schedule_progress
 from redrive.ledger.stats.schedule_progress import PreviousRun, ScheduleProgress
 from redrive.ledger.tables import schedules
+from redrive.ledger.tables.schedule_definitions import find_conflicts
 from redrive.ledger.tables.schedules import ScheduleState
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
@@ -56,6 +57,8 @@ class _MissedRun(NamedTuple):
 
 def find_overdue_schedules(tx: Tx, now: int, tenant: str | None) -> Iterator[tuple[Cause, str | None]]:
     """Yield the causes for the schedules of one tenant or of all, each with the run that it waits for, if any."""
+    if tenant is None:
+        yield from ((cause, None) for cause in _conflict_causes(tx, now))
     groups = defaultdict(list)
     for missed in _ScheduleJudge(tx, now).missed_runs(tenant):
         groups[missed.schedule.tenant is None, missed.schedule.handler, missed.reason, missed.severity].append(missed)
@@ -69,6 +72,16 @@ def find_overdue_schedules(tx: Tx, now: int, tenant: str | None) -> Iterator[tup
                 scope, detail = CauseScope("handler", handler, tenant), f"{reason.name} {severity}"
                 cause = cause._replace(scope=scope, describe=partial(_describe_group, members), detail=detail)
             yield cause, missed.previous_run.delivery if missed.previous_run else None
+
+
+def _conflict_causes(tx: Tx, now: int) -> Iterator[Cause]:
+    """Yield a cause for each unpaused schedule whose name stands for several definitions, of which only one runs."""
+    remedy = "give each application's schedule its own name, or stop the workers of the earlier deploy"
+    for name, (since_at, description) in find_conflicts(tx, now).items():
+        if any(state.paused_at is None for state in schedules.list_schedules(tx, now, name)):
+            describe = partial(Wording, f"schedule {name} has {description}", remedy, "redrive worker list")
+            scope = CauseScope("schedule", name)
+            yield Cause(BlockerCode.SCHEDULE_STUCK, INCIDENT, scope, since_at, describe, detail="conflict")
 
 
 class _ScheduleJudge:

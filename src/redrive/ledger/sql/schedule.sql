@@ -3,7 +3,7 @@
 -- name: schedule_list
 -- Schedules by name, as schedules.Standing.
 -- $1 heartbeat cutoff for live $2 heartbeat cutoff for counts $3 schedule name, or null for all
--- $4 partitions to examine, newest first
+-- $4 partitions to examine, newest first $5 cutoff for counts after a clean stop
 --
 -- A schedule is busy while its last run is unfinished or, if that run started a sweep, while any later
 -- partition is. Partitions are matched by destination and by handler, since other jobs can share the destination. A
@@ -13,7 +13,8 @@
 SELECT s.name, s.timing, s.handler, s.worker,
        EXISTS (SELECT 1 FROM {schema}.worker w
                WHERE w.worker = s.worker AND w.stopped_at IS NULL AND w.seen_at >= $1::bigint),
-       EXISTS (SELECT 1 FROM {schema}.worker w WHERE w.worker = s.worker AND w.seen_at >= $2::bigint),
+       EXISTS (SELECT 1 FROM {schema}.worker w WHERE w.worker = s.worker AND w.seen_at >= $2::bigint
+                 AND (w.stopped_at IS NULL OR w.stopped_at >= $5::bigint)),
        s.decided_at, s.next_at, s.run_seq,
        coalesce((SELECT d.disposition FROM {schema}.delivery_state d WHERE d.seq = s.run_seq) <= 1, false)
          OR EXISTS (SELECT 1 FROM {schema}.delivery r WHERE r.seq = s.run_seq AND r.destination <> '' AND EXISTS (
@@ -56,6 +57,10 @@ GROUP BY w.routes
 -- name: schedule_worker
 -- A worker's routes. $1 worker
 SELECT routes FROM {schema}.worker WHERE worker = $1::integer
+
+-- name: schedule_worker_started
+-- When a worker started, or null. $1 worker
+SELECT max(started_at) FROM {schema}.worker WHERE worker = $1::integer
 
 -- name: schedule_worked
 -- The latest heartbeat of any worker.

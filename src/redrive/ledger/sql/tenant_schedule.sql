@@ -83,10 +83,12 @@ SET revision = $2::bigint, run_seq = CASE WHEN decided_at <= $1::bigint THEN run
 DELETE FROM {schema}.tenant_occurrence WHERE decided_at > $1::bigint AND due_at > $1::bigint AND decision <> 'run'
 
 -- name: tenant_occurrence_insert
--- $1 tenant $2 schedule $3 due time $4 decision $5 now $6 delivery
-INSERT INTO {schema}.tenant_occurrence (tenant, schedule, due_at, decision, decided_at, seq)
+-- Only a run replaces a skipped time. $1 tenant $2 schedule $3 due time $4 decision $5 now $6 delivery
+INSERT INTO {schema}.tenant_occurrence AS o (tenant, schedule, due_at, decision, decided_at, seq)
 VALUES ($1::text, $2::text, $3::bigint, $4::text, $5::bigint, $6::bigint)
-ON CONFLICT (tenant, schedule, due_at) DO NOTHING
+ON CONFLICT (tenant, schedule, due_at) DO UPDATE
+SET decision = excluded.decision, decided_at = excluded.decided_at, seq = excluded.seq
+WHERE o.decision <> 'run' AND excluded.decision = 'run'
 
 -- name: tenant_occurrence_list
 -- A schedule's due times, latest first, as schedules.Occurrence.

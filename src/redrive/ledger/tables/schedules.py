@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from redrive.domain.handlers import CLEANUP, SWEEP, WEBHOOK
 from redrive.domain.ports import LIVE_US
-from redrive.domain.schedule import DueDecision
+from redrive.domain.schedule import MAX_START_DELAY, DueDecision
 from redrive.domain.units import HOUR
 from redrive.errors import InvalidInput
 from redrive.ledger.statements import ALL_ROWS, sql
@@ -25,11 +25,11 @@ class ScheduleState(NamedTuple):
     timing: str
     handler: str
     worker: int
-    """The newest worker that defines the schedule with this timing."""
+    """The newest worker that defines the schedule. Its definition applies."""
     live: bool
     """Whether ``worker`` is running."""
     counts: bool
-    """Whether ``worker`` was seen recently. This grace period lets other workers with the same timing take over."""
+    """Whether ``worker`` was seen recently. This grace period lets others with the same definition take over."""
     decided_at: int
     next_at: int
     """The first due time that the scheduler has not processed."""
@@ -61,7 +61,8 @@ def list_schedules(tx: Tx, now: int, name: str | None = None) -> list[ScheduleSt
 
     Workers poll the whole list, so there ``busy`` covers only a sweep's newest partitions until its next run is due.
     """
-    params = (now - LIVE_US, now - 2 * LIVE_US, name, _POLLED_PARTITIONS if name is None else ALL_ROWS)
+    partitions = _POLLED_PARTITIONS if name is None else ALL_ROWS
+    params = (now - LIVE_US, now - 2 * LIVE_US, name, partitions, now - MAX_START_DELAY // 2)
     states = [ScheduleState(*row) for row in tx.rows(sql("schedule_list"), params)]
     for index, state in enumerate(states if name is None else ()):
         if state.handler == SWEEP and state.live and not state.busy and (state.requested or state.next_at <= now):
