@@ -8,6 +8,7 @@ import time
 from types import SimpleNamespace
 
 import pytest
+import redis
 from tests.support.mechanism_rig import BROKERS, Fleet, new_queue, on_queue, rows, wipe
 from tests.support.services.brokers import RedisServer
 from tests.support.waiting import until, until_async
@@ -207,6 +208,34 @@ def test_workers_poll_during_a_broker_outage(fleet: Fleet, caplog: pytest.LogCap
                 fleet.enqueue("after", delay=0.3)
                 fleet.finish()
     assert [attempt.name for attempt in fleet.attempts] == ["during", "after"]
+
+
+@pytest.mark.slow
+@on_sqlite
+@without_broker
+@pytest.mark.parametrize("fault", ["stopped", "full"])
+def test_sending_tickets_recovers_only_when_the_broker_accepts_one(
+    fleet: Fleet, fault: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    def messages() -> list[str]:
+        return [record.levelname for record in caplog.records if record.getMessage().startswith("sending tickets")]
+
+    def run_job() -> None:
+        fleet.enqueue("job", delay=0.1)
+        fleet.finish()
+
+    caplog.set_level("INFO", "redrive.worker")
+    with RedisServer() as server, redis.Redis.from_url(server.url) as client:
+        fleet.mechanism = server.url
+        with fleet.running():
+            until(fleet.has_relay)
+            server.kill() if fault == "stopped" else client.config_set("maxmemory", 1)
+            until(lambda: run_job() or messages())
+            for _ in range(3):
+                run_job()
+            assert messages() == ["ERROR"]
+            server.start() if fault == "stopped" else client.config_set("maxmemory", 0)
+            until(lambda: run_job() or messages() == ["ERROR", "WARNING"])
 
 
 @pytest.mark.slow

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import math
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Final
 
 from redrive.domain.ports import TicketQueue
+from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.stats.startable import count_startable
 from redrive.queues.broker import MAX_DEPTH
@@ -22,6 +24,7 @@ LAG_S: Final = 60.0
 _MAX_COUNTING_FRACTION: Final = 0.05
 _MAX_TOP_UP_S: Final = 10.0
 _POLL_S: Final = 0.025
+_log = logging.getLogger("redrive.worker")
 
 
 class Relay:
@@ -64,6 +67,7 @@ class Relay:
         self._is_blocked = False
         """Whether limits prevented the whole backlog from starting at the last count."""
         self._lagging_depth = LaggingDepth()
+        self._is_failing = False
 
     def hint(self) -> None:
         """Poll the ledger for due work as soon as possible. Call this in the event loop's thread."""
@@ -122,9 +126,26 @@ class Relay:
         such delivery after a quiet period gets a ticket whatever the reported depth.
         """
         was_quiet = is_new and time.monotonic() - self._last_ticket_at >= TOP_UP_S
-        if (self._queue.depth_lags and was_quiet) or not await self._queue.depth():
-            await self._queue.send(1)
-            self._last_ticket_at = time.monotonic()
+        async with self._log_outage():
+            if (self._queue.depth_lags and was_quiet) or not await self._queue.depth():
+                await self._send(1)
+                self._last_ticket_at = time.monotonic()
+
+    async def _send(self, count: int) -> None:
+        await self._queue.send(count)
+        if self._is_failing:
+            self._is_failing = False
+            _log.warning("sending tickets recovered")
+
+    @contextlib.asynccontextmanager
+    async def _log_outage(self) -> AsyncIterator[None]:
+        """Log a broker's outage once. If :meth:`step` raised, its next idle run would be logged as a recovery."""
+        try:
+            yield
+        except RedriveError as error:
+            _log.log(logging.DEBUG if self._is_failing else logging.ERROR, "sending tickets failed: %s", error)
+            self._is_failing = True
+            await asyncio.sleep(_POLL_S)
 
     async def _top_up(self) -> None:
         """Count the backlog, and queue enough wake-up messages (tickets) for all the workers that it could occupy.
@@ -145,14 +166,15 @@ class Relay:
         if not count:
             self._lagging_depth = LaggingDepth()
             return
-        target_depth, depth = math.ceil(count / self._slots), await self._queue.depth()
-        missing = (
-            self._lagging_depth.missing(target_depth, depth, oldest, now)
-            if self._queue.depth_lags
-            else target_depth - depth
-        )
-        if missing > 0:
-            await self._queue.send(missing)
+        async with self._log_outage():
+            target_depth, depth = math.ceil(count / self._slots), await self._queue.depth()
+            missing = (
+                self._lagging_depth.missing(target_depth, depth, oldest, now)
+                if self._queue.depth_lags
+                else target_depth - depth
+            )
+            if missing > 0:
+                await self._send(missing)
 
 
 class LaggingDepth:
