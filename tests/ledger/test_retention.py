@@ -36,7 +36,7 @@ from tests.support.reads_support import (
 from tests.support.services import python
 from tests.support.waiting import DEADLINE_S, NEVER_S, until, until_async
 
-from redrive import Redrive
+from redrive import UNIQUE, Redrive
 from redrive.domain.delivery import AcceptResult
 from redrive.domain.identity import to_text
 from redrive.domain.policy import Policy
@@ -1086,3 +1086,16 @@ def test_republishing_a_purged_event_creates_no_work(ledger_harness: LedgerHarne
     assert (duplicate.decided, duplicate.deliveries) == (AcceptResult.DUPLICATE, ())
     assert ledger_harness.reserve() == []
     assert not asyncio.run(ledger_harness.ledger.outstanding([("webhook", 1)]))
+
+
+@pytest.mark.parametrize("key", [UNIQUE, "order"], ids=["keyless", "keyed"])
+def test_accepted_total_includes_deliveries_whose_tombstones_are_gone(ledger_harness: LedgerHarness, key: Any) -> None:
+    with Redrive(ledger_harness.url, environment="test", clock=ledger_harness.clock) as app:
+        app.handler("job")(lambda context, payload: None)
+        for tenant in "abc":
+            app.operations.cancel(app.enqueue("job", key=key, tenant=tenant).delivery_id, reason="test")
+        for _ in range(2):
+            ledger_harness.pass_time(500 * DAY)
+            purge(ledger_harness.ledger, RULES)
+        app.enqueue("job", key=key)
+        assert str(app.operations.status().accepted) == "4"

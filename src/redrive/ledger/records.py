@@ -476,7 +476,7 @@ class StatusView(Record):
     skew_us: int
     """How far ledger time is ahead of this host's clock."""
     accepted: Count
-    """Number of deliveries in the ledger, including purged deliveries that still have a tombstone."""
+    """Number of deliveries ever accepted, including those that retention or an erasure has deleted."""
     dispositions: dict[str, Count]
     due: Count
     """Number of waiting deliveries that are due and not held."""

@@ -1,14 +1,14 @@
 -- The counts that `redrive status` shows.
 
 -- name: status_ledger (postgres)
--- Ledger metadata, ledger time and a capped count of identity rows. $1 cap
+-- Ledger metadata, ledger time, a capped count of deliveries, and the number of deleted ones. $1 cap
 SELECT l.environment, l.created_at, {schema}.clock_us(), (SELECT max(version) FROM {schema}.schema_migration),
-       (SELECT count(*) FROM (SELECT 1 FROM {schema}.identity LIMIT $1::bigint) AS accepted)
+       (SELECT count(*) FROM (SELECT 1 FROM {schema}.delivery_state LIMIT $1::bigint) AS stored), (SELECT purged FROM {schema}.retention)
 FROM {schema}.ledger l
 
 -- name: status_ledger (sqlite)
 SELECT l.environment, l.created_at, c.now, (SELECT max(version) FROM schema_migration),
-       (SELECT count(*) FROM (SELECT 1 FROM identity LIMIT ?1))
+       (SELECT count(*) FROM (SELECT 1 FROM delivery_state LIMIT ?1)), (SELECT purged FROM retention)
 FROM ledger l CROSS JOIN clock c
 
 -- name: count_live (postgres)

@@ -87,7 +87,7 @@ def read(tx: Tx, estimate: int) -> Gauges:
     now = ledger_now(tx, estimate)
     prefer_index_scans(tx, sort=False)
     cap = COUNT_CAPS[tx.dialect]
-    environment, _, _, schema, _ = tx.rows(sql("status_ledger"), (0,))[0]
+    environment, _, _, schema, *_ = tx.rows(sql("status_ledger"), (0,))[0]
     dead_letters, oldest_dead_at = tx.rows(sql("metrics_letters"), (cap, ALL_ROWS))[0]
     active_pauses = pauses.list_active(tx, now)
     pauses_by_kind = dict.fromkeys((kind.label for kind in GateKind), 0)

@@ -37,7 +37,7 @@ def status(tx: Tx, now: int, host_now: int | None = None) -> StatusView:
     """
     tx = with_cached_reads(tx)
     prefer_index_scans(tx, sort=False)
-    environment, created_at, stored_now, schema, accepted = tx.rows(sql("status_ledger"), (COUNT_CAP + 1,))[0]
+    environment, created_at, stored_now, schema, stored, deleted = tx.rows(sql("status_ledger"), (COUNT_CAP + 1,))[0]
     now = max(now, stored_now) if tx.dialect == "sqlite" else stored_now
     host_time = host_now if host_now is not None else time.time_ns() // 1000
     leases, oldest_lease, expired = tx.rows(sql("leases"), (now,))[0]
@@ -52,7 +52,7 @@ def status(tx: Tx, now: int, host_now: int | None = None) -> StatusView:
         created_at=created_at,
         now_at=now,
         skew_us=stored_now - host_time if stored_now > host_time else 0,
-        accepted=_capped(accepted),
+        accepted=Count(min(stored, COUNT_CAP) + deleted, stored > COUNT_CAP),
         dispositions=dispositions,
         due=due,
         oldest_due_us=None if oldest_due is None else now - oldest_due,
