@@ -109,6 +109,20 @@ def test_mismatch_suggests_commands_that_preview_and_need_confirmation(choice, s
     assert run(*command, "--reason", "again", "--yes").code == 6
 
 
+@pytest.mark.parametrize("kind", ["bullmq", "redis-stream"])
+def test_adoption_names_the_configured_queues(kind, redis_url):
+    url, use = "sqlite:///redrive.db", "import = true" if kind == "bullmq" else 'consume = "work"\ndead = "dead"'
+    configure(url, "production")
+    ok("init")
+    configure(url, "staging")
+    with Path("redrive.toml").open("a") as file:
+        file.write(f'[queues.invoices]\nkind = "{kind}"\nurl = "{redis_url}"\n{use}\n')
+    command = ("ledger", "adopt", "--from", "production")
+    assert ok(*command, "-o", "json").json["queues"] == ["invoices"]
+    assert "invoices" in ok(*command).out
+    assert "invoices" in ok(*command, "--reason", "refresh", "--yes").out
+
+
 def test_every_mismatch_names_both_commands(url):
     with Redrive(url) as stale, Redrive(url, environment="production") as renamed:
         stale.init()

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from redrive.producer.producer import Producer
@@ -17,6 +18,8 @@ _log = logging.getLogger("redrive.ledger")
 
 class AdoptionMixin(Producer):
     """Adds :meth:`adopt_ledger` and :meth:`rename_environment` to an application that has ``cleanup_policies``."""
+
+    queues: Mapping[str, Any]
 
     @property
     def cleanup_policies(self) -> Any:
@@ -49,7 +52,7 @@ class AdoptionMixin(Producer):
                 ``from_environment``.
         """
         changer = self._environment_changer(from_environment, reason, progress, actor)
-        return changer.adopt(self.cleanup_policies.known, force=force)
+        return replace(changer.adopt(self.cleanup_policies.known, force=force), queues=tuple(sorted(self.queues)))
 
     def rename_environment(
         self,

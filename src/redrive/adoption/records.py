@@ -24,3 +24,5 @@ class EnvironmentChange(Record):
     """The active records by kind, such as ``deliveries``. An adoption stops them, and a rename keeps them."""
     swept_databases: tuple[str, ...] = ()
     """The databases in which an adoption stops sweeps and ``after_delete`` jobs."""
+    queues: tuple[str, ...] = ()
+    """The configured broker queues, which an adopted copy shares with the original unless their addresses differ."""

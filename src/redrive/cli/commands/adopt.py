@@ -113,6 +113,12 @@ def _print_change(output: Output, change: EnvironmentChange, *, keeps_work: bool
         output.table(["RECORDS", "COUNT", "ACTION"], rows, right=["COUNT"])
     if change.swept_databases:
         output.line(f"the sweeps and archives are in {', '.join(change.swept_databases)}")
+    if change.queues:
+        output.line(
+            f"warning: adoption does not change the configured queues: {', '.join(change.queues)}. Before you start a "
+            f"worker, check that none has the address that {change.previous_environment!r} uses, or this copy will "
+            "take its messages and dead letters, and send to its consumers"
+        )
     if change.state == "done":
         output.line(f"ledger {change.ledger} now belongs to environment {change.environment!r}", style="bold")
         return
