@@ -35,7 +35,7 @@ TASKS_PER_TURN, TURNS = 300, 80
 FAILURES = 100_000
 WARM_UP_TASKS = 20
 OUTAGE_BATCHES = 20
-REPORT_QUEUE = "redrive.celery.unsaved"
+REPORT_QUEUES = "redrive.celery.*unsaved"
 TIMEOUT_S = 600
 APPLICATION = """\
 import logging, os, pathlib, time
@@ -155,7 +155,7 @@ def fail_tasks(worker: CeleryWorker, failures: int) -> list[float]:
         messages = [template.replace(task_id, new_id).replace(delivery_tag, new_id) for new_id in new_ids]
         worker.client.lpush("celery", *messages)
         sent += len(messages)
-        worker.wait_until(lambda sent=sent: worker.client.llen(REPORT_QUEUE) >= sent)
+        worker.wait_until(lambda sent=sent: sum(map(worker.client.llen, worker.client.keys(REPORT_QUEUES))) >= sent)
         samples.append(worker.resident_mib())
     return samples
 
@@ -166,13 +166,13 @@ def measure_outage(context: Context) -> Figures:
     with PostgresServer.start() as postgres, start_worker(with_capture=True, ledger=postgres.url()) as worker:
         postgres.stop()
         samples = fail_tasks(worker, failures)
-        redis_bytes = worker.client.memory_usage(REPORT_QUEUE, samples=0)
+        redis_bytes = sum(worker.client.memory_usage(key, samples=0) for key in worker.client.keys(REPORT_QUEUES))
 
         def count_letters() -> int:
             return int(postgres.value("SELECT count(*) FROM redrive.dead_letter"))
 
         postgres.start_again()
-        worker.wait_until(lambda: count_letters() >= failures and not worker.client.llen(REPORT_QUEUE), interval_s=1)
+        worker.wait_until(lambda: count_letters() >= failures and not worker.client.keys(REPORT_QUEUES), interval_s=1)
         letters, tasks = count_letters(), postgres.value("SELECT count(DISTINCT key) FROM redrive.delivery")
     if not letters == tasks == failures:
         raise RunFailed(f"{failures} failures were stored as {letters} dead letters of {tasks} tasks")

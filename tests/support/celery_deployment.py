@@ -21,10 +21,11 @@ from tests.support.services.proxy import Proxy
 from tests.support.waiting import until
 
 from redrive import Redrive
+from redrive.contrib.celery.backup import BrokerBackup
 
 TIMEOUT_S = 90
 TASK_QUEUE = "celery"
-REPORT_QUEUE = "redrive.celery.unsaved"
+REPORT_QUEUE = BrokerBackup(Celery("billing", set_as_current=False), "celery", Redrive()).queue_name
 
 
 class CeleryRedis(RedisServer):

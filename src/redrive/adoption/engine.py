@@ -69,7 +69,7 @@ class EnvironmentChanger:
         return replace(report, state="done", migrations=migrations)
 
     def rename(self, *, force: bool) -> EnvironmentChange:
-        """Give the ledger the new environment, and change nothing else."""
+        """Give the ledger the new environment, and keep its work."""
         migrations = self._check_request()
         baseline = guards.wait_for_silence(self.url, self._where, self.clock, self.progress)
         if not force:
@@ -79,6 +79,7 @@ class EnvironmentChanger:
 
         def write(tx: Tx, now: int) -> None:
             self._set_environment(tx, baseline)
+            tx.run(sql("report_queues_rename"), self._names)
             append_audit(tx, now, self.actor, "ledger.renamed", "ledger", self.reason, *self._names)
 
         with closing(self._migrate_and_open(migrations)) as ledger:

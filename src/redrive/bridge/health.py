@@ -9,12 +9,12 @@ from collections.abc import Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Final
+from typing import Final, cast
 
 from redrive.bridge.adapters import open_broker
 from redrive.bridge.backpressure import backpressure, is_publishing_blocked
 from redrive.bridge.broker import BrokerError, Hazard, QueueDepth, QueueMissing, StartUndecided
-from redrive.bridge.letters.readers import open_reader
+from redrive.bridge.letters.readers import ReportReader, has_reports_queue, open_reader
 from redrive.bridge.settings import QueueSettings
 from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
@@ -72,7 +72,7 @@ class QueueStatus(Record):
 
 def statuses(ledger: Ledger, queues: Collection[QueueSettings]) -> list[QueueStatus]:
     """Query the brokers and the ledger. Blocks. A broker failure is a state, not an exception."""
-    probes, now = list(zip(queues, _probe_all(queues, _STATUS_TIMEOUT_S), strict=True)), ledger.estimate()
+    probes, now = list(zip(queues, _probe_all(queues, _STATUS_TIMEOUT_S, ledger), strict=True)), ledger.estimate()
     return ledger.read_sync(
         lambda tx: [
             _with_block(tx, now, _with_consumer(tx, now, queue, _with_import(tx, status))) for queue, status in probes
@@ -121,16 +121,18 @@ def _query_hazards(queue: QueueSettings) -> list[Hazard]:
         return thread.submit(run_coroutine, query()).result()
 
 
-def _probe_all(queues: Collection[QueueSettings], timeout_s: float = math.inf) -> list[QueueStatus]:
+def _probe_all(
+    queues: Collection[QueueSettings], timeout_s: float = math.inf, ledger: Ledger | None = None
+) -> list[QueueStatus]:
     """Query the brokers concurrently, in threads because the caller may be running an event loop."""
     with ThreadPoolExecutor(max(1, len(queues)), "redrive-queue-status") as threads:
-        return list(threads.map(lambda queue: _probe(queue, min(queue.timeout, timeout_s)), queues))
+        return list(threads.map(lambda queue: _probe(queue, min(queue.timeout, timeout_s), ledger), queues))
 
 
-def _probe(queue: QueueSettings, timeout_s: float) -> QueueStatus:
+def _probe(queue: QueueSettings, timeout_s: float, ledger: Ledger | None) -> QueueStatus:
     status = QueueStatus(queue.name, queue.kind, queue.consume)
     try:
-        depth = run_coroutine(_query_depth(replace(queue, timeout=timeout_s)))
+        depth = run_coroutine(_query_depth(replace(queue, timeout=timeout_s), ledger))
     except RedriveError as error:
         state = "missing" if isinstance(error, QueueMissing | StartUndecided) else "unavailable"
         advice = error.hint or f"check the broker and the settings in [queues.{queue.name}]"
@@ -151,8 +153,10 @@ def _probe(queue: QueueSettings, timeout_s: float) -> QueueStatus:
     return status
 
 
-async def _query_depth(queue: QueueSettings) -> QueueDepth:
+async def _query_depth(queue: QueueSettings, ledger: Ledger | None) -> QueueDepth:
     broker = open_broker(queue) if queue.reader is None else open_reader(queue)
+    if ledger is not None and has_reports_queue(queue):
+        ledger.read_sync(cast("ReportReader", broker).load)
     try:
         return await asyncio.wait_for(broker.depth(), queue.timeout)
     except TimeoutError:

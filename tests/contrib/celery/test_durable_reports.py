@@ -12,18 +12,20 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, aclosing
+from contextlib import ExitStack, aclosing, closing
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+import boto3
 import pytest
+import redis
 from celery import Celery
 from kombu import Queue
 from tests.compatibility import record
 from tests.support.cli_rig import ok, run
-from tests.support.services.brokers import RabbitServer
+from tests.support.services.brokers import RabbitServer, RedisServer
 from tests.support.waiting import until
 
 from redrive import Redrive
@@ -36,6 +38,7 @@ from redrive.contrib.celery.reports import TaskFailure, TaskRoute, TaskSuccess
 from redrive.domain.identity import from_text
 from redrive.domain.message import decode
 from redrive.errors import LedgerFull
+from redrive.ledger import opening
 from redrive.recovery.preview import Selection
 
 RABBITMQ, SQS = (pytest.param(name, marks=pytest.mark.full) for name in ("rabbitmq", "sqs"))
@@ -56,13 +59,41 @@ def lost_ids(caplog: pytest.LogCaptureFixture) -> list[str]:
 class Site:
     """A Celery application with capture. Its ledger is unavailable until ``app.init()``."""
 
-    def __init__(self, stack: ExitStack, folder: Path, broker: str, options: dict[str, Any]) -> None:
-        self.stack, self.name, self.skipped_us = stack, f"c{secrets.token_hex(4)}", 0
-        url = f"sqlite:///{folder}/redrive.db"
-        self.app = stack.enter_context(Redrive(url, clock=lambda: time.time_ns() // 1000 + self.skipped_us))
-        self.celery = Celery(broker=broker, broker_transport_options=options, set_as_current=False)
+    def __init__(self, stack: ExitStack, folder: Path, broker: str, options: dict[str, Any], **settings: Any) -> None:
+        self.stack, self.folder, self.skipped_us = stack, folder, 0
+        self.name = settings.pop("name", f"c{secrets.token_hex(4)}")
+        url, environment = settings.pop("url", f"sqlite:///{folder}/redrive.db"), settings.pop("environment", None)
+        self.app = stack.enter_context(
+            Redrive(
+                url, environment=environment or "development", clock=lambda: time.time_ns() // 1000 + self.skipped_us
+            )
+        )
+        self.celery = Celery(broker=broker, broker_transport_options=options, set_as_current=False, **settings)
         capture(self.celery, self.app, name=self.name, idempotent=True)
-        self.queue, self.backup = self.app.queues[self.name], BrokerBackup(self.celery, self.name)
+        self.queue = self.app.queues[self.name]
+        self.backup: BrokerBackup = self.queue.reader.keywords["backup"]
+
+    def beside(self, ledger: str = "other", **settings: Any) -> Site:
+        """Return another deployment that captures under the same name, on the same broker."""
+        broker = settings.pop("broker", self.celery.conf.broker_url)
+        options = {**self.celery.conf.broker_transport_options, **settings.pop("options", {})}
+        settings = {"name": self.name, "url": f"sqlite:///{self.folder}/{ledger}.db", **settings}
+        return Site(self.stack, self.folder, broker, options, **settings)
+
+    def start(self) -> Site:
+        """Create the ledger, and reach it as a Celery worker does when it starts."""
+        self.app.init()
+        asyncio.run(ReportImporter(self.app.ledger, self.queue).register())
+        return self
+
+    def fail(self, *task_ids: str, queue: str = "celery") -> None:
+        reports = self.new_writer()
+        for task_id in task_ids:
+            reports.add(replace(failure(task_id), route=TaskRoute(queue, "", queue), at=time.time_ns() // 1000))
+
+    def imported_ids(self) -> list[str]:
+        self.import_all()
+        return self.stored_ids()
 
     def new_writer(self) -> writer.ReportWriter:
         reports = writer.ReportWriter(self.app, self.queue, lambda task: "acme", self.backup)
@@ -316,6 +347,181 @@ def test_replayed_task_is_not_silent_while_another_importer_holds_its_result(
     assert site.app.plans.show(replay.id).delivered == 1
 
 
+own_ledger = pytest.mark.promise("celery-own-ledger")
+
+
+@own_ledger
+@pytest.mark.slow
+@every_broker
+@pytest.mark.parametrize("other", ["staging", "application", "twin", "copy"])
+def test_failure_reaches_only_the_ledger_that_captured_it(site: Site, other: str) -> None:
+    site.start()
+    if other == "copy":
+        opening.backup(site.app.url, "development", site.folder / "other.db")
+    settings = {"application": {"main": "blog"}, "twin": {}}.get(other, {"environment": "staging"})
+    neighbour = site.beside(**settings)
+    if other == "copy":
+        neighbour.app.adopt_ledger("development", reason="refresh")
+    neighbour.start()
+    site.fail("a", "b")
+    neighbour.fail("x")
+    site.fail("c")
+    assert neighbour.imported_ids() == ["x"]
+    assert site.imported_ids() == ["a", "b", "c"]
+    assert site.depths() == neighbour.depths() == (0, 0)
+
+
+@own_ledger
+@pytest.mark.parametrize("settings", [{"environment": "staging"}, {}], ids=["staging", "twin"])
+def test_failure_waits_for_a_ledger_that_was_down_when_its_worker_started(site: Site, settings: Any) -> None:
+    site.fail("a", queue="billing")
+    assert site.beside(**settings).start().imported_ids() == []
+    assert site.start().imported_ids() == ["a"]
+
+
+@own_ledger
+@pytest.mark.parametrize(
+    "change", ["rename", "default_queue", "mistyped_url", pytest.param("copy", marks=pytest.mark.postgres)]
+)
+def test_waiting_failure_follows_its_ledger_to_a_new_configuration(
+    site: Site, change: str, request: pytest.FixtureRequest
+) -> None:
+    if change == "mistyped_url":
+        site.beside("mistyped").fail("a")
+        changed = site.start()
+    else:
+        site.start().fail("a", queue="billing")
+    if change == "rename":
+        changed = site.beside("redrive", environment="production")
+        changed.app.rename_environment("development", reason="first release")
+    elif change == "default_queue":
+        changed = site.beside("redrive", task_default_queue="shop")
+    elif change == "copy":
+        changed = site.beside(url=request.getfixturevalue("database"))
+        ok("ledger", "copy", "--ledger", site.app.url, "--to", changed.app.url, "--reason", "growth")
+    changed.app.run(burst=True)
+    assert changed.stored_ids() == ["a"]
+
+
+def test_status_reports_unstorable_results_from_before_a_rename(site: Site) -> None:
+    with site.start().backup.connect() as transport:
+        transport.publish(site.backup.unstorable_queue_name, b"damaged")
+    renamed = site.beside("redrive", environment="production")
+    renamed.app.rename_environment("development", reason="first release")
+    assert [status.dead_messages for status in renamed.app.queue_status()] == [1]
+
+
+PREVIOUS_WORKER = """
+import json, sys, time
+from celery import Celery
+from redrive import Redrive
+from redrive.contrib.celery import backup, capture, letters, reports
+
+url, options, name, queues = json.loads(sys.argv[1])
+celery, app = Celery(broker=url, broker_transport_options=options), Redrive("sqlite:///unused.db")
+capture(celery, app, name=name)
+shared, now = backup.BrokerBackup(celery, name), time.time_ns() // 1000
+shared.restore(lambda result: print(result.key))
+with shared.open() as keep:
+    for queue in queues:
+        message = ({"task": "shop.charge", "id": queue}, {}, "application/json", b"[[7], {}, {}]", None)
+        evidence = (reports.TaskRoute(queue, "", queue), "KeyError", None, "", None, "shop", now, 10)
+        failure = reports.TaskFailure("shop.charge", queue, *message, *evidence)
+        keep(letters.to_dead_letter(failure, app.queues[name], None))
+"""
+
+
+@own_ledger
+@pytest.mark.slow
+@pytest.mark.critical
+@every_broker
+def test_release_0_10_0_takes_no_new_report_and_its_own_reach_the_ledger_of_their_queue(site: Site) -> None:
+    record.extract(record.commits()["0.10.0"], site.folder)
+    staging, settings = site.beside(environment="staging", task_default_queue="staging").start(), site.celery.conf
+    site.start().fail("new")
+    arguments = [settings.broker_url, settings.broker_transport_options, site.name, ["celery", "retired", "staging"]]
+    command = [sys.executable, "-c", PREVIOUS_WORKER, json.dumps(arguments)]
+    assert subprocess.check_output(command, cwd=site.folder / "src", timeout=120) == b""
+    staging.app.run(burst=True)
+    assert staging.stored_ids() == ["staging"]
+    assert site.imported_ids() == ["celery", "new"]
+    site.skipped_us = reader.UNCLAIMED_US
+    assert site.imported_ids() == ["celery", "new", "retired"]
+
+
+@own_ledger
+@pytest.mark.slow
+def test_replay_gets_an_earlier_releases_success_and_foreign_reports_do_not_hide_a_silent_task(site: Site) -> None:
+    staging = site.beside(environment="staging").start()
+    site.start().fail("succeeds", "silent")
+    site.app.run(burst=True)
+    letters = {letter.key: from_text("dlv", letter.delivery) for letter in site.app.operations.dead_letters().items}
+    replay = site.app.plans.create(Selection(), reason="fixed", start=True, attended=True)
+    site.app.run(burst=True)
+    with site.celery.connection_for_write() as connection:
+        connection.default_channel.queue_purge("celery")
+    success = TaskSuccess("shop.charge", "succeeds", letters["succeeds"], at=time.time_ns() // 1000)
+    with site.backup.connect() as transport:
+        transport.publish(f"redrive.{site.name}.unsaved", encode_result(success))
+        transport.publish(f"redrive.{site.name}.unsaved", encode_result(success, {"queue": "other"}))
+    staging.import_all()
+    site.skipped_us = 7200 * 10**6
+    until(lambda: site.app.run(burst=True) and site.stored_ids() == ["silent"])
+    assert site.app.plans.show(replay.id).delivered == 1
+
+
+@own_ledger
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["redis", RABBITMQ, SQS])
+def test_broker_that_allows_only_the_shared_queues_still_keeps_failures_apart(
+    kind: str, tmp_path: Path, request: pytest.FixtureRequest
+) -> None:
+    name, options = f"c{secrets.token_hex(4)}", {}
+    with ExitStack() as stack:
+        if kind == "redis":
+            url = stack.enter_context(RedisServer()).url
+            with redis.Redis.from_url(url) as client:
+                keys = (f"~redrive.{name}.un*", "~_kombu*", "~unacked*")
+                client.execute_command("ACL", "SETUSER", "default", "resetkeys", *keys)
+        elif kind == "rabbitmq":
+            server, allowed = stack.enter_context(RabbitServer()), rf"^(redrive\.{name}\.un\w+|amq\.default)$"
+            server.control("set_permissions", "guest", allowed, allowed, allowed)
+            url = server.url
+        else:
+            client = stack.enter_context(closing(boto3.client("sqs", endpoint_url=request.getfixturevalue("sqs_url"))))
+            names = (f"redrive-{name}-unsaved", f"redrive-{name}-unstorable")
+            queues = {queue: {"url": client.create_queue(QueueName=queue)["QueueUrl"]} for queue in names}
+            options = {"region": "us-east-1", "is_secure": False, "predefined_queues": queues}
+            url = request.getfixturevalue("sqs_url").replace("http", "sqs")
+        site = Site(stack, tmp_path, url, options, name=name)
+        staging = site.beside(environment="staging").start()
+        site.fail("a")  # only the broker can keep it
+        staging.fail("x")
+        staging.app.run(burst=True)
+        assert staging.stored_ids() == ["x"]
+        assert site.start().imported_ids() == ["a"]
+        assert [status.state for status in site.app.queue_status()] == ["ok"]
+
+
+@own_ledger
+@pytest.mark.parametrize("site", [SQS], indirect=True)
+@pytest.mark.parametrize(("name_length", "prefix_length"), [(60, 0), (9, 50)])
+def test_longest_names_that_sqs_allows_keep_their_backup(site: Site, name_length: int, prefix_length: int) -> None:
+    site = site.beside(name=site.name.ljust(name_length, "x"), options={"queue_name_prefix": "p" * prefix_length})
+    site.fail("a")
+    assert site.start().imported_ids() == ["a"]
+
+
+@pytest.mark.parametrize("site", [RABBITMQ], indirect=True)
+def test_queue_is_a_quorum_queue_if_the_shared_one_is(site: Site) -> None:
+    with site.celery.connection_for_write() as connection:
+        channel, quorum = connection.default_channel, {"x-queue-type": "quorum"}
+        Queue(f"redrive.{site.name}.unsaved", queue_arguments=quorum).declare(channel=channel)
+        site.fail("a")
+        Queue(site.backup.queue_name, queue_arguments=quorum).declare(channel=channel)  # refused for another type
+    until(lambda: site.depths() == (1, 0))
+
+
 RELEASED_WORKER = """
 import json, sys
 from celery import Celery
@@ -341,6 +547,7 @@ with queue.open() as keep:
 @pytest.mark.slow
 def test_release_0_6_0_decodes_new_reports_and_its_own_are_replayed(site: Site, tmp_path: Path) -> None:
     record.extract(record.commits()["0.6.0"], tmp_path)
+    site.backup = BrokerBackup(site.celery, site.name)  # the shared queue
     reports, settings = site.new_writer(), site.celery.conf
     settings.broker_transport_options.pop("global_keyprefix", None)  # with it, 0.6.0 never finds the queue
     reports.add(failure("failed", {"$bytes": "!"}))

@@ -61,9 +61,11 @@ class _CapturedTasks(Duty):
 
     async def _run(self, final: bool) -> DutyResult:
         drained_at, importer = self._ledger.estimate(), self._importer
-        if importer is not None and await importer.reader.has_reports():
-            has_received = await importer.read_batch() is None
-            return DutyResult(has_received, again_s=0.0 if has_received else importer.reader.poll_interval_s)
+        if importer is not None:
+            await self._ledger.read(importer.reader.load)
+            if await importer.reader.has_reports():
+                has_received = await importer.read_batch() is None
+                return DutyResult(has_received, again_s=0.0 if has_received else importer.reader.poll_interval_s)
         if silent_seqs := set(await self._watch.review(drained_at)):
             await in_thread(partial(reopen_silent_tasks, self._ledger, self._queue, seqs=silent_seqs))()
         return IDLE if importer is None else DutyResult(again_s=importer.reader.poll_interval_s)

@@ -39,8 +39,20 @@ class ReportReader(Broker, Protocol):
 
     poll_interval_s: float
 
+    def load(self, tx: Tx) -> None:
+        """Read the ledger's identity and the names of its queues."""
+        ...
+
     async def has_reports(self) -> bool:
-        """Return whether any report is waiting, or held by another reader."""
+        """Return whether any report is waiting, or held by another reader. False also ends a pass over foreign ones."""
+        ...
+
+    def is_foreign(self, tx: Tx, now: int, received: ReceivedMessage) -> bool:
+        """Return whether a report of the current batch belongs to another ledger."""
+        ...
+
+    async def pass_over(self, batch: Sequence[ReceivedMessage]) -> list[ReceivedMessage]:
+        """Copy foreign reports to the end of their queue, and return those that may now be acknowledged."""
         ...
 
     async def set_aside(self, received: ReceivedMessage, error: Exception) -> bool:

@@ -15,6 +15,7 @@ from redrive.errors import Conflict, LedgerBusy, LedgerFull, LedgerReadOnly, Led
 from redrive.ledger.base import Ledger
 from redrive.ledger.features import FIRST_USE_HINT
 from redrive.ledger.tables.foreign_letters import CAPTURED
+from redrive.ledger.tx import Tx
 
 
 def open_importer(ledger: Ledger, source: DeadLetterSource, actor: str) -> Importer:
@@ -36,6 +37,7 @@ class ReportImporter(Importer):
 
     async def depth(self) -> int:
         """Count the waiting reports and those that were set aside."""
+        await self._ledger.read(self.reader.load)
         depth = await self.reader.depth()
         return (depth.ready or 0) + (depth.dead or 0)
 
@@ -45,6 +47,7 @@ class ReportImporter(Importer):
 
     async def run(self, progress: Callable[[int], None] = lambda count: None, *, limit: int | None = None) -> None:
         """Retry the reports that were set aside, and import the others. Raises :class:`Conflict` if any stay aside."""
+        await self._ledger.read(self.reader.load)
         depth = await self.reader.depth()
         for is_retry, remaining in ((True, depth.dead or 0), (False, depth.ready or 0)):
             while remaining > 0:
@@ -73,11 +76,23 @@ class ReportImporter(Importer):
         batch = await self.reader.receive(size, 0.0, dead=is_retry)
         finished: list[ReceivedMessage] = []
         try:
-            if batch:
-                await self._store_or_set_aside(batch, finished)
+            own, foreign = await self._ledger.read(partial(self._split, batch=batch)) if batch else ([], [])
+            if own:
+                await self._store_or_set_aside(own, finished)
+            if foreign:
+                finished += await self.reader.pass_over(foreign)
         finally:
             await self.reader.ack(finished)
         return len(finished)
+
+    def _split(self, tx: Tx, batch: Sequence[ReceivedMessage]) -> tuple[list[ReceivedMessage], list[ReceivedMessage]]:
+        """Separate this ledger's reports from the others."""
+        self.reader.load(tx)
+        own: list[ReceivedMessage] = []
+        foreign: list[ReceivedMessage] = []
+        for received in batch:
+            (foreign if self.reader.is_foreign(tx, self._ledger.estimate(), received) else own).append(received)
+        return own, foreign
 
     async def _store_or_set_aside(self, batch: Sequence[ReceivedMessage], finished: list[ReceivedMessage]) -> None:
         """Store reports, halving the batch to isolate invalid ones. Add those that may be deleted to ``finished``."""

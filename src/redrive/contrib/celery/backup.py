@@ -3,33 +3,72 @@
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import json
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterator
 from dataclasses import asdict, fields
-from typing import Any
+from typing import TYPE_CHECKING, Any, Final
 
 from redrive.bridge.letters.evidence import ConsumerFailure
 from redrive.bridge.letters.formats import BrokerDeadLetter
 from redrive.contrib.celery import transports
 from redrive.contrib.celery.reports import TaskSuccess
 from redrive.domain.outcome import Category
+from redrive.ledger import opening
+from redrive.process import fork
+
+if TYPE_CHECKING:
+    from redrive.app import Redrive
 
 TaskResult = BrokerDeadLetter | TaskSuccess
+SHARED: Final = ""
 
 
 class BrokerBackup:
-    """The queue ``redrive.NAME.unsaved``, and ``redrive.NAME.unstorable`` for the results that the ledger refuses."""
+    """The queue ``redrive.NAME.ID.unsaved``, and ``redrive.NAME.ID.unstorable`` for results that the ledger refuses.
 
-    def __init__(self, celery_app: Any, name: str) -> None:
-        self._celery_app = celery_app
-        self.queue_name = f"redrive.{name}.unsaved"
-        self.unstorable_queue_name = f"redrive.{name}.unstorable"
+    All ledgers share the queues without an ID. Releases up to 0.10.0 use those, as does a worker whose broker refuses
+    the others. A name must be known while the ledger is down, so it cannot be unique, and each result names its owner.
+    """
+
+    def __init__(self, celery_app: Any, name: str, app: Redrive | None = None) -> None:
+        self._celery_app, self._name, self._app = celery_app, name, app
+        self.ledger_id: int | None = None
+        """The ledger's creation time, once this process has read it."""
+
+    @property
+    def queue_id(self) -> str:
+        """The ID of this application's queues. It omits the ledger's URL, which a deploy can get wrong."""
+        parts = (self._name, self._celery_app.main, self._celery_app.conf.task_default_queue)
+        return _hash(self._app.environment, *parts) if self._app else SHARED
+
+    @property
+    def location(self) -> str:
+        """A hash of the ledger's URL without the password."""
+        url = self._app.place if self._app else ""
+        with fork.FORK_LOCK:  # a fork must not interrupt an import
+            return _hash(opening.redact_url(url))
+
+    @property
+    def queue_name(self) -> str:
+        """The queue in which this application's results wait."""
+        return self.name_of(self.queue_id)
+
+    @property
+    def unstorable_queue_name(self) -> str:
+        """The queue of the results that were set aside."""
+        return self.name_of(self.queue_id, is_unstorable=True)
+
+    def name_of(self, queue_id: str, *, is_unstorable: bool = False) -> str:
+        """Return a queue's name. With an ID, it has at most 56 characters, because SQS allows 80 with a prefix."""
+        stem = self._name if queue_id == SHARED else f"{self._name[:24]}.{queue_id}"
+        return f"redrive.{stem}.{'unstorable' if is_unstorable else 'unsaved'}"
 
     @contextlib.contextmanager
     def connect(self) -> Iterator[transports.ReportTransport]:
         """Yield a connection to the broker."""
-        transport, is_broken = transports.connect(self._celery_app), True
+        transport, is_broken = transports.connect(self._celery_app, self.name_of(SHARED)), True
         try:
             yield transport
             is_broken = False
@@ -40,7 +79,10 @@ class BrokerBackup:
     def open(self) -> Iterator[Callable[[TaskResult], None]]:
         """Connect, and yield a function that adds one result. Raises an exception if the broker cannot keep results."""
         with self.connect() as transport:
-            yield lambda result: transport.publish(self.queue_name, encode_result(result))
+            queue, owner = self.queue_name, {"queue": self.queue_id, "location": self.location}
+            if transport.probe(queue, transport.declare) is None:
+                queue = self.name_of(SHARED)
+            yield lambda result: transport.publish(queue, encode_result(result, {**owner, "ledger": self.ledger_id}))
 
     def restore(self, store: Callable[[TaskResult], None]) -> None:
         """Pass each waiting result to ``store``, and then delete it. After an exception, the result stays queued."""
@@ -50,9 +92,14 @@ class BrokerBackup:
                 transport.settle(self.queue_name, batch)
 
 
-def encode_result(result: TaskResult) -> bytes:
+def _hash(*parts: object) -> str:
+    return hashlib.sha256(repr(parts).encode()).hexdigest()[:12]
+
+
+def encode_result(result: TaskResult, owner: dict[str, Any] | None = None) -> bytes:
     """Encode a result. Only add fields to this format, because 0.6.0 deletes the messages that it cannot decode."""
     document = {"success": result._asdict()} if isinstance(result, TaskSuccess) else {"failure": asdict(result)}
+    document["owner"] = owner or {}
     return json.dumps(document, default=lambda value: {"$bytes": b64encode(value).decode()}).encode()
 
 

@@ -57,6 +57,7 @@ def capture(
         raise InvalidInput("watch must be greater than 0", param="watch")
     if check_slug(name, "name", max_length=80) in app.queues and app.queues[name].kind != _KIND:
         raise InvalidInput(f"the application already has a queue {name!r}", param="name", hint="pass another name")
+    backup = BrokerBackup(celery_app, name, app)
     queue = QueueSettings(
         name,
         _KIND,
@@ -66,11 +67,11 @@ def capture(
         watch=watch_us / 1e6,
         store_error_message=store_error_message,
         adapter=partial(CeleryAdapter, celery_app),
-        reader=partial(CeleryReportReader, celery_app),
+        reader=partial(CeleryReportReader, celery_app, backup=backup),
         find_tenants=partial(find_tenants, tenant),
     )
     app.add_queues({name: queue})
-    _connect_signals(celery_app, ReportWriter(app, queue, tenant, BrokerBackup(celery_app, name)))
+    _connect_signals(celery_app, ReportWriter(app, queue, tenant, backup))
 
 
 def _check_types(celery_app: object, app: object, tenant: object) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import logging
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -12,72 +13,135 @@ from typing import Any, Final, TypeVar
 from redrive.bridge.broker import BrokerError, QueueDepth, ReceivedMessage
 from redrive.bridge.settings import QueueSettings
 from redrive.contrib.celery.adapter import CeleryAdapter
-from redrive.contrib.celery.backup import BrokerBackup, decode_result
+from redrive.contrib.celery.backup import SHARED, BrokerBackup, decode_result
 from redrive.contrib.celery.letters import store_results
+from redrive.contrib.celery.reports import TaskSuccess
 from redrive.contrib.celery.transports import ReportTransport, connect
-from redrive.domain.message import QueueMessage
+from redrive.domain.message import QueueMessage, decode
 from redrive.domain.outcome import Category
+from redrive.domain.units import DAY
 from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
+from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 from redrive.process.threads import to_daemon_thread
 
 T = TypeVar("T")
 _log = logging.getLogger("redrive.celery")
 _TIMEOUT_S: Final = 30.0
+UNCLAIMED_US: Final = DAY
+"""Age from which any ledger takes a result that names none, because no application seems to recognise it."""
 
 
 class CeleryReportReader(CeleryAdapter):
     """Implements :class:`~redrive.bridge.letters.readers.ReportReader`."""
 
-    def __init__(self, celery_app: Any, settings: QueueSettings) -> None:
+    def __init__(self, celery_app: Any, settings: QueueSettings, backup: BrokerBackup | None = None) -> None:
         super().__init__(celery_app, settings)
-        backup = BrokerBackup(celery_app, settings.name)
-        self._unsaved, self._unstorable = backup.queue_name, backup.unstorable_queue_name
-        self._batch_queue = self._unsaved
+        self._backup = backup or BrokerBackup(celery_app, settings.name)
+        self._recorded_ids: list[str] = []
+        """The IDs of the ledger's queues, including those from before a change of the environment or configuration."""
+        self._batch_id = self._batch_queue = SHARED
+        self._returned = Counter[str]()
+        """For each queue, the number of reports that this pass has moved to its end, and so does not read again."""
+        self._has_warned = False
         self._transport: ReportTransport | None = None
         self.poll_interval_s = ReportTransport.poll_interval_s
 
+    def load(self, tx: Tx) -> None:
+        self._recorded_ids = [queue_id for (queue_id,) in tx.rows(sql("report_queues"), (self._settings.name,))]
+        self._backup.ledger_id = tx.rows(sql("status_ledger"), (0,))[0][1]
+
+    def _queues(self, *, dead: bool = False) -> dict[str, str]:
+        """Return the ID of each queue to read, by name."""
+        queue_ids = (self._backup.queue_id, *self._recorded_ids, SHARED)
+        return {self._backup.name_of(queue_id, is_unstorable=dead): queue_id for queue_id in queue_ids}
+
     async def depth(self) -> QueueDepth:
-        return await self._call(
-            lambda transport: QueueDepth(ready=transport.depth(self._unsaved), dead=transport.depth(self._unstorable))
-        )
+        def count(transport: ReportTransport, dead: bool) -> int:
+            return sum(transport.probe(queue) or 0 for queue in self._queues(dead=dead))
+
+        return await self._call(lambda transport: QueueDepth(count(transport, False), count(transport, True)))
 
     async def has_reports(self) -> bool:
         def poll(transport: ReportTransport) -> bool:
-            transport.prepare_polling(self._unsaved)
-            return transport.depth(self._unsaved) > 0
+            prepare = transport.prepare_polling
+            return any((transport.probe(queue, prepare) or 0) > self._returned[queue] for queue in self._queues())
 
-        return await self._call(poll)
+        if not (has_reports := await self._call(poll)):
+            self._returned.clear()
+        return has_reports
 
     async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[ReceivedMessage]:
-        self._batch_queue = self._unstorable if dead else self._unsaved
-        return await self._call(
-            lambda transport: [
-                ReceivedMessage(QueueMessage(transport.body(message)), id=None, receipt=message)
-                for message in transport.receive(self._batch_queue, limit)
-            ]
-        )
+        def read(transport: ReportTransport) -> list[ReceivedMessage]:
+            for queue, queue_id in self._queues(dead=dead).items():
+                if (unread := (transport.probe(queue) or 0) - self._returned[queue]) > 0:
+                    self._batch_id, self._batch_queue = queue_id, queue
+                    if batch := transport.receive(queue, min(limit, unread) if self._returned[queue] else limit):
+                        return [ReceivedMessage(QueueMessage(transport.body(raw)), None, receipt=raw) for raw in batch]
+                    transport.settle(queue, [])
+            return []
+
+        return await self._call(read)
+
+    def is_foreign(self, tx: Tx, now: int, received: ReceivedMessage) -> bool:
+        backup = self._backup
+        try:
+            owner, result = json.loads(received.message.body).get("owner"), decode_result(received.message.body)
+            if owner and self._batch_id == SHARED and owner["queue"] not in (backup.queue_id, *self._recorded_ids):
+                return True
+            if owner and owner["ledger"] is not None:
+                return bool(owner["ledger"] != backup.ledger_id)
+            # Its worker had not reached the ledger yet, or runs an earlier release.
+            if owner and owner["location"] == backup.location:
+                return False
+            if not isinstance(result, TaskSuccess):
+                queue = self.queue_of(decode(result.payload))
+                is_unknown = bool(queue) and queue not in self._celery_app.amqp.queues
+                return is_unknown and (result.failure.at or 0) > now - UNCLAIMED_US
+        except (ValueError, TypeError, LookupError, AttributeError, RecursionError):  # storing it sets it aside
+            return False
+        is_unknown = bool(result.delivery_id) and not tx.rows(sql("foreign_parent_by_id"), (result.delivery_id,))
+        return is_unknown and (result.at or 0) > now - UNCLAIMED_US
+
+    async def pass_over(self, batch: Sequence[ReceivedMessage]) -> list[ReceivedMessage]:
+        if not self._has_warned:
+            self._has_warned = True
+            _log.warning("leaving task results of other ledgers or unknown Celery queues in %s", self._batch_queue)
+        return await self._copy(self._batch_queue, batch)
 
     def store(self, tx: Tx, now: int, ledger: Ledger, batch: Sequence[ReceivedMessage]) -> Counter[str]:
         results = [decode_result(received.message.body) for received in batch]
-        return store_results(tx, now, ledger, self._settings, results)
+        counts = store_results(tx, now, ledger, self._settings, results)
+        if not batch:
+            tx.run(sql("report_queue_save"), (self._settings.name, self._backup.queue_id, now))
+            self.load(tx)
+        return counts
+
+    async def _copy(self, queue: str, batch: Sequence[ReceivedMessage]) -> list[ReceivedMessage]:
+        """Publish reports to the end of a queue, and return those that the broker accepted."""
+        copied = []
+
+        def copy(transport: ReportTransport) -> None:
+            try:
+                for received in batch:
+                    transport.publish(queue, received.message.body)
+                    copied.append(received)
+            except Exception as refusal:  # the connection must stay open to acknowledge the other reports
+                _log.error("the broker's queue %s refused a task result: %s", queue, type(refusal).__name__)
+
+        self._returned[queue] += len(batch)
+        await self._call(copy)
+        return copied
 
     async def set_aside(self, received: ReceivedMessage, error: Exception) -> bool:
-        def copy(transport: ReportTransport) -> bool:
-            try:
-                transport.publish(self._unstorable, received.message.body)
-            except Exception as refusal:  # the connection must stay open to acknowledge the other reports
-                _log.error("the broker's queue %s refused a task result: %s", self._unstorable, type(refusal).__name__)
-                return False
-            return True
-
-        is_copied = await self._call(copy)
+        unstorable = self._backup.name_of(self._batch_id, is_unstorable=True)
+        is_copied = bool(await self._copy(unstorable, [received]))
         _log.error(
             "a Celery task's result cannot be stored (%s), and stays in the broker's queue %s; "
             "fix the cause, then run: redrive dead import %s",
             error.message if isinstance(error, RedriveError) else type(error).__name__,
-            self._unstorable if is_copied else self._batch_queue,
+            unstorable if is_copied else self._batch_queue,
             self._settings.name,
         )
         return is_copied
@@ -99,7 +163,7 @@ class CeleryReportReader(CeleryAdapter):
         is_abandoned = False
 
         def call() -> tuple[ReportTransport, T]:
-            transport, is_broken = open_transport or connect(self._celery_app), True
+            transport, is_broken = open_transport or connect(self._celery_app, self._backup.name_of(SHARED)), True
             try:
                 response = request(transport)
                 is_broken = is_abandoned

@@ -5,11 +5,12 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import json
+import re
 from base64 import b64decode
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, ClassVar, Final
 
-from amqp.exceptions import NotFound
+from amqp.exceptions import NotFound, PreconditionFailed
 from kombu import Producer, Queue
 
 from redrive.errors import ConfigError
@@ -19,6 +20,8 @@ SQS_VISIBILITY_S: Final = 60
 _BATCH_BYTES: Final = 8 * 2**20
 _CONNECT_TIMEOUT_S: Final = 3.0
 _TIMEOUT_S: Final = 10
+_REFUSAL: Final = re.compile("AccessRefused|AccessDenied|NoPermission|UndefinedQueue|InvalidParameterValue")
+"""The errors with which RabbitMQ, Redis and SQS refuse a queue's name."""
 
 
 class ReportTransport:
@@ -30,8 +33,9 @@ class ReportTransport:
     options: ClassVar[dict[str, Any]] = {}
     poll_interval_s: ClassVar[float] = 5.0
 
-    def __init__(self, connection: Any) -> None:
-        self._connection = connection
+    def __init__(self, connection: Any, shared_queue: str = "") -> None:
+        self._connection, self._shared_queue = connection, shared_queue
+        self._refused: set[str] = set()
         self._channel = connection.default_channel
         self._declared: set[str] = set()
         self._received: list[Any] = []
@@ -61,6 +65,19 @@ class ReportTransport:
 
     def prepare_polling(self, queue: str) -> None:
         """Prepare for repeated calls of :meth:`depth`."""
+
+    def probe(self, queue: str, prepare: Callable[[str], None] | None = None) -> int | None:
+        """Return a queue's :meth:`depth` after ``prepare``, or None if only the shared queue is allowed."""
+        try:
+            if queue not in self._refused:
+                if prepare is not None:
+                    prepare(queue)
+                return self.depth(queue)
+        except Exception as error:  # each transport has its own exceptions
+            if queue == self._shared_queue or not _REFUSAL.search(repr(error)):
+                raise
+            self._refused.add(queue)
+        return None
 
     def depth(self, queue: str) -> int:
         """Count a queue's messages. It is not 0 while another reader holds any, as far as the broker reveals that."""
@@ -116,7 +133,17 @@ class _AmqpTransport(ReportTransport):
 
     def _declare(self, queue: str) -> None:
         if self._inspect(queue) is None:  # an operator may have created it with other arguments
-            super()._declare(queue)
+            arguments = {"x-queue-type": "quorum"} if self._is_shared_queue_customised() else None
+            with self._connection.channel() as channel:  # a refusal closes the channel
+                Queue(queue, queue_arguments=arguments).declare(channel=channel)
+
+    def _is_shared_queue_customised(self) -> bool:
+        """Return whether an operator created the shared queue with arguments, as for a quorum queue."""
+        with self._connection.channel() as channel, contextlib.suppress(PreconditionFailed):
+            if self._shared_queue:
+                Queue(self._shared_queue).declare(channel=channel)
+            return False
+        return True
 
     def prepare_polling(self, queue: str) -> None:
         self.declare(queue)  # RabbitMQ logs an error for each poll of a missing queue
@@ -243,13 +270,13 @@ class _SqsTransport(ReportTransport):
 _TRANSPORTS: Final = {"amqp": _AmqpTransport, "redis": _RedisTransport, "sqs": _SqsTransport}
 
 
-def connect(celery_app: Any) -> ReportTransport:
+def connect(celery_app: Any, shared_queue: str = "") -> ReportTransport:
     """Open a connection to a Celery application's broker, trying each of its failover URLs once."""
     connection = celery_app.connection_for_write(connect_timeout=_CONNECT_TIMEOUT_S)
     transport = _TRANSPORTS.get(connection.get_transport_cls().driver_type, ReportTransport)
     connection.transport_options = {**connection.transport_options, **transport.options}
     connection.ensure_connection(max_retries=max(0, len(connection.alt) - 1), interval_start=0, interval_step=0)
-    return transport(connection)
+    return transport(connection, shared_queue)
 
 
 def _unwrap(raw: bytes) -> bytes:

@@ -78,7 +78,7 @@ class ReportWriter:
         self._buffer: dict[_PendingReport, None] = {}
         self._buffered_bytes = 0
         self._is_flushing = False
-        publishing = FailureStreak(f"publishing to {self._backup.queue_name}", random.random, logging.WARNING)
+        publishing = FailureStreak("publishing a Celery task's result", random.random, logging.WARNING)
         self._broker = _ReportSink(self._backup.open, publishing)
         self._ledger = _ReportSink(self._open_ledger, FailureStreak("storing a Celery task's result", random.random))
 

@@ -16,6 +16,24 @@ INSERT INTO {schema}.foreign_queue (queue, source, origin, idempotent, watch_us,
 VALUES ('topology of ' || $1::text, '', $2::text, 0, 0, 0)
 ON CONFLICT (queue) DO UPDATE SET origin = excluded.origin
 
+-- name: report_queue_save
+-- Record the ID of a broker queue in which Celery's workers leave results, in a row like foreign_topology's. The row
+-- has the environment, so that an adopted copy never reads the original's queue. $1 capture's name $2 ID $3 now
+INSERT INTO {schema}.foreign_queue (queue, source, origin, idempotent, watch_us, checked_at)
+VALUES ('reports of ' || $1::text || ' ' || $2::text, '', (SELECT environment FROM {schema}.ledger), 0, 0, $3::bigint)
+ON CONFLICT (queue) DO UPDATE SET origin = excluded.origin, checked_at = excluded.checked_at
+
+-- name: report_queues
+-- The most recently used IDs. $1 capture's name
+SELECT substr(queue, length($1::text) + 13) FROM {schema}.foreign_queue
+WHERE substr(queue, 1, length($1::text) + 12) = 'reports of ' || $1::text || ' '
+  AND origin = (SELECT environment FROM {schema}.ledger)
+ORDER BY checked_at DESC LIMIT 10
+
+-- name: report_queues_rename
+-- $1 the previous environment $2 the new one
+UPDATE {schema}.foreign_queue SET origin = $2::text WHERE queue LIKE 'reports of %' AND origin = $1::text
+
 -- name: foreign_queue_save
 -- Parameters in column order.
 INSERT INTO {schema}.foreign_queue (queue, source, origin, idempotent, watch_us, depth, checked_at)
