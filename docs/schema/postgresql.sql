@@ -924,6 +924,20 @@ CREATE TABLE managed_endpoint (
   CONSTRAINT managed_endpoint_url_credentials_check CHECK (url_credentials = ANY (ARRAY[0, 1]))
 );
 
+CREATE TABLE message_tombstone (
+  id_hash bigint NOT NULL,
+  body_hash bigint NOT NULL,
+  tenant text NOT NULL,
+  purged_at bigint,
+  CONSTRAINT message_tombstone_pkey PRIMARY KEY (id_hash, body_hash)
+);
+
+CREATE INDEX message_tombstone_by_age ON message_tombstone USING btree (purged_at)
+  WHERE purged_at IS NOT NULL;
+
+CREATE INDEX message_tombstone_by_tenant ON message_tombstone USING btree (tenant)
+  WHERE purged_at IS NOT NULL;
+
 CREATE TABLE operator_token (
   operator_token bigint NOT NULL GENERATED ALWAYS AS IDENTITY,
   token_id text NOT NULL,

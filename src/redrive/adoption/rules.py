@@ -38,7 +38,7 @@ STEPS: Final = (
 _EXEMPT_TABLES: Final = {
     "changed by the adoption's last transaction": "ledger worker",
     "history": "identity event delivery attempt generation transition repeat repeat_count job_result job_progress "
-    "job_checkpoint job_options error_stack batch_member tenant_occurrence gate_event audit",
+    "job_checkpoint job_options error_stack batch_member tenant_occurrence gate_event audit message_tombstone",
     "runs again only if an operator replays it, and never reaches a removed destination": "dead_letter foreign_letter "
     "foreign_task",
     "affects only unfinished deliveries": "pending_key order_member order_queue order_turn order_wakeup permit "

@@ -11,6 +11,8 @@ from typing import Final
 from redrive import tracing
 from redrive.bridge.backpressure import backpressure
 from redrive.bridge.broker import Broker, ReceivedMessage
+from redrive.bridge.letters.formats import parse_delivery_id
+from redrive.bridge.message import ID_HEADER
 from redrive.bridge.settings import QueueSettings
 from redrive.bridge.sns import adopt_first_envelopes, is_envelope_job
 from redrive.domain.delivery import AcceptResult, NewDelivery
@@ -19,6 +21,7 @@ from redrive.domain.ports import Handler
 from redrive.errors import InvalidInput
 from redrive.ledger.base import EnqueueRequest, Ledger
 from redrive.ledger.limits.admission import ENGINES_PATH
+from redrive.ledger.tables.message_tombstones import find_erased
 from redrive.worker.failures import FailureStreak
 from redrive.worker.registration import run_unless_stopped
 
@@ -123,6 +126,9 @@ class Consumer:
 
     async def _commit(self) -> None:
         """Enqueue and acknowledge the batch. A key conflict rolls it back, leaving the other messages uncommitted."""
+        await self._drop_erased()
+        if not self._uncommitted:
+            return
         batch, started_ns = await self._with_first_envelopes(self._uncommitted), time.time_ns()
         deliveries = [delivery for _, delivery in batch]
         is_ordered = self._queue.consumes_in_order and any(delivery.ordering for delivery in deliveries)
@@ -149,6 +155,18 @@ class Consumer:
         await self._broker.ack([received for received, _ in batch])
         if tracing.active is not None:
             tracing.active.accepted([(self._handler.name, result) for result in results], started_ns)
+
+    async def _drop_erased(self) -> None:
+        """Acknowledge the messages that this ledger published for a tenant that has since been erased."""
+        messages = {
+            index: (sent_as, received.message.body)
+            for index, (received, _) in enumerate(self._uncommitted)
+            if (sent_as := parse_delivery_id(received.message.headers.get(ID_HEADER)))
+        }
+        if messages and (erased := await self._ledger.read(lambda tx: find_erased(tx, [*messages.values()]))):
+            indexes = [index for index, message in messages.items() if message in erased]
+            _log.warning("queue %s: dropping messages of erased tenants: %d", self._queue.name, len(indexes))
+            await self._broker.ack([self._uncommitted.pop(index)[0] for index in reversed(indexes)])
 
     async def _with_first_envelopes(
         self, batch: list[tuple[ReceivedMessage, NewDelivery]]

@@ -19,6 +19,8 @@ _REASONS: Final = {
     "shared_limit": "the tenant used this limit scope, whose limit, pause or circuit breaker can apply to others too",
     "tombstones": "deliveries that ledger retention deleted earlier leave hashes, broker message IDs and the "
     "history of their job destinations, which name no tenant and stay until they expire",
+    "broker_messages": "brokers can still have the tenant's messages; the ledger keeps hashes of their IDs and bodies, "
+    "which name no tenant, so that it never imports or consumes them",
     "later_data": "these records were created after the erasure finished; to delete them, erase the tenant again",
 }
 _STORAGE_REASONS: Final = {
@@ -43,6 +45,8 @@ def find_remainders(tx: Tx, tenant: str) -> Iterator[ErasureRemainder]:
         ((entries,),) = tx.rows(sql("audit_count_containing"), params)
         if entries:
             yield remainder(kind, entries)
+    if messages := tx.rows(sql("message_tombstones_count"), (tenant,))[0][0]:
+        yield remainder("broker_messages", messages)
     if tx.rows(sql("erase_any_tombstone")):
         yield remainder("tombstones", None)
     yield remainder("erasure_record")

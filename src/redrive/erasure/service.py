@@ -40,10 +40,9 @@ class Erasures:
         """
         lookup.resolve_tenants(actor, tenant)
         preview = self._eraser.preview(tenant)
-        is_swept = any(
-            entry.kind in ("sweep_receipts", "abandoned_archive") and entry.count for entry in preview.remaining
-        )
-        if not (missing_ok or is_swept or any(preview.counts.values()) or self._eraser.status(tenant)):
+        traces = ("sweep_receipts", "abandoned_archive", "broker_messages")
+        has_traces = any(entry.kind in traces and entry.count for entry in preview.remaining)
+        if not (missing_ok or has_traces or any(preview.counts.values()) or self._eraser.status(tenant)):
             unchecked = f", but could not check {preview.waiting_for}" if preview.waiting_for else ""
             hint = "check the name and its case; to accept a tenant without data, pass missing_ok or --missing-ok"
             raise NotFound(f"found no data of tenant {tenant!r}{unchecked}", param="tenant", hint=hint)

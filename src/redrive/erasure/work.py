@@ -10,6 +10,7 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import SWEEPS, WITHHELD, runs_user_code
 from redrive.domain.identity import is_id
 from redrive.erasure.configuration import erase_unused_scope
+from redrive.erasure.remainders import remainder
 from redrive.erasure.state import ErasureState
 from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel
 from redrive.ledger.lifecycle.dead_letters import discard
@@ -60,14 +61,15 @@ def erase_batches(tx: Tx, now: int, erasure: ErasureState) -> bool:
 
 
 def erase_deliveries(tx: Tx, now: int, erasure: ErasureState) -> bool:
-    """Cancel the tenant's deliveries, and delete those that have ended."""
+    """Cancel the tenant's deliveries, and delete those that have ended. Then unlink its published messages."""
     rows = tx.rows(sql("erase_deliveries_next"), (erasure.tenant, erasure.cursor, erasure.chunk))
     deliveries = {delivery.seq: delivery for delivery in map(_TenantDelivery._make, rows)}
-    if not deliveries:
-        return False
-    erasure.cursor = max(deliveries)
-    _erase(tx, now, erasure, deliveries)
-    return len(deliveries) == erasure.chunk
+    if deliveries:
+        erasure.cursor = max(deliveries)
+        _erase(tx, now, erasure, deliveries)
+    if messages := tx.run(sql("erase_message_tombstones"), (erasure.tenant, erasure.chunk)):
+        erasure.leave(remainder("broker_messages", None))
+    return erasure.chunk in (len(deliveries), messages)
 
 
 def erase_late_deliveries(tx: Tx, now: int, erasure: ErasureState) -> None:

@@ -347,6 +347,25 @@ def test_replayed_task_is_not_silent_while_another_importer_holds_its_result(
     assert site.app.plans.show(replay.id).delivered == 1
 
 
+@pytest.mark.promise("erased-messages-stay-out")
+@pytest.mark.parametrize("history", ["queued", "running", "replayed"])
+def test_erased_tenants_task_is_not_stored(site: Site, history: str) -> None:
+    site.app.init()
+    reports, report, hour_us = site.new_writer(), failure("task-1"), 3600 * 10**6
+    if history == "replayed":
+        reports.add(report)
+        site.import_all()
+        (letter,) = site.app.operations.dead_letters().items
+        report = replace(failure("task-1"), headers={**report.headers, "redrive-id": letter.delivery})
+    if history != "queued":
+        now = time.time_ns() // 1000
+        report = replace(report, received_at=now + (hour_us if history == "replayed" else 0), at=now + hour_us)
+    reports.add(report)
+    site.app.erase_tenant("acme", reason="account closed", missing_ok=True)
+    site.import_all()
+    assert (site.stored_ids(), site.depths()) == ([], (0, 0))
+
+
 own_ledger = pytest.mark.promise("celery-own-ledger")
 
 

@@ -30,7 +30,7 @@ from redrive.ledger.lifecycle.task_letters import lock_queues
 from redrive.ledger.lifecycle.transitions import record_consumer_failure, record_transition
 from redrive.ledger.queries.ambiguity import IMPORTED
 from redrive.ledger.statements import prefer_index_scans, sql
-from redrive.ledger.tables import foreign_letters
+from redrive.ledger.tables import foreign_letters, message_tombstones
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.foreign_tasks import CHORD_NOTE, key_of
 from redrive.ledger.tables.stacks import store_stack
@@ -80,7 +80,7 @@ def insert_dead_letters(
     ]
     counts = Counter(imported=len(entries), already_imported=len(letters) - len(entries))
     if not entries:
-        tasks.finish({})
+        tasks.finish({}, source.queue.kind)
         return counts
     if any(entry.letter.origin not in (entry.queue.queue, UNKNOWN_ORIGIN) for entry in entries):
         foreign_letters.save_topology(tx, source.key, replace(foreign_letters.topology(tx, source.key), shared=True))
@@ -108,7 +108,7 @@ def insert_dead_letters(
         counts["unknown_origin"] += entry.letter.origin != entry.queue.queue
         is_assumed = entry.letter.origin == entry.queue.queue and entry.letter.doubt is not None
         counts["assumed_origin"] += is_assumed and not entry.queue.default_origin
-    tasks.finish({entry.task_key: seq for seq, entry, _ in stored if entry.task_key})
+    tasks.finish({entry.task_key: seq for seq, entry, _ in stored if entry.task_key}, source.queue.kind)
     # In sorted order, as workers store them, so that concurrent transactions cannot deadlock.
     for stack, seq in sorted({entry.letter.failure.stack or "": seq for seq, entry, _ in stored}.items()):
         store_stack(tx, now, seq, stack or None)
@@ -116,7 +116,7 @@ def insert_dead_letters(
 
 
 def _new_entries(tx: Tx, source: DeadLetterSource, dead_letters: Sequence[BrokerDeadLetter]) -> list[_PendingImport]:
-    """Return the dead letters to insert, skipping those whose unique broker ID was already imported.
+    """Return the dead letters to insert, skipping erased ones and those whose unique broker ID was already imported.
 
     Where the ID is only a hash, identical messages are kept and numbered. One is marked as a possible copy if the
     broker redelivered it and it matches a stored message, but never because of another message in the same batch.
@@ -131,10 +131,12 @@ def _new_entries(tx: Tx, source: DeadLetterSource, dead_letters: Sequence[Broker
             stored_rows = stored_rows or tx.rows(sql("foreign_known"), (sibling.name, dead_letter.foreign_id))
         if dead_letter.unique and (stored_rows or batch_counts[dead_letter.foreign_id]):
             continue
+        if (tenant := _find_sender_tenant(tx, queue, dead_letter)) == message_tombstones.ERASED:
+            continue
         batch_counts[dead_letter.foreign_id] += 1
         ordinal, parent, replays = stored_rows[0] if stored_rows else (0, None, 0)
         copy_of = _Lineage(parent, replays) if stored_rows and dead_letter.redelivered else None
-        if source.key != foreign_letters.CAPTURED and (tenant := _find_sender_tenant(tx, queue, dead_letter)):
+        if source.key != foreign_letters.CAPTURED and tenant:
             dead_letter = replace(dead_letter, tenant=tenant)
         key = dead_letter.job_id and key_of(queue.name, dead_letter.origin, dead_letter.tenant, dead_letter.payload)
         ordinal += batch_counts[dead_letter.foreign_id]
@@ -143,13 +145,13 @@ def _new_entries(tx: Tx, source: DeadLetterSource, dead_letters: Sequence[Broker
 
 
 def _without_erased(tx: Tx, entries: list[_PendingImport]) -> list[_PendingImport]:
-    """Drop the messages that failed before their tenant's erasure finished, and warn of the tenant's later ones."""
+    """Drop the messages that started or failed before their tenant's erasure finished, and warn of later ones."""
     tenants = sorted({entry.letter.tenant for entry in entries} - {DEFAULT_TENANT})
     erased_at: dict[str, int | None] = dict(tx.rows(sql("tenants_erased"), (json.dumps(tenants),)) if tenants else ())
 
     def is_erased(letter: BrokerDeadLetter) -> bool:
         finished_at = erased_at.get(letter.tenant, 0)
-        return finished_at is None or 0 < (letter.failure.at or 0) <= finished_at
+        return finished_at is None or 0 < (letter.started_at or letter.failure.at or 0) <= finished_at
 
     admitted = [entry for entry in entries if not is_erased(entry.letter)]
     for tenant in erased_at.keys() & {entry.letter.tenant for entry in admitted}:
@@ -158,29 +160,11 @@ def _without_erased(tx: Tx, entries: list[_PendingImport]) -> list[_PendingImpor
 
 
 def _find_sender_tenant(tx: Tx, queue: QueueSettings, dead_letter: BrokerDeadLetter) -> str | None:
-    """Return the tenant for which this ledger published the message, if it did and still has the payload.
-
-    The body must be unchanged, because a consumer can copy the ``redrive-id`` header to another tenant's message.
-    """
-    # A BullMQ job has no headers. Its job ID is the delivery ID.
-    sent_as = parse_delivery_id(dead_letter.key) if queue.kind == "bullmq" else dead_letter.sent_as
-    for seq, tenant in tx.rows(sql("foreign_sender"), (sent_as,)) if sent_as else ():
-        for content_type, payload in tx.rows(sql("payload"), (seq,)) if tenant != dead_letter.tenant else ():
-            if payload is not None and _is_same_body(
-                queue, decode(bytes(payload), content_type).body, decode(dead_letter.payload).body
-            ):
-                return str(tenant)
-    return None
-
-
-def _is_same_body(queue: QueueSettings, sent: bytes, received: bytes) -> bool:
-    """Compare two message bodies. BullMQ's client encodes a job's JSON again, so its formatting is ignored."""
-    if queue.kind != "bullmq":
-        return sent == received
-    try:
-        return json.dumps(json.loads(sent)) == json.dumps(json.loads(received))
-    except (ValueError, RecursionError):
-        return False
+    """Return the result of :func:`message_tombstones.find_tenant` for a message that has a delivery ID."""
+    is_job_id = queue.kind == "bullmq"  # a BullMQ job has no headers
+    if (sent_as := parse_delivery_id(dead_letter.key) if is_job_id else dead_letter.sent_as) is None:
+        return None
+    return message_tombstones.find_tenant(tx, sent_as, decode(dead_letter.payload).body, is_job_id=is_job_id)
 
 
 def _to_delivery(entry: _PendingImport) -> NewDelivery:

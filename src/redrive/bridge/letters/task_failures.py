@@ -23,6 +23,8 @@ _REDELIVERY_US: Final = 2 * HOUR
 """How long after a success the broker may deliver the message again: twice Celery's visibility timeout on Redis."""
 _SKEW_US: Final = MINUTE
 """Tolerated difference between the ledger's clock and that of a broker or worker."""
+_NEVER_EXPIRES: Final = 2**62
+"""The update time of a BullMQ job's results. A failed job stays in the broker, so imports keep reading it."""
 
 
 def reported_time(at: int | None, now: int) -> int:
@@ -69,7 +71,7 @@ class TaskFailureBatch:
             self._evidence.append((key, failure))
         return False
 
-    def finish(self, inserted: dict[str, int]) -> None:
+    def finish(self, inserted: dict[str, int], kind: str = CAPTURED) -> None:
         """Record the evidence, and close replaced and settled dead letters. ``inserted`` has the new seqs by key."""
         tx, now, tasks = self._tx, self._now, self._tasks
         for key, failure in self._failures:
@@ -79,7 +81,7 @@ class TaskFailureBatch:
                 task.owed_since = max(task.owed_since, self._owed_since(failure))
             run = (failure.started_at or 0, failure.returns_by or 0)  # a later run shows that the message has returned
             task.started_at, task.returns_by = max((task.started_at, task.returns_by), run)
-        foreign_tasks.save_results(tx, now, tasks.values())
+        foreign_tasks.save_results(tx, _NEVER_EXPIRES if kind == "bullmq" else now, tasks.values())
         further_failures = [
             FurtherFailure(inserted.get(key) or _current_letter(tasks[key]).seq, failure.foreign_id, _describe(failure))
             for key, failure in self._evidence

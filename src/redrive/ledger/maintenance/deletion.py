@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
+from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.keyless import is_keyless_event, is_keyless_job
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import message_tombstones
 from redrive.ledger.tx import Tx, int_array
 
 _DELETE_STATEMENTS: Final = (
@@ -64,7 +66,7 @@ def erase_deliveries(tx: Tx, now: int, seqs: Sequence[int]) -> None:
     _delete_tombstones(tx, deliveries)
     if tx.dialect == "sqlite":
         tx.run(sql("erase_newest_identity"), (max(seqs),))
-    tx.run(sql("foreign_forget"), (seq_array,))
+    tx.run(sql("foreign_forget"), (seq_array, 0))
     tx.many(sql("erase_stack_if_unused"), sorted(stacks))
     tx.run(sql("retention_count"), (len(seqs), now))
 
@@ -87,6 +89,8 @@ def _delete_history(tx: Tx, now: int, seqs: Sequence[int]) -> tuple[list[_Expire
     deliveries = [_ExpiredDelivery(*row) for row in tx.rows(sql("keyless_deliveries"), (seq_array,))]
     events = {delivery.event_seq for delivery in deliveries if delivery.event_seq is not None}
     _lock_events(tx, events)
+    if messages := [row.seq for row in deliveries if row.handler.startswith("queue.") and row.tenant != DEFAULT_TENANT]:
+        message_tombstones.save(tx, now, messages)
     tx.run(sql("purge_identity"), (seq_array, now))
     for statement in _DELETE_STATEMENTS:
         tx.run(sql(statement), (seq_array,))

@@ -335,6 +335,8 @@ class _PurgeRun:
                     yield
                 if deleted_count < batch_size:
                     break
+        while self._write(lambda tx, now: tx.run(sql("purge_message_tombstones"), (cutoff, self.chunk))) == self.chunk:
+            yield
 
     def _purge_schedule_history(self) -> Iterator[None]:
         """Delete schedule run history that is older than the tombstone retention period."""
@@ -358,7 +360,7 @@ class _PurgeRun:
             if deleted_rows and statement == "forget_identities":
                 # For deliveries, record the newest deleted tombstone and drop any details imported from a broker.
                 tx.run(sql("retention_count"), (0, max(row[0] for row in deleted_rows)))
-                tx.run(sql("foreign_forget"), (int_array(tx, (row[1] for row in deleted_rows)),))
+                tx.run(sql("foreign_forget"), (int_array(tx, (row[1] for row in deleted_rows)), 1))
             tx.rows(sql("purge_end"))
             return len(deleted_rows)
 

@@ -10,6 +10,7 @@ SELECT dead_letter FROM {schema}.dead_letter WHERE state = 'open'
 -- On SQLite, the placeholder for an erased event has an empty tenant.
 SELECT tenant FROM {schema}.delivery
 UNION SELECT tenant FROM {schema}.event WHERE tenant <> ''
+UNION SELECT tenant FROM {schema}.message_tombstone WHERE purged_at IS NOT NULL
 UNION SELECT tenant FROM {schema}.batch
 UNION SELECT tenant FROM {schema}.tenant_schedule
 UNION SELECT tenant FROM {schema}.destination WHERE tenant <> ''

@@ -141,11 +141,13 @@ SELECT seq, payload FROM {schema}.delivery WHERE seq = ANY ($1::text::bigint[])
 SELECT seq, payload FROM delivery WHERE seq IN (SELECT value FROM json_each(?1))
 
 -- name: foreign_forget (postgres)
--- $1 seqs of deleted tombstones
+-- $1 seqs of deleted tombstones $2 1 to keep BullMQ's failures, which stay in the broker and would be imported again
 DELETE FROM {schema}.foreign_letter WHERE seq = ANY ($1::text::bigint[])
+  AND ($2::bigint = 0 OR substr(foreign_id, 1, 65) <> coalesce(job_id, '') || ':')
 
 -- name: foreign_forget (sqlite)
 DELETE FROM foreign_letter WHERE seq IN (SELECT value FROM json_each(?1))
+  AND (?2 = 0 OR substr(foreign_id, 1, 65) <> coalesce(job_id, '') || ':')
 
 -- name: foreign_watch_ends
 -- The earliest end of the watch period of a message that a replay has published. A copy's queue is its destination.

@@ -140,6 +140,7 @@ DROP TABLE IF EXISTS repeat;
 DROP TABLE IF EXISTS repeat_count;
 DROP TABLE IF EXISTS foreign_letter;
 DROP TABLE IF EXISTS foreign_task;
+DROP TABLE IF EXISTS message_tombstone;
 DROP TABLE IF EXISTS foreign_queue;
 DROP TABLE IF EXISTS idempotent_handler;
 DROP TABLE IF EXISTS job_result;
