@@ -1,5 +1,7 @@
 """`redrive check` reports the items of the production checklist that it can see."""
 
+import shlex
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -61,3 +63,17 @@ def test_alerts_sent_by_workers_of_the_previous_release_count():
     with Redrive("sqlite:///redrive.db", environment="production") as app:
         assert try_acquire_turn(app.ledger, "alerts", 25)  # as a worker of 0.9.0 does before each survey
     assert items()["alerts"] == "ok"
+
+
+def test_advice_for_the_tenant_limit_gives_the_limits_of_the_checklist():
+    Path("redrive.toml").write_text('environment = "production"')
+    ok("init")
+    ok("enqueue", "job", "--tenant", "acme", "--allow-unknown", "--default-policy")
+    (item,) = (check for check in ok("check", "-o", "json").json["checks"] if "tenant limit" in check["check"])
+    for command in item["advice"].splitlines()[1:]:
+        ok(*shlex.split(command)[1:])
+    (settings,) = examples("operate/production", "toml")
+    checklist = Redrive(limits=tomllib.loads(settings)["limits"]).configured_limits
+    with Redrive("sqlite:///redrive.db", environment="production") as app:
+        limits = {view.gate: view.limit for view in app.limits.list()}
+    assert (len(limits), limits.items() <= checklist.items()) == (2, True)

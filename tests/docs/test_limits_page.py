@@ -26,7 +26,7 @@ FLAT = " ".join(word for page in PAGES for word in (DOCS / page).read_text().spl
 
 def test_the_configuration_example_is_valid() -> None:
     (limits,) = (tomllib.loads(block) for block in examples("operate/limits", "toml"))
-    assert len(parse_limits(limits["limits"])) == 6
+    assert len(parse_limits(limits["limits"])) == 7
 
 
 def test_documented_limit_lease_and_retry_defaults_match_the_code() -> None:

@@ -4,6 +4,7 @@ import re
 import shlex
 import time
 from contextlib import closing
+from urllib.parse import urlencode
 
 import pytest
 from tests.support.api_rig import ApiRig
@@ -20,6 +21,7 @@ from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind, Limit, Rate
 from redrive.domain.units import SECOND
 from redrive.errors import InvalidInput
+from redrive.ledger.limits import gates
 from redrive.rehearsal.leftovers import clean_up
 from redrive.rehearsal.names import ROUTES
 from redrive.rehearsal.rig import RehearsalHarness
@@ -279,11 +281,30 @@ def test_listings_hide_stored_names_while_inherited_limits_are_in_use(rig):
 
 
 def test_mistaken_scopes_and_rates_are_answered_with_the_right_form(rig, tmp_path):
-    assert "wildcard" in ok("limit", "set", "--tenant", "free-*", "--concurrency", "1").err
-    assert "wildcard" in ok("limit", "set", "--credential", "*", "--concurrency", "1").err
     with pytest.raises(InvalidInput, match="10/s"):
         rig.app.limits.set(GOLD, rate=20)
     gate = {"kind": "handler", "name": "export", "tenant": "*"}
     assert mentions(str(ApiRig(rig).person().post("/limits", 422, gate=gate, concurrency=1)), '"handler": "export"')
     (tmp_path / "redrive.toml").write_text("[limits.tenant.*]\nconcurrency = 5\n")
     assert '"*"' in run("limit", "list").err
+
+
+@pytest.mark.parametrize(("tenant", "handler"), [("free-*", None), ("*", "reports.*")])
+def test_library_api_and_console_refuse_a_pattern_and_clear_a_stored_one(rig, tenant, handler):
+    gate, scope = Gate.for_tenant(tenant, handler=handler), {"handler": handler} if handler else {}
+    api, browser = ApiRig(rig).person(), rig.browser("ops", Role.OPERATOR)
+    body, path = {"kind": "tenant", "name": tenant, **scope}, f"/limits?{urlencode({'tenant': tenant, **scope})}"
+
+    def save(concurrency):
+        action, fields = form(browser.get(path).text, "Save limits")
+        return browser.post(action, data=fields | {"reason": "x", "concurrency": concurrency})
+
+    with pytest.raises(InvalidInput):
+        rig.app.limits.set(gate, concurrency=1)
+    assert api.post("/limits", 422, gate=body, concurrency=1)["param"] == ("handler" if handler else "tenant")
+    assert "wildcard" in save("1").text
+    assert own_limits(rig) == {}
+    for clear in (lambda: rig.app.limits.clear(gate), lambda: api.post("/limits/clear", gate=body), lambda: save("")):
+        rig.app.ledger.transact_sync(lambda tx, now: gates.set_limit(tx, now, gate, Limit(concurrency=1), actor="ada"))
+        clear()
+        assert own_limits(rig) == {}

@@ -3,16 +3,24 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import re
+import shlex
 import signal
+import socket
+import threading
+import tomllib
 from pathlib import Path
 from typing import Any
 
 import pytest
 from tests.support.cli_rig import APP, call, environment, ok, run, spawn, wait_for_exit
+from tests.support.pages import ROOT, examples
+from tests.support.source_rig import running_worker
 from tests.support.waiting import DEADLINE_S, until, until_async
 from tests.support.wording import mentions
 
-from redrive import Redrive
+from redrive import AddressPolicy, DestinationSettings, Redrive
 from redrive.domain.gates import Gate, GateKind, Limit, Rate
 from redrive.errors import InvalidInput
 from redrive.ledger.limits import gates
@@ -320,3 +328,139 @@ def test_invalid_limits_are_rejected_by_the_constructor(limits: Any) -> None:
     with pytest.raises(InvalidInput):
         Redrive(limits=limits)
     assert Redrive(limits={ACME: Limit(Rate(1, 1_000_000))}).configured_limits == {ACME: Limit(Rate(1, 1_000_000))}
+
+
+def warnings_of(check: str) -> list[dict[str, str]]:
+    return [row for row in run("check", "-o", "json").json["checks"] if row["check"] == check]
+
+
+def follow(advice: str) -> None:
+    """Run each ``limit`` command in a text."""
+    commands = re.findall(r"redrive (limit [^#\n]*)", advice)
+    assert commands
+    for command in commands:
+        ok(*shlex.split(command))
+
+
+@pytest.mark.slow
+@pytest.mark.promise("limits-inherited")
+@pytest.mark.parametrize("page", ["readme", "checklist"])
+@pytest.mark.parametrize(("endpoints", "exports"), [(1, 0), (0, 5), (3, 5)])
+def test_recommended_limits_leave_room_for_short_jobs(ledger: str, page: str, endpoints: int, exports: int) -> None:
+    (checklist,) = examples("operate/production", "toml")
+    limits = tomllib.loads(checklist)["limits"] if page == "checklist" else None
+    if page == "readme":
+        follow((ROOT / "README.md").read_text())
+    started, finished, release = [], [], threading.Event()
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        port = silent.getsockname()[1]
+        policy = AddressPolicy.build(["127.0.0.1/32"], [port], allow_http=True)
+        with Redrive(ledger, limits=limits, address_policy=policy) as app:
+            export = app.task(name="shop.tasks.export")(lambda: started.append(1) or release.wait())
+            mail = app.task(name="mail")(lambda: finished.append(1))
+            for number in range(endpoints):
+                settings = DestinationSettings(f"http://127.0.0.1:{port}/{number}", allow_http=True)
+                app.destinations.add(f"crm{number}", settings, tenant="acme")
+            webhooks = [app.publish("paid", {}, event_id=number, tenant="acme") for number in range(15 * endpoints)]
+            for _ in range(exports):
+                export.using(tenant="acme").enqueue()
+            with running_worker(app), silent, contextlib.ExitStack() as stack:
+                stack.callback(release.set)
+                until(lambda: len(started) >= min(exports, 2))
+                if webhooks:
+                    silent.settimeout(DEADLINE_S)
+                    stack.enter_context(silent.accept()[0])
+                for _ in range(20):
+                    mail.using(tenant="acme").enqueue()
+                until(lambda: len(finished) == 20)
+                assert not app.failures.list().groups, "no webhook has had to time out"
+    assert not warnings_of("webhook concurrency")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("tables", "tenant"),
+    [
+        ('tenant."*".concurrency = 5', "*"),
+        ('tenant."*".concurrency = 5\ndestination."*".concurrency = 2', "*"),
+        ('tenant."*".concurrency = 5\nhandler.webhook.tenant."*".concurrency = 5', "*"),
+        ('tenant."*".concurrency = 5\nhandler.webhook.concurrency = 4', None),
+        ('tenant."*".rate = "5/s"', None),
+        ('tenant."a b".concurrency = 3\nhandler.webhook.tenant."*".concurrency = 4', "a b"),
+        ('tenant.default.concurrency = 9\nhandler.webhook.tenant."*".concurrency = 4', "default"),
+        ('tenant."*".concurrency = 9\nhandler.webhook.tenant = {"*".concurrency = 4, gold.exempt = true}', "gold"),
+        ('tenant."*".concurrency = 9\nhandler.webhook.tenant = {"*".concurrency = 4, gold.concurrency = 9}', "gold"),
+        ('tenant = {"*".concurrency = 9, gold.exempt = true}\nhandler.webhook.tenant."*".concurrency = 4', None),
+    ],
+)
+@pytest.mark.parametrize("ledger", ["sqlite"], indirect=True)
+def test_check_warns_if_webhooks_can_fill_a_tenants_limit(
+    ledger: str, tmp_path: Path, tables: str, tenant: str | None
+) -> None:
+    configure(tmp_path, ledger, "[limits]", tables)
+    warnings = warnings_of("webhook concurrency")
+    with Redrive(ledger, limits=tomllib.loads(tables)) as app:
+        app.limits.apply()
+    configure(tmp_path, ledger)
+    assert warnings_of("webhook concurrency") == warnings, "stored limits count like configured ones"
+    assert [row["state"] for row in warnings] == ["warning"] * (tenant is not None)
+    for row in warnings:
+        assert f"--tenant {shlex.quote(tenant)}" in row["advice"]
+        follow(row["advice"])
+    assert not warnings_of("webhook concurrency")
+
+
+PATTERNS = {
+    'handler."*".tenant."*"': "--handler * --tenant *",
+    'handler."*"': "--handler *",
+    'handler."reports.*"': "--handler reports.*",
+    'handler."reports.*".tenant.acme': "--handler reports.* --tenant acme",
+    'handler."http/jobs.*"': "--handler http/jobs.*",
+    'tenant."free-*"': "--tenant free-*",
+    'handler.work.tenant."free-*"': "--handler work --tenant free-*",
+    'destination."crm-*"': "--destination crm-* --as-is",
+    'credential."*"': "--credential *",
+}
+
+
+@pytest.mark.slow
+def test_pattern_in_a_limit_is_refused_unless_it_is_a_name_in_use(ledger: str) -> None:
+    for options in (*PATTERNS.values(), "--destination crm-*"):
+        result = run("limit", "set", *options.split(), "--concurrency", "1")
+        assert (result.code, "wildcard" in result.err) == (2, True), options
+    assert list_limits() == {}
+    assert run("pause", "--handler", "reports.*", "--as-is", "--reason", "test").code == 2
+    ok("enqueue", "work", "--tenant", "M*A*S*H", "--destination", "crm-*", "--allow-unknown", "--default-policy")
+    for options in ("--tenant M*A*S*H", "--handler work --tenant M*A*S*H", "--destination crm-*"):
+        ok("limit", "set", *options.split(), "--rate", "1/s")
+    assert not warnings_of("limit pattern")
+
+
+@pytest.mark.slow
+def test_pattern_in_the_configuration_is_reported_and_a_stored_one_can_be_cleared(ledger: str, tmp_path: Path) -> None:
+    configure(tmp_path, ledger, *(f"[limits.{table}]\nconcurrency = 1" for table in PATTERNS))
+    assert [row["state"] for row in warnings_of("limit pattern")] == ["warning"] * len(PATTERNS)
+    worker = call("worker", "--app", "shop:app", "--burst", cwd=tmp_path)
+    assert (worker.code, worker.err.count("wildcard there")) == (0, len(PATTERNS)), worker
+    configure(tmp_path, ledger)
+    ok("limit", "set", "--tenant", "free-*", "--concurrency", "none")
+    warnings = warnings_of("limit pattern")
+    assert len(warnings) == len(PATTERNS) - 1
+    for row in warnings:
+        follow(row["advice"])
+    assert list_limits() == {}
+
+
+@pytest.mark.parametrize(
+    ("table", "quoted"),
+    [
+        ("handler.shop.export", '[limits.handler."shop.export"]'),
+        ('handler.shop.tasks.export.tenant."*"', '[limits.handler."shop.tasks.export".tenant."*"]'),
+        ("handler.export.tenant.acme.com", '[limits.handler.export.tenant."acme.com"]'),
+        ("destination.api.example.com", '[limits.destination."api.example.com"]'),
+    ],
+)
+def test_limit_on_an_unquoted_name_with_dots_gets_the_quoted_form(table: str, quoted: str) -> None:
+    with pytest.raises(InvalidInput) as error:
+        Redrive(limits=tomllib.loads(f"[{table}]\nconcurrency = 1"))
+    assert error.value.hint.endswith(quoted)

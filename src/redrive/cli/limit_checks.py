@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator
+import math
+import shlex
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.domain.actor import DEFAULT_TENANT
-from redrive.domain.gates import EACH, Gate, GateKind
-from redrive.domain.handlers import ALERT_TENANT
+from redrive.domain.gates import EACH, Gate, GateKind, Limit
+from redrive.domain.handlers import ALERT_TENANT, WEBHOOK
 from redrive.errors import RedriveError
 from redrive.ledger.checks import CheckResult, warning
 
@@ -97,6 +99,52 @@ def check_overrides(session: CliSession) -> Iterator[CheckResult]:
         ]
 
     yield from app.ledger.read_sync(query)
+
+
+def check_limits(session: CliSession) -> Iterator[CheckResult]:
+    """Warn of each stored or configured limit that is a pattern, and if webhooks can fill a tenant's limit."""
+    from redrive.ledger.limits.gate_names import ScopeFormatter, pattern_error
+    from redrive.ledger.tx import Tx
+    from redrive.operations.limits import Limits, read_limits
+
+    app = session.app()
+
+    def query(tx: Tx) -> list[CheckResult]:
+        limits, configured = read_limits(tx, Limits(app.ledger, app.configured_limits or session.settings.limits))
+        errors = {gate: error for gate in limits if (error := pattern_error(tx, gate))}
+        findings = []
+        for gate, error in errors.items():
+            command = f"redrive limit clear {ScopeFormatter(tx).exact_options(gate)}"
+            removal = "remove it from the configuration" if gate in configured else f"run: {command}"
+            findings.append(warning("limit pattern", error.message, f"{error.hint}. To delete this limit, {removal}"))
+        return [*findings, *_check_webhook_concurrency({gate: limits[gate] for gate in limits.keys() - errors.keys()})]
+
+    yield from app.ledger.read_sync(query)
+
+
+def _check_webhook_concurrency(limits: Mapping[Gate, Limit]) -> Iterator[CheckResult]:
+    """Warn if webhooks can fill a tenant's limit. Limits on destinations do not count: a tenant can add more."""
+
+    def concurrency(gate: Gate) -> int | None:
+        own = limits.get(gate, Limit())
+        template = limits.get(gate.template, Limit()) if gate.template else Limit()
+        return own.concurrency or own.inherited_from(template).concurrency
+
+    all_webhooks = concurrency(Gate(GateKind.HANDLER, WEBHOOK)) or math.inf
+    exposed = {}
+    for tenant in {gate.subject for gate in limits if gate.kind is GateKind.TENANT}:
+        webhooks = min(concurrency(Gate.for_tenant(tenant, handler=WEBHOOK)) or math.inf, all_webhooks)
+        if (total := concurrency(Gate.for_tenant(tenant))) and webhooks >= total:
+            exposed[tenant] = total
+    if exposed:
+        tenant = EACH if EACH in exposed else min(exposed)
+        total, others = exposed[tenant], f" and of {len(exposed) - 1:,} more" * (len(exposed) > 1)
+        yield warning(
+            "webhook concurrency",
+            f"slow webhooks can stop jobs by filling the concurrency of tenant {tenant} ({total}){others}",
+            f"{'raise that concurrency to at least 2, and ' * (total == 1)}run: redrive limit set --handler {WEBHOOK} "
+            f"--tenant {shlex.quote(tenant)} --concurrency {max(1, total // 2)}",
+        )
 
 
 def newest_tenants(session: CliSession) -> list[str]:

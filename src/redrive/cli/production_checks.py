@@ -20,6 +20,9 @@ from redrive.ledger.tables.retention import RetentionRules
 CHECKLIST: Final = "docs/operate/production.md"
 NOT_PRODUCTION: Final = ("development", "test")
 """The environments to which the checklist does not apply."""
+_TENANT_LIMIT_ADVICE: Final = """limit each tenant, and keep part of that limit free of webhooks:
+  redrive limit set --tenant '*' --concurrency 12
+  redrive limit set --handler webhook --tenant '*' --concurrency 4"""
 
 
 def check_production(session: CliSession, retention: RetentionRules | None) -> Iterator[CheckResult]:
@@ -60,9 +63,7 @@ def _check_tenant_limit(session: CliSession) -> CheckResult:
         return ok("tenant limit", "set for every tenant")
     if set(newest_tenants(session)) <= {DEFAULT_TENANT}:
         return ok("tenant limit", "not needed while the work has no tenants")
-    return warning(
-        "tenant limit", "one tenant can use every slot", "run: redrive limit set --tenant '*' --concurrency 5"
-    )
+    return warning("tenant limit", "one tenant can use every slot", _TENANT_LIMIT_ADVICE)
 
 
 def _check_alerts(session: CliSession) -> CheckResult:

@@ -141,10 +141,24 @@ def validate_limits(limits: Mapping[Gate, Limit] | Mapping[str, Any]) -> dict[Ga
 
 
 def _parse_limit(location: str, gate: Gate, values: Mapping[str, Any]) -> Limit:
+    if gate.kind is not GateKind.ALL:
+        _refuse_unquoted_name(location.removesuffix(gate.subject), gate, values)
     with errors_at(location, param="limits"):
         limit = _read_limit(values)
         validate_limit(gate, limit)
     return limit
+
+
+def _refuse_unquoted_name(prefix: str, gate: Gate, values: Mapping[str, Any]) -> None:
+    """Raise :class:`InvalidInput` for the nested tables that TOML makes of a name with dots and without quotes."""
+    name, known_keys = gate.subject, {*LIMIT_OPTIONS, *(["tenant"] if gate.kind is GateKind.HANDLER else [])}
+    while key := next((key for key in values if key not in known_keys and isinstance(values[key], Mapping)), None):
+        name, values = f"{name}.{key}", values[key]
+    if name != gate.subject:
+        tenants = values.get("tenant")
+        suffix = f'.tenant."{next(iter(tenants))}"' if tenants and isinstance(tenants, Mapping) else ""
+        hint = f'put a name with dots in quotes: [{prefix}"{name}"{suffix}]'
+        raise InvalidInput(f"{prefix}{name} is not a limit scope", param="limits", hint=hint)
 
 
 def _read_limit(table: Mapping[str, Any]) -> Limit:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import replace
 from typing import Any
 
@@ -19,7 +19,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.features import FIRST_USE_HINT, TENANT_CEILINGS
 from redrive.ledger.limits import destination_state, gate_names, gates, inheritance, service_limits
 from redrive.ledger.limits.gates import GateView
-from redrive.ledger.limits.stored_gates import load_rows
+from redrive.ledger.limits.stored_gates import list_rows, load_rows
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.rollback import count_older_workers, start_using
 from redrive.ledger.tables import destinations
@@ -77,7 +77,7 @@ class Limits:
 
         Raises:
             Conflict: The current limit differs from ``seen``, or a running worker is too old to enforce the limit.
-            InvalidInput: No field was given, or the limit is not valid for this scope.
+            InvalidInput: No field was given, the limit is not valid for this scope, or the name is a pattern.
             NotFound: ``gate`` names a customer's webhook destination. Use the destination's ID.
         """
         self._check_scope(gate, actor)
@@ -106,8 +106,7 @@ class Limits:
                 return gates.clear_limit(
                     tx, now, scope, actor=actor, reason=reason, configured=self._configured_by_id(tx)
                 )
-            if _needs_current_workers(scope, new_limit):
-                _require_current_workers(tx, now, scope, before, new_limit)
+            _require_enforcement(tx, now, scope, before, new_limit)
             return gates.set_limit(tx, now, scope, new_limit, actor=actor, reason=reason)
 
         return self._ledger.transact_sync(write)
@@ -171,14 +170,16 @@ class Limits:
     def apply(self, *, actor: str = "configuration") -> None:
         """Apply the configured limits, keeping operator overrides. Workers call this at startup."""
 
-        def write(tx: Tx, now: int) -> None:
+        def write(tx: Tx, now: int) -> Sequence[InvalidInput]:
             limits = self._configured_by_id(tx)
             ceilings = [gate for gate, limit in limits.items() if _needs_current_workers(gate, limit)]
             if len(load_rows(tx, ceilings)) < len(ceilings):
                 start_using(tx, now, TENANT_CEILINGS)
             gates.apply_configured(tx, now, limits, actor=actor)
+            return [error for gate in limits if (error := gate_names.pattern_error(tx, gate))]
 
-        self._ledger.transact_sync(write)
+        for error in self._ledger.transact_sync(write):
+            _log.warning("%s; in the configuration, %s", error.message, error.hint)
 
     def _check_scope(self, gate: Gate, actor: str) -> None:
         """Raise an error unless ``gate`` is a valid limit scope, such as a tenant, and the actor's name is valid."""
@@ -242,8 +243,21 @@ def list_overridden(tx: Tx, limits: Limits) -> list[Gate]:
     return sorted(gate for gate, row in rows.items() if row.origin == gates.OPERATOR)
 
 
-def _require_current_workers(tx: Tx, now: int, gate: Gate, old: Limit, new: Limit) -> None:
-    """Raise :class:`Conflict` if a change adds a restriction that a running worker would ignore."""
+def read_limits(tx: Tx, limits: Limits) -> tuple[dict[Gate, Limit], Set[Gate]]:
+    """Return the stored limits with the configured ones applied, and the scopes whose limit is the configured one."""
+    rows = [row for row in list_rows(tx) if not row.limit.empty]
+    stored = {row.gate: row.limit for row in rows}
+    overrides = {row.gate: row.limit for row in rows if row.origin == gates.OPERATOR}
+    configured = limits._resolve_names(tx)
+    return stored | configured | overrides, configured.keys() - overrides.keys()
+
+
+def _require_enforcement(tx: Tx, now: int, gate: Gate, old: Limit, new: Limit) -> None:
+    """Raise :class:`InvalidInput` for a pattern, or :class:`Conflict` for a restriction that a worker would ignore."""
+    if error := gate_names.pattern_error(tx, gate):
+        raise error
+    if not _needs_current_workers(gate, new):
+        return
     if old.empty or not count_older_workers(tx, now, TENANT_CEILINGS.release):
         start_using(tx, now, TENANT_CEILINGS)
     elif _is_tighter(new, old):

@@ -28,7 +28,7 @@ def select_gate(context: VerbContext, options: Mapping[str, Any], *, ahead: bool
 
     Raises :class:`InvalidInput` unless exactly one scope is selected, and :class:`NotFound` for an unknown name.
     """
-    gate, resolution = _resolve(context, options)
+    gate, resolution = _resolve(context, options, accepts_star=ahead)
     resolved_gate, is_known, as_is = resolution.gates[0], resolution.seen[0], context.option("as_is")
     if gate.handler is not None:
         parts = (Gate(GateKind.HANDLER, gate.handler), Gate.for_tenant(gate.subject)) if ahead else ()
@@ -52,7 +52,7 @@ def select_gate(context: VerbContext, options: Mapping[str, Any], *, ahead: bool
 
 def resolve_gates(context: VerbContext, options: Mapping[str, Any]) -> Sequence[Gate]:
     """Return the limit scopes that the options can mean, best match first."""
-    return _resolve(context, options)[1].gates
+    return _resolve(context, options, accepts_star=False)[1].gates
 
 
 def apply_to_gate(context: VerbContext, options: Mapping[str, Any], act: Callable[[Gate], T]) -> tuple[Gate, T]:
@@ -62,7 +62,7 @@ def apply_to_gate(context: VerbContext, options: Mapping[str, Any], act: Callabl
     have been paused or limited before the registration. If both fail, raise the first error.
     """
     not_found_errors: list[NotFound] = []
-    for candidate in resolve_gates(context, options):
+    for candidate in _resolve(context, options, accepts_star=True)[1].gates:
         try:
             result = act(candidate)
         except NotFound as exc:
@@ -79,20 +79,18 @@ def scope_hint(context: VerbContext) -> str:
     return f"pass one of {', '.join(others)} or {last}"
 
 
-def _resolve(context: VerbContext, options: Mapping[str, Any]) -> tuple[Gate, ResolvedScopes]:
+def _resolve(context: VerbContext, options: Mapping[str, Any], *, accepts_star: bool) -> tuple[Gate, ResolvedScopes]:
     """Return the scope as it was entered, and the scopes that its name resolves to."""
     options = {**options, "tenant": tenant_name(options["tenant"])}
-    gate, naming = _entered_gate(context, options), context.backend.operations.naming
+    gate, naming = _entered_gate(context, options, accepts_star), context.backend.operations.naming
     return gate, naming.resolve(gate, tenant=options["tenant"], as_is=options["as_is"], actor=context.actor)
 
 
 def _report_unknown(context: VerbContext, gate: Gate, similar_name: str | None, *, ahead: bool) -> None:
     """Raise :class:`NotFound` for an unknown name, or only warn if a limit may be set ``ahead`` of its first use."""
+    if ahead and EACH in gate.name:
+        return  # Limits.set refuses a pattern
     suggestion = "" if similar_name is None else f"did you mean {similar_name}? "
-    if ahead and EACH in gate.name and gate.kind in (GateKind.TENANT, GateKind.DESTINATION):
-        suggestion = f"Only * alone is a wildcard, so this name is taken literally. {suggestion}"
-    elif ahead and gate.name == EACH:
-        suggestion = "* is a wildcard only for tenants and destinations, so this name is taken literally. "
     message = f"unknown {gate.kind.label} {gate.name!r}"
     if not ahead or gate.kind is GateKind.DESTINATION:
         restriction = " (job destinations only)" if gate.kind is GateKind.DESTINATION else ""
@@ -109,8 +107,8 @@ def _warn_if_shared(context: VerbContext, gate: Gate) -> None:
         context.warn(f"{gate} is shared by all tenants, so this does not affect only {tenant}")
 
 
-def _entered_gate(context: VerbContext, options: Mapping[str, Any]) -> Gate:
-    """Build the limit scope from the options, without resolving a destination's name."""
+def _entered_gate(context: VerbContext, options: Mapping[str, Any], accepts_star: bool) -> Gate:
+    """Build the limit scope from the options. No handler's name has a ``*``, but a stored limit's can."""
     kinds = [name for name in SCOPE_KINDS if options[name] not in (None, False)]
     if options["destination"] is not None and options["tenant"] is not None:
         if options["as_is"]:
@@ -122,7 +120,7 @@ def _entered_gate(context: VerbContext, options: Mapping[str, Any]) -> Gate:
             )
         kinds.remove("tenant")
     elif kinds == ["handler", "tenant"]:
-        handler = _entered_gate(context, {**options, "tenant": None})
+        handler = _entered_gate(context, {**options, "tenant": None}, accepts_star)
         return Gate.for_tenant(check_label(options["tenant"], "tenant"), handler=handler.name)
     if len(kinds) != 1:
         message = "more than one limit scope was selected" if kinds else "no limit scope was selected"
@@ -130,5 +128,7 @@ def _entered_gate(context: VerbContext, options: Mapping[str, Any]) -> Gate:
     kind = kinds[0]
     if kind == "everything":
         return Gate(GateKind.ALL)
-    check = check_slug if kind == "handler" and not is_http_job(options[kind]) else check_label
-    return Gate(GateKind[kind.upper()], check(options[kind], kind))
+    name = check_label(options[kind], kind)
+    if kind == "handler" and not is_http_job(name) and not (accepts_star and EACH in name):
+        check_slug(name, kind)
+    return Gate(GateKind[kind.upper()], name)

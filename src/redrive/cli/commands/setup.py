@@ -313,6 +313,7 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
     from redrive.cli.limit_checks import (
         check_cleared_ceilings,
         check_earlier_templates,
+        check_limits,
         check_overrides,
         check_templates,
     )
@@ -367,6 +368,7 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
         with contextlib.suppress(RedriveError):  # the failed checks above explain why the ledger cannot be read
             findings += check_periods(retention, read_periods(app.ledger))
             findings += [*check_cleared_ceilings(session), *check_templates(session), *check_overrides(session)]
+            findings += check_limits(session)
             findings += check_handlers(app.ledger, lambda: _handler_names(session))
     findings += check_earlier_templates(app.url)
     findings += check_alerts(session, has_schema=has_schema)

@@ -11,7 +11,7 @@ import shlex
 from collections import Counter
 from collections.abc import Collection, Iterable
 
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.gates import EACH, Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.internal import destination_arguments
 from redrive.domain.spelling import closest_name
@@ -161,6 +161,19 @@ def refuse_limit_only_scope(tx: Tx, gate: Gate) -> None:
         wider_scope = "everything" if gate.kind is GateKind.TENANT else f"the handler {WEBHOOK}"
         hint = f"name one {kind}, or select {wider_scope}"
         raise InvalidInput(f"* stands for each {kind} only when you set or clear a limit", param="gate", hint=hint)
+
+
+def pattern_error(tx: Tx, gate: Gate) -> InvalidInput | None:
+    """Return the error for a limit whose ``*`` is neither a wildcard nor part of a name that is in use."""
+    if EACH in (gate.name if gate.kind is GateKind.HANDLER else gate.handler or ""):
+        param, hint = "handler", "name each handler, or limit all handlers together for a tenant or for everything"
+    elif EACH in gate.subject and not gate.is_template:
+        if tx.rows(sql("gate_name_in_use"), (int(gate.kind), gate.subject))[0][0]:
+            return None
+        param, hint = gate.kind.label, "use an exact name, or * alone for each tenant or each webhook destination"
+    else:
+        return None
+    return InvalidInput(f"the limit on {gate} matches nothing, because * is no wildcard there", param=param, hint=hint)
 
 
 def register_policy(tx: Tx, now: int, policy: str) -> None:

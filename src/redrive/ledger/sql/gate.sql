@@ -105,6 +105,15 @@ END
 -- $1 a job destination's name, or a webhook destination's ID
 SELECT EXISTS (SELECT 1 FROM {schema}.delivery WHERE destination = $1::text)
 
+-- name: gate_name_in_use
+-- Whether a delivery or destination has this job destination, tenant or credential scope. $1 kind $2 name
+SELECT CASE $1::smallint
+  WHEN 2 THEN EXISTS (SELECT 1 FROM {schema}.delivery WHERE destination = $2::text)
+  WHEN 3 THEN EXISTS (SELECT 1 FROM {schema}.delivery WHERE tenant = $2::text)
+              OR EXISTS (SELECT 1 FROM {schema}.destination WHERE tenant = $2::text)
+  ELSE EXISTS (SELECT 1 FROM {schema}.destination WHERE credential = $2::text)
+END
+
 -- name: tenant_has_deliveries
 -- $1 tenant
 SELECT EXISTS (SELECT 1 FROM {schema}.delivery WHERE tenant = $1::text)
