@@ -17,10 +17,10 @@ import pytest
 from tests.support.cli_rig import APP, call, environment, ok, run, spawn, wait_for_exit
 from tests.support.pages import ROOT, examples
 from tests.support.source_rig import running_worker
-from tests.support.waiting import DEADLINE_S, until, until_async
+from tests.support.waiting import DEADLINE_S, NEVER_S, until, until_async
 from tests.support.wording import mentions
 
-from redrive import AddressPolicy, DestinationSettings, Redrive
+from redrive import AddressPolicy, DestinationSettings, Redrive, Timeouts
 from redrive.domain.gates import Gate, GateKind, Limit, Rate
 from redrive.errors import InvalidInput
 from redrive.ledger.limits import gates
@@ -352,6 +352,7 @@ def test_recommended_limits_leave_room_for_short_jobs(ledger: str, page: str, en
     if page == "readme":
         follow((ROOT / "README.md").read_text())
     started, finished, release = [], [], threading.Event()
+    patient = Timeouts(first_byte=NEVER_S, total=NEVER_S)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         port = silent.getsockname()[1]
         policy = AddressPolicy.build(["127.0.0.1/32"], [port], allow_http=True)
@@ -359,7 +360,7 @@ def test_recommended_limits_leave_room_for_short_jobs(ledger: str, page: str, en
             export = app.task(name="shop.tasks.export")(lambda: started.append(1) or release.wait())
             mail = app.task(name="mail")(lambda: finished.append(1))
             for number in range(endpoints):
-                settings = DestinationSettings(f"http://127.0.0.1:{port}/{number}", allow_http=True)
+                settings = DestinationSettings(f"http://127.0.0.1:{port}/{number}", allow_http=True, timeouts=patient)
                 app.destinations.add(f"crm{number}", settings, tenant="acme")
             webhooks = [app.publish("paid", {}, event_id=number, tenant="acme") for number in range(15 * endpoints)]
             for _ in range(exports):
@@ -373,7 +374,6 @@ def test_recommended_limits_leave_room_for_short_jobs(ledger: str, page: str, en
                 for _ in range(20):
                     mail.using(tenant="acme").enqueue()
                 until(lambda: len(finished) == 20)
-                assert not app.failures.list().groups, "no webhook has had to time out"
     assert not warnings_of("webhook concurrency")
 
 

@@ -1,4 +1,4 @@
-"""The time that the child processes of isolated jobs get to load the application."""
+"""The order and times in which isolated jobs get their child processes."""
 
 import asyncio
 import math
@@ -11,42 +11,57 @@ from redrive.runtime.isolated_jobs import _Pool
 from redrive.runtime.isolation import START_TIMEOUT_S
 
 
-def start_on_one_core(cpu_seconds):
-    """Start children that need these CPU times to load. Return whether each one loaded, and when that was decided."""
-    needs, loading = iter(cpu_seconds), 0
+def run_burst(load_seconds, job_seconds, *, abandoned=(), **settings):
+    """Run jobs in children that need these times to load. Return each job's start time, and the number of children.
 
-    async def load():
-        nonlocal loading
-        remaining_s = next(needs)
-        loading += 1
-        try:
-            while remaining_s > 0:
-                await asyncio.sleep(1)
-                remaining_s -= 1 / loading
-        finally:
-            loading -= 1
+    A job that gets no child has the negated time of that failure. The ``abandoned`` jobs stop waiting after a second.
+    """
+    needs, children = iter(load_seconds), []
 
-    loop = VirtualLoop(0)
-    pool = _Pool(lambda _: Mock(channel=Mock(receive=load)), WorkerSettings())
+    def start_child(worker_name):
+        children.append(Mock(job_count=0, channel=Mock(receive=lambda: asyncio.sleep(next(needs)), memory_bytes=1)))
+        return children[-1]
+
+    loop, pool = VirtualLoop(0), _Pool(start_child, WorkerSettings(**settings))
     pool.stop = Mock()
 
-    async def start():
+    async def run_job(number, seconds):
         try:
-            await pool.start(None)
-        except ChildProcessError:
-            return False, round(loop.time())
-        return True, round(loop.time())
+            async with asyncio.timeout(1 if number in abandoned else None):
+                child = await pool.wait(None)
+        except OSError:
+            return -round(loop.time())
+        started_at = round(loop.time())
+        await asyncio.sleep(seconds)
+        child.job_count += 1
+        pool.release(child)
+        return started_at
 
-    async def start_all():
-        return await asyncio.gather(*(start() for _ in cpu_seconds))
+    async def run_all():
+        start_times = await asyncio.gather(*(run_job(*job) for job in enumerate(job_seconds)))
+        await pool.close()
+        return start_times
 
-    return run(loop, start_all())
+    start_times = run(loop, run_all())
+    assert {call.args[0] for call in pool.stop.call_args_list} == set(children), "no child is left running"
+    return start_times, len(children)
 
 
-def test_burst_of_children_loads_although_together_they_exceed_the_timeout():
-    assert sum(has_loaded for has_loaded, _ in start_on_one_core([5] * 16)) >= 15
+def test_short_jobs_share_the_first_child_while_a_second_loads():
+    assert run_burst([30, 30], [1] * 16) == (list(range(30, 46)), 2)
 
 
-def test_hung_children_time_out_without_delaying_a_later_one():
-    results = start_on_one_core([math.inf, math.inf, 0])
-    assert results == [(False, START_TIMEOUT_S), (False, 2 * START_TIMEOUT_S), (True, 0)]
+def test_long_jobs_get_a_child_each_although_all_loads_together_exceed_the_timeout():
+    assert run_burst([5] * 16, [1000] * 16) == (list(range(5, 85, 5)), 16)
+
+
+def test_hung_child_defers_only_the_oldest_job():
+    assert run_burst([math.inf, 2, 2], [9] * 3) == ([-START_TIMEOUT_S, START_TIMEOUT_S + 2, START_TIMEOUT_S + 4], 3)
+
+
+def test_recycled_child_is_replaced_for_the_waiting_jobs():
+    assert run_burst([5] * 3, [1] * 3, max_jobs=1) == ([5, 10, 15], 3)
+
+
+def test_job_that_stops_waiting_leaves_its_child_to_the_next():
+    assert run_burst([5], [9, 9], abandoned={0}) == ([-1, 5], 1)

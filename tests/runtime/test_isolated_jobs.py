@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import fcntl
+import json
 import os
 import runpy
 import signal
@@ -15,9 +16,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from tests.support.waiting import until
+from tests.support.waiting import DEADLINE_S, NEVER_S, until
 
-from redrive import UNIQUE, ConfigError, Context, JobFailed, Policy, Redrive, Snooze, WorkerSettings
+from redrive import UNIQUE, ConfigError, Context, JobFailed, JobSpec, Policy, Redrive, Snooze, WorkerSettings
 from redrive.ledger.integrity.verify import verify
 from redrive.testing import Sandbox
 
@@ -65,6 +66,38 @@ def job(ctx, action):
             raise Retry
     ctx.progress(3)
     return [os.getpid(), ctx.holds_lease(), action]
+
+if __name__ == "__main__":
+    app.run()
+"""
+GATED_SHOP = """
+import json, os, time
+from pathlib import Path
+from redrive import Policy, Redrive, WorkerSettings
+
+settings = WorkerSettings(**json.loads(os.environ["WORKER"]))
+app = Redrive(os.environ["REDRIVE_LEDGER"], environment="test", worker=settings)
+
+def wait_for(condition):
+    while not condition():
+        time.sleep(0.01)
+
+@app.hooks.on_worker_start
+def load():
+    if os.getppid() != int(os.environ["TEST_PID"]):
+        number = len(list(Path().glob("child-*")))
+        Path(f"child-{number}-{os.getpid()}").touch()
+        if Path(f"fail-{number}").exists():
+            os._exit(1)
+        wait_for(Path(f"load-{number}").exists)
+
+@app.handler("job", isolate=True, store_result=True, policy=Policy(max_attempts=1))
+@app.handler("held", store_result=True)
+def job(ctx, action):
+    if action:
+        Path(f"{action}-{ctx.delivery_id}").touch()
+        wait_for(Path("finish").exists)
+    return os.getpid()
 
 if __name__ == "__main__":
     app.run()
@@ -155,6 +188,78 @@ def test_the_job_is_retried_after_its_worker_is_killed(app: Redrive, kind: str) 
         process.kill()
     with worker(kind):
         assert app.results.wait(job, 90)[1:] == [True, "hang"]
+
+
+@contextmanager
+def gated_worker(**settings: object) -> Iterator[None]:
+    """Run a worker whose child number N loads once the file ``load-N`` exists. The handler "held" is not isolated."""
+    Path("shop.py").write_text(GATED_SHOP)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TEST_PID", str(os.getpid()))
+        patch.setenv("WORKER", json.dumps({"poll_s": NEVER_S, **settings}))
+        with worker("script") as process:
+            try:
+                yield
+            finally:
+                Path("finish").touch()
+    assert process.returncode == 0
+
+
+def count_files(prefix: str) -> int:
+    return len(list(Path().glob(f"{prefix}-*")))
+
+
+@pytest.mark.parametrize("settings", [{}, {"slots": 2}, {"slots": 4, "prefetch": True}], ids=["16", "2", "prefetch"])
+@pytest.mark.full_except("sqlite-16", "postgres-2")
+def test_burst_of_isolated_jobs_loads_one_child_at_a_time_and_leaves_slots(app: Redrive, settings: dict) -> None:
+    burst = [enqueue(app, "job", "") for _ in range(24)]
+    with gated_worker(**settings):
+        until(lambda: count_files("child"))
+        for job in [enqueue(app, "held", "") for _ in range(20)]:
+            app.results.wait(job, DEADLINE_S)
+        assert count_files("child") == 1
+        Path("load-0").touch()
+        assert len({app.results.wait(job, DEADLINE_S) for job in burst}) == 1, "the second child never loads"
+        assert count_files("child") <= 2
+    assert {app.operations.show(job).attempt for job in burst} == {1}
+
+
+@pytest.mark.full_except("sqlite")
+def test_isolated_jobs_that_wait_for_a_child_leave_slots_beside_running_jobs(app: Redrive) -> None:
+    Path("load-0").touch()
+    jobs = [enqueue(app, "job", "running"), enqueue(app, "held", "running")]
+    with gated_worker(slots=4):
+        until(lambda: count_files("running") == 2)
+        jobs += [job.delivery_id for job in app.enqueue_many([JobSpec("job", "", key=UNIQUE) for _ in range(8)])]
+        until(lambda: count_files("child") == 2)
+        app.results.wait(enqueue(app, "held", ""), DEADLINE_S)
+        assert count_files("child") == 2, "the job did not have to wait for the second child to time out"
+        Path("finish").touch()
+        for job in jobs:
+            app.results.wait(job, DEADLINE_S)
+
+
+@pytest.mark.full_except("postgres")
+def test_long_isolated_jobs_fill_every_slot_also_after_a_child_fails_to_start(app: Redrive) -> None:
+    for name in ("fail-0", "load-1", "load-2", "load-3", "load-4"):
+        Path(name).touch()
+    jobs = [enqueue(app, "job", "running") for _ in range(4)]
+    with gated_worker(slots=4):
+        until(lambda: count_files("running") == 4)
+        Path("finish").touch()
+        assert len({app.results.wait(job, DEADLINE_S) for job in jobs}) == 4
+    assert {app.operations.show(job).attempt for job in jobs} == {1}
+
+
+@pytest.mark.full_except("sqlite")
+def test_isolated_job_that_is_cancelled_while_it_waits_for_a_child_does_not_start(app: Redrive) -> None:
+    job = enqueue(app, "job", "running")
+    with gated_worker():
+        until(lambda: count_files("child"))
+        app.operations.cancel(job, reason="not needed")
+        Path("load-0").touch()
+        until(lambda: app.operations.show(job).disposition == "cancelled")
+    assert count_files("running") == 0
 
 
 def test_worker_refuses_isolated_handlers_if_a_subprocess_cannot_import_the_application(tmp_path: Path) -> None:

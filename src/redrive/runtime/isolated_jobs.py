@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+from collections import deque
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
@@ -77,7 +78,10 @@ class _StartRefused(ChildProcessError):
 
 
 class _Pool:
-    """The child processes of one worker. The worker's slots limit their number."""
+    """The child processes of one worker. The worker's slots limit their number.
+
+    Children load the application one at a time, because they would otherwise slow each other and the worker.
+    """
 
     def __init__(self, start: Callable[[str | None], JobProcess], settings: WorkerSettings) -> None:
         self._start = start
@@ -85,7 +89,9 @@ class _Pool:
         self._idle: dict[JobProcess, asyncio.TimerHandle] = {}
         """Each idle process, with the timer that stops it if it stays unused."""
         self._stopping: set[asyncio.Task[str]] = set()
-        self._start_timer = asyncio.Lock()
+        self._waiters: deque[asyncio.Future[JobProcess]] = deque()
+        """The jobs that wait for a process, oldest first, and those that have stopped waiting."""
+        self._loader: asyncio.Task[None] | None = None
 
     def reuse(self) -> JobProcess | None:
         """Take the most recently used idle process, if there is one."""
@@ -97,11 +103,45 @@ class _Pool:
             self.stop(process)
         return None
 
-    async def start(self, worker_name: str | None) -> JobProcess:
+    async def wait(self, worker_name: str | None) -> JobProcess:
+        """Wait for the next process that is free or newly started. Raises :class:`OSError` if a start fails."""
+        waiter: asyncio.Future[JobProcess] = asyncio.get_running_loop().create_future()
+        self._waiters.append(waiter)
+        if self._loader is None or self._loader.done():
+            self._loader = asyncio.create_task(self._load_while_needed(worker_name))
+        try:
+            return await waiter
+        except asyncio.CancelledError:
+            if not waiter.cancelled() and waiter.exception() is None:  # it had just been given a process
+                self._offer(waiter.result())
+            raise
+
+    async def _load_while_needed(self, worker_name: str | None) -> None:
+        """Start one process after another until no job waits. A failed start defers only the oldest waiting job."""
+        while self._has_waiters():
+            try:
+                self._offer(await self._load(worker_name))
+            except Exception as exc:
+                if self._has_waiters():
+                    self._waiters.popleft().set_exception(exc)
+
+    def _has_waiters(self) -> bool:
+        while self._waiters and self._waiters[0].cancelled():
+            self._waiters.popleft()
+        return bool(self._waiters)
+
+    def _offer(self, process: JobProcess) -> None:
+        """Give a process to the oldest waiting job, or else keep it for the next one."""
+        if self._has_waiters():
+            self._waiters.popleft().set_result(process)
+        else:
+            self._idle[process] = asyncio.get_running_loop().call_later(IDLE_TIMEOUT_S, self._retire, process)
+
+    async def _load(self, worker_name: str | None) -> JobProcess:
         """Start a process and wait until it has loaded the application. Raises :class:`OSError` on failure."""
         process = self._start(worker_name)
         try:
-            async with self._start_timeout():
+            async with asyncio.timeout(START_TIMEOUT_S):
                 await process.channel.receive()
         except TimeoutError:
             self.stop(process)
@@ -121,8 +161,10 @@ class _Pool:
         if reason := recycle_reason(self._settings, process.job_count, process.channel.memory_bytes):
             _log.debug("recycling an isolated process: %s", reason)
             self.stop(process, _EXIT_S)
-            return
-        self._idle[process] = asyncio.get_running_loop().call_later(IDLE_TIMEOUT_S, self._retire, process)
+        elif process.is_alive:
+            self._offer(process)
+        else:
+            self.stop(process)
 
     def stop(self, process: JobProcess, grace_s: float = 0.0) -> asyncio.Future[str]:
         """Stop a process in the background. The future's result describes its exit."""
@@ -132,29 +174,12 @@ class _Pool:
         return asyncio.shield(task)
 
     async def close(self) -> None:
-        """Stop the idle processes, and wait for all to exit."""
+        """Stop the loading and idle processes, and wait for all to exit."""
+        if self._loader is not None and self._loader.cancel():
+            await asyncio.wait({self._loader})
         for process in list(self._idle):
             self._retire(process)
         await asyncio.gather(*self._stopping)
-
-    @contextlib.asynccontextmanager
-    async def _start_timeout(self) -> AsyncIterator[None]:
-        """Time one starting child at a time, oldest first.
-
-        Children share the CPU while they load. With one deadline, all those of a burst could miss it on every try.
-        """
-
-        async def expire() -> None:
-            async with self._start_timer:
-                await asyncio.sleep(START_TIMEOUT_S)
-                timeout.reschedule(0)
-
-        async with asyncio.timeout(None) as timeout:
-            timer = asyncio.create_task(expire())
-            try:
-                yield
-            finally:
-                timer.cancel()
 
     def _retire(self, process: JobProcess) -> None:
         self._idle.pop(process).cancel()
@@ -184,14 +209,16 @@ class _IsolatedHandler:
         """Run the job in an idle or new child process. Return None without running it if its lease is not valid."""
         reused = self._pool.reuse()
         try:
-            process = reused or await self._pool.start(guard.worker_name)
+            process = reused or await self._pool.wait(guard.worker_name)
         except OSError as exc:
             _log.error("%s: cannot start a process for handler %s: %s", context.delivery_id, self.name, str(exc))
             return _REFUSED if isinstance(exc, _StartRefused) else OWN_FAULT
         with contextlib.ExitStack() as release_if_unused:
             release_if_unused.callback(self._pool.release, process)
-            # A pause may have begun, or the lease expired, while the process was starting.
-            if not reused and await to_daemon_thread(self.job.is_stopped, context._lease):
+            # While the job waited, it may have been paused or cancelled, or its lease may have expired.
+            if not reused and (
+                await to_daemon_thread(self.job.is_stopped, context._lease) or await context.cancel_requested_async()
+            ):
                 return THROTTLED
             if not guard.holds():
                 return None
@@ -200,6 +227,7 @@ class _IsolatedHandler:
         if isinstance(guard, RunningAttempt):
             guard.sample_child = partial(process.sampler.sample, guard.key)
             guard.stop_child = process.sampler.announce_stop
+            guard.on_child_assigned()
             if guard.is_stopping:  # since the confirm function started
                 guard.announce_stop()
         return await self._run(process, context)

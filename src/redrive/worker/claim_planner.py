@@ -36,6 +36,7 @@ _FLOWS_PER_SEARCH: Final = 256
 """A lower bound on the flows that the ledger examines before it cuts a claim short."""
 _JOBS: Final = ("", "jobs")
 _WEBHOOKS: Final = ("", "webhooks")
+_ISOLATED: Final = ("", "isolated jobs")
 
 Routes = Sequence[tuple[str, int]]
 
@@ -48,7 +49,7 @@ class ClaimPlan(NamedTuple):
     excluded: Sequence[tuple[str, str]] = ()
     """The destinations and tenants to skip."""
     omitted: frozenset[tuple[str, str]] = frozenset()
-    """Everything that was left out for lack of room: ``excluded``, all jobs or all webhooks."""
+    """Everything that was left out for lack of room: ``excluded``, all jobs, isolated jobs or all webhooks."""
     partial: bool = False
     """Whether work that could start was left out. If so, a short result does not mean that the queue is empty."""
     prefetch: Prefetch | None = None
@@ -82,6 +83,7 @@ class ClaimPlanner:
         self._siblings = siblings
         handlers = {handler for handler, _ in routes}
         self._limits_cleanup = CLEANUP in handlers and len(handlers) > 1
+        self._isolated_handlers = {name for name, job in slots.stuck.jobs.items() if job.isolate}
         built_in_routes = tuple(route for route in routes if not runs_user_code(route[0]))
         self._spare_routes = built_in_routes if settings.spare_slots is None else routes
         """Routes that may exceed ``slots``. By default jobs may not, as each may need a pooled connection."""
@@ -167,7 +169,8 @@ class ClaimPlanner:
         # By default, handlers that run application code may not exceed the configured number of slots.
         routes = self._routes if self._slots.handlers + count <= self._settings.slots else self._spare_routes
         size = self._within_cleanup_limit(count)
-        return ClaimPlan(size, self._within_limits(routes), excluded, partial=True) if size else None
+        plan = ClaimPlan(size, self._within_limits(routes), excluded, partial=True)
+        return self._limit_isolated(plan) if size else None
 
     def sent(self, plan: ClaimPlan) -> None:
         """Record that a claim was sent."""
@@ -204,7 +207,7 @@ class ClaimPlanner:
         self._attempt_s += (duration_s - self._attempt_s) / 32
         if omitted := self._last_plan.omitted:
             webhook_scopes = (_WEBHOOKS, (WEBHOOK, lease.destination), (TENANT_WEBHOOKS, lease.tenant))
-            if not omitted.isdisjoint(webhook_scopes if lease.handler == WEBHOOK else (_JOBS,)):
+            if not omitted.isdisjoint(webhook_scopes if lease.handler == WEBHOOK else (_JOBS, _ISOLATED)):
                 self.new_room.set()
 
     def jobs_reopened(self) -> bool:
@@ -250,7 +253,7 @@ class ClaimPlanner:
         if not routes and (omitted or self._slots.stuck.entries):
             return None
         size = min(size_limits) if _JOBS in omitted else self._within_cleanup_limit(min(size_limits))
-        return ClaimPlan(size, routes, excluded, frozenset(omitted), partial=bulk)
+        return self._limit_isolated(ClaimPlan(size, routes, excluded, frozenset(omitted), partial=bulk))
 
     def _plan_prefetch(self) -> ClaimPlan | None:
         """Plan a claim that fills the free slots and replenishes the prefetched jobs. None means wait."""
@@ -258,11 +261,29 @@ class ClaimPlanner:
         if size <= 0:
             return None
         if self._slots.webhooks is None:
-            return ClaimPlan(size, self.routes(), prefetch=Prefetch())
+            return self._limit_isolated(ClaimPlan(size, self.routes(), prefetch=Prefetch()))
         room, excluded = self._slots.webhooks.room(bulk=False)
         routes = [route for route in self.routes() if route[0] != WEBHOOK or room > 0]
         omitted = frozenset(excluded if room > 0 else [_WEBHOOKS])
-        return ClaimPlan(size, routes, excluded, omitted, prefetch=Prefetch(room))
+        return self._limit_isolated(ClaimPlan(size, routes, excluded, omitted, prefetch=Prefetch(room)))
+
+    def _limit_isolated(self, plan: ClaimPlan) -> ClaimPlan | None:
+        """Keep the jobs that wait for a child process (``isolate=True``) from filling the slots. None means wait.
+
+        While one waits, claims omit all of them. Otherwise a claim could return nothing else, so it is for half of the
+        free slots. It is larger only if the last claim found a backlog of other work, and no isolated job.
+        """
+        isolated = self._isolated_handlers
+        if not isolated or isolated.isdisjoint(map(handler_of, plan.routes)):
+            return plan
+        attempts = (entry for entry in self._slots.held_leases() if entry.lease.handler in isolated)
+        # A long attempt without a child is still in its confirm function, which could hang.
+        if any(entry.stop_child is None and not entry.is_long for entry in attempts):
+            routes = [route for route in plan.routes if handler_of(route) not in isolated]
+            return plan._replace(routes=routes, omitted=plan.omitted | {_ISOLATED}) if routes else None
+        found_none = self._last_plan.omitted.isdisjoint((_JOBS, _ISOLATED)) and isolated.isdisjoint(self._last_handlers)
+        limit = self._settings.slots * 3 // 4 if self._was_full and found_none else self._slots.free // 2
+        return plan._replace(size=min(plan.size, max(1, limit)))
 
     def _size_limit(self) -> int:
         return self._max_size if self._batch_size is None else self._batch_size.limit

@@ -164,6 +164,7 @@ class Worker:
             random=random,
             account=account,
             worker_name=name,
+            child_assigned=self._on_new_room,
             spare=0 if solo or webhook_slots else settings.spare,
             http_only=self._unfitted_slots - settings.slots,
             webhooks=WebhookSlots(webhook_slots, self._unfitted_slots) if webhook_slots else None,
@@ -347,6 +348,11 @@ class Worker:
         self._slots.freed.set()
         self._on_recorded()
 
+    def _on_new_room(self) -> None:
+        """Wake the claim loop, because work that the last claim omitted may be able to start."""
+        self._slots.freed.set()
+        self._planner.new_room.set()
+
     def _on_interrupted(self) -> None:
         self._on_outcomes_recorded()
         self.wake()
@@ -473,8 +479,7 @@ class Worker:
             while True:
                 self._publish_load()
                 if self._planner.jobs_reopened():
-                    self._slots.freed.set()
-                    self._planner.new_room.set()
+                    self._on_new_room()
                 if self._slots.running or self._outcome_writer.backlog:
                     await asyncio.sleep(PUBLISH_S)
                     continue

@@ -14,6 +14,10 @@ from redrive.worker.heartbeat import lease_clock
 from redrive.worker.live_stack import StackSample
 
 
+def _do_nothing() -> None:
+    pass
+
+
 class RunningAttempt(LeaseGuard):
     """A lease that occupies a slot, and the progress of its attempt. Several attempts may share a ``lock``."""
 
@@ -31,6 +35,7 @@ class RunningAttempt(LeaseGuard):
         "lease",
         "lost",
         "occupied",
+        "on_child_assigned",
         "on_unknown",
         "progress_reports",
         "sample_child",
@@ -70,6 +75,8 @@ class RunningAttempt(LeaseGuard):
         """Samples the stack of an attempt that runs in a child process."""
         self.stop_child: Callable[[], None] | None = None
         """Tells that child process that its worker is shutting down."""
+        self.on_child_assigned: Callable[[], None] = _do_nothing
+        """Tells the worker that an isolated job has stopped waiting for a child process."""
         self._thread: ThreadHandle | None = None
         self._cpu_start_s = 0.0
         self._lock = lock or threading.Lock()

@@ -48,6 +48,7 @@ class Slots:
     blocking call that extends all leases in :meth:`held_leases`. ``random`` returns a float in [0, 1) for retry jitter.
     ``ended`` is called with each lease and its duration in seconds once its slot is free. With ``webhooks``, webhooks
     use those slots instead of the regular ones. HTTP jobs fill the ``http_only`` slots before the regular ones.
+    ``child_assigned`` is called when an isolated job gets its child process.
     """
 
     def __init__(
@@ -66,7 +67,9 @@ class Slots:
         webhooks: WebhookSlots | None = None,
         ended: Callable[[Lease, float], None] = lambda lease, duration_s: None,
         worker_name: str | None = None,
+        child_assigned: Callable[[], None] = lambda: None,
     ) -> None:
+        self._on_child_assigned = child_assigned
         self._worker_name = worker_name
         self._count = count
         self._spare = spare
@@ -176,6 +179,7 @@ class Slots:
         lock = threading.Lock()
         for lease in leases:
             entry = RunningAttempt(lease, valid_until, lock, self._worker_name)
+            entry.on_child_assigned = self._on_child_assigned
             self._granted[entry.key] = entry
 
     def discard_unstarted(self) -> None:
