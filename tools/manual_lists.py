@@ -40,8 +40,10 @@ AUDIT_DETAILS = {
     "batch.cancelled": "Batch ID | Old and new state",
     "batch.results_viewed": "Batch ID |",
     "clock.repaired": "`clock` | Ledger time in microseconds",
-    "dead.acknowledged": "Delivery ID or `dead letters` | The deliveries",
-    "dead.confirmed dead.corrected dead.discarded": "Delivery ID or `dead letters` | The deliveries or replacement",
+    "dead.acknowledged": "Delivery ID or `dead letters` | The selection and count",
+    "dead.confirmed dead.corrected dead.discarded": (
+        "Delivery ID or `dead letters` | The IDs of the closed deliveries, or of the correction"
+    ),
     "dead.expected dead.unmarked": "ID of the expected cause | The cause and its tenant",
     "dead.exported": "`dead letters` | The filters, and the size and range of each page",
     "dead.discard_approved": "Digest of the dead letters | The selection and count",

@@ -411,7 +411,7 @@ class Redrive(
         """Operator API to search, inspect and cancel deliveries, get status and verify the ledger."""
         from redrive.operations.operator_api import Operations
 
-        return Operations(self.ledger)
+        return Operations(self.ledger, self.recovery)
 
     @property
     def audit(self) -> Audit:

@@ -342,8 +342,8 @@ def test_a_bulk_cancellation_across_a_restore_cancels_no_other_delivery(ledger, 
         ledger.mark()
         lost, select = enqueue(key="lost", tenant="acme"), bulk.batches
 
-        def select_then_restore(*arguments):
-            batches = list(select(*arguments))
+        def select_then_restore(*arguments, **options):
+            batches = list(select(*arguments, **options))
             ledger.rewind()
             enqueue(key="new", tenant="zenith")
             return batches

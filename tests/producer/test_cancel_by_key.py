@@ -12,7 +12,7 @@ from tests.support.api_rig import ApiUser
 from tests.support.endpoints_rig import add_internal
 from tests.support.waiting import DEADLINE_S
 
-from redrive import Policy
+from redrive import Permanent, Policy
 from redrive.api import Api
 from redrive.domain.actor import Role
 from redrive.recovery.preview import Selection
@@ -28,6 +28,15 @@ on_both_interfaces = pytest.mark.parametrize(
 
 class Refused(Exception):
     pass
+
+
+def create_producer_role(conn):
+    """Create a role with a producer's documented grants. Return its name, and the grants that cancelling adds."""
+    text, role = PAGE.read_text(), f"shop_{conn.info.dbname}"
+    producers_grants = re.findall(r"```sql\n(GRANT .*?)```", text, re.DOTALL)[0].replace("TO shop", f"TO {role}")
+    own_grants = re.findall(r"`(GRANT [^`]*)`", text.partition("- `cancel` also needs")[2].partition("\n- ")[0])
+    conn.execute(f"CREATE ROLE {role}; {producers_grants}")
+    return role, "".join(f"{grant} TO {role};" for grant in own_grants)
 
 
 @pytest.fixture
@@ -110,13 +119,10 @@ def test_restricted_token_cancels_only_within_its_tenants_and_event_types(saas):
 @on_postgres
 def test_cancellation_rolls_back_with_the_transaction_and_needs_the_documented_grants(saas):
     add_internal(saas)
-    text, role = PAGE.read_text(), f"shop_{saas.url.rpartition('/')[2]}"
-    producers_grants = re.findall(r"```sql\n(GRANT .*?)```", text, re.DOTALL)[0].replace("TO shop", f"TO {role}")
-    own_grants = re.findall(r"`(GRANT [^`]*)`", text.partition("- `cancel` also needs")[2].partition("\n- ")[0])
     (delivery_id,) = saas.app.publish("jobs.remind", {}, event_id=1, tenant="acme", sequence="a").deliveries
     with psycopg.connect(saas.url) as conn, conn.transaction(force_rollback=True):
-        conn.execute(f"CREATE ROLE {role}; {producers_grants}" + "".join(f"{grant} TO {role};" for grant in own_grants))
-        conn.execute(f"SET LOCAL ROLE {role}")
+        role, own_grants = create_producer_role(conn)
+        conn.execute(f"{own_grants} SET LOCAL ROLE {role}")
         assert conn.execute("SELECT * FROM redrive.cancel('acme', '1')").fetchone() == (1, 0, 0)
         assert conn.execute("SELECT * FROM redrive.cancel('acme', '1', 'mail')").fetchone() == (0, 0, 0)
         conn.execute("SELECT redrive.publish('jobs.remind', '{}', '2', 'acme', sequence => 'a')")
@@ -155,3 +161,34 @@ def test_sql_and_python_publish_into_the_same_sequence(saas):
     saas.app.dead_letters.discard(Selection(deliveries=(first,)), reason="obsolete")
     saas.work(after=30)
     assert saas.received()[2:] == [second, third, last]
+
+
+@on_both_interfaces
+@pytest.mark.parametrize("options", [{}, {"if_pending": "replace"}], ids=["plain", "merged"])
+def test_closes_the_dead_letters_of_a_key_even_after_a_newer_job(saas, cancel, options):
+    @saas.app.handler("payout")
+    def payout(ctx, payload):
+        raise Permanent
+
+    for key in (1, 2, 1):
+        saas.app.enqueue("payout", key=key, tenant="acme", **options)
+        saas.work()
+    count = 2 if options else 1
+    assert cancel("acme", 1, "payout") == (count, 0, 0)
+    assert cancel("acme", 1, "payout") == (0, 0, 1)
+    assert [letter.key for letter in saas.app.dead_letters.list()] == ["2"]
+
+
+@on_postgres
+def test_documented_grants_suffice_to_close_a_dead_letter_and_other_roles_cannot(saas):
+    add_internal(saas, policy=Policy(max_attempts=1))
+    saas.hooks.answers["/jobs"] = 500
+    saas.app.publish("jobs.remind", {}, event_id=1, tenant="acme", sequence="a", on_dead="block")
+    saas.work()
+    with psycopg.connect(saas.url) as conn, conn.transaction(force_rollback=True):
+        role, own_grants = create_producer_role(conn)
+        query = "SELECT redrive.close_dead_letter_1(seq, 'shop', 'test') FROM redrive.delivery"
+        with pytest.raises(psycopg.errors.InsufficientPrivilege), conn.transaction():
+            conn.execute(f"SET LOCAL ROLE {role}; {query}")
+        conn.execute(f"{own_grants} SET LOCAL ROLE {role}")
+        assert conn.execute("SELECT * FROM redrive.cancel('acme', '1')").fetchone() == (1, 0, 0)

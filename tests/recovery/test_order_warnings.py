@@ -33,12 +33,10 @@ def cli(rig, command):
 
 
 @pytest.mark.full_except("sqlite")
-def test_cancel_names_the_command_that_withdraws_replayed_work(rig):
+def test_cancel_by_sequence_withdraws_replayed_work(rig):
     rig.dead(range(3), sequence="acct 1")
     rig.replay()
-    output = cli(rig, "delivery cancel --sequence 'acct 1' --reason test --yes")
-    assert "3 matching dead letters" in output
-    cli(rig, re.search(r"cancel --dead .* --reason", output)[0] + " test --yes")
+    cli(rig, "delivery cancel --sequence 'acct 1' --reason test --yes")
     assert rig.drain() == []
 
 

@@ -46,10 +46,10 @@ FAILURES: dict[str, list[type[Exception]]] = {
 }
 POLICIES: dict[str, tuple[dict[str, Any], list[str | None]]] = {
     # The handler's options, and the option that each of FAILURES needs.
-    "retry": ({"policy": TWICE}, [RETRYABLE, None, ALLOW, ALLOW, ALLOW, None, None]),
-    "once": ({"policy": ONCE}, [ALLOW, None, ALLOW, ALLOW, ALLOW, None, None]),
-    "django": ({"policy": TWICE}, [ALLOW, None, ALLOW, ALLOW, ALLOW, None, None]),
-    "hold": ({"policy": HOLD}, [ALLOW, None, ALLOW, ALLOW, ALLOW, None, None]),
+    "retry": ({"policy": TWICE}, [RETRYABLE, ALLOW, ALLOW, ALLOW, ALLOW, None, None]),
+    "once": ({"policy": ONCE}, [ALLOW, ALLOW, ALLOW, ALLOW, ALLOW, None, None]),
+    "django": ({"policy": TWICE}, [ALLOW, ALLOW, ALLOW, ALLOW, ALLOW, None, None]),
+    "hold": ({"policy": HOLD}, [ALLOW, ALLOW, ALLOW, ALLOW, ALLOW, None, None]),
     "confirm": ({"policy": replace(TWICE, on_unknown=OnUnknown.CONFIRM), "confirm": lambda *_: False}, [None] * 7),
     "idempotent": ({"policy": ONCE, "idempotent": True}, [None] * 7),
 }
@@ -204,21 +204,24 @@ def test_printed_commands_recover_a_job_that_failed_again_in_a_replay(
     assert app.plans.preview(selection).selected == 1
 
 
-def test_exception_that_retry_on_excludes_is_in_doubt_but_needs_no_option(rig: ConsoleRig) -> None:
+@pytest.mark.promise("unlisted-exception-needs-consent")
+@pytest.mark.parametrize("policy", [HOLD, ONCE, TWICE], ids=["hold", "once", "retry"])
+def test_exception_that_retry_on_excludes_runs_again_only_with_consent(rig: ConsoleRig, policy: Policy) -> None:
     app = rig.app
-    effects = register(rig, {"acme": [KeyError], "globex": [KeyError], "initech": [Permanent]}, policy=HOLD)
+    effects = register(rig, {"acme": [KeyError], "globex": [KeyError], "initech": [Permanent]}, policy=policy)
     jobs = {tenant: app.enqueue("charge", {}, key="card", tenant=tenant) for tenant in ("acme", "globex", "initech")}
     exhaust_attempts(rig)
     (dead_letter,) = app.dead_letters.list(tenant="acme")
     assert (dead_letter.effect, dead_letter.ambiguity) == ("in_doubt", "exception")
     for ambiguous, tenants in ((False, {"initech"}), (True, {"acme", "globex"})):
         assert set(app.plans.preview(Selection(DeadLetterFilter(ambiguous=ambiguous))).tenants) == tenants
-    assert not app.failures.list(tenant="acme").groups[0].in_doubt
-    assert not any(ALLOW in (blocker.command or "") for blocker in app.insight.health().blockers)
-    preview = app.plans.preview(Selection(DeadLetterFilter(tenant="acme")))
-    assert (preview.selected, preview.in_doubt, preview.ambiguities) == (1, 1, {"exception": 1})
-    app.recover(tenant="acme", reason="fixed")
-    app.correct(jobs["globex"].id, {"card": 2}, reason="fixed")
+    assert app.recover(tenant="acme", include_retryable=True, reason="fixed").left_out_reasons == {"in_doubt": 1}
+    with pytest.raises(Conflict):
+        app.correct(jobs["globex"].id, {"card": 2}, reason="fixed")
+    finish(rig)
+    assert effects == {"acme": 1, "globex": 1, "initech": 1}
+    app.recover(tenant="acme", allow_in_doubt=True, reason="checked")
+    app.correct(jobs["globex"].id, {"card": 2}, allow_in_doubt=True, reason="checked")
     finish(rig)
     assert effects == {"acme": 2, "globex": 2, "initech": 1}
     assert app.operations.verify().problems == ()

@@ -1,5 +1,8 @@
 """Every way of withdrawing work, in every state, against every way of running it again."""
 
+import contextvars
+import json
+import re
 from contextlib import suppress
 
 import pytest
@@ -7,11 +10,12 @@ from tests.support.endpoints_rig import KEY
 from tests.support.reads_support import BUSY, LEDGERS, OK, REFUSED, ledger_location
 from tests.support.replay_rig import replay_rig
 
-from redrive import UNIQUE, AddressPolicy, Conflict, InvalidInput, JobSpec, NotFound, RetentionRules
+from redrive import UNIQUE, AddressPolicy, Conflict, InvalidInput, JobSpec, NotFound, Policy, RetentionRules
 from redrive.domain.units import DAY, MINUTE
-from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, DeliveryFilter
 from redrive.recovery.preview import Selection
 from redrive.recovery.resend import Resend
+from redrive.worker.context import HANDLER
 
 pytestmark = pytest.mark.promise("withdrawn-stays-withdrawn")
 WHY = {"reason": "test"}
@@ -208,3 +212,157 @@ def test_skipped_member_frees_its_sequence_or_is_named_for_discarding(rig, on_de
     assert rig.drain() == ([1] if on_dead == "continue" else [])
     if on_dead == "block":
         assert rig.app.insight.health().blockers[0].command.startswith("redrive cancel ")
+
+
+def closed_in_audit_log(app):
+    """Return the delivery IDs that the audit log's entries about closed dead letters name."""
+    entries = app.audit.export(AuditFilter(action="dead"))
+    return sorted(delivery_id for entry in entries for delivery_id in json.loads(entry.after).get("deliveries", ()))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("by", ["handler", "redrive"])
+@pytest.mark.full_except("sqlite-handler", "postgres-redrive")
+def test_filter_cancels_a_running_replay_and_reports_the_other_dead_letters(rig, monkeypatch, by):
+    monkeypatch.setattr("redrive.recovery.bulk_selection._SEARCH_SIZE", 3)
+    planned, unplanned, *replayed = rig.dead(range(10))
+    rig.replay(planned, start=False)
+    replay = rig.replay(*replayed, canary=1)
+    rig.step()
+    selection = DeliveryFilter(**{by: "job" if by == "handler" else replay})
+    preview = rig.app.bulk.preview_cancel(selection)
+    report = rig.app.bulk.cancel(selection, seen=preview, **WHY)
+    assert (report.count, report.dead_letters) == (preview.count, preview.dead_letters) == (8, 7)
+    assert report.skipped == ({"dead": 2} if by == "handler" else {})
+    assert rig.drain() == []
+    assert {letter.delivery for letter in rig.app.dead_letters.list()} == {planned, unplanned}
+    assert closed_in_audit_log(rig.app) == sorted(replayed[1:])
+
+
+@pytest.mark.slow
+def test_key_cancels_only_its_tenants_dead_letter_and_counts_a_correction_once(rig):
+    (own,), (other,) = (rig.dead([tenant], key="k", tenant=tenant) for tenant in ("acme", "globex"))
+    assert rig.app.cancel(key="k", tenant="acme", state="waiting", **WHY).skipped == {"dead": 1}
+    correction = rig.app.correct(own, "new", **WHY).id
+    assert rig.app.bulk.preview_cancel([own, correction]).count == 1
+    report = rig.app.cancel(key="k", tenant="acme", **WHY)
+    assert (report.cancelled, report.skipped) == (1, {})
+    assert rig.app.cancel([own], **WHY).skipped == {"finished": 1}
+    with pytest.raises(Conflict, match=correction):
+        rig.app.cancel(own, **WHY)
+    assert [letter.delivery for letter in rig.app.dead_letters.list()] == [other]
+
+
+@pytest.mark.slow
+def test_cancellation_does_not_claim_a_dead_letter_that_succeeded_late(rig):
+    job = rig.enqueue("paid", key="k", policy=Policy(max_attempts=1))
+    (lease,) = rig.claim()
+    rig.harness.pass_time(DAY)
+    rig.harness.reap()
+    rig.harness.end(lease, OK)
+    assert rig.app.cancel(key="k", **WHY).cancelled == 0
+    with pytest.raises(Conflict):
+        rig.app.operations.cancel(job, **WHY)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("threshold", [0, 1])
+def test_cancellation_closes_no_dead_letters_that_need_approval(tmp_path, threshold):
+    with replay_rig(tmp_path / "ledger.db", recovery={"approve_discard_over": threshold}) as rig:
+        dead = rig.dead(range(2))
+        with pytest.raises(Conflict):
+            rig.app.cancel([*dead, rig.enqueue("waiting")], **WHY)
+        assert (rig.run(), len(rig.app.dead_letters.list())) == ([], 2)
+        with suppress(Conflict):
+            rig.app.operations.cancel(dead[0], **WHY)
+        assert len(rig.app.dead_letters.list()) == 2 - threshold
+
+
+@pytest.mark.slow
+@pytest.mark.promise("closed-dead-letters-audited")
+def test_audit_log_names_the_closed_dead_letters(rig):
+    *listed, single, filtered = rig.dead(range(5))
+    rig.app.dead_letters.acknowledge(Selection(), **WHY)
+    rig.app.cancel(listed, resolved="applied", **WHY)
+    assert closed_in_audit_log(rig.app) == sorted(listed)
+    rig.app.operations.cancel(single, **WHY)
+    rig.app.cancel(handler="job", dead=True, **WHY)
+    assert closed_in_audit_log(rig.app) == sorted([*listed, single, filtered])
+
+
+@pytest.mark.slow
+def test_holding_an_unsent_item_names_its_replay_instead_of_a_recovery(rig):
+    (job,) = rig.dead([1])
+    replay = rig.replay()
+    with pytest.raises(Conflict) as unsent:
+        rig.app.pause(job, **WHY)
+    assert re.findall(r"redrive (\w+ \w+)", unsent.value.hint) == [f"pause {replay}", f"cancel {job}"]
+    correction = rig.app.correct(job, 2, **WHY).id
+    with pytest.raises(Conflict) as corrected:
+        rig.app.pause(job, **WHY)
+    assert (correction in corrected.value.hint, "recover" in corrected.value.hint) == (True, False)
+
+
+def expire_on_hold(rig, *, is_released=False, **options):
+    job = rig.enqueue("held", policy=Policy(max_age=DAY), **options)
+    rig.app.pause(job, reason="suspected fraud")
+    rig.pass_turns()
+    if is_released:
+        rig.app.resume(job, **WHY)
+    rig.harness.pass_time(2 * DAY)
+    rig.harness.reap()
+    rig.harness.change("UPDATE @worker SET seen_at = ?", rig.harness.clock())
+    return job
+
+
+@pytest.mark.slow
+def test_hold_ends_with_its_release_or_with_an_attempt_that_was_requested_by_id(rig):
+    expire_on_hold(rig, is_released=True)
+    held = expire_on_hold(rig)
+    assert rig.app.plans.preview(Selection()).left_out == {"was_held": 1}
+    rig.app.releases.end(rig.replay(held), **WHY)
+    assert rig.app.plans.preview(Selection()).left_out == {"was_held": 1}
+    rig.replay(held)
+    rig.step()
+    assert rig.run(REFUSED) == ["held"]
+    assert rig.app.plans.preview(Selection()).selected == 2
+
+
+@pytest.mark.slow
+def test_plan_of_an_earlier_release_skips_a_dead_letter_that_was_held(rig, monkeypatch):
+    expire_on_hold(rig)
+    with monkeypatch.context() as patch:
+        patch.setattr("redrive.recovery.preview.find_held", lambda tx, seqs: set())
+        replay = rig.replay()
+    assert rig.drain() == []
+    assert [item.why for item in rig.app.plans.items(replay)[0]] == ["was_held"]
+
+
+@pytest.mark.slow
+def test_only_a_person_decides_about_a_dead_letter_that_was_held(rig):
+    job = expire_on_hold(rig, sequence="account", on_dead="block")
+    rig.enqueue("next", sequence="account")
+    rig.pass_turns()
+    rig.harness.pass_time(10 * MINUTE)
+    assert "suspected fraud" in rig.app.insight.explain(job).next_step
+    (blocker,) = (entry for entry in rig.app.insight.health().blockers if entry.code == "sequence_stopped")
+    assert blocker.command == f"redrive show {job}"
+    in_job = contextvars.copy_context()
+    in_job.run(HANDLER.set, "repair")
+    with pytest.raises(Conflict):
+        in_job.run(rig.app.correct, job, "new", **WHY)
+    rig.app.correct(job, "new", **WHY)
+    assert rig.drain() == ["new", "next"]
+
+
+@pytest.mark.slow
+def test_job_handle_closes_its_dead_letter(rig):
+    @rig.app.task(name="payout")
+    def payout() -> None: ...
+
+    job = payout.enqueue()
+    (lease,) = rig.harness.reserve(1, routes=(("payout", 1),))
+    rig.harness.end(lease, REFUSED)
+    assert (job.cancel(), list(rig.app.dead_letters.list())) == (True, [])
+    with pytest.raises(Conflict):
+        job.cancel()

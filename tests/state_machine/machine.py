@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import random
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import TypeVar
@@ -300,9 +301,24 @@ class Machine:
     # Operators
 
     def cancel(self) -> None:
-        job = self._pick(job for job in self.model.jobs if job.is_unfinished)
-        self.app.operations.cancel(self.ids[job], reason=REASON)
-        self.model.cancel(job)
+        """Cancel a job by its ID, in any state, or else all the jobs of its handler."""
+        jobs = [job for job in self.model.jobs if job.is_unfinished or job.is_dead_letter or job.successor]
+        job = self._pick(job for job in jobs if not self._is_deletable(job))
+        way = self._pick(["id", "id", "list", "list", "filter"])
+        if way == "filter":
+            self.app.cancel(handler=job.request.handler, reason=REASON)
+            self.model.cancel_by_filter(("handler", job.request.handler))
+            return
+        if way == "list":
+            self.app.cancel([self.ids[job]], reason=REASON)
+        else:
+            with suppress(Conflict):  # its successor has ended, or it has succeeded late
+                self.app.operations.cancel(self.ids[job], reason=REASON)
+        self.model.cancel_by_id(job)
+
+    def _is_deletable(self, job: Job | None) -> bool:
+        """Return whether ledger retention may have deleted a job or one of its successors."""
+        return job is not None and (job in self.comparison.deletable or self._is_deletable(job.successor))
 
     def cancel_batch(self) -> None:
         batch = self._pick(batch for batch in self.model.batches if batch.is_open)
@@ -334,7 +350,7 @@ class Machine:
     def _toggle_hold(self, job: Job) -> None:
         pausing = self.app.operations.pausing
         (pausing.release if job.is_held else pausing.hold)(self.ids[job], reason=REASON)
-        job.is_held = not job.is_held
+        job.is_held, job.was_held = not job.is_held, False
 
     def toggle_pause(self) -> None:
         scopes = [("tenant", self._tenant()), ("handler", self.random.choice(HANDLERS))]

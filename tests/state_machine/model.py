@@ -71,6 +71,8 @@ class Job:
     """Whether this job, or one that it replaced, has started."""
     can_merge: bool = False
     is_held: bool = False
+    was_held: bool = False
+    """Whether it was on hold when it died, and has not been attempted since."""
     is_cancel_requested: bool = False
     is_discarded: bool = False
     has_late_success: bool = False
@@ -80,6 +82,8 @@ class Job:
     """Whether the last batch that wanted this job was cancelled."""
     callback_of: Batch | None = None
     correction: Job | None = None
+    successor: Job | None = None
+    """Its correction or replacement."""
     selected_by: Replay | None = None
     """The replay that has selected this job and has not attempted it yet."""
 
@@ -202,7 +206,7 @@ class Model:
         return job
 
     def _create_successor(self, old: Job, request: Request) -> Job:
-        job = self._create(request)
+        job = old.successor = self._create(request)
         job.is_requested_outside, job.callback_of = old.is_requested_outside, old.callback_of
         for batch in self.batches:
             batch.members = [job if member is old else member for member in batch.members]
@@ -264,7 +268,7 @@ class Model:
         assert job.not_before_s <= self.now_s, f"{job} started early"
         assert not (obstacle := self.obstacle(job)), f"{job} started, but {obstacle}"
         job.replay_count += job.selected_by is not None
-        job.state, job.selected_by, job.was_attempted = "leased", None, True
+        job.state, job.selected_by, job.was_attempted, job.was_held = "leased", None, True, False
         job.attempts_left -= 1
         job.start_count += 1
 
@@ -296,6 +300,7 @@ class Model:
             assert request.lock or request.sequence or request.scopes & self.pauses, f"{job} did not expire"
 
     def _end(self, job: Job, state: str) -> None:
+        job.was_held |= job.is_held
         job.state, job.selected_by, job.is_held, job.can_merge = state, None, False, False
 
     # Withdrawing and correcting
@@ -305,6 +310,18 @@ class Model:
             self._end(job, "cancelled")
         elif job.state == "leased":
             job.is_cancel_requested = True
+
+    def cancel_by_id(self, job: Job) -> None:
+        while job.successor:
+            job = job.successor
+        if job.is_dead_letter and not job.has_late_success:
+            self.discard(job)
+        self.cancel(job)
+
+    def cancel_by_filter(self, scope: Scope) -> None:
+        for job in self.jobs:
+            if scope in job.request.scopes and (job.is_unfinished or job.selected_by):
+                self.cancel_by_id(job)
 
     def discard(self, job: Job) -> None:
         job.is_discarded, job.selected_by = True, None
@@ -378,7 +395,7 @@ class Model:
         for job in jobs:
             if job.was_attempted:
                 job.not_before_s = self.now_s
-        return self.start_replay(jobs, has_canary=True)
+        return self.start_replay([job for job in jobs if not job.was_held], has_canary=True)
 
     def observe_requeue(self, job: Job) -> None:
         assert job.selected_by, f"{job} was requeued without a replay"

@@ -83,11 +83,11 @@ def test_cancel_takes_ids_of_any_state_and_filters(rig, backend):
     assert backend.cancel(dead[0], reason="test data").cancelled == 1
     assert backend.cancel(waiting[0], reason="test data").cancelled == 1
     report = backend.cancel([waiting[1], dead[1]], reason="test data")
-    assert (report.cancelled, report.skipped) == (1, {"dead": 1})
+    assert (report.cancelled, report.skipped) == (2, {})
     assert backend.cancel(destination="crm", until=datetime(2020, 1, 1, tzinfo=UTC), reason="old").cancelled == 0
     assert backend.cancel(destination="crm", state="waiting", reason="test data").cancelled == 2
     assert backend.cancel(destination="crm", dead=True, status=404, reason="test data").cancelled == 0
-    assert backend.cancel(destination="crm", dead=True, reason="test data").cancelled == 2
+    assert backend.cancel(destination="crm", dead=True, reason="test data").cancelled == 1
     assert {backend.show(delivery).disposition for delivery in waiting} == {"cancelled"}
     assert not rig.app.dead_letters.list(tenant="globex")
 

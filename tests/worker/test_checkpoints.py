@@ -9,12 +9,16 @@ from datetime import timedelta
 import pytest
 import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from starlette.testclient import TestClient
 from tests.support.cli_rig import ok, run
+from tests.support.console_rig import SAME_ORIGIN
 from tests.support.copies import copy_of
 from tests.support.engine_support import assert_verified, attempt_outcomes, drain, running_worker, show_delivery
 from tests.support.waiting import until, until_async
 
 from redrive import Context, InvalidInput, Permanent, Policy, Redrive, Retry, Snooze, WorkerSettings, current_context
+from redrive.console import Console
+from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import Conflict
 from redrive.ledger.queries.criteria import DeadLetterFilter
@@ -492,3 +496,23 @@ def test_time_before_a_stop_does_not_count_as_waiting(app):
     due_at = show_delivery(app, job.delivery_id).available_at
     deploys.run(1)
     assert show_delivery(app, job.delivery_id).available_at > due_at
+
+
+@pytest.mark.parametrize("saves", [False, True])
+@pytest.mark.parametrize("error", [KeyError, Permanent])
+def test_show_recover_and_console_mention_the_checkpoint_of_a_job_that_raised(app, error, saves):
+    @app.handler("export", policy=Policy(max_attempts=1))
+    def export(ctx, payload):
+        if saves:
+            ctx.checkpoint(1)
+        raise error
+
+    job = app.enqueue("export", {}, key=1).delivery_id
+    drain(app)
+    env = {"REDRIVE_LEDGER": app.url, "REDRIVE_ENVIRONMENT": "test"}
+    results = [ok("show", job, env=env), ok("recover", job, "--allow-in-doubt", "--dry-run", env=env)]
+    texts = [result.out + result.err for result in results]
+    with TestClient(Console(app), headers=SAME_ORIGIN) as browser:
+        browser.post("/sign-in", data={"token": app.tokens.create("ada", Role.ADMIN)[0]})
+        texts += [browser.get(path).text for path in (f"/deliveries/{job}", f"/recover?delivery={job}")]
+    assert ["from its checkpoint" in " ".join(text.split()) for text in texts] == [saves] * 4

@@ -134,7 +134,10 @@ export class Publisher<Events = Record<string, unknown>> {
     return items.length ? this.callPublish(db, 'publish_many', { items }, events.map(({ type }) => type)) : []
   }
 
-  /** Cancel an event's deliveries, or the key's pending job. The key stays in use, except with `ifPending` or `debounce`. */
+  /**
+   * Cancel an event's deliveries or the key's jobs, including their dead letters and corrections. The key stays in use,
+   * except with `ifPending` or `debounce`.
+   */
   async cancel(db: Connection, { tenant, key, reason }: CancelOptions): Promise<Cancellation> {
     const { call, values } = this.functionCall('cancel', { tenant: requireTenant(tenant), key: requireKey(key), reason })
     return (await queryRow(db, `SELECT * FROM ${call}`, values)) as Cancellation

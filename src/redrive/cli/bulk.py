@@ -63,7 +63,7 @@ def confirm_and_apply(
 ) -> int:
     """Preview a bulk retry or cancellation. Given a ``reason``, also ask for confirmation and call ``apply``.
 
-    Only a retry's report has a ``rate``. Returns the exit code, which is 5 if the action had to skip deliveries that
+    Only a retry's report has a ``rate``. Returns the exit code, which is 5 if a retry had to skip deliveries that
     still need attention.
     """
     output, result = session.out, preview
@@ -83,7 +83,7 @@ def confirm_and_apply(
         output.note("preview only; pass --reason to apply it")
     if not output.is_table:
         output.document({**result.as_dict(), "preview": reason is None})
-    return 5 if reason is not None and result.blocked else 0
+    return 5 if reason is not None and result.rate and result.blocked else 0
 
 
 def show_event_types(session: CliSession, event_types: Collection[str]) -> None:

@@ -75,6 +75,7 @@ AWAITING_APPROVAL_BADGE: Final = Badge("todo", "warn", "awaiting approval")
 EXCLUSION_LABELS: Final[Mapping[str, tuple[str, str]]] = {
     ExclusionReason.DESTINATION_REMOVED: ("Destination was removed", "Backfill another destination if needed"),
     ExclusionReason.BATCH_CANCELLED: ("Batch was cancelled", "Cancel the dead letters"),
+    ExclusionReason.WAS_HELD: ("On hold when dead-lettered", "Check why, then recover each one from its own page"),
     ExclusionReason.NOT_DELIVERED: ("Not delivered", "Recover the delivery instead"),
     ExclusionReason.UNSUBSCRIBED: (
         "Destination does not subscribe to the event type",
@@ -144,6 +145,7 @@ SKIP_LABELS: Final[Mapping[str, str]] = {
     "elsewhere": "belongs to an earlier or halted replay",
     "closed": "discarded after the plan was created",
     "cancelled": "cancelled after the plan was created",
+    "was_held": "on hold when it died, and not selected by ID",
     "held": "held by an operator when the replay was halted or ended",
     "expired": "reached max_age before its first attempt; still a dead letter",
     "purged": "deleted by ledger retention, along with its outcome",

@@ -6,7 +6,7 @@ import enum
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from redrive.domain.effect import Ambiguity, AttemptRecord, EffectVerdict, raised_unlisted, replay_needs_no_check
+from redrive.domain.effect import Ambiguity, AttemptRecord, EffectVerdict, only_stopped_at_checkpoints, raised_unlisted
 from redrive.domain.handlers import runs_user_code
 from redrive.domain.outcome import Flag
 from redrive.domain.policy import OnUnknown, Policy
@@ -98,6 +98,8 @@ class ExclusionReason(enum.StrEnum):
     """The Celery task or BullMQ job is, or was, replayed through another of its dead letters."""
     POSSIBLE_DUPLICATE = "possible_duplicate"
     """A different message with the Celery task's name and ID is, or was, replayed. To replay both, select it by ID."""
+    WAS_HELD = "was_held"
+    """The delivery was on hold when it became a dead letter. To replay it, select it by ID."""
 
 
 class ReplayEligibility(NamedTuple):
@@ -118,6 +120,8 @@ class ReplayEligibility(NamedTuple):
     ambiguity: str | None = None
     attempts: Sequence[AttemptRecord] = ()
     """The delivery's attempts. Needed only if ``ambiguity`` is ``exception`` or ``idempotent``."""
+    was_held: bool = False
+    """Whether the delivery was on hold when it died, and the selection does not name its ID."""
 
 
 def detects_duplicates(handler: str, ambiguity: str | None) -> bool:
@@ -129,14 +133,14 @@ def recovery_option(facts: ReplayEligibility, policy: Policy) -> RecoveryOption:
     """Return the option that a dead letter needs. Previews and printed commands both follow this rule.
 
     A delivery that may have taken effect needs none if its policy uses a confirm function, if its policy retries
-    unknown outcomes and a duplicate is detected, or if it only stopped at checkpoints or raised exceptions that
-    ``retry_on`` does not list. A job that only raised exceptions after which its own policy runs it again is retryable.
-    Others need a manual check, because a job could charge a card twice.
+    unknown outcomes and a duplicate is detected, or if it only stopped at checkpoints. A job that only raised
+    exceptions after which its own policy runs it again is retryable. Others need a manual check, because a job could
+    charge a card twice.
     """
     if facts.effect != EffectVerdict.IN_DOUBT or policy.on_unknown is OnUnknown.CONFIRM:
         return RecoveryOption.NONE
     retries_unknown = policy.on_unknown is OnUnknown.RETRY
-    if (retries_unknown and facts.recognised) or replay_needs_no_check(facts.ambiguity, facts.attempts):
+    if (retries_unknown and facts.recognised) or only_stopped_at_checkpoints(facts.ambiguity, facts.attempts):
         return RecoveryOption.NONE
     is_retryable = (
         facts.ambiguity == Ambiguity.EXCEPTION
@@ -161,6 +165,8 @@ def exclusion_reason(
         return ExclusionReason.ELSEWHERE
     if facts.obstacle is not None:
         return facts.obstacle
+    if facts.was_held:
+        return ExclusionReason.WAS_HELD
     if not doubts_settled and recovery_option(facts, policy) is not RecoveryOption.NONE:
         return ExclusionReason.IN_DOUBT
     if facts.disabled:

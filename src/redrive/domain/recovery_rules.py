@@ -134,6 +134,10 @@ class RecoveryRules:
         """Return whether a plan of ``count`` deliveries needs a second person's approval."""
         return self.approve_over is not None and count > self.approve_over
 
+    def discard_needs_approval(self, count: int) -> bool:
+        """Return whether closing ``count`` dead letters needs a second person's approval."""
+        return self.approve_discard_over is not None and count > self.approve_discard_over
+
     def needs_approval(self, count: int, tenant_count: int, role: Role) -> bool:
         """Return whether a plan needs approval: because of its size, or because an operator mixes tenants in it."""
         return self.needs_second(count) or (tenant_count > 1 and role < Role.APPROVER)

@@ -41,6 +41,7 @@ from redrive.endpoints.store import (
     url_changed_at,
 )
 from redrive.errors import Conflict, InvalidInput, NotFound, RateLimited
+from redrive.ledger.lifecycle.eligibility import find_held
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.records import hold_word
@@ -153,7 +154,7 @@ class EndpointDeliveries(TenantService):
             seq, view, _ = find_delivery(tx, self.tenant, delivery_id)
             is_stopped = view.disposition == Disposition.CANCELLED.label or view.hold == hold_word(HoldReason.OPERATOR)
             for content_type, body, was_attempted in tx.rows(sql("endpoint_payload"), (seq,)):
-                if was_attempted or not is_stopped:
+                if was_attempted or not (is_stopped or find_held(tx, [seq])):
                     return view.id, EventPayload(content_type, bytes(body).decode("utf-8", "replace"))
             return view.id, None
 

@@ -7,6 +7,7 @@ from functools import cache
 from typing import NamedTuple
 
 from redrive.endpoints.store import StoredEndpoint
+from redrive.ledger.lifecycle.eligibility import find_held
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
@@ -32,11 +33,13 @@ class MissedEvents(NamedTuple):
 
 
 def find_missed(tx: Tx, endpoint: StoredEndpoint, limit: int = 2**62) -> MissedEvents:
-    """Classify up to ``limit`` failed events. An unsubscribed one is omitted, unless it stops a sequence."""
+    """Classify up to ``limit`` failed events. Held ones are omitted, and so are unsubscribed ones that stop nothing."""
     rows = tx.rows(sql("endpoint_failed_events"), (endpoint.id, limit))
-    is_subscribed = cache(endpoint.subscribes_to)
+    is_subscribed, held_seqs = cache(endpoint.subscribes_to), find_held(tx, [row[0] for row in rows])
     events = [
-        event for event in map(FailedEvent._make, rows) if event.stops_sequence or is_subscribed(event.event_type)
+        event
+        for event in map(FailedEvent._make, rows)
+        if event.seq not in held_seqs and (event.stops_sequence or is_subscribed(event.event_type))
     ]
     events.sort()
     first_seqs = {event.sequence_id: event.seq for event in reversed(events) if event.sequence_id is not None}

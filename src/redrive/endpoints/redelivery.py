@@ -22,7 +22,7 @@ from redrive.errors import Conflict, NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import event_copies, reservations
 from redrive.ledger.lifecycle.dead_letters import requeue
-from redrive.ledger.lifecycle.eligibility import skip_reasons
+from redrive.ledger.lifecycle.eligibility import find_held, skip_reasons
 from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.lifecycle.successor import precede_newer
 from redrive.ledger.lifecycle.transitions import erase_excerpts, record_transitions
@@ -166,6 +166,8 @@ def resend(tx: Tx, now: int, seq: int, endpoint: StoredEndpoint, actor: str, cal
         if dead_letter is not None and view.sequence is not None:  # otherwise it could block its own copy
             close_dead_letters(tx, [dead_letter.letter], (DISCARDED, now, None, str(actor), _RESENT))
         precede_newer(tx, now, [seq])
+    elif find_held(tx, [seq]):
+        raise Conflict("the delivery is on hold, and cannot be resent", param="delivery")
     elif dead_letter is not None:
         check_renewable(tx, now, seq, view.id, caller)
         requeue(tx, now, [dead_letter], DEFAULT_REPLAY_ATTEMPTS, None)
@@ -249,9 +251,10 @@ def _recovery_candidates(
     after = (first_seq or 0) - 1
     criteria = (since, _END_OF_TIME if until is None else until, now, ReasonCode.RECOVERED.value, 4 * _BATCH_SIZE)
     while rows := tx.rows(sql("endpoint_recoverable"), (endpoint_id, after, *criteria)):
-        # Without this, exhausted deliveries could fill every call, and a job would never reach the others.
-        exhausted = _skip_exhausted(tx, now, [row[0] for row in rows], caller)
-        yield from (RecoveryCandidate._make(row) for row in rows if row[0] not in exhausted)
+        # Without this, exhausted or held deliveries could fill every call, which would never reach the others.
+        seqs = [row[0] for row in rows]
+        skipped = _skip_exhausted(tx, now, seqs, caller) | find_held(tx, seqs)
+        yield from (RecoveryCandidate._make(row) for row in rows if row[0] not in skipped)
         after = rows[-1][0]
 
 

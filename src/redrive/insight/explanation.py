@@ -13,6 +13,7 @@ from redrive.domain.recovery import RecoveryOption
 from redrive.domain.services import STILL_RUNNING, is_wrong_success
 from redrive.domain.text import plural
 from redrive.insight.reasons import StateReason, explain_delivery, explain_stopped_sequence
+from redrive.ledger.lifecycle.eligibility import find_held
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.ambiguity import CONFIRMED, IMPORTED, effect_of, find_recovery_options
@@ -21,7 +22,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables.foreign_letters import TASK_SUCCEEDED
 from redrive.ledger.tables.foreign_tasks import AUTOMATIC
 from redrive.ledger.times import format_ago, format_utc
-from redrive.ledger.tx import Tx
+from redrive.ledger.tx import Tx, int_array
 
 _WAIT_REASON_TEXT: Final = {
     "paused": "a pause is active",
@@ -92,6 +93,8 @@ class ExplanationInput:
     """The option with which ``recover`` includes a dead letter."""
     omits_error: bool = False
     """Whether to leave out the last attempt's error, because the caller states it separately."""
+    was_held: bool = False
+    has_checkpoint: bool = False
 
     @property
     def last(self) -> AttemptView | None:
@@ -128,9 +131,15 @@ def load(tx: Tx, now: int, seq: int, *, sees_all: bool = True, sees_all_types: b
     destination_rows = [] if runs_user_code(view.handler) else tx.rows(sql("why_destination"), (view.destination,))
     names = {view.destination: destination_rows[0][1]} if destination_rows else {}
     entries = timeline.timeline(tx, seq, counted=sees_all)
-    option = find_recovery_options(tx, [seq])[seq] if view.disposition == "dead" else RecoveryOption.NONE
-    attempts = timeline.load_attempts(tx, seq)
-    return ExplanationInput(view, attempts, entries, names, now, reasons=reasons, recovery_option=option)
+    details = ExplanationInput(view, timeline.load_attempts(tx, seq), entries, names, now, reasons=reasons)
+    if view.disposition != "dead":
+        return details
+    return replace(
+        details,
+        recovery_option=find_recovery_options(tx, [seq])[seq],
+        was_held=bool(find_held(tx, [seq])),
+        has_checkpoint=bool(tx.rows(sql("checkpoint_count"), (int_array(tx, [seq]),))[0][0]),
+    )
 
 
 def describe(known: ExplanationInput) -> Explanation:
@@ -365,14 +374,20 @@ def _dead_letter_next_step(details: ExplanationInput, *, discarded: bool) -> tup
         return f"it cannot be replayed: {closing_entry.text}", None
     if view.effect == EffectVerdict.APPLIED:
         return "close the dead letter", f"redrive cancel {view.id} --resolved applied --reason ..."
-    if last_entry.kind == "withdrawn":  # The replay that withdrew it may still be resumed.
+    if last_entry.kind == "withdrawn" and not details.was_held:  # The replay that withdrew it may still be resumed.
         return f"not attempted again ({last_entry.facts['reason']}); check the replay", f"redrive why {view.id}"
     option, first_step = details.recovery_option, "fix the cause"
     if option is RecoveryOption.ALLOW_IN_DOUBT:
         first_step = (
             "check the outcome" if details.latest(IMPORTED) else "fix the cause, check that a second run is safe"
         )
-    return f"no automatic retries remain; {first_step}, then recover it", f"redrive recover {view.id}{option}"
+    if details.was_held:
+        holds = [entry.text for entry in details.entries if entry.facts.get("hold") == "operator"] or ["held"]
+        first_step = f"it was {holds[-1]}; check that it may run"
+    last_step = (
+        "recover it" + " by its ID" * details.was_held + " to continue from its checkpoint" * details.has_checkpoint
+    )
+    return f"no automatic retries remain; {first_step}, then {last_step}", f"redrive recover {view.id}{option}"
 
 
 def _explain_delivered(details: ExplanationInput) -> Explanation:

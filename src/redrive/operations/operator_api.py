@@ -20,7 +20,8 @@ from redrive.domain.typed_keys import candidate_keys
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger.base import Ledger
-from redrive.ledger.lifecycle.cancel import cancel, lock_deliveries
+from redrive.ledger.lifecycle.cancel import cancel
+from redrive.ledger.lifecycle.continuation import close_audited, find_open_dead_letters, lock_with_continuations
 from redrive.ledger.limits import admission, gate_names
 from redrive.ledger.queries import legacy_cursors
 from redrive.ledger.queries import timeline as timelines
@@ -48,6 +49,7 @@ from redrive.operations.arguments import read_arguments
 from redrive.operations.results import JobResult, read_result
 
 if TYPE_CHECKING:
+    from redrive.domain.recovery_rules import RecoveryRules
     from redrive.ledger.integrity.verify import ClockRepair, IntegrityReport
     from redrive.ledger.queries.search import Page
     from redrive.ledger.tables.retention import PurgeCounts, RetentionRules, RetentionView
@@ -69,8 +71,9 @@ class Operations:
     Methods block. In a coroutine, call them with ``asyncio.to_thread``.
     """
 
-    def __init__(self, ledger: Ledger) -> None:
+    def __init__(self, ledger: Ledger, rules: RecoveryRules | None = None) -> None:
         self._ledger = ledger
+        self._rules = rules
 
     @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE)
     def search(
@@ -414,7 +417,7 @@ class Operations:
         post("/deliveries/{delivery}/cancel", "cancel_delivery", wrapper="Cancelled.cancelled"),
     )
     def cancel(self, delivery_id: str, *, reason: str, actor: str = "library") -> bool:
-        """Cancel a delivery.
+        """Cancel a delivery, or close its dead letter. If it was corrected or replaced, cancel its successor.
 
         If an attempt is running, the delivery is cancelled when the attempt ends, unless the attempt succeeds.
 
@@ -427,31 +430,42 @@ class Operations:
             True if the delivery is cancelled, or False if cancellation is pending on a running attempt.
 
         Raises:
-            Conflict: The delivery has already ended.
+            Conflict: The delivery has already succeeded or been cancelled, or every discard needs approval.
             NotFound: The delivery does not exist.
         """
         check_reason(reason)
         check_label(actor, "actor")
-        target = to_text("dlv", from_text("dlv", delivery_id))
 
         def write(tx: Tx, now: int) -> bool:
-            states = lock_deliveries(tx, [lookup.resolve_delivery(tx, actor, delivery_id)])
+            states = lock_with_continuations(tx, lookup.resolve_delivery(tx, actor, delivery_id))
             if not states:
                 raise NotFound(
                     f"delivery {delivery_id} is no longer on the ledger", param="id", hint=timelines.PURGED_HINT
                 )
-            if (disposition := Disposition(states[0].disposition)) > Disposition.LEASED:
+            unfinished = [state for state in states if state.disposition <= Disposition.LEASED]
+            statuses = find_open_dead_letters(tx, [state.seq for state in states]).values()
+            dead_letters = [status for status in statuses if not status.succeeded_late]
+            if not unfinished and not dead_letters:
+                last = timelines.load_delivery(tx, states[-1].seq)
+                successor = f" continued as {last.id}, which" if len(states) > 1 else ""
                 raise Conflict(
-                    f"delivery {delivery_id} has already ended as {disposition.label}",
+                    f"delivery {delivery_id}{successor} has already ended as {last.disposition}",
                     param="id",
-                    hint="only a waiting or running delivery can be cancelled; nothing was changed",
+                    hint=f"nothing was changed; for its history, run: redrive show {last.id}",
                 )
-            cancelled, requested = cancel(tx, now, states, actor, reason)
-            if cancelled:
-                append_audit(tx, now, actor, "delivery.cancelled", target, reason, "waiting", "cancelled")
-            elif requested:
-                append_audit(tx, now, actor, "delivery.cancel_requested", target, reason, "leased", None)
-            return bool(cancelled)
+            if self._rules and self._rules.discard_needs_approval(len(dead_letters)):
+                ids = " ".join(to_text("dlv", bytes(status.delivery_id)) for status in dead_letters)
+                hint = f"cancel it with --dead after an approver has run: redrive dead approve-discard {ids}"
+                raise Conflict("closing a dead letter needs a second person's approval", param="approval", hint=hint)
+            close_audited(tx, now, dead_letters, actor, reason, {"deliveries": 1})
+            for state in unfinished:
+                target = timelines.load_delivery(tx, state.seq).id
+                cancelled, requested = cancel(tx, now, [state], actor, reason)
+                if cancelled:
+                    append_audit(tx, now, actor, "delivery.cancelled", target, reason, "waiting", "cancelled")
+                elif requested:
+                    append_audit(tx, now, actor, "delivery.cancel_requested", target, reason, "leased", None)
+            return all(state.disposition == Disposition.WAITING for state in unfinished)
 
         return self._ledger.transact_sync(write, "operator")
 

@@ -21,6 +21,7 @@ from redrive.errors import Conflict, Forbidden, NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import deadlines
 from redrive.ledger.lifecycle.close import StateRow, lock_state
+from redrive.ledger.lifecycle.continuation import find_continuations, find_open_dead_letters
 from redrive.ledger.lifecycle.holds import hold_waiting, set_hold
 from redrive.ledger.lifecycle.transitions import record_transition
 from redrive.ledger.limits import pauses
@@ -29,7 +30,7 @@ from redrive.ledger.limits.pauses import ActivePauses
 from redrive.ledger.queries import timeline as timelines
 from redrive.ledger.queries.ambiguity import find_recovery_options
 from redrive.ledger.records import Count, PauseView, format_iso
-from redrive.ledger.statements import sql
+from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.stats import in_doubt as doubts
 from redrive.ledger.stats.failures import destination_names
 from redrive.ledger.tables import destinations
@@ -315,7 +316,17 @@ def _is_destination_disabled(tx: Tx, row: StateRow) -> bool:
 
 def _already_ended_error(tx: Tx, delivery_id: str, seq: int, row: StateRow) -> Conflict:
     next_step = ""
-    if row.disposition == Disposition.DEAD:
+    if replays := tx.rows(sql("redrive_has"), (seq, ledger_now(tx, 0))) if find_open_dead_letters(tx, [seq]) else []:
+        replay_id, state, _ = replays[0]
+        pause_hint = f"to pause the replay, run: redrive pause {replay_id} --reason ...; " * (state == "releasing")
+        return Conflict(
+            f"delivery {delivery_id} is a dead letter that replay {replay_id} has yet to send",
+            param="id",
+            hint=f"{pause_hint}to withdraw the delivery permanently, run: redrive cancel {delivery_id} --reason ...",
+        )
+    if successors := find_continuations(tx, [seq]).get(seq):
+        next_step = f"; its work continues as {timelines.load_delivery(tx, successors[-1]).id}"
+    elif find_open_dead_letters(tx, [seq]):
         option = find_recovery_options(tx, [seq])[seq]
         check = "check that a second run is safe, then " if option is RecoveryOption.ALLOW_IN_DOUBT else ""
         next_step = f"; to send it again, {check}run: redrive recover {delivery_id}{option}"

@@ -15,13 +15,15 @@ from redrive.domain.actor import Role, is_unrestricted_actor, role_of
 from redrive.domain.delivery import Disposition, HoldReason
 from redrive.domain.effect import Ambiguity, EffectVerdict
 from redrive.domain.gates import Breaker, Gate, GateKind, Rate
-from redrive.domain.handlers import WEBHOOK
+from redrive.domain.handlers import QUEUE_PREFIX, WEBHOOK
 from redrive.domain.recovery_rules import RecoveryRules
+from redrive.domain.text import plural
 from redrive.domain.units import SECOND
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel
+from redrive.ledger.lifecycle.continuation import close_audited, find_continuations, find_open_dead_letters
 from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.limits import gate_names, gates, pauses
 from redrive.ledger.queries.ambiguity import assess_effects
@@ -29,10 +31,20 @@ from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.audit_tenants import tenant_of_deliveries
+from redrive.ledger.tables.redrives import DeadLetterStatus
 from redrive.ledger.tx import Tx, int_array
 from redrive.recovery.blocks import NOTHING_LIFTED, LiftedBlocks
 from redrive.recovery.bulk_report import BulkReport
-from redrive.recovery.bulk_selection import BulkCandidate, Deliveries, batches, describe, load, validate
+from redrive.recovery.bulk_selection import (
+    BATCH_SIZE,
+    BulkCandidate,
+    Deliveries,
+    batches,
+    describe,
+    load,
+    names_work,
+    validate,
+)
 from redrive.recovery.plans import DEFAULT_RATE
 
 _SAMPLE_SIZE: Final = 5
@@ -98,6 +110,9 @@ class Bulk:
     ) -> BulkReport:
         """Cancel deliveries permanently. A running delivery is cancelled when its attempt ends, unless it succeeds.
 
+        IDs, and filters with a key, also close dead letters and cancel corrections and replacements. Other filters
+        close the dead letters that a running or halted replay has yet to send, and count the others in ``skipped``.
+
         Args:
             deliveries: A ``DeliveryFilter`` or a list of delivery IDs.
             reason: Explanation for the audit log.
@@ -105,17 +120,30 @@ class Bulk:
             seen: Result of :meth:`preview_cancel`. Deliveries accepted after that preview are not cancelled.
 
         Raises:
-            Conflict: More deliveries match than ``seen`` counted. Nothing is changed.
+            Conflict: More deliveries match than ``seen`` counted, and nothing is changed. Also raised, after
+                cancelling the unfinished deliveries, if closing the dead letters needs approval.
             NotFound: An ID, or a name in the filter, is unknown. Nothing is changed.
         """
         check_reason(reason)
-        if seen is not None and _BulkRun(self._ledger, deliveries, actor).report(seen).count > seen.count:
+        needs_preview = seen is not None or self._rules.approve_discard_over is not None
+        preview = _BulkRun(self._ledger, deliveries, actor).report(seen) if needs_preview else BulkReport(0)
+        if seen is not None and preview.count > seen.count:
             raise Conflict(
                 "more deliveries match than the preview showed",
                 param="deliveries",
                 hint="nothing was cancelled; review a new preview and try again",
             )
-        return _BulkRun(self._ledger, deliveries, actor, reason=reason).report(seen)
+        may_close = not self._rules.discard_needs_approval(preview.dead_letters)
+        report = _BulkRun(self._ledger, deliveries, actor, reason=reason, may_close=may_close).report(seen)
+        if not may_close:
+            raise Conflict(
+                f"cancelled {plural(report.count, 'unfinished delivery')}, but closing "
+                f"{plural(preview.dead_letters, 'dead letter')} needs a second person's approval",
+                param="approval",
+                hint="pause any replay that is sending them, ask an approver to run redrive dead approve-discard with "
+                "the same IDs or filters, then cancel them with --dead",
+            )
+        return report
 
 
 def retry_rate(rules: RecoveryRules, requested_rate: Rate | str | None, actor: str) -> Rate:
@@ -163,6 +191,11 @@ class _Batch:
     skipped: Counter[str] = field(default_factory=Counter)
     due_times: dict[int, int] = field(default_factory=dict)
     breakers: set[str] = field(default_factory=set)
+    dead_letters: list[DeadLetterStatus] = field(default_factory=list)
+    followed: set[int] = field(default_factory=set)
+    """The deliveries whose continuations were looked up."""
+    continuations: dict[int, str] = field(default_factory=dict)
+    """The IDs of their continuations, by seq."""
 
 
 class _BulkRun:
@@ -177,6 +210,7 @@ class _BulkRun:
         rate: Rate | None = None,
         reason: str | None = None,
         lifted: LiftedBlocks = NOTHING_LIFTED,
+        may_close: bool = True,
     ) -> None:
         """Prepare a retry if ``rate`` is given, or else a cancellation. Without a ``reason``, it is only a preview."""
         check_label(actor, "actor")
@@ -187,6 +221,8 @@ class _BulkRun:
         self._next_slot_ns = self._as_of = 0
         """The due time for the next retried delivery, and the time (microseconds) at which the selection was made."""
         self._ids = None if isinstance(self._deliveries, DeliveryFilter) else set(self._deliveries)
+        self._may_close, self._names_work = may_close, names_work(self._deliveries)
+        self._continuations: dict[int, str] = {}
 
     def report(self, preview: BulkReport | None = None, *, check_names: bool = True) -> BulkReport:
         """Process every batch and return the totals.
@@ -204,7 +240,7 @@ class _BulkRun:
         tenants, event_types, running, last_attempt = Counter[str](), Counter[str](), 0, 0
         # Reading every attempt is slow, and only informs the decision to retry.
         counts_effects, effects = self._reason is None or self._rate is None, Counter[str]()
-        last_due_at = None
+        last_due_at, dead_letters = None, 0
         for batch in self._batches(as_of):
             self._next_slot_ns = batch.next_slot_ns
             if self._reason is not None:
@@ -214,6 +250,7 @@ class _BulkRun:
                     )
             breakers |= batch.breakers
             skipped += batch.skipped
+            dead_letters += len(batch.dead_letters)
             sample += [row.id for row in batch.changed[: _SAMPLE_SIZE - len(sample)]]
             last_due_at = max(batch.due_times.values(), default=last_due_at)
             if counts_effects and batch.changed:
@@ -243,18 +280,28 @@ class _BulkRun:
             breakers=tuple(sorted(breakers)),
             tenants=dict(tenants.most_common()),
             event_types=dict(event_types.most_common()),
+            dead_letters=dead_letters,
         )
 
     def _batches(self, as_of: int) -> Iterator[_Batch]:
-        """Preview or apply the bulk action in batches, then handle rows that were locked one at a time."""
-        for seqs in batches(self._ledger, self._deliveries, self._actor, as_of):
-            if self._reason is None:  # a preview
-                yield self._ledger.read_sync(partial(self._plan_batch, now=as_of, seqs=seqs))
-                continue
-            batch, contended = self._ledger.transact_sync(partial(self._change_unlocked, seqs=seqs))
-            yield batch
-            for seq in contended:  # waiting for a row while holding others could deadlock with a worker
-                yield self._ledger.transact_sync(partial(self._change_one, seq=seq))
+        """Preview or apply the bulk action to the selection in batches, and then to its continuations."""
+        followed = set[int]()
+        selected = iter(batches(self._ledger, self._deliveries, self._actor, as_of, with_dead=self._rate is None))
+        while seqs := next(selected, None) or sorted(self._continuations.keys() - followed)[:BATCH_SIZE]:
+            for batch in self._run_batch(seqs):
+                followed |= batch.followed | (self._continuations.keys() & seqs)
+                self._continuations |= batch.continuations
+                yield batch
+
+    def _run_batch(self, seqs: Sequence[int]) -> Iterator[_Batch]:
+        """Preview or apply the bulk action, and then handle the rows that were locked one at a time."""
+        if self._reason is None:  # a preview
+            yield self._ledger.read_sync(partial(self._plan_batch, now=self._as_of, seqs=seqs))
+            return
+        batch, contended = self._ledger.transact_sync(partial(self._change_unlocked, seqs=seqs))
+        yield batch
+        for seq in contended:  # waiting for a row while holding others could deadlock with a worker
+            yield self._ledger.transact_sync(partial(self._change_one, seq=seq))
 
     def _change_unlocked(self, tx: Tx, now: int, seqs: Sequence[int]) -> tuple[_Batch, list[int]]:
         """Apply the action to the rows that can be locked at once. Also return the seqs of the others."""
@@ -270,21 +317,23 @@ class _BulkRun:
     def _change(self, tx: Tx, now: int, seqs: Sequence[int]) -> _Batch:
         """Retry the eligible deliveries if a rate is set, or else cancel them, and write an audit entry."""
         batch = self._plan_batch(tx, now, seqs)
-        if not batch.changed:
+        close_audited(tx, now, batch.dead_letters, self._actor, self._reason or "", describe(self._deliveries))
+        unfinished = [row for row in batch.changed if row.disposition != Disposition.DEAD]
+        if not unfinished:
             return batch
-        details = {"deliveries": len(batch.changed), "selection": describe(self._deliveries)}
+        details = {"deliveries": len(unfinished), "selection": describe(self._deliveries)}
         if self._rate:
             reschedule(tx, now, batch.due_times, actor=self._actor, reason=self._reason)
             action, details["rate"] = "deliveries.retried", str(self._rate)
         else:
             states = [
                 LockedDelivery(row.seq, row.disposition, row.generation, row.fence, row.cancel_requested)
-                for row in batch.changed
+                for row in unfinished
             ]
             cancel(tx, now, states, self._actor, self._reason)
             action = "deliveries.cancelled"
-        target = batch.changed[0].id if len(batch.changed) == 1 else "deliveries"
-        tenant = tenant_of_deliveries(tx, (row.seq for row in batch.changed))
+        target = unfinished[0].id if len(unfinished) == 1 else "deliveries"
+        tenant = tenant_of_deliveries(tx, (row.seq for row in unfinished))
         append_audit(tx, now, self._actor, action, target, self._reason, None, json.dumps(details), tenant=tenant)
         return batch
 
@@ -298,26 +347,59 @@ class _BulkRun:
         batch = _Batch(max(self._next_slot_ns, now * 1000))
         if is_unrestricted_actor(self._actor):
             batch.skipped["finished"] = len(seqs) - len(rows)  # deleted by ledger retention
+        if self._rate is None:
+            self._plan_cancellation(tx, now, batch, rows)
+            return batch
         scopes = _scope_lookup(tx, now)
         for row in rows:
             skip_reason: str | None
             if row.disposition > Disposition.LEASED:  # neither waiting nor running
                 skip_reason = "dead" if row.disposition == Disposition.DEAD else "finished"
-            elif self._rate:
+            else:
                 skip_reason = self._schedule(
                     batch, row, scopes(row.handler, row.destination, row.tenant, row.pool), now, self._rate
                 )
-            else:
-                skip_reason = "cancelling" if row.cancel_requested else None
             if skip_reason:
                 batch.skipped[skip_reason] += 1
             else:
                 batch.changed.append(row)
         return batch
 
+    def _plan_cancellation(self, tx: Tx, now: int, batch: _Batch, rows: Sequence[BulkCandidate]) -> None:
+        """Choose the deliveries to cancel and the dead letters to close, and find their continuations."""
+        dead_letters = find_open_dead_letters(tx, [row.seq for row in rows if row.disposition == Disposition.DEAD])
+        unsent = tx.rows(sql("withdrawal_unsent"), (int_array(tx, dead_letters), now)) if dead_letters else []
+        only_replay = self._deliveries.redrive if isinstance(self._deliveries, DeliveryFilter) else None
+        unsent_items = {seq or original for seq, original, replay in unsent if only_replay in (None, replay)}
+        named = {row.seq for row in rows if self._names_work or row.seq in self._continuations}
+        covered = named | {
+            row.seq for row in rows if row.disposition <= Disposition.LEASED or unsent_items & {row.seq, row.id}
+        }
+        # A filter finds corrections and replacements by itself, but a copy can be in another queue.
+        batch.followed = named | {row.seq for row in rows if row.handler.startswith(QUEUE_PREFIX)} & covered
+        continuations = find_continuations(tx, batch.followed)
+        if other_seqs := [seq for seqs in continuations.values() for seq in seqs]:
+            batch.continuations = {row.seq: row.id for row in load(tx, other_seqs, self._actor)}
+        for row in rows:
+            if row.disposition == Disposition.LEASED and row.cancel_requested:
+                batch.skipped["cancelling"] += 1
+            elif row.disposition <= Disposition.LEASED:
+                batch.changed.append(row)
+            elif (dead_letter := dead_letters.get(row.seq)) is None:
+                is_selected = (
+                    self._ids is not None or row.seq in self._continuations or row.disposition != Disposition.DEAD
+                )
+                batch.skipped["finished"] += is_selected and row.seq not in continuations
+            elif row.seq in covered and self._may_close and not dead_letter.succeeded_late:
+                batch.changed.append(row)
+                batch.dead_letters.append(dead_letter)
+            elif only_replay is None:
+                batch.skipped["dead"] += 1
+
     def _was_selected(self, row: BulkCandidate) -> bool:
         """Return whether a seq still belongs to the selected delivery. A failover can give it to a newer one."""
-        return row.accepted_at <= self._as_of if self._ids is None else row.id in self._ids
+        is_selected = row.accepted_at <= self._as_of if self._ids is None else row.id in self._ids
+        return is_selected or self._continuations.get(row.seq) == row.id
 
     def _schedule(
         self, batch: _Batch, row: BulkCandidate, scopes: Sequence[gates.GateView], now: int, rate: Rate

@@ -10,7 +10,7 @@ from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity
 from redrive.ledger.records import Record
 
 _SKIP_REASONS: Final = {
-    "dead": "dead-lettered; to send them again, use redrive recover; to drop them, cancel them as dead letters",
+    "dead": "dead-lettered; to drop them, cancel them with --dead; to send them again, use redrive recover",
     "finished": "already finished",
     "running": "running now",
     "cancelling": "cancellation already requested",
@@ -60,6 +60,8 @@ class BulkReport(Record):
     """``count`` by tenant."""
     event_types: Mapping[str, int] = field(default_factory=dict)
     """``count`` by event type, without the jobs that have none."""
+    dead_letters: int = 0
+    """Deliveries in ``count`` that are dead letters, which a cancellation closes."""
 
     @property
     def has_effect(self) -> bool:
@@ -103,6 +105,8 @@ class BulkReport(Record):
         for kind in Ambiguity:
             if kind not in _LOW_RISK and (count := self.ambiguities.get(kind)):
                 yield f"{count:,} may already have taken effect: {AMBIGUITY_TEXT[kind]}"
+        if self.dead_letters:
+            yield f"{self.dead_letters:,} dead-lettered will be closed, and no replay will send them"
         if self.running:
             yield f"{self.running:,} running now will be cancelled only if the current attempt fails"
         if self.last_attempt:

@@ -113,8 +113,21 @@ def has_more_unfinished(ledger: Ledger, most: int) -> bool:
     return bool(ledger.read_sync(lambda tx: tx.rows(sql("count_live"), (most + 1,)))[0][0] > most)
 
 
-def batches(ledger: Ledger, deliveries: Deliveries, actor: str, as_of: int) -> Iterator[Sequence[int]]:
-    """Yield the seqs of a selection, oldest first. A filter matches only deliveries accepted by the time ``as_of``."""
+def names_work(deliveries: Deliveries) -> bool:
+    """Return whether a selection names its deliveries by ID or key, whatever their state."""
+    if not isinstance(deliveries, DeliveryFilter):
+        return True
+    has_key = deliveries.key is not None or deliveries.event_key is not None
+    return has_key and set(deliveries.dispositions or _UNFINISHED) >= set(_UNFINISHED)
+
+
+def batches(
+    ledger: Ledger, deliveries: Deliveries, actor: str, as_of: int, *, with_dead: bool = False
+) -> Iterator[Sequence[int]]:
+    """Yield the seqs of a selection, oldest first. A filter matches only deliveries accepted by the time ``as_of``.
+
+    With ``with_dead``, a filter that matches waiting deliveries also matches dead ones.
+    """
     if not isinstance(deliveries, DeliveryFilter):
         yield from _split(
             sorted(ledger.read_sync(partial(lookup.resolve_deliveries, actor=actor, delivery_ids=deliveries)))
@@ -128,9 +141,17 @@ def batches(ledger: Ledger, deliveries: Deliveries, actor: str, as_of: int) -> I
         dispositions=[state for state in deliveries.dispositions or _UNFINISHED if state in _UNFINISHED],
         accepted_until=as_of + 1 if until is None else min(until, as_of + 1),
     )
-    after = 0
+    searches, after = [filters], 0
+    if with_dead and Disposition.WAITING in (filters.dispositions or ()):
+        # The filter for a replay matches only the deliveries that it has already sent.
+        searches.append(replace(filters, dispositions=[Disposition.DEAD], redrive=None))
+
+    def search(tx: Tx) -> list[int]:
+        """Use one snapshot, because a replay moves deliveries between the states."""
+        return sorted(seq for query in searches for seq in oldest_seqs(tx, query, after, _SEARCH_SIZE))[:_SEARCH_SIZE]
+
     while True:
-        seqs = ledger.read_sync(partial(oldest_seqs, filters=filters, after=after, limit=_SEARCH_SIZE))
+        seqs = ledger.read_sync(search)
         yield from _split(seqs)
         if len(seqs) < _SEARCH_SIZE:
             return

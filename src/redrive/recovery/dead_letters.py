@@ -14,8 +14,8 @@ from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, Operation, get, operation, post
 from redrive.access.messages import require_message_permission
 from redrive.domain.actor import Role, require_work_permission
-from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, NewDelivery
-from redrive.domain.effect import Ambiguity, EffectVerdict, only_raised_unlisted
+from redrive.domain.delivery import AcceptResult, DeadLetterState, EnqueueResult, EventToInsert, NewDelivery
+from redrive.domain.effect import Ambiguity, EffectVerdict
 from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.identity import to_text
 from redrive.domain.message import decode
@@ -26,12 +26,12 @@ from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, NotFound
 from redrive.ledger.base import EnqueueRequest, Ledger, PublishRequest
 from redrive.ledger.lifecycle.dead_letters import acknowledge, discard
-from redrive.ledger.lifecycle.eligibility import find_withdrawn
+from redrive.ledger.lifecycle.eligibility import find_held, find_withdrawn
 from redrive.ledger.lifecycle.expected_causes import ExpectedCause, list_marks, mark_causes, remove_mark
 from redrive.ledger.lifecycle.successor import Succession, create_successor, load_predecessor, precede_newer
 from redrive.ledger.lifecycle.task_letters import close_duplicates, lock_queues
 from redrive.ledger.queries import timeline
-from redrive.ledger.queries.ambiguity import CONFIRMED, assess_effects
+from redrive.ledger.queries.ambiguity import CONFIRMED
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import DeadLetterView, DeliveryView
 from redrive.ledger.statements import ledger_now, sql
@@ -147,8 +147,7 @@ class DeadLetters:
 
     def _with_approval(self, tx: Tx, preview: DiscardPreview) -> DiscardPreview:
         """Mark a discard preview as needing approval if it exceeds the threshold, and add any recent approver."""
-        threshold = self._rules.approve_discard_over
-        if threshold is None or preview.count <= threshold:
+        if not self._rules.discard_needs_approval(preview.count):
             return preview
         since = ledger_now(tx, self._ledger.estimate()) - self._rules.good_for
         entries = tx.rows(sql("audit_newest"), (preview.digest, _APPROVED, since))
@@ -342,10 +341,13 @@ class DeadLetters:
                 row
                 for row in lock_dead_letters(tx, part)
                 if (row.letter, to_text("dlv", bytes(row.delivery_id))) in dead_letters
+                and row.letter_state == DeadLetterState.OPEN
             ]
             count = change(tx, now, [row.letter for row in unchanged])
             if count:
-                after = json.dumps({"dead_letters": count, "asked": selection.as_dict()})
+                ids = [to_text("dlv", bytes(row.delivery_id)) for row in unchanged]
+                closed = {} if action == "dead.acknowledged" else {"deliveries": ids}
+                after = json.dumps({"dead_letters": count, "asked": selection.as_dict(), **closed})
                 tenant = tenant_of_deliveries(tx, (row.seq for row in unchanged))
                 append_audit(tx, now, actor, action, target, reason, None, after, tenant=tenant)
             return count
@@ -377,7 +379,8 @@ class DeadLetters:
 
         Raises:
             Conflict: An attempt took effect, or may have and ``doubts_settled`` is false. Also raised in a job or hook
-                if the unchanged payload has failed in three replays, and there is no evidence of a fix.
+                if the unchanged payload has failed in three replays, and there is no evidence of a fix, or if the
+                delivery was on hold when it died.
             NotFound: The delivery is not an open dead letter.
             PayloadInvalid: The delivery is a job of one of the application's tasks, and these are not its arguments.
         """
@@ -396,9 +399,11 @@ class DeadLetters:
                     param="id",
                     hint=f"close it: redrive cancel {view.id} --reason ...",
                 )
+            if caller is not None and find_held(tx, [seq]):
+                hint = f"a person must decide; to see the hold, run: redrive show {view.id}"
+                raise Conflict(f"{caller} cannot correct {view.id}, which died on hold", param="id", hint=hint)
             applied = view.effect == EffectVerdict.APPLIED
-            may_repeat = doubts_settled or only_raised_unlisted(view.ambiguity, assess_effects(tx, [seq])[seq].attempts)
-            if applied or (view.effect == EffectVerdict.IN_DOUBT and not may_repeat):
+            if applied or (view.effect == EffectVerdict.IN_DOUBT and not doubts_settled):
                 allow_hint = "check with the receiver first, then pass --allow-in-doubt (Python: allow_in_doubt=True)"
                 close_hint = f"close it: redrive cancel {view.id} --resolved applied --reason ..."
                 risk = "a corrected delivery gets a new ID, so the receiver cannot deduplicate it"

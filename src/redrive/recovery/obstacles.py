@@ -12,7 +12,7 @@ from redrive.insight.health import wording
 from redrive.insight.health.causes import BEHIND_HANG_US, CauseFinder, gate_of
 from redrive.insight.health.ranking import BlockerList
 from redrive.insight.health.records import BlockerCode, BlockerSeverity
-from redrive.ledger.lifecycle.eligibility import find_withdrawn
+from redrive.ledger.lifecycle.eligibility import find_held, find_withdrawn
 from redrive.ledger.queries.ambiguity import find_recovery_options, find_replay_option
 from redrive.ledger.records import NONE, Count, Record
 from redrive.ledger.statements import sql
@@ -66,10 +66,10 @@ def describe(tx: Tx, now: int, view: RedriveView, *, is_confined: bool = True) -
     blocked_keys = list(_blocked_keys(tx, now, view))
     dead_heads = {head.seq: (key, head) for key, head in blocked_keys if head.condition is None}
     owners, withdrawn = reserving_replays(tx, dead_heads), find_withdrawn(tx, dead_heads)
-    options = find_recovery_options(tx, dead_heads)
+    options, held = find_recovery_options(tx, dead_heads), find_held(tx, dead_heads)
     for seq, (key, head) in dead_heads.items():
         queue = KeyQueue(seq, key.key_id, key.name, Count(key.size), owners.get(seq), seq in withdrawn, options[seq])
-        blockers.add(finder.of_sequence(queue, head), queue.behind)
+        blockers.add(finder.of_sequence(queue._replace(was_held=seq in held), head), queue.behind)
     obstacles = [
         Obstacle(
             code="limited" if blocker.code in _LIMITS else blocker.code.reason_code,

@@ -29,7 +29,7 @@ from redrive.domain.recovery import (
 )
 from redrive.errors import Forbidden, InvalidInput
 from redrive.ledger.base import Ledger
-from redrive.ledger.lifecycle.eligibility import find_withdrawn
+from redrive.ledger.lifecycle.eligibility import find_held, find_withdrawn
 from redrive.ledger.limits import gate_names, pauses
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.ambiguity import EffectAssessment, assess_effects
@@ -209,6 +209,8 @@ class PlanPreview(Record):
     """Number of eligible Celery tasks that belong to a chord, whose callback does not run after a replay."""
     resume_commands: tuple[str, ...] = field(default=(), kw_only=True)
     """Commands that end up to five of the pauses that exclude dead letters, in scopes that the user controls."""
+    checkpoints: int = field(default=0, kw_only=True)
+    """Number of eligible jobs that continue from a checkpoint."""
 
     def without_change(self, *, restart_counts: bool) -> list[str]:
         """Return the destinations with no evidence of a change. ``restart_counts`` accepts a worker restart as one."""
@@ -365,6 +367,8 @@ class PreviewBuilder:
         self.chord_members = 0
         self.withdrawn: dict[int, ExclusionReason] = {}
         """The withdrawn deliveries of the current page, by seq."""
+        self.held_seqs: set[int] = set()
+        self.checkpoints = 0
         self.assessments: dict[int, EffectAssessment] = {}
         """The current page's jobs whose recovery option depends on their attempts, by seq."""
         self.retryable = self.retryable_left_out = self.last_replay = 0
@@ -428,11 +432,14 @@ class PreviewBuilder:
         raised = [seq for seq, view in page if view.ambiguity in (Ambiguity.EXCEPTION, Ambiguity.IDEMPOTENT)]
         self.assessments = assess_effects(self.tx, raised) if raised else {}
         self.withdrawn = find_withdrawn(self.tx, seqs)
-        replay_counts = self._replay_counts(page)
+        self.held_seqs = set() if self.selection.filter.deliveries else find_held(self.tx, seqs)
+        replay_counts, selected_before = self._replay_counts(page), len(self.dead_letters)
         for seq, dead_letter in page:
             self._add_dead_letter(
                 seq, dead_letter, replay_counts.get(seq, dead_letter.generation), elsewhere=seq in claimed_seqs
             )
+        selected_seqs = int_array(self.tx, (seq for _, seq, _ in self.dead_letters[selected_before:]))
+        self.checkpoints += self.tx.rows(sql("checkpoint_count"), (selected_seqs,))[0][0]
 
     def _load_tasks(self) -> None:
         """Find the duplicates and chord members among the current page's imported messages."""
@@ -516,6 +523,7 @@ class PreviewBuilder:
             last_replay=self.last_replay,
             order_warnings=tuple(self.order_warnings.texts(self.tx)),
             chord_members=self.chord_members,
+            checkpoints=self.checkpoints,
             admin_command=self._admin_command() if self.spent_ids else None,
             resume_commands=tuple(
                 islice(resume_commands(self.tx, self.blocking_pauses.values(), self.actor), _MAX_RESUME_COMMANDS)
@@ -559,6 +567,7 @@ class PreviewBuilder:
             ambiguity=dead_letter.ambiguity,
             attempts=self.assessments[seq].attempts if seq in self.assessments else (),
             obstacle=self.withdrawn.get(seq),
+            was_held=seq in self.held_seqs,
         )
         imported = self.imported.get(seq)
         if imported is not None:

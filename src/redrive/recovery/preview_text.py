@@ -11,6 +11,12 @@ def retryable_text(count: int) -> str:
     return f"{jobs} own policy retries; like a retry, the replay repeats any steps before the exception"
 
 
+def checkpoint_text(count: int) -> str:
+    """Explain that ``count`` jobs do not start from the beginning."""
+    jobs = "1 job continues from its checkpoint" if count == 1 else f"{count:,} jobs continue from their checkpoints"
+    return f"{jobs}, without repeating the earlier steps"
+
+
 def chord_text(count: int) -> str:
     """Warn that replaying the members of a Celery chord does not complete the chord."""
     subject = "1 task belongs" if count == 1 else f"{count:,} tasks belong"

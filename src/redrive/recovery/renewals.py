@@ -55,7 +55,7 @@ def find_exhausted(tx: Tx, now: int, seqs: Collection[int], caller: str | None) 
         counts[seq] += imported.replays
     at_limit = [seq for seq, count in counts.items() if count >= MAX_GENERATIONS]
     died_at_by_destination: dict[str, dict[int, int]] = defaultdict(dict)
-    for seq, destination, died_at in tx.rows(sql("redrive_open_letters"), (int_array(tx, at_limit),)):
+    for seq, destination, died_at, _ in tx.rows(sql("redrive_open_letters"), (int_array(tx, at_limit),)):
         died_at_by_destination[destination][seq] = died_at
     exhausted = set[int]()
     for destination, died_at_by_seq in died_at_by_destination.items():

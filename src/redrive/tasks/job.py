@@ -77,7 +77,9 @@ class TaskJob(Job, Generic[R_co]):
     _app: Producer
 
     def cancel(self, *, reason: str = "cancelled by the application") -> bool:
-        """Cancel the job. A running job is cancelled when its attempt ends, unless the attempt succeeds.
+        """Cancel the job, or close its dead letter. If it was corrected or replaced, cancel its successor.
+
+        A running job is cancelled when its attempt ends, unless the attempt succeeds.
 
         Args:
             reason: Explanation for the audit log.
@@ -86,7 +88,7 @@ class TaskJob(Job, Generic[R_co]):
             True if the job is cancelled, or False if an attempt is still running.
 
         Raises:
-            Conflict: The job has already finished.
+            Conflict: The job has already succeeded or been cancelled.
             NotFound: The job is not committed yet, or was deleted by ledger retention.
         """
         from redrive.operations.operator_api import Operations

@@ -35,7 +35,7 @@ class CancelReport:
     running: int = 0
     """Number of further deliveries that will be cancelled unless their running attempt succeeds."""
     skipped: Mapping[str, int] = field(default_factory=dict)
-    """Number of listed deliveries that were left unchanged, by reason, such as ``finished`` or ``dead``."""
+    """Number of selected deliveries that were left unchanged, by reason, such as ``finished`` or ``dead``."""
     replay: RedriveView | None = None
     """The cancelled replay. Its unsent deliveries remain dead letters."""
 
@@ -45,8 +45,7 @@ def find_target(
 ) -> CancelTarget:
     """Decide what to cancel. ``options`` has the filters, ``dead`` and ``resolved``.
 
-    ``is_single`` means that one ID was passed by itself, and not in a list. Only then can it be a dead letter's
-    without ``dead``.
+    ``is_single`` means that one ID was passed by itself, and not in a list.
     """
     if sole_id(ids, "rdr"):
         context.refuse_options("a replay ID", {**options, "dead": options["dead"] or None})
@@ -55,7 +54,10 @@ def find_target(
         raise _failure_group_error(context, failure_id)
     is_dead = options["dead"] or options["resolved"]
     if ids and is_single and not is_dead:
-        if context.backend.operations.show(ids[0], actor=context.actor).disposition != Disposition.DEAD.label:
+        operations, actor = context.backend.operations, context.actor
+        if operations.show(ids[0], actor=actor).disposition != Disposition.DEAD.label or any(
+            entry.kind in ("corrected", "resent") for entry in operations.timeline(ids[0], actor=actor)
+        ):
             return CancelTarget.DELIVERY
     elif not is_dead:
         return CancelTarget.DELIVERIES

@@ -356,8 +356,9 @@ class VerbsMixin(ReportsWrongTypes):
     ) -> CancelReport:
         """Cancel deliveries, dead letters or a replay permanently, as ``redrive cancel`` does, without confirmation.
 
-        Filters and lists of IDs select unfinished deliveries, or dead letters with ``dead`` or ``resolved``. A single
-        delivery ID can be of either kind. For a preview, use ``bulk`` or ``dead_letters``.
+        IDs, ``key`` and ``event_id`` select work in any state, including its dead letters and corrections. Other
+        filters select unfinished deliveries, and the dead letters that a running or halted replay has yet to send. The
+        other matching dead letters are counted in ``skipped``. For a preview, use ``bulk`` or ``dead_letters``.
 
         Args:
             ids: One replay ID (``rdr_...``), or delivery IDs.
@@ -365,14 +366,14 @@ class VerbsMixin(ReportsWrongTypes):
             handler: Only the deliveries of this task, or of the handler or task with this name.
             destination: Only the deliveries of the destination with this name or ID.
             tenant: Only the deliveries of this tenant. Another tenant's ID is not found.
-            dead: Select dead letters instead of unfinished deliveries.
+            dead: Select only dead letters.
             resolved: ``applied`` records that the receiver confirmed that the dead letters took effect.
             actor: User to authorize and record in the audit log.
             **filters: Other filters, such as ``event_type="order.paid"`` or ``until="1d"``.
 
         Raises:
             InvalidInput: There are both IDs and filters, or neither, or a filter is None.
-            Conflict: The single delivery has already ended, or discarding the dead letters needs approval.
+            Conflict: The single delivery has succeeded or been cancelled, or closing the dead letters needs approval.
         """
         context, listed_ids, tenant_filter = self._select(ids, _optional(tenant, "tenant"), actor)
         keywords = {**filters, "handler": _handler_name(handler), "destination": destination}

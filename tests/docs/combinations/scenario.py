@@ -2,8 +2,12 @@
 
 import asyncio
 import json
+from contextlib import ExitStack
 from dataclasses import replace
 from typing import Any, NamedTuple
+
+from tests.support.message_copy_rig import QUEUES, Queues
+from tests.support.reads_support import OK, REFUSED, opened
 
 from redrive import (
     UNIQUE,
@@ -150,3 +154,37 @@ class HttpJobScenario(EventScenario):
             assert not self.customer.deliveries(self.endpoint).items
         finally:
             super().close()
+
+
+class MessageScenario(JobScenario):
+    """A scenario whose subject is a dead letter imported from a broker. The test plays the worker and the broker."""
+
+    def __init__(self, location):
+        self._resources = ExitStack()
+        self._harness = self._resources.enter_context(opened(location))
+        app = Redrive(self._harness.url, environment="test", clock=self._harness.clock, queues=QUEUES)
+        self.app = self._resources.enter_context(app)
+        self._queues = Queues(self._harness, self.app)
+        self.spec = JobSpec(SUBJECT, {"name": SUBJECT})
+        self.outcome, self.runs = "success", []
+
+    def close(self):
+        self._resources.close()
+
+    def submit(self, spec):
+        return self._queues.fail(json.dumps(spec.payload).encode())
+
+    def work(self, seconds=60):
+        self._harness.pass_time(seconds * SECOND)
+        self._harness.change("UPDATE @worker SET seen_at = ?", self._harness.clock())
+        self._harness.reap()
+        for replay in self.app.releases.list_running():
+            self.app.releases.step(replay.id)
+        published = self._queues.publish(outcome=OK if self.outcome == "success" else REFUSED)
+        self.runs += [Run(json.loads(message.body)["name"], delivery) for delivery, message in published.items()]
+
+    def reject(self):
+        """Publish the subject, and import it again after its consumer has rejected it."""
+        self.work()
+        self._queues.fail(json.dumps(self.spec.payload).encode(), **{"redrive-id": self.run.delivery})
+        self.work()

@@ -2,9 +2,7 @@
 
 import inspect
 import re
-from contextlib import closing
 from copy import copy
-from datetime import UTC, datetime
 from itertools import product
 from pathlib import Path
 
@@ -12,13 +10,9 @@ import pytest
 from tests.docs.combinations import operations
 from tests.docs.combinations.operations import OPERATIONS, Operation
 from tests.docs.combinations.options import EVENT_OPTIONS, OPTIONS, Callback, Key
-from tests.docs.combinations.scenario import EventScenario, HttpJobScenario, JobScenario
-from tests.support.endpoints_rig import KEY
-from tests.support.reads_support import START, ledger_location
 
 from redrive import InvalidInput, JobSpec, NotFound, Redrive
 from redrive.ledger.lifecycle import turns
-from redrive.testing import Clock
 
 pytestmark = pytest.mark.promise("combinations")
 CONTRACT = Path(__file__).parents[3] / "docs/contract.md"
@@ -107,16 +101,6 @@ def cases():
             marks = [] if is_quick else [pytest.mark.full]
             case_id = f"{ledger}-{name}{number or ''}+{column}-{label}"
             yield pytest.param(ledger, kind, [option, *other_options], operation, word, id=case_id, marks=marks)
-
-
-@pytest.fixture
-def scenario(request, kind, tmp_path, monkeypatch):
-    monkeypatch.setenv("REDRIVE_SECRET_KEY", KEY)
-    location = ledger_location(request, tmp_path)
-    url = location if isinstance(location, str) else f"sqlite:///{location}"
-    clock = Clock(datetime.fromtimestamp(START / 1e6, UTC))
-    with closing({"job": JobScenario, "event": EventScenario, "http": HttpJobScenario}[kind](url, clock)) as instance:
-        yield instance
 
 
 def submit(scenario, options, operation):

@@ -84,7 +84,11 @@ class BulkCancel(BulkSelection):
 
 
 def cancel_deliveries(caller: Caller, given: BulkCancel) -> BulkReport:
-    """Cancel deliveries permanently. A running delivery is cancelled unless its attempt succeeds."""
+    """Cancel deliveries permanently. A running delivery is cancelled unless its attempt succeeds.
+
+    IDs and keys also select dead letters and corrections. Other filters include the dead letters that a running or
+    halted replay has yet to send, and count the others in `skipped`.
+    """
     preview = None
     if given.selected_at is not None and given.count is not None:
         preview = BulkReport(given.selected_at, given.count)

@@ -12,7 +12,6 @@ from redrive.api.route import ApiRoute
 from redrive.api.routes.work import KEY_FORMAT
 from redrive.domain import identity
 from redrive.domain.actor import Role
-from redrive.domain.delivery import Disposition
 from redrive.domain.values import check_label, check_slug
 from redrive.errors import InvalidInput
 from redrive.ledger.statements import prefer_index_scans, sql
@@ -42,7 +41,7 @@ class KeyCancellationResult:
 
 
 def cancel_by_key(caller: Caller, given: KeyCancellation) -> KeyCancellationResult:
-    """Cancel the deliveries of one event or job.
+    """Cancel the deliveries of one event or job, including their dead letters and corrections.
 
     `tenant` and `key` are required, and cannot be null. The key stays in use, so publish a replacement with a new one.
     """
@@ -55,18 +54,18 @@ def cancel_by_key(caller: Caller, given: KeyCancellation) -> KeyCancellationResu
         handler = check_slug(given.handler, "handler")
         key_id = identity.delivery_id(handler, given.tenant, given.key)
 
-    def find_deliveries(tx: Tx) -> list[bulk_selection.BulkCandidate]:
+    def find_deliveries(tx: Tx) -> list[str]:
         prefer_index_scans(tx)
-        rows = [*tx.rows(sql("deliveries_of_event_key"), (key_id,)), *tx.rows(sql("deliveries_of_job_key"), (key_id,))]
-        return bulk_selection.load(tx, [seq for (seq,) in rows], caller.actor)
+        statements = ("deliveries_of_event_key", "deliveries_of_job_key", "dead_letters_of_pending_key")
+        seqs = {seq for statement in statements for (seq,) in tx.rows(sql(statement), (key_id,))}
+        return [delivery.id for delivery in bulk_selection.load(tx, sorted(seqs), caller.actor)]
 
-    deliveries = caller.app.ledger.read_sync(find_deliveries)
-    cancelled = 0
-    if unfinished := [delivery.id for delivery in deliveries if delivery.disposition <= Disposition.LEASED]:
-        reason = "cancelled by key" if given.reason is None else given.reason
-        report = caller.app.bulk.cancel(unfinished, reason=reason, actor=caller.actor)
-        cancelled = report.count - report.running
-    return KeyCancellationResult(cancelled, len(unfinished) - cancelled, len(deliveries) - len(unfinished))
+    if not (delivery_ids := caller.app.ledger.read_sync(find_deliveries)):
+        return KeyCancellationResult(0, 0, 0)
+    reason = "cancelled by key" if given.reason is None else given.reason
+    report = caller.app.bulk.cancel(delivery_ids, reason=reason, actor=caller.actor)
+    cancelled, running = report.count - report.running, report.running + report.skipped.get("cancelling", 0)
+    return KeyCancellationResult(cancelled, running, max(0, len(delivery_ids) - cancelled - running))
 
 
 ROUTES: Final = (ApiRoute("POST", "/cancel", cancel_by_key, Role.OPERATOR, by_events=True),)

@@ -21,7 +21,7 @@ Subjects = Annotated[
         metavar="[ID]...",
     ),
 ]
-Dead = Annotated[bool, typer.Option("--dead", help="Select dead letters instead of unfinished deliveries")]
+Dead = Annotated[bool, typer.Option("--dead", help="Select only dead letters")]
 
 
 def register(app: typer.Typer) -> None:
@@ -40,8 +40,9 @@ def cancel(
 ) -> int | None:
     """Cancel deliveries, dead letters or a replay permanently.
 
-    Filters and lists of IDs select unfinished deliveries, or dead letters with --dead or --resolved. A single delivery
-    ID can be of either kind. The command asks for confirmation, and the history is kept.
+    IDs, --key and --event-id select work in any state, including its dead letters and corrections. Other filters select
+    unfinished deliveries, and the dead letters that a running or halted replay has yet to send. The command asks for
+    confirmation, keeps the history, and reports the matching dead letters that it leaves.
 
     A running attempt is allowed to finish, unless it is isolated. If it succeeds, the delivery is not cancelled. The
     unsent deliveries of a cancelled replay remain dead letters.

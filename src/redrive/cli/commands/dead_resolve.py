@@ -17,14 +17,13 @@ from redrive.cli.dry_run import PLACEHOLDER_REASON, check_change, run_dry
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_event, read_payload
-from redrive.domain.effect import EffectVerdict, only_raised_unlisted
+from redrive.domain.effect import EffectVerdict
 from redrive.domain.message import CONTENT_TYPE as MESSAGE_TYPE
 from redrive.domain.message_copy import MAX_CORRECTED_BODY
 from redrive.domain.payload import parse_json_bytes
 from redrive.domain.recovery import CHECKPOINT_DROPPED
 from redrive.domain.text import event_types_text, tenants_text
 from redrive.errors import ConfigError, Conflict, NotFound
-from redrive.ledger.queries.ambiguity import attempt_evidence
 from redrive.ledger.queries.timeline import result_text
 from redrive.process.dry_run import describe_change
 
@@ -383,8 +382,7 @@ def _preview_correction(session: CliSession, view: DeliveryView, *, doubts_settl
     if view.effect == EffectVerdict.APPLIED:
         hint = f"close it: redrive cancel {view.id} --resolved applied --reason ..."
         raise Conflict(f"delivery {view.id} took effect", param="id", hint=hint)
-    attempts = map(attempt_evidence, session.operations.attempts(view.id))
-    if view.effect == EffectVerdict.IN_DOUBT and not (doubts_settled or only_raised_unlisted(view.ambiguity, attempts)):
+    if view.effect == EffectVerdict.IN_DOUBT and not doubts_settled:
         hint = "check with the receiver first, then pass --allow-in-doubt"
         raise Conflict(f"delivery {view.id} may have taken effect", param="id", hint=hint)
     if session.out.is_table:

@@ -27,7 +27,6 @@ from redrive.cli.filters import (
     with_destination_name,
 )
 from redrive.cli.output import OutputMode, escape_controls, format_ago, format_time, format_utc, verbatim
-from redrive.cli.pending_replays import warn_of_pending_replays
 from redrive.cli.session import CliSession
 from redrive.cli.timeline_output import print_timeline
 from redrive.cli.values import read_seconds
@@ -38,7 +37,6 @@ from redrive.errors import InvalidInput, ResultUnavailable
 from redrive.insight.explanation import ExplanationInput, last_result, request_count
 from redrive.insight.reasons import StateReason
 from redrive.ledger.limits.pauses import ActivePauses
-from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.records import DeliveryView, PauseView
 
 group = typer.Typer(help="List deliveries, or skip their backoff.", no_args_is_help=True)
@@ -358,18 +356,12 @@ def cancel_selection(
         return cancel(session, delivery[0], reason, yes)
     bulk = session.backend().bulk
     preview = bulk.preview_cancel(selection, actor=session.actor)
-    if session.out.is_table and isinstance(selection, DeliveryFilter):
-        warn_of_pending_replays(session, selection)
-        if not preview.count:
-            session.out.note(
-                "no unfinished delivery matches; the top-level cancel command selects dead letters with --dead"
-            )
     apply = partial(bulk.cancel, selection, actor=session.actor, seen=preview)
     return confirm_and_apply(session, preview, apply, reason, yes=yes)
 
 
 def cancel(session: CliSession, delivery: Id, reason: Reason, yes: Yes = False) -> int | None:
-    """Cancel one delivery, and fail if it has already ended."""
+    """Cancel one delivery, and fail if it has already succeeded or been cancelled."""
     operations = session.operations
     check_reason(reason)
     view = operations.show(delivery)

@@ -26,7 +26,7 @@ from redrive.domain.text import tenants_text
 from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.records import ErrorGroup, format_span
 from redrive.recovery.evidence import CELERY_SENDER, ORIGIN_DEPTH
-from redrive.recovery.preview_text import chord_text, last_replay_text, retryable_text
+from redrive.recovery.preview_text import checkpoint_text, chord_text, last_replay_text, retryable_text
 from redrive.verbs.selection import select_pacing
 
 if TYPE_CHECKING:
@@ -82,6 +82,7 @@ EXCLUSION_LABELS: Final[Mapping[str, str]] = {
         "have a destination that was removed: close them with redrive cancel ID --reason ..."
     ),
     ExclusionReason.BATCH_CANCELLED: "belong to a cancelled batch: close them with redrive cancel ID --reason ...",
+    ExclusionReason.WAS_HELD: "were on hold when they died: check why with redrive show ID, then recover them by ID",
     ExclusionReason.NOT_DELIVERED: "have not been delivered: if they failed, use redrive recover ID --reason ...",
     ExclusionReason.UNSUBSCRIBED: "have an event type that the destination does not subscribe to",
     ExclusionReason.ALREADY_SENT: "already have a delivery to this destination",
@@ -100,6 +101,7 @@ _SKIP_REASONS: Final[Mapping[str, str]] = {
     "cancelled": "cancelled since planning",
     "batch_cancelled": "its batch was cancelled since planning",
     "held": "held by an operator when the replay was halted or ended",
+    "was_held": "on hold when it died, and not selected by ID; still a dead letter",
     "expired": "expired before its first attempt; still a dead letter",
     "purged": "deleted by ledger retention, along with its outcome",
 }
@@ -255,6 +257,8 @@ def show_preview(
     for kind in Ambiguity:
         if count := found.ambiguities.get(kind, 0) - (found.retryable if kind is Ambiguity.EXCEPTION else 0):
             output.note(f"{kind.replace('_', ' ')}: {count:,}; {AMBIGUITY_TEXT[kind]}")
+    if found.checkpoints > found.ambiguities.get(Ambiguity.CHECKPOINT, 0):
+        output.note(f"partly run: {checkpoint_text(found.checkpoints)}")
     if safe_count and has_risk:
         output.note(f"safe: {safe_count:,} may have taken effect, but their receivers have detected duplicates before")
     if found.retryable_left_out:

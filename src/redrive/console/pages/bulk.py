@@ -117,11 +117,12 @@ def _selected_deliveries(visit: UserContext) -> Deliveries:
     )
 
 
-def _is_large_selection(visit: UserContext) -> bool:
+def _is_large_selection(visit: UserContext, *, dead: bool = False) -> bool:
     """Return whether the selection has more than one page of deliveries, or is slow to search."""
     selection = _selected_deliveries(visit)
     if not isinstance(selection, DeliveryFilter):
         return False
+    selection = replace(selection, dispositions=(Disposition.DEAD,)) if dead else selection
     page = BoundedQueries(visit.app.ledger, visit.actor).deliveries(
         selection, after=None, limit=min(MAX_INLINE_DELIVERIES, _PAGE_SIZE)
     )
@@ -178,7 +179,9 @@ def preview_cancel(visit: UserContext) -> Response:
     def load() -> dict[str, Any]:
         return _with_sample(visit, visit.app.bulk.preview_cancel(_selected_deliveries(visit), actor=visit.actor))
 
-    return _render_preview(visit, "cancel", load, lambda: _is_large_selection(visit))
+    return _render_preview(
+        visit, "cancel", load, lambda: _is_large_selection(visit) or _is_large_selection(visit, dead=True)
+    )
 
 
 def cancel(visit: UserContext) -> Response:

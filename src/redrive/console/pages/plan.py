@@ -315,6 +315,7 @@ def _render_preview(
             last_replay=shown_preview.last_replay,
             order_warnings=shown_preview.order_warnings,
             chord_members=shown_preview.chord_members,
+            checkpoints=shown_preview.checkpoints,
         ),
         search_box=None if selected.deliveries else SEARCH.box(visit),
         later=bool(shown_preview.selected and not current_preview.selected),  # replayable only after resuming

@@ -180,6 +180,7 @@ def _render_preview(visit: UserContext, selection: Selection, choices: RecoveryC
             last_replay=widest.replay.last_replay,
             order_warnings=replay.order_warnings,
             chord_members=widest.replay.chord_members,
+            checkpoints=widest.replay.checkpoints,
         ),
         options=[
             *(selection.deliveries or options(visit, _query(visit))),

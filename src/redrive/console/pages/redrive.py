@@ -47,7 +47,7 @@ from redrive.recovery.plans import ReplayItem
 from redrive.recovery.preview import PreviewGroup
 
 _PAGE_SIZE: Final = 1_000
-_STILL_DEAD: Final = ("held", "expired", "elsewhere")
+_STILL_DEAD: Final = ("held", "was_held", "expired", "elsewhere")
 """Skip reasons that leave a dead letter available to another plan."""
 _SEEN: Final = "seen"
 """Value of the ``changes`` query parameter that shows the cached comparison."""

@@ -22,7 +22,7 @@ from redrive.domain.release import ReplayState
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.recovery.evidence import CELERY_SENDER, ORIGIN_DEPTH
 from redrive.recovery.preview import MAX_LISTED, PlanPreview, PreviewGroup
-from redrive.recovery.preview_text import chord_text, last_replay_text, retryable_text
+from redrive.recovery.preview_text import checkpoint_text, chord_text, last_replay_text, retryable_text
 
 _PAGE_SIZE: Final = 50
 _MAX_CHECKED: Final = 20
@@ -122,10 +122,17 @@ def check_duplicate_risk(
 
 
 def replay_notes(
-    *, retryable: int, last_replay: int, order_warnings: Sequence[str] = (), chord_members: int = 0
+    *,
+    retryable: int,
+    last_replay: int,
+    order_warnings: Sequence[str] = (),
+    chord_members: int = 0,
+    checkpoints: int = 0,
 ) -> list[PreflightCheck]:
     """Return the notes to show beside the button that confirms a replay, given these fields of its preview."""
     notes = [PreflightCheck("retry", "off", "Retryable jobs included", retryable_text(retryable))] if retryable else []
+    if checkpoints:
+        notes.append(PreflightCheck("retry", "off", "Checkpoints", checkpoint_text(checkpoints)))
     if last_replay:
         notes.append(PreflightCheck("warn", "warn", "Last replay", last_replay_text(last_replay)))
     if chord_members:

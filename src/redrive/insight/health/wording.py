@@ -199,6 +199,8 @@ def sequence_stopped(queue: KeyQueue, head: BacklogGroup, *, is_confined: bool, 
         return Wording(
             summary, "it cannot be replayed, so cancel it", f"redrive cancel {head.delivery} --reason withdrawn"
         )
+    if queue.was_held:
+        return Wording(summary, "it was on hold when it died, so check why", f"redrive show {head.delivery}")
     option = queue.recovery_option or (RecoveryOption.INCLUDE_RETRYABLE if runs_user_code(head.handler) else "")
     command = f"redrive recover {head.delivery}{option} --reason fixed"
     action = "recover it"

@@ -1,7 +1,7 @@
 """Decide whether finished work may run again. Every replay, recovery, correction and backfill applies these rules.
 
 Most withdrawals are final states: a cancelled delivery or a closed dead letter. The others leave the dead letter open,
-and are found by :func:`find_withdrawn`.
+and are found by :func:`find_withdrawn`. A hold is not final, but it outlasts the delivery: see :func:`find_held`.
 """
 
 from __future__ import annotations
@@ -22,17 +22,20 @@ from redrive.ledger.tx import Tx, int_array
 
 
 def skip_reasons(
-    tx: Tx, now: int, dead_letters: Sequence[DeadLetterStatus], replay_number: int | None = None
+    tx: Tx, now: int, dead_letters: Sequence[DeadLetterStatus], replay_number: int | None = None, *, by_id: bool = False
 ) -> dict[int, str]:
     """Return, by seq, the reason for each locked dead letter that must not be requeued.
 
-    ``replay_number`` is the replay that would requeue them, or None for a customer's resend or recovery.
+    ``replay_number`` is the replay that would requeue them, or None for a customer's resend or recovery. ``by_id``
+    means that an operator selected them by their IDs.
     """
     if not dead_letters:
         return {}
-    withdrawn = find_withdrawn(tx, [status.seq for status in dead_letters], lock=True)
+    seqs = [status.seq for status in dead_letters]
+    withdrawn = find_withdrawn(tx, seqs, lock=True)
     return (
-        dict.fromkeys(_claimed_elsewhere(tx, now, dead_letters, replay_number), ExclusionReason.ELSEWHERE.value)
+        dict.fromkeys(() if by_id else find_held(tx, seqs), ExclusionReason.WAS_HELD.value)
+        | dict.fromkeys(_claimed_elsewhere(tx, now, dead_letters, replay_number), ExclusionReason.ELSEWHERE.value)
         | {status.seq: reason for status in dead_letters if (reason := find_skip_reason(status))}
         | {seq: exclusion.value for seq, exclusion in withdrawn.items()}
     )
@@ -56,6 +59,11 @@ def find_withdrawn(tx: Tx, seqs: Collection[int], *, lock: bool = False) -> dict
         elif filters and not any(filter_matches(pattern, event_type or "") for pattern in filters.split()):
             withdrawn[seq] = ExclusionReason.UNSUBSCRIBED
     return withdrawn
+
+
+def find_held(tx: Tx, seqs: Collection[int]) -> set[int]:
+    """Return the open dead letters that were on hold when they expired, or when their replay was halted or ended."""
+    return {seq for (seq,) in tx.rows(sql("withdrawal_held"), (int_array(tx, seqs),))} if seqs else set()
 
 
 def cancelled_events(tx: Tx, destination: str, event_seqs: Collection[int]) -> set[int]:

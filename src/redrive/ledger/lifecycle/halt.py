@@ -14,7 +14,8 @@ from redrive.domain.release import ReplayState
 from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel
 from redrive.ledger.lifecycle.transitions import record_transition, record_transitions
 from redrive.ledger.statements import prefer_index_scans, sql
-from redrive.ledger.tables import counters, redrives
+from redrive.ledger.tables import counters, message_copies, redrives
+from redrive.ledger.tables.history import BY_OPERATOR
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Params, Tx, int_array
 
@@ -91,6 +92,10 @@ def withdraw(tx: Tx, now: int, redrive: RedriveView, state: ReplayState, actor: 
         cancel(tx, now, copies, actor, reason, code=ReasonCode.REPLAY_STOPPED)
         if pending_ids:
             tx.many(sql("resend_item_set"), [(redrive.number, item, "to_go", None, now, 0) for item in pending_ids])
+        for position in held_ids:  # an imported message's dead letter takes over the hold on its copy
+            ((_, _, original_id, *_),) = tx.rows(sql("resend_items"), (redrive.number, position - 1, 1))
+            if original_id and (original := message_copies.find_original(tx, original_id)):
+                tx.run(sql("letters_note"), (original.open_dead_letter, "held", now, BY_OPERATOR, actor, reason))
     else:
         tx.run(sql("redrive_withdraw"), (int_array(tx, sorted(item.seq for item in withdrawn)),))
         dead_letter_ids = int_array(tx, (item.letter for item in withdrawn))

@@ -29,6 +29,14 @@ SELECT 1 FROM {schema}.ledger FOR UPDATE
 SELECT d.seq FROM {schema}.delivery d
 WHERE d.event_seq = (SELECT e.event_seq FROM {schema}.event e WHERE e.event_id = $1::bytea)
 
+-- name: dead_letters_of_pending_key
+-- The open dead letters of a key with if_pending or debounce, which forgets the jobs that have ended. $1 key_id
+SELECT x.seq FROM {schema}.pending_key k CROSS JOIN {schema}.delivery n CROSS JOIN {schema}.dead_letter x
+WHERE k.key_id = $1::bytea AND n.seq = k.seq AND x.tenant = n.tenant AND x.state = 'open' AND x.handler || '' = n.handler
+  AND (SELECT coalesce((SELECT e.event_key FROM {schema}.event e WHERE e.event_seq = d.event_seq), d.key)
+       FROM {schema}.delivery d WHERE d.seq = x.seq)
+    = coalesce((SELECT e.event_key FROM {schema}.event e WHERE e.event_seq = n.event_seq), n.key)
+
 -- name: deliveries_of_job_key (postgres)
 -- The seqs of the job with a key, and of the latest jobs that were enqueued under it with if_pending or debounce.
 -- $1 the delivery_id that the key derives or, for a service's merged jobs, the event_id

@@ -480,13 +480,14 @@ INSERT INTO {schema}.transition (seq, at, kind, generation, fence, category, amo
 VALUES ($1::bigint, $2::bigint, 'repeats', 0, 0, $3::text, $4::bigint)
 
 -- name: redrive_open_letters (postgres)
--- The seq, destination and time of these deliveries' open dead letters. $1 seqs
-SELECT j.seq, x.destination, x.died_at FROM unnest($1::text::bigint[]) AS j (seq)
+-- The seq, destination, time and number of these deliveries' open dead letters. $1 seqs
+SELECT j.seq, x.destination, x.died_at, x.dead_letter FROM unnest($1::text::bigint[]) AS j (seq)
 CROSS JOIN LATERAL (
-  SELECT x.destination, x.died_at FROM {schema}.dead_letter x WHERE x.seq = j.seq AND x.state || '' = 'open' LIMIT 1) AS x
+  SELECT x.destination, x.died_at, x.dead_letter FROM {schema}.dead_letter x
+  WHERE x.seq = j.seq AND x.state || '' = 'open' LIMIT 1) AS x
 
 -- name: redrive_open_letters (sqlite)
-SELECT x.seq, x.destination, x.died_at FROM json_each(?1) j CROSS JOIN dead_letter x ON x.seq = j.value
+SELECT x.seq, x.destination, x.died_at, x.dead_letter FROM json_each(?1) j CROSS JOIN dead_letter x ON x.seq = j.value
 WHERE +x.state = 'open'
 
 -- name: redrive_policies (postgres)

@@ -25,6 +25,21 @@ WHERE seq = (SELECT d.seq FROM {schema}.delivery d
              WHERE d.seq = (SELECT seq FROM {schema}.identity WHERE delivery_id = $1::bytea) AND d.tenant || '' = $2::text)
   AND (kind = 'corrected' OR (kind = 'cancelled' AND {transition_code} LIKE 'replaced:%'))
 
+-- name: successor_links
+-- The ID of each delivery's correction or replacement, of a dead letter's copies, and of an unfinished copy's original.
+-- $1 seqs
+SELECT t.seq, t.kind, coalesce(t.category, substr(t.reason_code, length('replaced:') + 1))
+FROM {schema}.transition t
+WHERE t.seq = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS j (value)))
+  AND (t.kind = 'corrected' OR t.reason_code LIKE 'replaced:%'
+       OR (t.kind = 'resent' AND (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = t.seq) = 4)
+       OR (t.kind = 'copy_of' AND (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = t.seq) <= 1))
+
+-- name: successor_imports
+-- The deliveries as which replayed messages were imported after failing again. $1 seqs
+SELECT f.parent, f.seq FROM {schema}.foreign_letter f
+WHERE f.parent = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS j (value)))
+
 -- name: successor_seqs (postgres)
 -- The seq and ID of each known delivery, in the given order. $1 concatenated delivery IDs
 SELECT i.seq, i.delivery_id FROM generate_series(1, length($1::bytea), 16) AS part (at)

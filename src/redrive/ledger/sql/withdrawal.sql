@@ -33,6 +33,28 @@ SELECT d.seq,
        (SELECT e.event_type FROM event e WHERE e.event_seq = d.event_seq)
 FROM json_each(?1) j CROSS JOIN delivery d WHERE d.seq = j.value
 
+-- name: withdrawal_unsent
+-- The ID of each running or halted replay that has yet to send a dead letter, or a copy of it. $1 seqs $2 now
+SELECT i.seq, NULL, r.redrive_id FROM {schema}.redrive_item i CROSS JOIN {schema}.redrive r
+WHERE i.seq = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS j (value)))
+  AND i.state || '' = 'to_go' AND r.redrive = i.redrive + 0
+  AND (r.state = 'releasing' OR (r.state = 'halted' AND (r.second_person = 0 OR r.expires_at > $2::bigint)))
+UNION ALL
+SELECT NULL, i.original, r.redrive_id FROM {schema}.redrive r CROSS JOIN {schema}.redrive_item i
+WHERE r.selection LIKE '%"copies": true%' AND i.redrive = r.redrive AND i.state || '' IN ('to_go', 'under_way')
+  AND (r.state = 'releasing' OR (r.state = 'halted' AND (r.second_person = 0 OR r.expires_at > $2::bigint)))
+
+-- name: withdrawal_held
+-- The open dead letters whose last hold no operator released. A withdrawn delivery is in a later generation than its
+-- dead letter. A replacement that inherits a hold has no entry for it, only first_hold. $1 seqs
+SELECT j.value FROM unnest($1::text::bigint[]) AS j (value)
+WHERE (SELECT coalesce(
+         (SELECT t.kind = 'held' FROM {schema}.transition t
+          WHERE t.seq = x.seq AND t.generation >= x.generation AND t.kind IN ('held', 'released') AND t.category = 'operator'
+          ORDER BY t.transition + 0 DESC LIMIT 1),
+         x.generation = 0 AND (SELECT d.first_hold FROM {schema}.delivery d WHERE d.seq = x.seq) = 2)
+       FROM {schema}.dead_letter x WHERE x.seq = j.value AND x.state || '' = 'open' LIMIT 1)
+
 -- name: withdrawal_cancelled_events (postgres)
 -- A worker that completes a requested cancellation records no actor.
 -- $1 event seqs $2 destination

@@ -19,7 +19,7 @@ from redrive.domain.pools import handler_names
 from redrive.domain.recovery import RecoveryOption
 from redrive.domain.release import ReplayState
 from redrive.domain.units import HOUR
-from redrive.ledger.lifecycle.eligibility import find_withdrawn
+from redrive.ledger.lifecycle.eligibility import find_held, find_withdrawn
 from redrive.ledger.lifecycle.unreachable import WakeupKind, kinds_in_use
 from redrive.ledger.queries.ambiguity import find_recovery_options, find_replay_option
 from redrive.ledger.records import Count
@@ -126,6 +126,7 @@ class KeyQueue(NamedTuple):
     """The replay for which that delivery, a dead letter, is reserved."""
     is_withdrawn: bool = False
     recovery_option: RecoveryOption = RecoveryOption.NONE
+    was_held: bool = False
     """The option that recovers that dead letter or, with a ``replay``, the deliveries that failed again in it."""
 
 
@@ -299,8 +300,11 @@ def stopped_sequences(tx: Tx, tenant: str | None) -> list[KeyQueue]:
     )
     withdrawn = find_withdrawn(tx, [queue.seq for queue in queues])
     options = find_recovery_options(tx, [queue.seq for queue in queues])
+    held = find_held(tx, options)
     stopped = [
-        queue._replace(is_withdrawn=queue.seq in withdrawn, recovery_option=options[queue.seq])
+        queue._replace(
+            is_withdrawn=queue.seq in withdrawn, recovery_option=options[queue.seq], was_held=queue.seq in held
+        )
         for queue in queues
         if queue.seq not in owners
     ]

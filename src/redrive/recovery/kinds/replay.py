@@ -139,7 +139,7 @@ class ReplayKind(PlanKind[Selection, PlanPreview]):
         lock_queues(tx, (row.destination for row in messages))
         locked = redrives.lock_dead_letters(tx, [row.number for row in rows])
         statuses = {status.seq: status for status in locked if (status.letter, status.seq) in planned}
-        reasons = skip_reasons(tx, now, list(statuses.values()), view.number)
+        reasons = skip_reasons(tx, now, list(statuses.values()), view.number, by_id="deliveries" in view.selection)
         duplicates = close_duplicates(tx, now, [row.seq for row in messages if row.seq not in reasons])
         reasons |= dict.fromkeys(duplicates, ExclusionReason.DUPLICATE.value)
         letters_by_reason: dict[str | None, list[int]] = {}
