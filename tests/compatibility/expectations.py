@@ -29,6 +29,7 @@ ON_PURPOSE = {
     "rows.attempt was 2, and is 3": "an imported message's failure is stored as an attempt",
     "rows.foreign_queue was 1, and is 2": "an import also records which queues share the dead-letter queue",
     "rows.maintenance was 0, and is 1": "workers record their ledger's file, which tells the original from a copy",
+    "job.lane was 'retry', and is 'fresh'": "a job that stops at a checkpoint keeps its place in the queue",
     "handler was 'django.default', and is 'tasks.export'": "each Django task has its own handler",
     "normal!, low!, by payload, ada, new', and is 'finished, async, high!, by payload, normal!, low!, ada, new'": (
         "a queue's own handler takes turns with the handlers of its tasks"

@@ -46,9 +46,9 @@ FAILURES: dict[str, list[type[Exception]]] = {
 }
 POLICIES: dict[str, tuple[dict[str, Any], list[str | None]]] = {
     # The handler's options, and the option that each of FAILURES needs.
-    "retry": ({"policy": TWICE}, [RETRYABLE, ALLOW, ALLOW, ALLOW, ALLOW, None, None]),
+    "retry": ({"policy": TWICE}, [RETRYABLE, None, ALLOW, ALLOW, ALLOW, None, None]),
     "once": ({"policy": ONCE}, [ALLOW, ALLOW, ALLOW, ALLOW, ALLOW, None, None]),
-    "django": ({"policy": TWICE}, [ALLOW, ALLOW, ALLOW, ALLOW, ALLOW, None, None]),
+    "django": ({"policy": TWICE}, [ALLOW, None, ALLOW, ALLOW, ALLOW, None, None]),
     "hold": ({"policy": HOLD}, [ALLOW, ALLOW, ALLOW, ALLOW, ALLOW, None, None]),
     "confirm": ({"policy": replace(TWICE, on_unknown=OnUnknown.CONFIRM), "confirm": lambda *_: False}, [None] * 7),
     "idempotent": ({"policy": ONCE, "idempotent": True}, [None] * 7),
@@ -205,7 +205,7 @@ def test_printed_commands_recover_a_job_that_failed_again_in_a_replay(
 
 
 @pytest.mark.promise("unlisted-exception-needs-consent")
-@pytest.mark.parametrize("policy", [HOLD, ONCE, TWICE], ids=["hold", "once", "retry"])
+@pytest.mark.parametrize("policy", [HOLD, ONCE], ids=["hold", "once"])
 def test_exception_that_retry_on_excludes_runs_again_only_with_consent(rig: ConsoleRig, policy: Policy) -> None:
     app = rig.app
     effects = register(rig, {"acme": [KeyError], "globex": [KeyError], "initech": [Permanent]}, policy=policy)
@@ -251,3 +251,15 @@ def test_terminal_asks_whether_to_include_jobs_that_may_have_partly_run(
     monkeypatch.setattr(Output, "can_ask", property(lambda output: not output.no_input))
     assert run(*command, stdin=stdin).code == code
     assert sum(replay.selected for replay in testbed.app.releases.list_running()) == replayed
+
+
+@pytest.mark.promise("unlisted-exception-needs-consent")
+def test_policy_that_repeats_attempts_waives_the_consent_for_a_replay_but_not_for_a_correction(rig: ConsoleRig) -> None:
+    effects = register(rig, {"acme": [KeyError]}, policy=TWICE)
+    job = rig.app.enqueue("charge", {}, key="card", tenant="acme")
+    exhaust_attempts(rig)
+    with pytest.raises(Conflict):
+        rig.app.correct(job.id, {"card": 2}, reason="fixed")
+    rig.app.recover(tenant="acme", reason="fixed")
+    finish(rig)
+    assert effects == {"acme": 2}

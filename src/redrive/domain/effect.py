@@ -138,10 +138,23 @@ def open_attempts(attempts: Iterable[AttemptRecord]) -> list[AttemptRecord]:
     return remaining
 
 
-def only_stopped_at_checkpoints(ambiguity: str | None, attempts: Iterable[AttemptRecord]) -> bool:
-    """Return whether a job is in doubt only because it has partly run, so that a replay repeats none of its steps."""
-    remaining = open_attempts(attempts) if ambiguity == Ambiguity.IDEMPOTENT else []
-    return ambiguity == Ambiguity.CHECKPOINT or (bool(remaining) and not any(map(leaves_open, remaining)))
+def only_raised_unlisted(ambiguity: str | None, attempts: Iterable[AttemptRecord]) -> bool:
+    """Return whether a job is in doubt only because of exceptions that ``retry_on`` does not list."""
+    remaining = open_attempts(attempts) if ambiguity in (Ambiguity.EXCEPTION, Ambiguity.IDEMPOTENT) else []
+    return bool(remaining) and all(
+        raised_unlisted(attempt) and not attempt.flags & AMBIGUOUS_FLAGS for attempt in remaining
+    )
+
+
+def replay_needs_no_check(ambiguity: str | None, attempts: Iterable[AttemptRecord], *, may_repeat: bool = True) -> bool:
+    """Return whether a job only stopped at checkpoints, or raised exceptions that ``retry_on`` does not list.
+
+    The exceptions need a check unless the job ``may_repeat``, meaning that its policy runs it again after a crash.
+    """
+    remaining = open_attempts(attempts) if ambiguity in (Ambiguity.EXCEPTION, Ambiguity.IDEMPOTENT) else []
+    failures = [attempt for attempt in remaining if leaves_open(attempt)]
+    only_stopped = ambiguity == Ambiguity.CHECKPOINT or bool(remaining and not failures)
+    return only_stopped or (may_repeat and only_raised_unlisted(ambiguity, failures))
 
 
 def ambiguity_of(attempts: Iterable[AttemptRecord], *, imported: bool = False) -> Ambiguity | None:

@@ -6,7 +6,7 @@ import enum
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from redrive.domain.effect import Ambiguity, AttemptRecord, EffectVerdict, only_stopped_at_checkpoints, raised_unlisted
+from redrive.domain.effect import Ambiguity, AttemptRecord, EffectVerdict, raised_unlisted, replay_needs_no_check
 from redrive.domain.handlers import runs_user_code
 from redrive.domain.outcome import Flag
 from redrive.domain.policy import OnUnknown, Policy
@@ -133,21 +133,21 @@ def recovery_option(facts: ReplayEligibility, policy: Policy) -> RecoveryOption:
     """Return the option that a dead letter needs. Previews and printed commands both follow this rule.
 
     A delivery that may have taken effect needs none if its policy uses a confirm function, if its policy retries
-    unknown outcomes and a duplicate is detected, or if it only stopped at checkpoints. A job that only raised
-    exceptions after which its own policy runs it again is retryable. Others need a manual check, because a job could
-    charge a card twice.
+    unknown outcomes and a duplicate is detected, or if it only stopped at checkpoints. If its policy repeats attempts,
+    a job that only raised exceptions is retryable, and needs no option if ``retry_on`` lists none of them. Others need
+    a manual check, because a job could charge a card twice.
     """
     if facts.effect != EffectVerdict.IN_DOUBT or policy.on_unknown is OnUnknown.CONFIRM:
         return RecoveryOption.NONE
-    retries_unknown = policy.on_unknown is OnUnknown.RETRY
-    if (retries_unknown and facts.recognised) or only_stopped_at_checkpoints(facts.ambiguity, facts.attempts):
-        return RecoveryOption.NONE
-    is_retryable = (
-        facts.ambiguity == Ambiguity.EXCEPTION
-        and retries_unknown
-        and policy.max_attempts > 1
-        and not any(raised_unlisted(attempt) or attempt.flags & Flag.FINAL for attempt in facts.attempts)
+    retries_unknown, attempts = policy.on_unknown is OnUnknown.RETRY, facts.attempts
+    may_repeat = (
+        retries_unknown and policy.max_attempts > 1 and not any(attempt.flags & Flag.FINAL for attempt in attempts)
     )
+    if (retries_unknown and facts.recognised) or replay_needs_no_check(
+        facts.ambiguity, attempts, may_repeat=may_repeat
+    ):
+        return RecoveryOption.NONE
+    is_retryable = facts.ambiguity == Ambiguity.EXCEPTION and may_repeat and not any(map(raised_unlisted, attempts))
     return RecoveryOption.INCLUDE_RETRYABLE if is_retryable else RecoveryOption.ALLOW_IN_DOUBT
 
 
