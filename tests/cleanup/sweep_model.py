@@ -24,6 +24,14 @@ def is_time(value: datetime | None) -> bool:
     return value is not None and value.year >= 1971
 
 
+@dataclass(frozen=True)
+class Respelled:
+    """A key that is stored as text, in another spelling than its row has."""
+
+    key: Any
+    spell: Callable[[str], str]
+
+
 @dataclass
 class Retention:
     """The rows that one policy covers, and how many days it keeps them."""

@@ -6,6 +6,7 @@ result instead of raising an error.
 
 from __future__ import annotations
 
+import enum
 import itertools
 import random
 import uuid
@@ -14,7 +15,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import sqlalchemy as sa
-from tests.cleanup.sweep_model import DUE, Link, Model, Predicate, Retention, Row, Table, always, is_time
+from tests.cleanup.sweep_model import DUE, Link, Model, Predicate, Respelled, Retention, Row, Table, always, is_time
 
 Options = dict[str, Any]
 
@@ -39,6 +40,27 @@ IDENTIFIERS: list[tuple[Any, Callable[[int], Any]]] = [
     (sa.Uuid, lambda number: uuid.uuid5(uuid.NAMESPACE_OID, str(number))),
 ]
 """Column types of keys and tenants, each with a function that makes its nth value."""
+MISSING = 999
+"""The number of a key that no row has."""
+INTEGER_SPELLINGS: list[Callable[[str], str]] = [lambda text: f"00{text}", lambda text: text.zfill(20)]
+UUID_SPELLINGS: list[Callable[[str], str]] = [
+    str.upper,
+    lambda text: text.replace("-", "") if "-" in text else str(uuid.UUID(text)),
+    lambda text: f"{{{uuid.UUID(text)}}}",
+    lambda text: uuid.UUID(text).urn,
+]
+
+
+class Quirk(enum.Flag):
+    """A way in which real schemas store keys. A scenario applies each of its quirks to some of its columns."""
+
+    NONE = 0
+    BLANKS = enum.auto()
+    """``''`` and 0 for "no parent". Sometimes a real parent has that key."""
+    UNVALIDATED_KEYS = enum.auto()
+    """Foreign keys that are NOT VALID, or that SQLite has not enforced. Half of the scenarios have orphans."""
+    TEXT_KEYS = enum.auto()
+    """Integers and UUIDs as text, in declared children and, in any spelling, in holds."""
 
 
 def _strict(column: str, test: Callable[[Any], bool]) -> Predicate:
@@ -71,11 +93,31 @@ class NaiveTime(sa.TypeDecorator[datetime]):
         return value and value.replace(tzinfo=None)
 
 
+class KeyText(sa.TypeDecorator[Any]):
+    """Stores an integer or a UUID as the database would print the key, unless it is :class:`Respelled`."""
+
+    impl = sa.Text
+    cache_ok = True
+
+    def process_bind_param(self, value: Any, dialect: sa.Dialect) -> str | None:
+        if isinstance(value, Respelled):
+            return value.spell(str(self.process_bind_param(value.key, dialect)))
+        if isinstance(value, uuid.UUID) and dialect.name == "sqlite":
+            return value.hex
+        return None if value is None else str(value)
+
+
 class Scenario:
     """A random database. ``swept`` is its main policy, and ``models`` predicts the result of each policy to run."""
 
-    def __init__(self, seed: int, *, declares_references: bool = False) -> None:
-        """With ``declares_references``, policies declare each foreign key without an action, which the schema omits."""
+    def __init__(self, seed: int, *, declares_references: bool = False, quirks: Quirk = Quirk.NONE) -> None:
+        """With ``declares_references``, policies declare each foreign key without an action, which the schema omits.
+
+        With ``quirks``, they declare some of those keys. A seed has the same tables and links with any quirks.
+        """
+        self._quirks, self._quirk_random = quirks, random.Random(-seed - 1)
+        self.has_orphans = self._has_quirk(Quirk.UNVALIDATED_KEYS, 0.5)
+        self._unvalidated_keys: list[sa.ForeignKeyConstraint] = []
         self._declares_references = declares_references
         self._has_actions = seed < FIRST_PLAIN_SEED or seed % 2 == 1
         self._references: list[str] = []
@@ -90,6 +132,7 @@ class Scenario:
         self._serials = itertools.count(1)
         self._schema = sa.MetaData()
         self._tables: list[Table] = []
+        self._missing_ids: dict[str, Any] = {}
         self._time = self._pick([NaiveTime, sa.DateTime(timezone=True)])
         self._tenant_type, nth_tenant = self._pick(IDENTIFIERS)
         self._tenants = [nth_tenant(number) for number in (1, 2, 3)]
@@ -136,8 +179,16 @@ class Scenario:
     def create(self, engine: sa.Engine) -> None:
         with engine.begin() as db:
             self._schema.create_all(db, checkfirst=False)
+            self.drop_unvalidated_keys(db)
             for table in self._schema.sorted_tables:
                 db.execute(table.insert(), table.info["rows"])
+            for key in self._unvalidated_keys if db.dialect.name == "postgresql" else ():
+                db.execute(sa.schema.AddConstraint(key))
+
+    def drop_unvalidated_keys(self, db: sa.Connection) -> None:
+        """Let PostgreSQL accept orphans. SQLite does not enforce keys on the tests' connections."""
+        for key in self._unvalidated_keys if db.dialect.name == "postgresql" else ():
+            db.execute(sa.schema.DropConstraint(key))
 
     def deleted(self, engine: sa.Engine) -> set[int]:
         """Return the serials of the rows, in any table, that were deleted or soft-deleted."""
@@ -182,7 +233,12 @@ class Scenario:
         table = self._table(self._pick(["item", "Order"]), size, key)
         id_type, nth_id = self._pick(IDENTIFIERS)
         self._column(table, "tenant", self._tenant_type, [self._tenants[n % 3] for n in range(size)])
-        self._column(table, "id", id_type, [nth_id(n if len(key) == 1 else n // 3) for n in range(size)])
+        numbers = [n if len(key) == 1 else n // 3 for n in range(size)]
+        ids = [nth_id(number + bool(self._quirks)) for number in numbers]
+        if self._has_quirk(Quirk.BLANKS, 0.25) and (blank := _blank(sa.types.to_instance(id_type))) is not None:
+            ids = [value if number else blank for number, value in zip(numbers, ids, strict=True)]
+        self._column(table, "id", id_type, ids)
+        self._missing_ids[table.name] = nth_id(MISSING)
         self._column(table, "version", sa.Integer, [n % 3 for n in range(size)])
         self._random_column(table, "at", self._pick([self._time, self._time, Milliseconds]), AGES)
         return table
@@ -195,13 +251,36 @@ class Scenario:
     def _random_column(self, table: Table, name: str, kind: Any, choices: list[Any]) -> None:
         self._column(table, name, kind, self._random.choices(choices, k=len(table.rows)))
 
-    def _reference(self, table: Table, parent: Table, targets: list[Row | None]) -> tuple[str, ...]:
-        """Add indexed columns that store the key of each row's target."""
+    def _reference(self, table: Table, parent: Table, targets: list[Row | None], as_text: bool) -> tuple[str, ...]:
+        """Add indexed columns that store the key of each row's target. ``as_text`` applies to an integer or UUID id."""
         columns = tuple(f"ref{len(self._sql(table).c)}_{part}" for part in parent.key)
         for column, part in zip(columns, parent.key, strict=True):
-            self._column(table, column, self._sql(parent).c[part].type, [row and row[part] for row in targets])
+            kind = self._sql(parent).c[part].type
+            kind = KeyText() if as_text and part == "id" and not isinstance(kind, sa.String) else kind
+            self._column(table, column, kind, [row and row[part] for row in targets])
         self._index(table, *columns)
         return columns
+
+    def _respell(self, table: Table, columns: tuple[str, ...], share: float) -> None:
+        """Give a share of the keys that are stored as text another spelling."""
+        for column in (name for name in columns if isinstance(self._sql(table).c[name].type, KeyText)):
+            for row in table.rows:
+                if row[column] not in (None, "") and self._quirk_random.random() < share:
+                    spellings = INTEGER_SPELLINGS if isinstance(row[column], int) else UUID_SPELLINGS
+                    row[column] = Respelled(row[column], self._quirk_random.choice(spellings))
+
+    def _fill_unset_references(self, link: Link) -> None:
+        """Replace NULLs with blanks and with keys of missing rows, which no validated foreign key would allow."""
+        column = link.columns[link.parent.key.index("id")]
+        blank = _blank(self._sql(link.table).c[column].type) if self._has_quirk(Quirk.BLANKS, 0.8) else None
+        for row in (row for row in link.table.rows if row[column] is None):
+            is_orphan = self.has_orphans and self._quirk_random.random() < 0.3
+            key = {"tenant": row["tenant"], "id": self._missing_ids[link.parent.name] if is_orphan else blank}
+            values = tuple(key.get(part, 0) for part in link.parent.key)
+            # A blank refers to a real parent that has this key. The model has no references between tenants.
+            parents = (parent for parent in link.parent.rows if link.parent.key_of(parent) == values)
+            if key["id"] is not None and all(parent["tenant"] == row["tenant"] for parent in parents):
+                row.update(zip(link.columns, values, strict=True))
 
     def _index(self, table: Table, *columns: str) -> None:
         sql = self._sql(table)
@@ -219,21 +298,40 @@ class Scenario:
             candidates = parent.rows[: table.rows.index(row) + 1] if table is parent else parent.rows
             candidates = [candidate for candidate in candidates if candidate["tenant"] == row["tenant"]]
             targets.append(self._pick(candidates) if self._chance(share) else None)
-        columns = self._reference(table, parent, targets)
-        if on_delete:
-            on_delete = on_delete if self._has_actions else "NO ACTION"
-            self._foreign_key(table, columns, parent, on_delete)
-        link = Link(table, columns, parent, on_delete)
+        on_delete = on_delete if self._has_actions else on_delete and "NO ACTION"
+        is_declared = self._is_declared(on_delete)
+        as_text = on_delete is None and self._has_quirk(Quirk.TEXT_KEYS, 0.7)
+        link = Link(table, self._reference(table, parent, targets, as_text), parent, on_delete)
+        if not (on_delete and self._foreign_key(table, link.columns, parent, on_delete, is_declared)):
+            self._fill_unset_references(link)
         parent.links.append(link)
         table.outgoing.append(link)
         return link
 
-    def _foreign_key(self, table: Table, columns: tuple[str, ...], parent: Table, on_delete: str) -> None:
-        if self._declares_references and on_delete in ("NO ACTION", "RESTRICT"):
+    def _is_declared(self, on_delete: str | None) -> bool:
+        """Choose whether a declared reference replaces a foreign key."""
+        return on_delete in ("NO ACTION", "RESTRICT") and (
+            self._declares_references or self._has_quirk(self._quirks, 0.5)
+        )
+
+    def _foreign_key(
+        self, table: Table, columns: tuple[str, ...], parent: Table, on_delete: str, is_declared: bool
+    ) -> bool:
+        """Add a foreign key or a declared reference, and return whether every row must satisfy it."""
+        if is_declared:
             self._references.append(f"{table.name}({', '.join(columns)}) -> {parent.name}({', '.join(parent.key)})")
-        else:
-            key = [self._sql(parent).c[part] for part in parent.key]
-            self._sql(table).append_constraint(sa.ForeignKeyConstraint(columns, key, ondelete=on_delete))
+            return False
+        is_valid = not self._has_quirk(Quirk.UNVALIDATED_KEYS, 0.5)
+        key = sa.ForeignKeyConstraint(
+            columns,
+            [self._sql(parent).c[part] for part in parent.key],
+            name=f"{table.name}_{columns[0]}_key",
+            ondelete=on_delete,
+            postgresql_not_valid=not is_valid,
+        )
+        self._sql(table).append_constraint(key)
+        self._unvalidated_keys += [] if is_valid else [key]
+        return is_valid
 
     def _add_owners(self, table: Table, actions: list[str]) -> None:
         """Add a chain of tables above a table. Each may have a policy with holds, and may refer to itself."""
@@ -282,7 +380,7 @@ class Scenario:
         self._index(projects, "tenant")
         serials = [projects.rows[number % 6]["serial"] for number in range(len(self._root.rows))]
         self._column(self._root, "project_id", sa.Integer, serials)
-        self._foreign_key(self._root, ("project_id",), projects, "NO ACTION")
+        self._foreign_key(self._root, ("project_id",), projects, "NO ACTION", self._is_declared("NO ACTION"))
         self._index(self._root, "project_id", "at", *self._root.key)
 
     # Policies
@@ -368,7 +466,9 @@ class Scenario:
             for row, held_row in zip(targets, objects, strict=True)
         ]
         if by_object:
-            options["object"] = _names(self._reference(cases, table, objects))
+            columns = self._reference(cases, table, objects, self._has_quirk(Quirk.TEXT_KEYS, 0.5))
+            self._respell(cases, columns, 0.7)
+            options["object"] = _names(columns)
         if by_tenant:
             options["tenant"] = "tenant"
             self._column(cases, "tenant", self._tenant_type, tenants)
@@ -398,6 +498,14 @@ class Scenario:
 
     def _chance(self, probability: float) -> bool:
         return self._random.random() < probability
+
+    def _has_quirk(self, quirk: Quirk, probability: float) -> bool:
+        return bool(quirk & self._quirks) and self._quirk_random.random() < probability
+
+
+def _blank(kind: Any) -> Any:
+    """Return the value that a column of this type has for "none" if it is not NULL. A UUID has no such value."""
+    return 0 if isinstance(kind, sa.Integer) else "" if isinstance(kind, sa.String | KeyText) else None
 
 
 def _names(columns: tuple[str, ...]) -> str | list[str]:

@@ -1,6 +1,7 @@
 """Sweeps of generated schemas, with related policies and legal holds at any level, agree with a reference model.
 
-Each schema runs with foreign keys, and with declared references instead. ``TEST_SEEDS=0-199`` chooses other seeds.
+Each schema runs with foreign keys, with declared references instead, and with the quirks of real schemas.
+``TEST_SEEDS=0-199`` chooses other seeds.
 """
 
 from __future__ import annotations
@@ -10,11 +11,12 @@ from collections.abc import Iterator
 from datetime import timedelta
 from pathlib import Path
 from random import Random
+from typing import Any
 
 import pytest
 from tests.cleanup.archive_support import contents
 from tests.cleanup.sweep_model import DUE
-from tests.cleanup.sweep_scenarios import Scenario
+from tests.cleanup.sweep_scenarios import Quirk, Scenario
 from tests.state_machine.seeds import selected_seeds
 from tests.support.swept_support import Swept
 
@@ -24,22 +26,26 @@ SEEDS = selected_seeds() or range(60)
 MAX_OTHER_POLICIES = 2
 
 
+def seeds(*in_ci: int) -> list[Any]:
+    """Return the selected seeds. Unlike ``full_except``, this allows a selection without the seeds of CI."""
+    return [pytest.param(seed, marks=pytest.mark.slow if seed in in_ci else pytest.mark.full) for seed in SEEDS]
+
+
 @pytest.mark.full
 @pytest.mark.promise("sweep-keeps-what-is-held")
-@pytest.mark.parametrize("links", ["keys", "references"])
+@pytest.mark.parametrize("links", ["keys", "references", "quirks"])
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_sweep_deletes_every_eligible_row_and_no_other(swept: Swept, seed: int, links: str) -> None:
-    scenario = Scenario(seed, declares_references=links == "references")
+    quirks = ~Quirk.NONE if links == "quirks" else Quirk.NONE
+    scenario = Scenario(seed, declares_references=links == "references", quirks=quirks)
     scenario.create(swept.engine)
     with swept.app(**scenario.policies) as app:
         for name in policies_to_run(scenario, Random(seed)):
             sweep_to_completion(swept, app, scenario, name)
 
 
-@pytest.mark.slow
-@pytest.mark.full_except("sqlite-50", "postgres-50")
 @pytest.mark.promise("sweep-declared-references")
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", seeds(50))
 def test_declared_references_give_the_same_deletions_holds_and_restores_as_foreign_keys(
     swept: Swept, seed: int, tmp_path: Path
 ) -> None:
@@ -52,6 +58,29 @@ def test_declared_references_give_the_same_deletions_holds_and_restores_as_forei
         assert list(sweep_and_restore(twin, Scenario(seed, declares_references=True), Random(seed))) == with_keys
     finally:
         twin.engine.dispose()
+
+
+@pytest.mark.full
+@pytest.mark.promise("sweep-restore")
+@pytest.mark.parametrize("seed", SEEDS)
+def test_restores_return_every_value_as_it_was_before_the_sweeps(swept: Swept, seed: int) -> None:
+    scenario = Scenario(seed, quirks=Quirk.TEXT_KEYS)
+    scenario.create(swept.engine)
+    names = [name for name in policies_to_run(scenario, Random(seed)) if "soft_delete" not in scenario.policies[name]]
+    for name in names:
+        scenario.policies[name]["archive"] = "30d"
+    original, sweeps = contents(swept), []
+    with swept.app(**scenario.policies) as app:
+        for name in names:
+            sweeps.append(app.sweeps.run(name, DUE).id)
+            app.run(until_idle=True)
+        with swept.engine.begin() as db:
+            scenario.drop_unvalidated_keys(db)  # as the hint of their conflicts says
+        for sweep in reversed(sweeps):
+            if app.sweeps.show(sweep).deleted:
+                options = {"allow_cross_tenant": True, "allow_incomplete": scenario.has_orphans}
+                assert app.sweeps.restore(sweep, reason="test", **options).conflicts == ()
+    assert contents(swept) == original
 
 
 def policies_to_run(scenario: Scenario, rng: Random) -> list[str]:
