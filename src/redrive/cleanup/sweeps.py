@@ -100,6 +100,7 @@ class Sweeps:
         self._period = period
         self._monitor = Monitor(self._count_backlog)
         self.cleaner = Cleaner(policies, targets, ledger)
+        self.cleaner.schedule_interval = period
 
     @operation(
         Role.VIEWER, "view sweeps", endpoint=get("/sweeps/policies", "list_sweep_policies", wrapper="PolicyNames.names")

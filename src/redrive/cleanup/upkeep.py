@@ -68,6 +68,7 @@ class SweepMaintenance:
 
         Policies take turns, and an error in one is logged without stopping the others.
         """
+        self._end_stalled_writes()
         self._orphans.count(self._ledger().estimate())
         self._known.remember(filter(tables_for, self._known.configured.values()))
         for policy in self._known.configured.values():
@@ -86,6 +87,7 @@ class SweepMaintenance:
             ]
             if active_policies:  # a large archive can keep this loop busy for hours
                 did_work = True
+                self._end_stalled_writes()
                 self._outcomes.review(self._known.configured.values(), REVIEW_INTERVAL_US)
         for policy in () if stop.is_set() else installed:
             self._try_step(policy, self._report_overdue)
@@ -94,6 +96,12 @@ class SweepMaintenance:
                 while not stop.is_set() and self._try_step(policy, partial(delete_oldest_sweep, ledger=self._ledger())):
                     did_work = True
         return did_work
+
+    def _end_stalled_writes(self) -> None:
+        """Free the locks of frozen workers in each database, after the longest timeout of its policies."""
+        policies = sorted(self._known.configured.values(), key=lambda policy: policy.statement_timeout)
+        for policy in {policy.database: policy for policy in policies}.values():
+            self._try_step(policy, SweptDatabase.end_stalled_writes)
 
     def _is_needed(self, target: SweptDatabase, policy: RetentionPolicy) -> bool:
         """Protect the archive, and return whether it is installed. Warn of jobs that have no handler."""

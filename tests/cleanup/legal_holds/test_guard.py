@@ -49,7 +49,8 @@ def place_hold(db: sa.Connection, tenant: str | None) -> None:
 
 
 def visible_holds(target: SweptDatabase, tenant: str = "acme") -> int:
-    with batch(target, tenant) as db:
+    with target.dry_run_transaction(lock_ms=30_000) as db:  # a write transaction would queue before the guard
+        share_guard(db, "notes", tenant)
         return int(db.scalar(sa.text("SELECT count(*) FROM legal_hold")))
 
 

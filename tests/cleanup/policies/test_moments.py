@@ -137,7 +137,7 @@ def test_statement_timeout_shrinks_the_next_batch(shop: Shop) -> None:
 
     def delete(db: sa.Connection, keys: Any) -> None:
         sizes.append(len(keys))
-        if len(sizes) < 3:
+        if len(keys) > 2:
             db.execute(sa.text("SELECT pg_sleep(60)"))
         db.execute(sa.delete(shop.note).where(shop.note.c.id.in_(list(map(int, keys)))))
 
@@ -146,7 +146,7 @@ def test_statement_timeout_shrinks_the_next_batch(shop: Shop) -> None:
     with Redrive(shop.url, cleanup={"notes": policy}) as app:
         app.sweeps.run("notes")
         app.run(burst=True)
-    assert (sizes[:3], shop.notes()) == ([8, 4, 2], set())
+    assert (sizes[:3], shop.notes()) == ([8, 1, 1], set())
 
 
 @pytest.mark.promise("sweep-never-overtakes-a-renewal")

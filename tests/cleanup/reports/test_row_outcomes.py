@@ -104,6 +104,35 @@ def test_month_of_nightly_sweeps_sends_no_notice_and_a_new_blocking_table_sends_
             assert [notice["code"] for notice in notices if notice["code"] != "digest"] == ["rows_remain"] * len(known)
 
 
+@pytest.mark.parametrize("referrer", ["post", "attachment"])
+@pytest.mark.parametrize("is_scheduled", [True, False], ids=["scheduled", "unscheduled"])
+@pytest.mark.full_except("sqlite", "postgres-scheduled-post")
+def test_rows_wait_for_the_first_sweep_of_another_scheduled_policy(
+    swept: Swept, referrer: str, *, is_scheduled: bool
+) -> None:
+    policies = {"files": create(swept, "file"), "posts": create(swept, "post", ", file INTEGER REFERENCES file")}
+    swept.do(
+        "CREATE TABLE attachment (post INTEGER REFERENCES post ON DELETE CASCADE, file INTEGER REFERENCES file)",
+        f"INSERT INTO file VALUES (1, 'acme', {OLD})",
+        f"INSERT INTO post VALUES (1, 'acme', {OLD}, {1 if referrer == 'post' else 'NULL'})",
+        f"INSERT INTO attachment VALUES (1, {1 if referrer == 'attachment' else 'NULL'})",
+    )
+    cleanup = {name: {"database": swept.url, **policy} for name, policy in policies.items()}
+    schedule = {"cron": "0 2 29 2 *", "handler": "sweep", "payload": {"policy": "posts"}}
+    clock, schedules = Clock(datetime.now(UTC) - timedelta(days=40)), {"posts": schedule} if is_scheduled else {}
+    with Redrive(swept.ledger, cleanup=cleanup, schedules=schedules, clock=clock) as app:
+        app.init()
+        app.sweeps.install()
+        sweep_on_schedule(app, clock, "files")
+        assert (app.sweeps.latest("files")[0].waiting, len(incident_ids(app))) == (is_scheduled, not is_scheduled)
+
+        if is_scheduled:
+            app.schedules.pause("posts", reason="forgotten")
+        clock.advance("36d")
+        sweep_on_schedule(app, clock, "files")
+        assert len(incident_ids(app)) == 1, "a schedule that never runs releases nothing"
+
+
 @pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
 def test_refused_sweep_opens_one_alert(swept: Swept) -> None:
     clock = Clock()

@@ -20,7 +20,7 @@ from redrive.cleanup.archive_storage.archive_keys import column_tags
 from redrive.cleanup.database.archive_tables import ARCHIVE, ARCHIVE_PART, ARCHIVE_ROW
 from redrive.cleanup.database.archive_values import Row, dump_row, load_row
 from redrive.cleanup.database.columns import TEXT, expression, quote_table
-from redrive.cleanup.database.tables import dialect_of, sql_text, statement
+from redrive.cleanup.database.tables import ROWS_PER_FETCH, dialect_of, sql_text, statement
 from redrive.errors import ConfigError
 
 PAGE_BYTES: Final = 8_000_000
@@ -177,7 +177,8 @@ def read_entries(db: Connection, part: StoredPart, key: Sequence[str] | None = N
     first = 1 if dialect_of(db) == "postgres" else 0
     values = cells_as_json(db, [str(first + position) for position in positions])
     query = sa.select(ARCHIVE_ROW.c.number, values, expression(sql_text("cells_size", dialect_of(db))))
-    rows = db.execute(query.where(ARCHIVE_ROW.c.part == part.id).order_by(ARCHIVE_ROW.c.number))
+    query = query.where(ARCHIVE_ROW.c.part == part.id).order_by(ARCHIVE_ROW.c.number)
+    rows = db.execute(query.execution_options(yield_per=ROWS_PER_FETCH))
     overhead = _VALUE_OVERHEAD_BYTES * len(part.layout.columns)
     return {number: RowEntry(tuple(load_row(text)), size + overhead) for number, text, size in rows}
 
@@ -249,7 +250,7 @@ def write_rows(db: Connection, archive: str, part: StoredPart, rows: Iterable[Ro
 def write_query(
     db: Connection, archive: str, part: StoredPart, query: Any, parameters: dict[str, Any]
 ) -> list[RecordKey]:
-    """Store a new part on PostgreSQL, unless it is empty, and return each row's record.
+    """Store a new part on PostgreSQL, unless it is empty, and return the result of :func:`write_part`.
 
     ``query`` is a SELECT or DELETE that returns each row as the array ``cells``. The rows stay in the database.
     """
@@ -260,15 +261,16 @@ def storing_query(layout: Layout, query: Any) -> sa.Select[Any]:
     """Build the statement of :func:`write_query`, which :func:`write_part` can run for many parts."""
     copied = query.cte("redrive_copied")
     keys = sa.select(*(sa.func.json_agg(copied.c.cells[position + 1]) for position in layout.record))
-    return keys.add_cte(*insert_ctes(layout, copied))
+    result = sa.select(sa.func.count()).select_from(copied) if layout.link else keys
+    return result.add_cte(*insert_ctes(layout, copied))
 
 
 def write_part(
     db: Connection, archive: str, part: StoredPart, query: sa.Select[Any], parameters: dict[str, Any]
 ) -> list[RecordKey]:
-    """Run a :func:`storing_query`, and return each row's record."""
-    result = db.execute(query, parameters | part_parameters(archive, part))
-    return list(zip(*(column or () for column in result.one()), strict=True))
+    """Run a :func:`storing_query`, and return each row's record. A child table's are empty, to bound the result."""
+    result = db.execute(query, parameters | part_parameters(archive, part)).one()
+    return [()] * result[0] if part.layout.link else list(zip(*(column or () for column in result), strict=True))
 
 
 def insert_ctes(layout: Layout, copied: sa.CTE) -> Iterator[sa.CTE]:

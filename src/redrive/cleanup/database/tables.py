@@ -29,7 +29,9 @@ from redrive.ledger.tx import Dialect
 from redrive.process.shared_objects import create_dicts
 
 _metadata: Final = MetaData()
-_FRAGMENTS: Final = ("required_triggers", "watched_columns", "own_schema", "search_path")
+ROWS_PER_FETCH: Final = 1000
+"""Keeps a result within a socket's buffer. No timeout ends a server that is sending to a frozen worker."""
+_FRAGMENTS: Final = ("required_triggers", "watched_columns", "own_schema", "search_path", "is_waiting")
 _MOVED: Final = {
     "install": "installation",
     **dict.fromkeys(

@@ -20,12 +20,12 @@ from redrive.cleanup.database.compilation import precompile
 from redrive.cleanup.database.guard import hold_version, share_guard
 from redrive.cleanup.database.tables import PARTITION, RECEIPT, SWEEP, dialect_of, sql_text
 from redrive.cleanup.deletion.orphans import ParentKeys
-from redrive.cleanup.deletion.rejections import RejectedRows
-from redrive.cleanup.deletion.removal import RemovedRows, removal_statements, remove
+from redrive.cleanup.deletion.rejections import TIMEOUT, TIMEOUT_HINT, RejectedRows
+from redrive.cleanup.deletion.removal import RemovedRows, keyed_digest, removal_statements, remove
 from redrive.cleanup.policies.omissions import SweepOmissions
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import ExpiredRowCounts, Scope
-from redrive.cleanup.selection.rows import Rows, scope_shape
+from redrive.cleanup.selection.rows import Rows, row_key, scope_shape
 from redrive.cleanup.selection.stuck_rows import count_stuck, stuck_count_statements
 from redrive.domain.payload import canonical_json
 from redrive.domain.units import HOUR, MINUTE
@@ -128,6 +128,7 @@ def process_batch(
     *,
     skip: str | None = None,
     is_withdrawn: bool = False,
+    timed_out: int = 0,
 ) -> BatchResult:
     """Remove up to ``size`` rows, and finish the partition if no removable row remains.
 
@@ -136,6 +137,7 @@ def process_batch(
 
     With ``skip``, the cause for which the database rejected the next row, count that row and move past it instead.
     With ``is_withdrawn``, a restore has withdrawn this version of the policy, so the partition is postponed.
+    ``timed_out`` is the size of the previous batch, if that exceeded the statement timeout.
 
     Raises :class:`LeaseLost` if a later attempt has begun, :class:`NoPartition`, :class:`NotDone` and
     :class:`ChildrenChanged`.
@@ -157,6 +159,8 @@ def process_batch(
     scope = replace(admitted_scope, cutoff_at=min(cutoff_at, admitted_scope.cutoff_at))
 
     unvisited = scope.starting_after(partition.cursor)
+    size, bounds = _avoid_slow_rows(db, rows, unvisited, sweep.secret, partition.bounds, size, timed_out)
+    size, skip = (size, skip) if size else (1, TIMEOUT_HINT)
     removal = (
         remove(db, rows, policy, unvisited, size, sweep.secret, partition.sweep)
         if skip is None
@@ -173,17 +177,20 @@ def process_batch(
     }
     if removal.deleted or removal.children:
         changes |= _write_receipt(db, partition, removal, {"at": now, **versions, "cutoff_at": cutoff_at})
-    result, rejection_message, bounds, deleted = None, None, partition.bounds, partition.deleted + removal.deleted
+    result, rejection_message, deleted = None, None, partition.deleted + removal.deleted
     pass_ended = removal.chosen < size or rejections.exhausted
     if pass_ended:
         changes["cursor"] = None
         remaining = _count_remaining(db, rows, scope, partition, removal)
-        if remaining.free == 0:
-            narrowed = _count_narrowed(db, rows, admitted_scope, scope, remaining)
+        if remaining.free <= len(bounds.get("slow_rows", ())):
+            admitted = None if admitted_scope == scope else db.scalar(*rows.remaining_counts_query(admitted_scope))
+            narrowed = 0 if admitted is None else admitted - remaining.due  # kept by a period that has been lengthened
             result = _final_result(deleted, remaining, narrowed) or _empty_result(db, rows, policy, scope)
             changes |= {"held": remaining.held, "narrowed": narrowed, "result": result, "ended_at": clock()}
-            bounds, changes["problem"] = _with_blocked_counts(without_positions(bounds), remaining)
-            bounds |= _classify_blocked(db, rows, scope, remaining)
+            has_counts = remaining.blocked or remaining.free or "blocked" in bounds
+            bounds = without_positions(bounds) | (_blocked_counts(db, rows, scope, remaining) if has_counts else {})
+            causes = (f"{count:,} blocked by {table}" for table, count in bounds.get("blocked_by", {}).items())
+            changes["problem"] = ", ".join(causes) + (f"; {TIMEOUT_HINT}" if remaining.free else "") or None
             if remaining.held and (unprotected := rows.count_held_without_hold(db, scope, remaining.held)):
                 bounds["held_without_hold"] = unprotected
                 changes["problem"] = changes["problem"] or f"{unprotected:,} held without an open hold"
@@ -248,6 +255,23 @@ def _read_boundaries(
     return admitted_scope, cutoff_at
 
 
+def _avoid_slow_rows(
+    db: Connection, rows: Rows, scope: Scope, secret: str, bounds: dict[str, Any], size: int, timed_out: int
+) -> tuple[int, dict[str, Any]]:
+    """Return a batch size that stops before the next row that has timed out alone, and the partition's new bounds.
+
+    After a timeout, the batch's rows are tried singly. Halving would make writers wait for the timeout at each step.
+    """
+    suspects, slow_rows = bounds.get("suspect_rows", 0), bounds.get("slow_rows", [])
+    is_slow, size = timed_out == 1 or (timed_out and suspects), 1 if timed_out or suspects else size
+    positions = db.execute(*rows.next_positions_query(scope, limit=size)) if is_slow or slow_rows else ()
+    digests = [keyed_digest(secret, [row_key(position[1:])]) for position in positions]
+    if is_slow:
+        return 0, {**bounds, "suspect_rows": 0, "slow_rows": sorted({*slow_rows, *digests})}
+    size = next((number for number, digest in enumerate(digests) if digest in slow_rows), size)
+    return size, {**bounds, "suspect_rows": (timed_out or suspects) - 1} if timed_out or suspects else bounds
+
+
 def _skip_next_row(db: Connection, rows: Rows, scope: Scope) -> RemovedRows:
     """Return the position of the next removable row, without removing it."""
     position = db.execute(*rows.next_positions_query(scope, limit=1)).first()
@@ -270,11 +294,6 @@ def _count_remaining(
     if rows.graph.owner_links and not db.scalar(*rows.any_expired_query(scope)):
         return ExpiredRowCounts(0, 0, {})  # planning the count would take longer than this query
     return rows.count(db, scope)
-
-
-def _count_narrowed(db: Connection, rows: Rows, admitted: Scope, scope: Scope, remaining: ExpiredRowCounts) -> int:
-    """Count the rows that are kept because the retention period was lengthened during the sweep."""
-    return 0 if admitted == scope else db.execute(*rows.remaining_counts_query(admitted)).one()[0] - remaining.due
 
 
 def _plan_next_pass(
@@ -308,23 +327,12 @@ def without_positions(bounds: dict[str, Any]) -> dict[str, Any]:
     return {**bounds, "after": None, "upto": None}
 
 
-def _with_blocked_counts(bounds: dict[str, Any], remaining: ExpiredRowCounts) -> tuple[dict[str, Any], str | None]:
-    """Record how many expired rows must stay because of related rows.
-
-    Returns the partition's JSON column ``bounds`` with those counts, and a description for the report or None.
-    """
-    if not remaining.blocked and "blocked" not in bounds:
-        return bounds, None
-    problem = ", ".join(f"{count:,} blocked by {table}" for table, count in remaining.blocked_by.items())
-    return {**bounds, "blocked": remaining.blocked, "blocked_by": remaining.blocked_by}, problem or None
-
-
-def _classify_blocked(db: Connection, rows: Rows, scope: Scope, remaining: ExpiredRowCounts) -> dict[str, Any]:
-    """Return the entries of a partition's ``bounds`` that divide its blocked rows into waiting and stuck ones."""
-    if not remaining.blocked:
-        return {}
-    stuck_by = count_stuck(db, rows, [scope], remaining)
-    return {"stuck_by": stuck_by, "waiting": max(0, remaining.blocked - sum(stuck_by.values()))}
+def _blocked_counts(db: Connection, rows: Rows, scope: Scope, remaining: ExpiredRowCounts) -> dict[str, Any]:
+    """Return the entries of a partition's ``bounds`` that count its blocked rows. The free rows have timed out."""
+    slow_rows = {TIMEOUT: remaining.free} if remaining.free else {}
+    blocked, stuck_by = remaining.blocked + remaining.free, count_stuck(db, rows, [scope], remaining) | slow_rows
+    blocked_by, waiting = {**remaining.blocked_by, **slow_rows}, max(0, blocked - sum(stuck_by.values()))
+    return {"blocked": blocked, "blocked_by": blocked_by, "stuck_by": stuck_by, "waiting": waiting}
 
 
 def _write_receipt(db: Connection, partition: Any, removed: RemovedRows, details: dict[str, Any]) -> dict[str, Any]:
@@ -418,7 +426,7 @@ def _final_result(deleted: int, remaining: ExpiredRowCounts, narrowed: int) -> P
     """
     if deleted:
         return PartitionResult.DONE
-    if remaining.blocked:
+    if remaining.blocked or remaining.free:  # only rows that have timed out are still free
         return PartitionResult.BLOCKED
     return PartitionResult.HELD if remaining.held else PartitionResult.NARROWED if narrowed else None
 

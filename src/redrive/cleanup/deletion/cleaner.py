@@ -8,6 +8,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 from datetime import timedelta
+from functools import partial
 from typing import Any, Final
 
 import sqlalchemy as sa
@@ -43,6 +44,7 @@ from redrive.cleanup.selection.target import (
     adjust_batch_size,
     error_summary,
     is_lock_conflict,
+    is_statement_timeout,
 )
 from redrive.domain.outcome import Category
 from redrive.domain.signals import NoOp, Permanent, Postponed, Retry
@@ -66,6 +68,8 @@ PAUSE_RATIO: Final = 0.02
 """The pause between batches, as a fraction of the last batch's duration."""
 MAX_LOCK_CONFLICTS: Final = 5
 """Number of consecutive lock conflicts or timeouts after which the attempt fails."""
+MAX_TIMEOUTS: Final = 40
+"""A sweep's timeouts in one process, less one per 100 deleted rows, above which the server is the likely cause."""
 HEALTH_CHECK_INTERVAL_S: Final = 5.0
 """Interval between health checks of the swept database."""
 UNHEALTHY_DELAY: Final = "30s"
@@ -138,6 +142,8 @@ class Cleaner:
         self._policies = policies
         self._targets = targets
         self._ledger = ledger
+        self.schedule_interval: Callable[[str], int | None] = lambda policy_name: None
+        self._timeouts = defaultdict[str, float](float)
         self._sizes: dict[str, int] = {}
         """The next batch size by policy name, adapted to how long recent batches took."""
         self._fixed_costs = defaultdict[str, FixedCost](FixedCost)
@@ -205,10 +211,12 @@ class Cleaner:
                 raise Retry
             self._check_health(context, target, policy)
             started_s = time.monotonic()
-            batch = self._run_batch_or_skip(
-                context, target, policy, sweep, bisection, rate_allowance.limit(self._batch_size(policy))
-            )
+            size = rate_allowance.limit(self._batch_size(policy))
+            with target.batch_rows(policy, partial(self._prepare, context, target)) as rows:
+                batch = self._run_batch_or_skip(context, target, rows, sweep, bisection, size)
             rate_allowance.spend(batch.chosen)
+            if sweep in self._timeouts:
+                self._timeouts[sweep] = max(0, self._timeouts[sweep] - batch.deleted / 100)
             if batch.result is not None:
                 return batch.result
             if batch.rejected is not None:
@@ -259,19 +267,23 @@ class Cleaner:
         initial_size = min(FIRST_BATCH_SIZE if policy.function is None else FIRST_FUNCTION, _largest_size(policy))
         return min(self._sizes.get(policy.name, initial_size), policy.batch)
 
+    def _prepare(self, context: Context, target: SweptDatabase, rows: Rows) -> None:
+        """Compile the statements of a partition's next batch."""
+        rows.schedule_interval = self.schedule_interval
+        if rows.policy.name not in self._warned_policies:  # another process may have started the sweep
+            self._warned_policies.add(rows.policy.name)
+            log_zone_warnings(rows.graph)
+        if rows.graph.has_dependents:
+            with target.read_transaction(statement_ms=rows.policy.statement_timeout) as db:
+                compile_batch(db, rows, context.delivery_id)
+
     def _run_batch_or_skip(
-        self,
-        context: Context,
-        target: SweptDatabase,
-        policy: RetentionPolicy,
-        sweep: str,
-        bisection: Bisection,
-        max_size: int,
+        self, context: Context, target: SweptDatabase, rows: Rows, sweep: str, bisection: Bisection, max_size: int
     ) -> BatchResult:
         """Run one batch of up to ``max_size`` rows. If it is rejected, shrink the next one, or skip its only row."""
         size, cause = bisection.limit(max_size), None
         try:
-            batch = self._run_batch(context, target, policy, sweep, size)
+            batch = self._run_batch(context, target, rows, sweep, size, skip=None)
         except (sa.exc.DBAPIError, ChildrenChanged) as exc:
             if (rejection := exc if isinstance(exc, ChildrenChanged) else find_rejection(exc)) is None:
                 raise
@@ -281,59 +293,29 @@ class Cleaner:
             if isinstance(rejection, ChildrenChanged):
                 cause = str(rejection)
             else:
-                rows = target.rows(policy)
                 with target.read_transaction() as db:
                     cause = describe_rejection(db, rows, rejection)
         if cause is not None:  # outside the except clause, so that no later traceback includes the error's row data
-            batch = self._run_batch(context, target, policy, sweep, 1, skip=cause)
+            batch = self._run_batch(context, target, rows, sweep, 1, skip=cause)
         bisection.record_commit(batch.chosen or size, skipped=cause is not None)
         return batch
 
     def _run_batch(
-        self,
-        context: Context,
-        target: SweptDatabase,
-        policy: RetentionPolicy,
-        sweep: str,
-        max_size: int,
-        skip: str | None = None,
+        self, context: Context, target: SweptDatabase, rows: Rows, sweep: str, max_size: int, skip: str | None
     ) -> BatchResult:
-        """Compile the statements of one batch of up to ``max_size`` rows, and run it."""
-
-        def prepare(rows: Rows) -> None:
-            if rows.graph.has_dependents:
-                with target.read_transaction(statement_ms=policy.statement_timeout) as db:
-                    compile_batch(db, rows, context.delivery_id)
-
-        with target.batch_rows(policy, prepare) as rows:
-            return self._run_compiled_batch(context, target, policy, rows, sweep, max_size, skip)
-
-    def _run_compiled_batch(
-        self,
-        context: Context,
-        target: SweptDatabase,
-        policy: RetentionPolicy,
-        rows: Rows,
-        sweep: str,
-        max_size: int,
-        skip: str | None,
-    ) -> BatchResult:
-        """Run one batch of up to ``max_size`` rows, retrying at half the size after a lock conflict or timeout."""
-        delivery, clock = context.delivery_id, self._ledger().estimate
-        if policy.name not in self._warned_policies:  # another process may have started the sweep
-            self._warned_policies.add(policy.name)
-            log_zone_warnings(rows.graph)
+        """Run one batch of up to ``max_size`` rows, retrying with fewer after a lock conflict or timeout."""
+        policy, delivery, clock = rows.policy, context.delivery_id, self._ledger().estimate
         withdrawal = self._ledger().peek_sync(lambda tx: find_withdrawal(tx, policy.name, policy.version))
         is_withdrawn = withdrawal is not None and withdrawal.tenants is None
+        process, timed_out = partial(process_batch, skip=skip, is_withdrawn=is_withdrawn), 0
+        begin = partial(target.write_transaction, lock_ms=policy.lock_timeout, statement_ms=policy.statement_timeout)
         for attempt in range(1, MAX_LOCK_CONFLICTS + 1):
             usual_size = self._batch_size(policy)
             size = min(usual_size, max_size)
             try:
-                with target.write_transaction(lock_ms=policy.lock_timeout, statement_ms=policy.statement_timeout) as db:
+                with begin(alone=attempt == 2 and not timed_out) as db:  # the conflict may be with another batch
                     started_s = time.monotonic()
-                    batch = process_batch(
-                        db, rows, policy, delivery, context.fence, size, clock, skip=skip, is_withdrawn=is_withdrawn
-                    )
+                    batch = process(db, rows, policy, delivery, context.fence, size, clock, timed_out=timed_out)
                     elapsed_s = time.monotonic() - started_s
             except NoPartition:
                 raise self._missing_partition_error(context, target, sweep) from None
@@ -344,7 +326,11 @@ class Cleaner:
             except sa.exc.DBAPIError as exc:
                 if find_rejection(exc) or not is_lock_conflict(exc) or attempt == MAX_LOCK_CONFLICTS:
                     raise
-                self._sizes[policy.name] = max(1, size // 2)
+                self._sizes[policy.name] = 1 if (is_timeout := is_statement_timeout(exc)) else max(1, size // 2)
+                if is_timeout:
+                    if timed_out == 1 or self._timeouts[sweep] >= MAX_TIMEOUTS:  # no particular row is the cause
+                        raise
+                    timed_out, self._timeouts[sweep] = size, self._timeouts[sweep] + 1
                 time.sleep(0.1 * attempt)
             else:
                 self._resize(policy, batch.chosen, elapsed_s, is_full=batch.chosen == usual_size)

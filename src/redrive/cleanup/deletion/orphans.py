@@ -20,7 +20,7 @@ from sqlalchemy import Connection
 from redrive.cleanup.catalog.graph import Graph, Node, TableLink
 from redrive.cleanup.catalog.joins import join_condition
 from redrive.cleanup.database.columns import TEXT, any_row, condition, filtered_alias, read, without_length
-from redrive.cleanup.database.tables import PARTITION
+from redrive.cleanup.database.tables import PARTITION, ROWS_PER_FETCH
 from redrive.cleanup.policies.scope import Key, Scope, Value
 from redrive.cleanup.selection.rows import Asked, Rows
 from redrive.cleanup.selection.target import SweptDatabase, error_summary
@@ -71,7 +71,8 @@ def _select_values(rows: Rows, node: Node, columns: tuple[str, ...]) -> Any:
     if node.path:
         table = rows.graph.table(node.table)
         tests = [rows.conditions.descends_from(node, table, rows.matches_keys), condition(node.path[-1].where)]
-    return sa.select(*(read(table.c[name]) for name in columns)).where(*tests).limit(MAX_WATCHED_KEYS)
+    query = sa.select(*(read(table.c[name]) for name in columns)).where(*tests).limit(MAX_WATCHED_KEYS)
+    return query.execution_options(yield_per=ROWS_PER_FETCH)
 
 
 def _unenforced_links(node: Node) -> list[TableLink]:

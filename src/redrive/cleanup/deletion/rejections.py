@@ -23,6 +23,9 @@ MAX_CONSECUTIVE: Final = 100
 """The number of consecutive rejected rows after which a partition stops trying the rest."""
 MAX_CAUSES: Final = 3
 """The number of different causes that a report lists."""
+TIMEOUT: Final = "statement_timeout"
+"""Takes the place of the blocking table for rows that exceed the statement timeout alone."""
+TIMEOUT_HINT: Final = "if a row times out, give its child tables their own policies, or raise statement_timeout"
 
 
 @dataclass(frozen=True, slots=True)

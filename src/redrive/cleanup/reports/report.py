@@ -28,6 +28,7 @@ from redrive.cleanup.deletion.batch import (
     PartitionResult,
     chain_digest,
 )
+from redrive.cleanup.deletion.rejections import TIMEOUT, TIMEOUT_HINT
 from redrive.cleanup.policies.omissions import OMITS, SweepOmissions
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import NO_TENANT_HINT
@@ -119,7 +120,7 @@ class SweepView(Record):
     stuck: int = 0
     """Rows that need an operator: ``stuck_by``, ``without_tenant``, ``held_without_hold`` and ``unreadable``."""
     stuck_by: dict[str, int] = field(default_factory=dict, hash=False)
-    """The ``blocked`` rows that time will not release, by the table that blocks them."""
+    """The ``blocked`` rows that time will not release, by the table that blocks them, or ``statement_timeout``."""
     without_tenant: int = 0
     """Expired rows that stay because they have no tenant, and the policy neither sweeps nor ignores them."""
     orphans: dict[str, int] = field(default_factory=dict, hash=False)
@@ -332,9 +333,9 @@ def _describe_problem(db: Connection, sweep: SweepView) -> str | None:
         return failure
     problems = []
     if count := sweep.blocked - sweep.waiting:
-        problems.append(
-            f"{count:,} expired {'row is' if count == 1 else 'rows are'} blocked by {', '.join(sweep.stuck_by)}"
-        )
+        subject = f"{count:,} expired {'row is' if count == 1 else 'rows are'}"
+        problems.append(f"{subject} blocked by {', '.join(sweep.stuck_by)}")
+        problems += [TIMEOUT_HINT] if TIMEOUT in sweep.stuck_by else []
     if sweep.without_tenant:
         problems.append(f"expired rows without a tenant: {sweep.without_tenant:,}; {NO_TENANT_HINT}")
     if sweep.stopped:

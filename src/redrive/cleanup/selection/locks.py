@@ -21,6 +21,7 @@ from redrive.cleanup.catalog.joins import Test
 from redrive.cleanup.catalog.owner_walk import WalkOrigin, lock_owners
 from redrive.cleanup.database.columns import TEXT, any_row, condition
 from redrive.cleanup.database.guard import widen_guard
+from redrive.cleanup.database.tables import ROWS_PER_FETCH
 from redrive.cleanup.legal_holds.conditions import Conditions
 from redrive.process.shared_objects import create_dicts
 
@@ -121,7 +122,8 @@ class RowLocks:
         names = dict.fromkeys([*node.reset_key, *(name for link in links for name in link.referred)])
         identity = sa.cast(sa.func.row(*(table.c[name] for name in names)), TEXT).label("identity")
         locked_rows = sa.select(identity).select_from(table).where(row_filter).with_for_update().subquery()
-        return sa.select(locked_rows.c.identity, sa.func.count().label("total")).group_by(locked_rows.c.identity)
+        counts = sa.select(locked_rows.c.identity, sa.func.count().label("total")).group_by(locked_rows.c.identity)
+        return counts.execution_options(yield_per=ROWS_PER_FETCH) if names else counts
 
     def _rows_of(self, node: Node, *, lock_path: bool = False) -> tuple[sa.TableClause, Test]:
         """Return a child node's table, and the test for its rows that belong to the swept rows."""
@@ -167,7 +169,7 @@ class LateRows:
 
     def _lock(self, nodes: Iterable[Node]) -> dict[Node, Counter[str]]:
         db, statements = self._db, self._locks.late[self._node]
-        counts = {node: db.execute(statements.rows[node], self._parameters).all() for node in nodes}
+        counts = {node: list(db.execute(statements.rows[node], self._parameters)) for node in nodes}
         for lock in statements.owners:
             self._locks.acquire(db, lock, self._parameters)
         return {node: Counter({row.identity: row.total for row in rows}) for node, rows in counts.items()}

@@ -92,6 +92,7 @@ class Rows:
         self.conditions = self.conditions_type(graph, tenant_text)
         self.outdated = False
         """Whether a batch has found that the schema has changed since it was read."""
+        self.schedule_interval: Callable[[str], int | None] = lambda policy_name: None
         self.built: dict[tuple[object, ...], Any] = {}
         """Cache of the statements built by :func:`cached_statement` methods."""
         self._table = self.conditions.table

@@ -9,7 +9,7 @@ import logging
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection, FromClause, and_, or_
@@ -33,6 +33,10 @@ _SWEEP_LAG_US: Final = 7 * DAY
 _IDLE_POLICY_US: Final = 35 * DAY
 """A policy without a sweep in this time releases no expired rows."""
 _log = logging.getLogger("redrive.cleanup")
+
+
+class _ScheduledRelease(Release):
+    """A release by a policy that has a schedule. Its first sweep may start after the blocked policy's has ended."""
 
 
 class _LastingConditions(Conditions):
@@ -77,8 +81,10 @@ class _LastingConditions(Conditions):
         elif release.is_mutual:
             lag_us, may_stay = _SWEEP_LAG_US, sa.false()
         else:
-            sweeps = sa.exists().where(SWEEP.c.policy == policy.name, SWEEP.c.due_at > AS_OF - _bigint(_IDLE_POLICY_US))
-            lag_us, may_stay = _SWEEP_LAG_US, sweeps.correlate(None)
+            sweeps, is_recent = sa.exists().correlate(None), SWEEP.c.due_at > AS_OF - _bigint(_IDLE_POLICY_US)
+            lag_us, may_stay = _SWEEP_LAG_US, sweeps.where(SWEEP.c.policy == policy.name, is_recent)
+            if isinstance(release, _ScheduledRelease):
+                may_stay |= ~sweeps.where(SWEEP.c.policy == self._graph.policy.name, ~is_recent)
         cutoff = self.cutoff(policy.periods, self.tenant_of(row, release.tenant), AS_OF - _bigint(policy.keep_us))
         is_overdue = self._graph.is_older(policy, release.table, row, cutoff - _bigint(lag_us))
         return and_(*tests, or_(may_stay, is_not_true(is_overdue)))
@@ -133,9 +139,12 @@ def _stuck_rows(rows: Rows) -> Rows:
     if (_StuckRows,) not in rows.built:
         # An archive that the role cannot read blocks every row, for as long as sweeps add to it.
         hidden = {table: archive for table, archive in rows.graph.archives.items() if not archive.is_readable}
-        rows.built[(_StuckRows,)] = _StuckRows(rows.policy, replace(rows.graph, archives=hidden))
-    stuck_rows: Rows = rows.built[(_StuckRows,)]
-    return stuck_rows
+        releases = {
+            table: [_ScheduledRelease(*path) if rows.schedule_interval(path.policy.name) else path for path in paths]
+            for table, paths in rows.graph.releases.items()
+        }
+        rows.built[(_StuckRows,)] = _StuckRows(rows.policy, replace(rows.graph, archives=hidden, releases=releases))
+    return cast("Rows", rows.built[(_StuckRows,)])
 
 
 def _bigint(number: int) -> ColumnElement[int]:

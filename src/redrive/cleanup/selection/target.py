@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import re
 import sqlite3
@@ -18,7 +19,7 @@ from sqlalchemy.pool import QueuePool
 
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.database import identifiers
-from redrive.cleanup.database.tables import check_installed, statement
+from redrive.cleanup.database.tables import check_installed, compose, statement
 from redrive.cleanup.legal_holds.hold_sources import check_hold_sources, check_migrated_links
 from redrive.cleanup.policies.policy import LOCK_MS, STATEMENT_MS, RetentionPolicy
 from redrive.cleanup.selection.rows import Rows
@@ -43,6 +44,7 @@ WRITER_PAUSE_RATIO: Final = 0.5
 UNTRUSTED: Final = "untrusted:"
 """Marks a URL that was read from the ledger, and that this process must not connect to."""
 _READ_ONLY_OPTION: Final = "redrive_reads"
+_log = logging.getLogger("redrive.cleanup")
 
 
 class SweptDatabaseError(RedriveError):
@@ -156,11 +158,7 @@ class SweptDatabase:
     """One swept database. Thread-safe."""
 
     def __init__(self, url: str, ledger: str) -> None:
-        self._engine = (
-            _postgres_engine(url)
-            if is_postgres(url)
-            else _sqlite_engine(url, is_ledger_file=_is_ledger_file(url, ledger))
-        )
+        self._engine = _postgres_engine(url) if is_postgres(url) else _sqlite_engine(url, ledger)
         self._statements: dict[RetentionPolicy, _StatementCache] = {}
         self._schema_locks: dict[str, threading.Lock] = {}
         """By policy name. One thread reads the schema, and the others wait for its result."""
@@ -188,11 +186,21 @@ class SweptDatabase:
 
     @contextmanager
     def write_transaction(
-        self, *, lock_ms: int = LOCK_MS, statement_ms: int = STATEMENT_MS, idle_ms: int = IDLE_TIMEOUT_MS
+        self,
+        *,
+        lock_ms: int = LOCK_MS,
+        statement_ms: int = STATEMENT_MS,
+        idle_ms: int = IDLE_TIMEOUT_MS,
+        alone: bool | int = False,
     ) -> Iterator[Connection]:
-        """Open a write transaction, with timeouts that limit how long it blocks others. A dry run rolls it back."""
+        """Open a write transaction, with timeouts that limit how long it blocks others. A dry run rolls it back.
+
+        It begins once no other session is waiting for such a transaction. With ``alone``, none runs beside it.
+        """
         with self._write_turn, self._engine.connect() as db:
-            self._begin_transaction(db, lock_ms, statement_ms + lock_ms, idle_ms)
+            self._begin_transaction(
+                db, lock_ms, statement_ms + lock_ms, idle_ms, lambda: _await_turn(db, alone=bool(alone))
+            )
             yield db
             stop_if_dry_run()
             try:
@@ -200,6 +208,12 @@ class SweptDatabase:
             except sa.exc.DBAPIError:
                 db.invalidate()  # SQLite keeps the transaction and its lock, and the pool would not roll it back
                 raise
+
+    def end_stalled_writes(self, policy: RetentionPolicy) -> bool:
+        """End the write transactions whose client has stopped in mid-statement, and return whether there were any."""
+        limit = {"limit_ms": policy.statement_timeout + IDLE_TIMEOUT_MS}
+        with self.read_transaction() as db:
+            return is_postgres(self._url) and bool(db.execute(statement("end_stalled_writes"), limit).all())
 
     def alter_schema(self, alter: Callable[[Connection], object]) -> None:
         """Call ``alter`` in a transaction that changes the definition of live tables.
@@ -224,7 +238,8 @@ class SweptDatabase:
         With ``snapshot``, all statements see the same snapshot, which holds back vacuum on PostgreSQL.
         """
         with self._engine.connect().execution_options(**{_READ_ONLY_OPTION: True}) as db:
-            self._begin_transaction(db, LOCK_MS, statement_ms, LONG_TIMEOUT_MS, snapshot=snapshot)
+            first = (lambda: db.execute(statement("snapshot"))) if snapshot else (lambda: None)
+            self._begin_transaction(db, LOCK_MS, statement_ms, LONG_TIMEOUT_MS, first)
             yield db
 
     @contextmanager
@@ -277,17 +292,16 @@ class SweptDatabase:
 
     @staticmethod
     def _begin_transaction(
-        db: Connection, lock_ms: int, statement_ms: int, idle_ms: int, *, snapshot: bool = False
+        db: Connection, lock_ms: int, statement_ms: int, idle_ms: int, first: Callable[[], object] = lambda: None
     ) -> None:
-        """Begin a transaction and apply its settings. Reconnects once if the pooled connection was closed."""
+        """Begin a transaction with the statement ``first``, and apply settings. Reconnects once if necessary."""
         if db.dialect.name != "postgresql":
             db.begin()
             return
         settings = {"lock": f"{lock_ms}ms", "statement": f"{statement_ms}ms", "idle": f"{idle_ms}ms"}
 
         def begin() -> None:
-            if snapshot:
-                db.execute(statement("snapshot"))
+            first()
             db.execute(statement("settings"), settings)
 
         try:
@@ -297,6 +311,17 @@ class SweptDatabase:
                 raise
             db.rollback()
             begin()
+
+
+def _await_turn(db: Connection, *, alone: bool) -> None:
+    marker, started_s = compose("write_marker", alone=str(alone)), time.monotonic()
+    try:
+        db.exec_driver_sql(compose("await_turn", alone=str(alone), marker=marker))
+    except sa.exc.ProgrammingError as exc:  # an administrator has revoked the use of pg_locks or PL/pgSQL
+        db.rollback()
+        _log.warning("batches cannot give way to the application's writes: %s", str(exc.orig).partition("\n")[0])
+    if time.monotonic() - started_s > 0.02:  # now() must not precede the start of a hold that was placed meanwhile
+        db.exec_driver_sql(compose("restart_write", marker=marker))
 
 
 @contextmanager
@@ -368,10 +393,6 @@ def adjust_batch_size(size: int, took_s: float, wanted_s: float, least: int, mos
     return min(max(int(size * factor), least), most)
 
 
-def _is_ledger_file(url: str, ledger: str) -> bool:
-    return not is_postgres(ledger) and is_same_ledger(url, ledger)
-
-
 def _postgres_engine(url: str) -> Engine:
     from redrive.ledger.postgres.connect import PostgresUrl, driver, open_connection, track
 
@@ -387,10 +408,10 @@ def _postgres_engine(url: str) -> Engine:
     )
 
 
-def _sqlite_engine(url: str, *, is_ledger_file: bool) -> Engine:
+def _sqlite_engine(url: str, ledger: str) -> Engine:
     from redrive.ledger.sqlite.connect import path_of
 
-    path = path_of(url)
+    path, is_ledger_file = path_of(url), not is_postgres(ledger) and is_same_ledger(url, ledger)
 
     def connect() -> sqlite3.Connection:
         uri = f"file:{quote(str(path))}?mode=rw"
@@ -442,6 +463,11 @@ def is_lock_conflict(exc: sa.exc.DBAPIError) -> bool:
     if code is not None:
         return code & 0xFF in (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED, sqlite3.SQLITE_INTERRUPT)
     return (_sqlstate(exc) or "")[:2] in ("55", "57", "40")
+
+
+def is_statement_timeout(exc: sa.exc.DBAPIError) -> bool:
+    """Return whether a statement ran out of time, except while waiting for a row, which the context then names."""
+    return _sqlstate(exc) == "57014" and not re.search(r"user request|CONTEXT: .*\(\d+,\d+\)", str(exc.orig))
 
 
 def describe_violation(exc: sa.exc.DBAPIError) -> str | None:
