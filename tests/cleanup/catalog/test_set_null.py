@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import re
 import tomllib
+from pathlib import Path
 from typing import Any
 
 import pytest
 from tests.cleanup.archive_support import add_notes, contents, run_sweep
+from tests.cleanup.released_worker import Released
 from tests.support.swept_support import POLICY, Swept
 
+from redrive import Redrive
 from redrive.cleanup.policies.options import build
 from redrive.errors import InvalidInput
 
@@ -71,7 +74,7 @@ def test_rows_outside_where_are_neither_cleared_nor_deleted(swept: Swept, refere
 
 @pytest.mark.full
 @pytest.mark.parametrize("action", ["NO ACTION", "RESTRICT"])
-def test_chain_within_a_table_passes_on_no_holds_and_is_restored(swept: Swept, action: str) -> None:
+def test_chain_within_a_table_is_cleared_and_restored(swept: Swept, action: str) -> None:
     swept.make()
     add_notes(swept, *range(1, 8))
     swept.do(
@@ -80,14 +83,50 @@ def test_chain_within_a_table_passes_on_no_holds_and_is_restored(swept: Swept, a
         "UPDATE note SET at = '2999-01-01' WHERE id = 7",
     )
     before, child = contents(swept), PIN | {"table": "note", "column": "previous"}
-    with swept.app(
-        notes=NOTES | {"children": [child], "holds": {"where": "id = 1"}, "archive": "30d", "batch": 3}
-    ) as app:
+    with swept.app(notes=NOTES | {"children": [child], "archive": "30d", "batch": 3}) as app:
         sweep = run_sweep(app)
-        assert (swept.notes(), read(swept, "SELECT previous FROM note")) == ([1, 7], [None, None])
+        assert (swept.notes(), read(swept, "SELECT previous FROM note")) == ([7], [None])
         assert not any(finding.stops for finding in app.sweeps.check())
         app.sweeps.restore(sweep, reason="mistake")
     assert contents(swept) == before
+
+
+def make_thread(swept: Swept, foreign_key: str) -> dict[str, Any]:
+    """Create a held note 1 with the reply 2, and an unheld note 3 with the reply 4. Return a policy for them."""
+    swept.make()
+    add_notes(swept, 1, 2, 3, 4)
+    swept.do(f"ALTER TABLE note ADD root INTEGER {foreign_key}", "UPDATE note SET root = id - 1 WHERE id IN (2, 4)")
+    return NOTES | {"holds": {"where": "id = 1"}, "references": ["note.root -> note"]}
+
+
+@pytest.mark.slow
+@pytest.mark.promise("advice-keeps-holds")
+@pytest.mark.parametrize("foreign_key", ["", "REFERENCES note (id)"], ids=["declared", "key"])
+@pytest.mark.full_except("sqlite-declared", "postgres-key")
+def test_reference_still_passes_on_holds(swept: Swept, foreign_key: str) -> None:
+    policy = make_thread(swept, foreign_key) | {"children": [PIN | {"table": "note", "column": "root"}]}
+    with swept.app(notes=policy) as app:
+        run_sweep(app)
+        assert not any("upgrade" in finding.what for finding in app.sweeps.check())
+    assert swept.notes() == [1, 2]
+
+
+@pytest.mark.full
+def test_check_names_a_policy_that_lost_holds_under_an_earlier_release(swept: Swept, tmp_path: Path) -> None:
+    policy = make_thread(swept, "") | {"children": [PIN | {"table": "note", "column": "root"}]}
+    Released("0.10.0", tmp_path / "release")(swept, "install()", policy)
+
+    def notices(app: Redrive) -> list[str]:
+        return [entry.policy for entry in app.sweeps.check() if re.search("upgrade.*note.root", entry.what)]
+
+    with Redrive(swept.ledger, cleanup={"notes": policy | {"database": swept.url}}) as app:
+        app.init()
+        assert notices(app) == ["notes"]
+        run_sweep(app)
+        app.sweeps.install()
+        assert (swept.notes(), notices(app), app.sweeps.install_sql()) == ([1, 2], ["notes"], "")
+    with swept.app(notes=policy | {"not_owned_by": ["root"]}) as app:
+        assert notices(app) == []
 
 
 @pytest.mark.full

@@ -13,6 +13,7 @@ from tests.support.swept_support import Swept
 from redrive import Redrive
 from redrive.cleanup.catalog.proposals import ReferenceProposals, declaration
 from redrive.cleanup.catalog.references import SchemaCatalog
+from redrive.errors import ConfigError
 
 CONVERSATIONS = {"table": "conversations", "tenant": False, "age": "created_at", "keep": "1y", "holds": False}
 
@@ -153,3 +154,60 @@ def test_draft_points_out_narrower_holds_and_kept_children(swept: Swept) -> None
     assert re.search("REVIEW.*set_null", text)
     assert re.findall(r'table = "(\w+)".*set_null', text) == ["events"]
     assert re.search(r"REVIEW.*templates\.account_id", text)
+
+
+def test_names_without_an_underscore_are_proposed_unless_they_are_words(swept: Swept) -> None:
+    tables = ("posts", "channels", "mdl_course", "pas", "vals", "uus", "gus", "rows", "approvals")
+    create_tables(
+        swept,
+        **dict.fromkeys(tables, "name TEXT"),
+        reactions="postid INTEGER, last_channelid INTEGER, courseid INTEGER, approvalid INTEGER, parentid INTEGER",
+        decoys="paid INTEGER, valid INTEGER, is_valid INTEGER, uuid INTEGER, post_guid INTEGER, rowid INTEGER",
+    )
+    with swept.engine.begin() as db:
+        proposals = ReferenceProposals(SchemaCatalog(db))
+        assert {declaration(link) for table in (*tables, "reactions") for link in proposals.to(table)} == {
+            "reactions.postid -> posts",
+            "reactions.last_channelid -> channels",
+            "reactions.courseid -> mdl_course",
+            "reactions.approvalid -> approvals",
+            "reactions.parentid -> reactions",
+        }
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
+def test_draft_and_check_name_a_referring_column_without_an_underscore(swept: Swept) -> None:
+    create_tables(swept, posts=f"created_at {swept.time}", reactions="postid INTEGER NOT NULL")
+    assert draft(swept, "posts", with_children=True)["children"] == [{"table": "reactions", "column": "postid"}]
+    (message,) = warnings(swept, CONVERSATIONS | {"table": "posts"})
+    assert "reactions.postid" in message
+
+
+@pytest.mark.slow
+@pytest.mark.promise("retention-check")
+@pytest.mark.parametrize("table", ["chats", "accounts", "messages"])
+@pytest.mark.full_except("sqlite-chats", "postgres-messages")
+def test_wrong_proposal_as_a_child_deletes_no_rows_of_another_tenant(swept: Swept, table: str) -> None:
+    at = f"created_at {swept.time} NOT NULL"
+    create_tables(
+        swept,
+        accounts=at,
+        chats=f"{at}, account_id INTEGER NOT NULL",
+        messages=f"{at}, chat INTEGER NOT NULL REFERENCES chats",
+        bots=f"account_id INTEGER NOT NULL, telegram_{table[:-1]}_id INTEGER NOT NULL",
+    )
+    swept.do(
+        "INSERT INTO accounts VALUES (1, '2001-01-01'), (2, '2999-01-01')",
+        *(f"INSERT INTO {name} VALUES (1, '2001-01-01', 1)" for name in ("chats", "messages")),
+        "INSERT INTO bots VALUES (1, 2, 1)",
+    )
+    policy = draft(swept, table, with_children=True)
+    with swept.app(rows=policy) as app, pytest.raises(ConfigError, match=r"bots\.account_id"):
+        run_sweep(app, "rows")
+    assert swept.notes("bots") == [1]
+    confirmed = [child | {"where": "true"} if child["table"] == "bots" else child for child in policy["children"]]
+    assert swept.findings(rows=policy | {"children": confirmed}) == {}
+    swept.do(*(f"INSERT INTO bots VALUES ({number}, 1, 1)" for number in range(2, 30)))
+    with swept.app(rows=policy) as app:  # one row that has moved to another tenant is only a warning
+        assert [finding.stops for finding in app.sweeps.check() if "sampled" in finding.what] == [False]

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.cleanup.released_worker import Released
 from tests.compatibility.record import commits, extract
 from tests.support.cli_rig import environment
 from tests.support.swept_support import HOLDS, POLICY, Swept
@@ -31,6 +32,25 @@ LINES = {**UNHELD, "table": "line"}
 FOLDERS = {**UNHELD, "table": "folder"}
 LOGS = {**UNHELD, "table": "log"}
 WITH_LINES = {**NOTES, "children": [{"table": "line", "column": "note"}]}
+LINE = {"table": "line", "column": "note"}
+PIN = {"table": "pin", "column": "note"}
+HELD_LINES = {**LINES, "holds": {"where": "id = 1"}}
+CLEARED, NARROWED = {"action": "set_null"}, {"where": "id > 1"}
+
+
+def edit_of_owner(child: dict[str, Any], **options: Any) -> tuple[Policies, Policies]:
+    """Edit a child that inherits its note's hold, and that the policy ``swept`` deletes."""
+    swept = {**UNHELD, "table": child["table"]}
+    before, after = ({"notes": {**NOTES, "children": [entry]}, "swept": swept} for entry in (child, child | options))
+    return before, after
+
+
+def edit_of_parent(before: dict[str, Any], *after: dict[str, Any], **others: Any) -> tuple[Policies, Policies]:
+    """Edit a held child that keeps its note."""
+    others["lines"] = HELD_LINES
+    return {"swept": {**UNHELD, "children": [before]}, **others}, {"swept": {**UNHELD, "children": after}, **others}
+
+
 CHANGES: dict[str, tuple[Policies, Policies]] = {
     "inherited": ({"notes": NOTES, "swept": MESSAGES}, {"swept": MESSAGES}),
     "flag": ({"notes": FLAGGED, "swept": MESSAGES}, {"swept": MESSAGES}),
@@ -42,6 +62,14 @@ CHANGES: dict[str, tuple[Policies, Policies]] = {
     "key": ({"swept": NOTES}, {"swept": {**NOTES, "key": "number"}}),
     "parent": ({"notes": WITH_LINES, "swept": LINES}, {"swept": LINES}),
     "child": ({"notes": WITH_LINES, "swept": LINES}, {"notes": NOTES, "swept": LINES}),
+    "child_narrowed": edit_of_owner(LINE, **NARROWED),
+    "child_cleared": edit_of_owner(LINE, **CLEARED),
+    "reset_child_narrowed": edit_of_owner(PIN, **NARROWED),
+    "reset_child_condition": edit_of_owner(PIN | {"where": "id > 0"}, **NARROWED),
+    "held_child": edit_of_parent(LINE),
+    "held_child_narrowed": edit_of_parent(LINE, LINE | NARROWED),
+    "held_cleared_child": edit_of_parent(LINE | CLEARED),
+    "held_child_of_two_policies": edit_of_parent(LINE, other={**UNHELD, "children": [LINE]}),
 }
 """The policies before and after a change that would let the policy ``swept`` delete the held row 1."""
 EARLIER_RELEASE = """
@@ -68,6 +96,7 @@ def create_tables(swept: Swept) -> None:
         ),
         ("message", "note INTEGER REFERENCES note ON DELETE CASCADE", "1"),
         ("line", "note INTEGER", "1"),
+        ("pin", "note INTEGER REFERENCES note ON DELETE SET NULL", "1"),
         ("log", "body TEXT", "''"),
     ):
         swept.do(
@@ -77,7 +106,7 @@ def create_tables(swept: Swept) -> None:
         )
     swept.do(
         "CREATE TABLE hold (id INTEGER PRIMARY KEY, tenant TEXT, note INTEGER, released TIMESTAMP)",
-        *(f"CREATE INDEX {table}_note ON {table} (note)" for table in ("hold", "message", "line")),
+        *(f"CREATE INDEX {table}_note ON {table} (note)" for table in ("hold", "message", "line", "pin")),
         "INSERT INTO hold VALUES (1, 'acme', 1, NULL)",
     )
 
@@ -97,7 +126,7 @@ def sweep(app: Redrive, policy: str = "swept") -> None:
     app.run(burst=True)
 
 
-def assert_refused_until_retired(swept: Swept, policies: Policies) -> None:
+def assert_refused_until_retired(swept: Swept, policies: Policies, *, ends_rollback: bool = True) -> None:
     table = policies["swept"]["table"]
     with application(swept, policies) as app:
         with pytest.raises(ConfigError, match="legal holds"):
@@ -105,7 +134,8 @@ def assert_refused_until_retired(swept: Swept, policies: Policies) -> None:
         for preview in (app.sweeps.impact, lambda name: list(app.sweeps.plan(name))):
             with pytest.raises(ConfigError, match="legal holds"):
                 preview("swept")
-        assert "undeclared_holds" in app.ledger.transact_sync(read_limit).features, "earlier releases would sweep"
+        if ends_rollback:
+            assert "undeclared_holds" in app.ledger.transact_sync(read_limit).features, "earlier releases would sweep"
         app.sweeps.install()
         assert app.sweeps.install_sql() == ""
         (finding,) = (finding for finding in app.sweeps.check("swept") if finding.stops)
@@ -119,12 +149,14 @@ def assert_refused_until_retired(swept: Swept, policies: Policies) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("change", CHANGES)
-@pytest.mark.full_except("postgres-inherited", "sqlite-flag", "sqlite-child")
+@pytest.mark.full_except(
+    "postgres-inherited", "sqlite-flag", "sqlite-child", "sqlite-reset_child_narrowed", "sqlite-held_child"
+)
 def test_sweep_is_refused_until_a_removed_hold_source_is_retired(swept: Swept, change: str) -> None:
     create_tables(swept)
     before, after = CHANGES[change]
-    with swept.app(**before):
-        assert_refused_until_retired(swept, after)
+    with swept.app(**before):  # a child with a foreign key and no condition is recorded as that key
+        assert_refused_until_retired(swept, after, ends_rollback=change != "reset_child_narrowed")
 
 
 @pytest.mark.slow
@@ -225,6 +257,30 @@ def test_archived_rows_are_not_erased_until_a_removed_hold_source_is_retired(swe
             app.sweeps.install(forget=forget)
             app.run(burst=True)
         assert swept.count("redrive_archive_part") == archived_parts
+
+
+@pytest.mark.full
+def test_an_upgrade_keeps_the_condition_of_a_child_with_a_foreign_key(swept: Swept, tmp_path: Path) -> None:
+    create_tables(swept)
+    before, after = CHANGES["reset_child_condition"]
+    swept.do("ALTER TABLE pin ADD log INTEGER REFERENCES log ON DELETE SET NULL")  # logs only alter the child
+    Released("0.10.0", tmp_path / "release")(swept, "install()", before["notes"], pins=before["swept"], logs=LOGS)
+    with application(swept, before | {"logs": LOGS}) as app:
+        assert not [finding for finding in app.sweeps.check() if finding.stops or "unrecorded" in finding.what]
+    assert_refused_until_retired(swept, after, ends_rollback=False)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
+def test_hint_for_a_removed_reference_offers_to_keep_its_holds_first(swept: Swept) -> None:
+    create_tables(swept)
+    with swept.app(notes=NOTES, swept={**LINES, "references": ["line.note -> note"]}):
+        pass
+    with swept.app(notes=NOTES, swept=LINES) as app:
+        (hint,) = (str(finding.hint) for finding in app.sweeps.check("swept") if "--forget" in str(finding.hint))
+        sweep(app)
+    assert re.search("references.*holds.*--forget", hint)
+    assert swept.notes("line") == [1]
 
 
 @pytest.fixture(scope="module", params=["0.6.0", "0.6.0.dev0+1167db8"])

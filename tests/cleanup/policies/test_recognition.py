@@ -6,6 +6,7 @@ import tomllib
 from typing import Any
 
 import pytest
+from tests.cleanup.archive_support import run_sweep
 from tests.support.swept_support import HOLDS, POLICY, Swept
 
 pytestmark = pytest.mark.slow
@@ -121,3 +122,69 @@ def test_hint_for_a_childs_undeclared_hold_can_be_followed(swept: Swept) -> None
 
     assert any("children" in hint for hint in hints())
     assert not any("add it" in hint for hint in hints(holds={"column": "legal_hold"}))
+
+
+ORGS = {**NOTES, "table": "org", "tenant": "id", "holds": {"column": "frozen"}, "enabled": False}
+ORDERS = {"table": "preservation_order", "tenant": "org"}
+
+
+def make_events(swept: Swept, column: str) -> None:
+    """Create an expired event for each of two organisations. Both sources hold the first."""
+    swept.do(
+        f"CREATE TABLE org (id INTEGER PRIMARY KEY, at {swept.time}, frozen BOOLEAN)",
+        "CREATE TABLE preservation_order (org INTEGER)",
+        f"CREATE TABLE event (id INTEGER PRIMARY KEY, at {swept.time}, {column})",
+        "INSERT INTO org VALUES (1, NULL, true), (2, NULL, false)",
+        "INSERT INTO preservation_order VALUES (1)",
+        "INSERT INTO event VALUES (1, '2001-01-01', 1), (2, '2001-01-01', 2)",
+    )
+
+
+@pytest.mark.promise("advice-keeps-holds")
+@pytest.mark.parametrize(
+    ("column", "inherits"),
+    [
+        pytest.param("org_id INTEGER REFERENCES org ON DELETE SET NULL", False, id="reset"),
+        pytest.param("org_id INTEGER NOT NULL", False, id="unlinked"),
+        pytest.param("org_id INTEGER REFERENCES org", True, id="nullable"),
+        pytest.param("payer INTEGER NOT NULL REFERENCES org", True, id="other_name"),
+    ],
+)
+@pytest.mark.full_except("sqlite-reset", "postgres-nullable")
+def test_draft_is_complete_only_if_the_tenants_hold_reaches_its_rows(swept: Swept, column: str, inherits: bool) -> None:
+    make_events(swept, column)
+    text = suggest_policy(swept, "event", orgs=ORGS)
+    options = parse_options(text)
+    assert (options["tenant"], "holds" in options, "Rows inherit" in text) == (column.split()[0], inherits, inherits)
+    if inherits:
+        with swept.app(events=options | {"max_share": 1}, orgs=ORGS) as app:
+            run_sweep(app, "events")
+        assert swept.notes("event") == [1]
+
+
+@pytest.mark.promise("advice-keeps-holds")
+@pytest.mark.parametrize("is_configured", [True, False])
+@pytest.mark.full_except("sqlite-True")
+def test_draft_offers_a_table_of_held_tenants_whatever_its_name(swept: Swept, is_configured: bool) -> None:
+    make_events(swept, "org_id INTEGER NOT NULL")
+    orgs = {"orgs": ORGS | {"holds": ORDERS}}
+    with swept.app(**orgs):  # it may belong to another application
+        text = suggest_policy(swept, "event", **(orgs if is_configured else {}))
+    assert "holds" not in parse_options(text)
+    with swept.app(events=parse_options(text.replace("# holds", "holds")) | {"max_share": 1}, **orgs) as app:
+        run_sweep(app, "events")
+    assert swept.notes("event") == [1]
+
+
+@pytest.mark.full_except("sqlite")
+def test_draft_needs_a_decision_if_only_some_rows_inherit_or_its_rows_are_holds(swept: Swept) -> None:
+    make_events(swept, "org_id INTEGER NOT NULL REFERENCES org")
+    swept.do(
+        f"CREATE TABLE alert (id INTEGER PRIMARY KEY, at {swept.time}, org_id INTEGER, event INTEGER REFERENCES event)",
+        f"CREATE TABLE country (id INTEGER PRIMARY KEY, at {swept.time})",
+        f"CREATE TABLE dispute (id INTEGER PRIMARY KEY, at {swept.time}, subject INTEGER)",
+    )
+    orgs = ORGS | {"holds": {"table": "dispute", "object": "subject"}}
+    tables = ("event", "alert", "country", "dispute")
+    complete = [table for table in tables if "holds" in parse_options(suggest_policy(swept, table, orgs=orgs))]
+    assert complete == ["event", "country"]

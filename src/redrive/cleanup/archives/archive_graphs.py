@@ -86,8 +86,8 @@ def resolve_archive(
 def way_out(policy: str) -> str:
     """Return the hint for archives whose holds cannot be evaluated."""
     return (
-        f"define [cleanup.{policy}] for the current schema, if need be with enabled = false, and install it; if its"
-        f" tables or holds are gone, remove the policy and run: redrive sweep install --forget {shlex.quote(policy)}"
+        f"define [cleanup.{policy}] for the current schema, if need be with enabled = false, and install it; to end"
+        f" its legal holds instead, remove the policy and run: redrive sweep install --forget {shlex.quote(policy)}"
     )
 
 

@@ -170,7 +170,7 @@ class ExpiringBatch:
                     f"the archived values of {node.table}.{name} do not fit its present type, so the conditions of"
                     " the legal holds that read it cannot be evaluated",
                     param="holds",
-                    hint="restore the records with a type that accepts them, or remove the column from the condition"
+                    hint="restore the records with a type that accepts them; to end those holds, edit the condition"
                     f" and run: redrive sweep install --forget {shlex.quote(self.header.policy)}",
                 )
 

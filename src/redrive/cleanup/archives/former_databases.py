@@ -46,7 +46,7 @@ class AbandonedArchive(NamedTuple):
         """The ways to erase the records, or to stop looking for them."""
         if self.records is None:
             forget = f"redrive sweep install --forget {shlex.quote(self.database.policy)}"
-            return f"if that database is gone, or this ledger is a copy, run: {forget}"
+            return f"if that database is gone, or this ledger is a copy, forget it and end undeclared holds: {forget}"
         return (
             "to erase a tenant there, add a policy for that database with another name and enabled = false;"
             " to delete all its archives, use sweep uninstall with --database and --force"

@@ -26,7 +26,7 @@ def find_stranded_archives(known: KnownPolicies) -> Iterator[PolicyFinding]:
         if name not in known.configured:
             hint = (
                 f"define [cleanup.{name}] with its database and enabled = false; if this ledger is a copy, or the"
-                f" database has no archives left, instead run: redrive sweep install --forget {shlex.quote(name)}"
+                f" database has no archives, end its holds with: redrive sweep install --forget {shlex.quote(name)}"
             )
             yield PolicyFinding(name, True, f"archives may never be erased: {message}", hint)
     own_policies = {*known.configured, *known.removed()}

@@ -22,6 +22,12 @@ def lineages(children: Sequence[Child]) -> Iterator[tuple[Child, ...]]:
         yield from ((child, *lineage) for lineage in lineages(child.children))
 
 
+def set_null_lineages(policy: RetentionPolicy) -> Iterator[tuple[Child, ...]]:
+    """Yield each ``set_null`` child at any depth, preceded by the children above it."""
+    for lineage in ((), *lineages(policy.children)):
+        yield from ((*lineage, child) for child in (lineage[-1] if lineage else policy).set_null)
+
+
 def declared_path(catalog: SchemaCatalog, policy: RetentionPolicy, lineage: Sequence[Child]) -> tuple[TableLink, ...]:
     """Return the links from a policy's table down through nested children."""
     path: list[TableLink] = []
@@ -55,9 +61,7 @@ def nullable_columns(catalog: SchemaCatalog, table: str, columns: Sequence[str])
 
 def set_null_links(catalog: SchemaCatalog, policy: RetentionPolicy) -> Iterator[TableLink]:
     """Yield the links of a policy's ``set_null`` children, at any depth."""
-    for lineage in ((), *lineages(policy.children)):
-        for child in (lineage[-1] if lineage else policy).set_null:
-            yield set_null_link(catalog, policy, (*lineage, child))
+    return (set_null_link(catalog, policy, lineage) for lineage in set_null_lineages(policy))
 
 
 def _child_link(
@@ -160,7 +164,7 @@ def tenant_path(catalog: SchemaCatalog, policy: RetentionPolicy, path: Sequence[
         candidates = {TableLink(table, key.columns, key.to, key.referred) for key in keys}
         if len(candidates) != 1:
             message = f"tenant.via needs exactly one foreign key on {table}.{column}, but there are {len(candidates)}"
-            hint = f'name a foreign-key column, add "{table}.{column} -> TABLE" to references, or set tenant = false'
+            hint = f'name a foreign-key column, or add "{table}.{column} -> TABLE" to references'
             raise ConfigError(message, param="tenant", hint=hint)
         links.append(candidates.pop())
         table = links[-1].parent

@@ -23,7 +23,7 @@ MAX_STEPS: Final = 2000
 
 
 class Ownership:
-    """The ownership links between tables, without those that ``policy`` lists in ``not_owned_by`` or sets to NULL."""
+    """The ownership links between tables, without those that ``policy`` lists in ``not_owned_by``."""
 
     def __init__(
         self,
@@ -47,7 +47,7 @@ class Ownership:
             table, _, column = name.rpartition(".")
             check_columns(catalog, table or policy.table, column)
             self._excluded_columns.append((table or policy.table, column))
-        self._set_null_links = [link for link in set_null_links(catalog, policy) if link.where in (None, "true")]
+        self._policies = (policy, *peers)
         self._links: dict[str, dict[TableLink, bool]] = {}
         """Cache of each table's links to its parents, with whether deleting the parent deletes the row."""
         self._inherits_holds: dict[str, bool] = {}
@@ -79,10 +79,12 @@ class Ownership:
                     yield replace(declared_path(self._catalog, policy, lineage)[-1], parent=table)
 
     def declared_references(self, table: str, *, with_set_null: bool) -> Iterator[TableLink]:
-        """Yield the links from a table that any policy declares, and optionally those that this one sets to NULL."""
+        """Yield the links from a table that any policy declares, optionally with those that they set to NULL."""
         yield from self._declared_links(table)
-        if with_set_null:
-            yield from (link for link in self._set_null_links if self._catalog.overlap(link.table, table))
+        for policy in self._policies if with_set_null else ():
+            with suppress(ConfigError):  # that policy's own check reports it
+                links = set_null_links(self._catalog, policy)
+                yield from (link for link in links if self._catalog.overlap(link.table, table))
 
     def _is_same_link(self, link: TableLink, other_link: TableLink) -> bool:
         """Return whether ``link`` joins the same columns as ``other_link``, to the same parent or its partition."""
@@ -93,9 +95,8 @@ class Ownership:
         self._step_count += 1
         if self._step_count > MAX_STEPS:
             message = f"the rows that {self._policy.name} deletes or changes inherit legal holds by too many paths"
-            raise ConfigError(
-                message, param="not_owned_by", hint="list references that are not ownership in not_owned_by"
-            )
+            hint = "to end the holds that pass through a reference that is not ownership, list it in not_owned_by"
+            raise ConfigError(message, param="not_owned_by", hint=hint)
         last_step = path[-1]
         if self._has_holds(last_step.parent):
             yield path
@@ -118,7 +119,7 @@ class Ownership:
                 if all(self._links_from(member.table)[member] for member in cycle):
                     names = ", ".join(f"{member.table}.{member.columns[0]}" for member in cycle)
                     message = f"legal holds cannot be followed around the cycle of cascades and children {names}"
-                    hint = "list the reference that is not ownership in not_owned_by"
+                    hint = "make one a plain reference or, to end the holds that it passes on, list it in not_owned_by"
                     raise ConfigError(message, param="not_owned_by", hint=hint)
                 return True
         return False
@@ -161,11 +162,8 @@ class Ownership:
                 yield replace(declared_path(catalog, policy, lineage)[-1], table=table)
 
     def is_excluded(self, link: TableLink) -> bool:
-        """Return whether the policy lists a link in ``not_owned_by``, or sets it to NULL."""
+        """Return whether the policy lists a link in ``not_owned_by``."""
         return any(
             column in link.columns and self._catalog.overlap(table, link.table)
             for table, column in self._excluded_columns
-        ) or any(
-            link.table in self._catalog.parts(cleared.table) and self._is_same_link(link, cleared)
-            for cleared in self._set_null_links
         )

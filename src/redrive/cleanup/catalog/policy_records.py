@@ -61,7 +61,7 @@ class HoldLink(NamedTuple):
       They are matched by the key and tenant in ``columns``.
     - ``guard``: a release before 0.7.0 guarded the hold table ``parent``, which seems to refer to ``table``.
 
-    An empty ``columns``, ``referred`` or ``where`` is not compared.
+    An empty ``columns`` or ``referred`` is not compared.
     """
 
     kind: LinkKind
@@ -123,6 +123,8 @@ class PolicyRecord:
     hold_timezones: HoldTimezones = field(default_factory=dict)
     references: Sequence[DeclaredReference] = ()
     """The references that the policy has ever declared, with qualified tables. They apply until it is forgotten."""
+    ignored_links: Sequence[str] | None = None
+    """The ``set_null`` children that passed on no holds before the upgrade. None until this release installs one."""
 
     @property
     def key(self) -> tuple[str, str]:
@@ -155,6 +157,8 @@ class PolicyRecord:
             definition |= {"timezone": self.policy.timezone, "hold_timezones": list(self.hold_timezones.items())}
         if self.policy.references:
             definition["path_references"] = list(map(astuple, self.policy.references))
+        if self.ignored_links is not None:
+            definition["ignored_links"] = self.ignored_links
         return json.dumps(definition, default=_encode)
 
 
@@ -238,9 +242,8 @@ def read_records(db: Connection, *, all_installations: bool = False) -> list[Pol
         links = links and [link for link in links if _linked_reference(link) is None]
         is_stale = not row.is_original or current_names != stored_names
         zones = {holds: tuple(declared) for holds, declared in definition.get("hold_timezones", ())}
-        records.append(
-            PolicyRecord(policy, definition["nodes"], names, current_names, links, is_stale, zones, references)
-        )
+        record = PolicyRecord(policy, definition["nodes"], names, current_names, links, is_stale, zones, references)
+        records.append(replace(record, ignored_links=definition.get("ignored_links")))
     return sorted(records, key=lambda record: record.key)
 
 

@@ -7,15 +7,19 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
+import sqlalchemy as sa
+
 from redrive.cleanup.catalog.graph import TableLink
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.database.columns import quote_table, split_name
 from redrive.cleanup.database.tables import dialect_of, statement
-from redrive.cleanup.policies.naming import table_spellings, to_snake_case
+from redrive.cleanup.policies.naming import TENANTS, matching_names, table_spellings, to_snake_case
 from redrive.cleanup.policies.policy import RetentionPolicy
 
-_REFERENCE_NAME: Final = re.compile(r"(\w+?)(?:_ptr)?_(?:id|uuid)")
-"""Django's multi-table inheritance adds ``_ptr``."""
+_REFERENCE_NAME: Final = re.compile(
+    r"(?!(?:\w*_)?(?:(?:in)?val|row|rig|sol|rap|lip)id$)(\w+?)(?:(?:_ptr)?_|(?<=[a-z]{3}))(?:id|uuid)"
+)
+"""Django's inheritance adds ``_ptr``. Without an underscore, a noun needs three letters, and ``valid`` is a word."""
 _DECLARABLE_NAME: Final = re.compile(r"[A-Za-z_]\w{0,62}(\.[A-Za-z_]\w{0,62}){1,2}", re.ASCII)
 
 
@@ -64,6 +68,17 @@ class ReferenceProposals:
                 link.columns == (column,) and self._catalog.overlap(name, link.table) for name, column in answered
             )
         ]
+
+
+def tenant_tables(catalog: SchemaCatalog, policies: Iterable[RetentionPolicy]) -> list[str]:
+    """Return the tables that seem to have one row for each tenant, by their names or by the policies' options."""
+    names = catalog.qualified_names or sa.inspect(catalog.db).get_table_names()
+    tables = matching_names(names, *(rf"(.*\.)?({pattern}s?|companies)" for pattern in TENANTS))
+    for policy in policies:
+        tables += [key.to for key in catalog.of(policy.table) if key.columns == (policy.tenant,)]
+        tables += [policy.table] if policy.key_columns == (policy.tenant,) else []
+        tables += [policy.tenants.table] if policy.tenants else []
+    return list(map(catalog.canonical_name, tables))
 
 
 def column_name(link: TableLink) -> str:

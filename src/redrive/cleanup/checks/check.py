@@ -25,7 +25,7 @@ from redrive.cleanup.checks.hold_advice import past_hold_times, undeclared_holds
 from redrive.cleanup.checks.hold_check import Consequence, Problem, SchemaNote, consequence, note, try_hold
 from redrive.cleanup.checks.indexes import index_problems
 from redrive.cleanup.checks.obstacles import find_obstacles
-from redrive.cleanup.checks.polymorphic import polymorphic_problems
+from redrive.cleanup.checks.polymorphic import cross_tenant_problems, polymorphic_problems
 from redrive.cleanup.checks.time_zones import zone_problems
 from redrive.cleanup.checks.undeclared_references import proposed_reference_problems, unlinked_read_problems
 from redrive.cleanup.database import times
@@ -42,6 +42,7 @@ from redrive.cleanup.database.tables import check_installed, hold_version, own_t
 from redrive.cleanup.legal_holds.hold_sources import (
     RECORD_LINKS_HINT,
     describe_links,
+    ignored_links,
     lost_links,
     refuse_lost_links,
     unrecorded_links,
@@ -112,6 +113,9 @@ def _find_problems(db: Connection, policy: RetentionPolicy, *, read_only: bool) 
     yield from replication.problems(db)
     yield from unlinked_read_problems(catalog, rows)
     yield from run_if_permitted(proposed_reference_problems, catalog, rows)
+    for name in ignored_links(catalog, rows.graph) or ():
+        message = f"before the upgrade, set_null on {name} let {policy.name} delete rows that inherit legal holds"
+        yield consequence(message, "the holds apply again; restore any missing held rows from an archive or a backup")
     refuse_lost_links(policy.name, lost_links(catalog, rows.graph))
     if links := describe_links(unrecorded_links(catalog, rows.graph)):
         yield (
@@ -137,7 +141,8 @@ def _find_problems(db: Connection, policy: RetentionPolicy, *, read_only: bool) 
     hold_problems = try_hold(db, rows, policy, read_only=read_only)
     yield from hold_problems
     if not any(is_fatal for is_fatal, _, _ in hold_problems):  # otherwise the same statements would fail again
-        for inspect in (_period_problems, past_hold_times, undeclared_holds, polymorphic_problems, find_obstacles):
+        child_checks = polymorphic_problems, cross_tenant_problems
+        for inspect in (_period_problems, past_hold_times, undeclared_holds, *child_checks, find_obstacles):
             yield from run_if_permitted(inspect, catalog, rows)
 
 
@@ -164,7 +169,8 @@ def _recorded_reference_problems(catalog: SchemaCatalog, graph: Graph) -> Iterat
         yield False, f"these references are not recorded yet: {'; '.join(map(str, references))}", RECORD_LINKS_HINT
     for name, reference in withdrawn_references(catalog, (policy, *policy.peers)):
         message = f'"{reference}" still applies, because policy {name} declared it'
-        hint = f"to end it, also for archived rows, run: redrive sweep install --forget {shlex.quote(name)}"
+        command = f"redrive sweep install --forget {shlex.quote(name)}"
+        hint = f"add it to references or, to end it and the holds that it passes on, also in archives, run: {command}"
         if name == policy.name:
             yield False, message, hint
         elif any(
@@ -181,8 +187,8 @@ def _guard_problems(db: Connection, graph: Graph) -> Iterator[Problem]:
         elif isinstance(guard, PeriodGuard) and delays_every_update(db, guard):
             yield consequence(
                 f"an update of {guard.table} waits for running batches even if it changes no period",
-                "as the table's owner, run: redrive sweep install, with --forget for each removed or renamed policy; "
-                "the wait remains if the table also stores holds, or another application's periods",
+                "as the table's owner, run: redrive sweep install; the wait remains if the table also stores holds, or "
+                "the periods of another application or of a removed policy, whose --forget also ends its legal holds",
             )
 
 

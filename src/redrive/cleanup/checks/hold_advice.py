@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 
 import sqlalchemy as sa
 
+from redrive.cleanup.catalog.graph import Graph, Node, Owner, TableLink
+from redrive.cleanup.catalog.links import nullable_columns
+from redrive.cleanup.catalog.proposals import ReferenceProposals, tenant_tables
 from redrive.cleanup.catalog.references import SchemaCatalog
+from redrive.cleanup.catalog.schema import applicable_holds
 from redrive.cleanup.checks.hold_check import Problem
 from redrive.cleanup.database.columns import split_name
 from redrive.cleanup.database.times import has_passed
@@ -15,6 +20,8 @@ from redrive.cleanup.legal_holds.holds import has_hold_flag
 from redrive.cleanup.policies.naming import HOLD, HOLD_END, matching_names
 from redrive.cleanup.policies.policy import Child, Holds, RetentionPolicy, RowHold
 from redrive.cleanup.selection.rows import Rows
+
+_Source = tuple[str, Holds | RowHold]
 
 
 def ancestors(catalog: SchemaCatalog, tables: Iterable[str]) -> list[str]:
@@ -25,7 +32,7 @@ def ancestors(catalog: SchemaCatalog, tables: Iterable[str]) -> list[str]:
     return reached
 
 
-def declared_sources(owners: Iterable[RetentionPolicy | Child]) -> Iterator[tuple[str, Holds | RowHold]]:
+def declared_sources(owners: Iterable[RetentionPolicy | Child]) -> Iterator[_Source]:
     """Yield each hold source of some policies and their children, with the table that it protects."""
     for owner in owners:
         yield from ((owner.table, holds) for holds in (owner.holds if isinstance(owner, Child) else owner.all_holds))
@@ -40,6 +47,31 @@ def undeclared_columns(catalog: SchemaCatalog, table: str, policies: Iterable[Re
     # A foreign key counts only if the table that it refers to is also named like a hold.
     references = {name for key in catalog.of(table) for name in key.columns if not matching_names([key.to], HOLD)}
     return [name for name in matching_names(catalog.columns(table), HOLD) if name not in references]
+
+
+def unreached_holds(catalog: SchemaCatalog, graph: Graph, policies: Sequence[RetentionPolicy]) -> Iterator[_Source]:
+    """Yield the sources of ``policies`` that can hold a swept row's tenant or parent without protecting the row."""
+
+    def identity(table: str, holds: Holds | RowHold) -> object:
+        by_tenant = isinstance(holds, Holds) and holds.tenant and replace(holds, object=None, names=None)
+        return by_tenant or (catalog.whole_table(table), holds)
+
+    def is_optional(link: TableLink) -> bool:
+        """Return whether a row that has a tenant can lack this link, and so miss its tenant's holds."""
+        is_below_tenant = graph.tenant and link.columns != (graph.tenant.column,) and link.table not in tenant_owners
+        return bool(is_below_tenant and (link.where or nullable_columns(catalog, link.table, link.columns)))
+
+    catalog.declare(graph.policy)
+    root, proposals, tenants = graph.root, ReferenceProposals(catalog), tenant_tables(catalog, policies)
+    parents, tenant_owners = set(ancestors(catalog, [root.table])), ancestors(catalog, tenants)
+    sure_owners = [owner for owner in root.owners if not any(is_optional(step.links[0]) for step in owner.path)]
+    for source in applicable_holds(catalog, graph.policy, policies):
+        table, key = catalog.canonical_name(source.table), identity(source.table, source.holds)
+        covers_tenant = (graph.tenant or parents & set(tenants)) and (isinstance(key, Holds) or table in tenant_owners)
+        if covers_tenant or parents & {*catalog.parts(table), *(link.table for link in proposals.to(table))}:
+            holders: list[Node | Owner] = [root, *(sure_owners if covers_tenant else root.owners)]
+            if all(key != identity(rows.table, other.holds) for rows in holders for other in rows.protections):
+                yield table, source.holds
 
 
 def undeclared_holds(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
@@ -86,7 +118,7 @@ def past_hold_times(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
             continue
         column = db.dialect.identifier_preparer.quote(holds.column)
         hint = (
-            f"if it records when a hold began, use holds = {{ where = {json.dumps(f'{column} IS NOT NULL')} }}; "
+            f"if it records when a hold began, replace it with {{ where = {json.dumps(f'{column} IS NOT NULL')} }}; "
             f'if it records when a hold ends, add where = "true" to the source'
         )
         if db.scalar(sa.select(sa.exists().where(has_passed(table.c[holds.column], unit, graph.hold_zones(holds))))):

@@ -1,4 +1,4 @@
-"""Recognise references that can point to several tables, from a table's columns and a sample of its rows."""
+"""Recognise references that can point to other tables, from a table's columns and a sample of its rows."""
 
 from __future__ import annotations
 
@@ -9,10 +9,12 @@ from typing import Final, NamedTuple
 import sqlalchemy as sa
 
 from redrive.cleanup.catalog.graph import TableLink
+from redrive.cleanup.catalog.joins import join_condition
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.checks.hold_check import Problem
 from redrive.cleanup.database.columns import split_name, table_clause
-from redrive.cleanup.policies.naming import matching_names, singular_stem, to_snake_case
+from redrive.cleanup.database.identifiers import normalized_id_sql
+from redrive.cleanup.policies.naming import TENANTS, matching_names, singular_stem, to_snake_case
 from redrive.cleanup.selection.rows import Rows
 from redrive.cleanup.selection.target import is_lock_conflict
 
@@ -55,6 +57,27 @@ def polymorphic_problems(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem
                 message = f"{link.table}.{column} looks polymorphic: rows with any {name} would be deleted"
                 hint = f"""add where = "{name} = '{value or "..."}'" to the child"""
                 yield True, message, f'{hint}, or where = "true" if all rows refer to {link.parent}'
+
+
+def cross_tenant_problems(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
+    """Report children without a foreign key or ``where`` whose sampled rows have other tenants than their parents."""
+    graph, path = rows.graph, rows.graph.tenant
+    for node in (child for parent in graph.nodes for child in (*parent.children, *parent.set_null)):
+        if (link := node.path[-1]).enforced or link.where or any(source.same_tenant for source in node.protections):
+            continue
+        child, parent = graph.table(link.table), graph.table(link.parent).alias()
+        tenants = {path.column: rows.conditions.tenant_of(parent, path)} if path and not node.path[1:] else {}
+        for name in matching_names(child.c.keys(), *([to_snake_case(path.column)] if path else []), *TENANTS):
+            is_parent = singular_stem(re.sub(_ID_SUFFIX, "", to_snake_case(name))) in _stems(link.parent)
+            if is_parent or name in parent.c:
+                tenants.setdefault(name, parent.c[name if name in parent.c else link.referred[0]])
+        for name in [name for name in tenants if name in child.c and name not in ("id", *link.columns)][:1]:
+            sample = sa.select(normalized_id_sql(child.c[name]) != normalized_id_sql(tenants[name])).limit(SAMPLE_SIZE)
+            results = catalog.db.scalars(sample.join_from(child, parent, join_condition(link, child, parent))).all()
+            if count := results.count(True):  # a few rows that have moved between tenants must not stop every sweep
+                message = f"{link.table}.{name} differs from its parent's in {count} of {len(results)} sampled children"
+                hint = f'remove the child or, if {link.columns[-1]} refers to {link.parent}, add where = "true"'
+                yield not link.cleared and count * 20 > len(results), message, hint
 
 
 def _belongs_to_other_reference(catalog: SchemaCatalog, link: TableLink, column: str, candidate: TypeColumn) -> bool:

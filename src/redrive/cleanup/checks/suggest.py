@@ -9,22 +9,23 @@ import json
 import re
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import asdict, replace
 from typing import Any, Final
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup.catalog.links import nullable_columns
-from redrive.cleanup.catalog.proposals import ReferenceProposals, declaration
+from redrive.cleanup.catalog.proposals import ReferenceProposals, declaration, tenant_tables
 from redrive.cleanup.catalog.references import ForeignKey, SchemaCatalog
-from redrive.cleanup.checks.hold_advice import ancestors, declared_sources, undeclared_columns
+from redrive.cleanup.checks.hold_advice import ancestors, declared_sources, undeclared_columns, unreached_holds
 from redrive.cleanup.checks.indexes import missing_indexes
 from redrive.cleanup.checks.polymorphic import polymorphic_references
 from redrive.cleanup.checks.time_zones import zone_warnings
 from redrive.cleanup.database.columns import NUMBERS, split_name, table_clause
-from redrive.cleanup.policies.naming import HOLD, matching_names, to_snake_case
+from redrive.cleanup.policies.naming import HOLD, TENANTS, matching_names, to_snake_case
 from redrive.cleanup.policies.options import build
-from redrive.cleanup.policies.policy import UNITS, RetentionPolicy, last_name
+from redrive.cleanup.policies.policy import UNITS, Holds, RetentionPolicy, last_name
 from redrive.cleanup.selection.rows import Rows
 from redrive.domain.handlers import OWN_RETENTION
 from redrive.domain.spelling import did_you_mean
@@ -32,9 +33,6 @@ from redrive.domain.units import DAY
 from redrive.errors import ConfigError, InvalidInput, NotFound
 
 # Patterns match names in snake case. Earlier patterns are preferred.
-_TENANT_PATTERNS: Final = tuple(
-    rf"{word}(_?(id|uuid))?" for word in ("tenant", "org(ani[sz]ation)?", "workspace", "company", "account", "team")
-)
 _EXPIRY_PATTERN: Final = r"expir(e|es|y|ation)(_?(at|on|date|time))?|valid_until"
 _DELETION_PATTERN: Final = r"(retain|keep)_until|(delete|purge)_after|purge_(at|on)"
 _DISPOSABLE_PATTERN: Final = r"(.*_)?(session|token|cache|lock|lease|nonce|otp|challenge|verification|reset)s?"
@@ -114,7 +112,6 @@ class _Draft:
             )
         self._suggest_tenant()
         self._suggest_age()
-        self._suggest_holds()
         self._set_option("max_share", "20%", "A sweep that would delete more of any table waits for confirmation.")
         if children := [*self._children(self._table), *self._polymorphic_children()]:
             self._add_comment(
@@ -135,26 +132,32 @@ class _Draft:
                 "not shared with every tenant."
             )
         self._suggest_references()
-        self._list_consequences(name)
+        if rows := self._suggest_holds(name):
+            self._list_consequences(rows)
         return "\n".join([*self._lines, ""])
 
     def _suggest_tenant(self) -> None:
-        """Choose the nearest tenant column. Nullable ones are skipped, because rows without a tenant never expire."""
-        paths: list[tuple[str, tuple[str, ...]]] = [(self._table, ())]
+        """Choose the nearest column that is named like a tenant or refers to one, preferably a NOT NULL column."""
+        catalog, paths = self._catalog, [(self._table, tuple[str, ...]())]
+        tenants, options = tenant_tables(catalog, self._policies), list[tuple[bool, tuple[str, ...], list[str]]]()
+        known = [str(policy.tenant) for policy in self._policies if policy.key_columns != (policy.tenant,)]
         for table, via in paths:
-            required = self._catalog.not_null_columns(table) | set(self._catalog.primary_key(table))
-            if candidates := matching_names(sorted(required), *_TENANT_PATTERNS):
-                tenant = {"via": _one_or_list(via), "column": candidates[0]} if via else candidates[0]
-                self._set_option(
-                    "tenant",
-                    tenant,
-                    f"Each tenant is swept and reported separately.{_other_candidates_note(candidates)}",
-                )
-                return
-            for key in self._catalog.of(table) if len(via) < _MAX_DEPTH else ():
-                if len(key.columns) == 1 and key.columns[0] in required and key.to not in dict(paths):
+            columns, keys = sorted(catalog.columns(table)), [key for key in catalog.of(table) if not key.columns[1:]]
+            names = [*filter(columns.__contains__, known), *matching_names(columns, *TENANTS)]
+            names += [key.columns[0] for key in keys if key.to in tenants and table not in tenants]
+            nullable = nullable_columns(catalog, table, columns)
+            required = [name for name in names if name not in nullable]
+            options += [(not required, via, list(dict.fromkeys(required or names)))] if names else []
+            for key in keys if len(via) < _MAX_DEPTH and not required else ():
+                if key.columns[0] not in nullable and key.to not in dict(paths):
                     paths.append((key.to, (*via, *key.columns)))
-        self._set_option("tenant", False, "No NOT NULL column looks like a tenant.")
+        if not options:
+            self._set_option("tenant", False, "No column looks like a tenant.")
+            return
+        is_nullable, via, names = min(options, key=lambda option: option[0])
+        note = _other_candidates_note(names) + " Rows without a tenant stay until you set without_tenant." * is_nullable
+        tenant = {"via": _one_or_list(via), "column": names[0]} if via else names[0]
+        self._set_option("tenant", tenant, f"Each tenant is swept and reported separately.{note}")
 
     def _suggest_age(self) -> None:
         """Choose by name the time column that decides when a row is deleted.
@@ -209,23 +212,37 @@ class _Draft:
                 elif not isinstance(column_type, NUMBERS):
                     yield name, None
 
-    def _suggest_holds(self) -> None:
-        """Write the ``holds`` option from the columns and tables whose names suggest legal holds.
+    def _suggest_holds(self, policy_name: str) -> Rows | None:
+        """Write ``holds`` from the columns and tables whose names suggest legal holds, and return the resolved draft.
 
-        If a possible hold is unclear, including one on a parent table, leave the option commented out for review.
+        If a possible hold is unclear, or a known one does not reach the rows, leave the option commented out.
         """
         sources = [self._hold_column(name) for name in matching_names(self._columns, HOLD)]
         tables = {table: self._hold_table(table) for table in self._hold_tables}
         sources += filter(None, tables.values())
         for source in filter(None, tables.values()):
             self._review_narrower_holds(source)
-        value = _one_or_list(sources) if sources else False
         unclear_sources = [table for table, source in tables.items() if source is None]
+        installed = [record.policy for record in self._catalog.stored_records if record.hold_links]
+        known = list(declared_sources(policies := [*self._policies, *installed]))
+        if any(isinstance(holds, Holds) and self._catalog.overlap(holds.table, self._table) for _, holds in known):
+            self._add_comment("REVIEW: deleting a row of this table ENDS its hold. Select released holds with where.")
+            unclear_sources.append(self._table)
+        rows = self._resolve(policy_name, sources or False)
+        owners = rows.graph.root.owners if rows else ()
+        for text in sorted({f"{owner.table}: {source.holds}" for owner in owners for source in owner.protections}):
+            self._add_comment(f"Rows inherit the holds on {text}.")
+        for table, holds in dict.fromkeys(unreached_holds(self._catalog, rows.graph, policies) if rows else known):
+            unclear_sources.append(f"{table} ({holds})")
+            advice = f"To inherit them, declare a child of {table}, or a key or reference without SET NULL."
+            if self._options["tenant"] and isinstance(holds, Holds) and holds.tenant:
+                entry = {name: text for name, text in asdict(replace(holds, object=None, names=None)).items() if text}
+                sources += [] if entry in sources else [entry]
+                advice = "With their entry below, any open hold keeps all rows of its tenant."
+            self._add_comment(f"REVIEW: a sweep may DELETE rows despite the holds on {table} ({holds}). {advice}")
+        value = _one_or_list(sources) if sources else False
         for owner in ancestors(self._catalog, [self._table])[1:]:
-            declared = declared_sources(self._policies)
-            if inherited := [str(holds) for table, holds in declared if self._catalog.overlap(table, owner)]:
-                self._add_comment(f"Rows inherit the holds on {owner}: {', '.join(dict.fromkeys(inherited))}.")
-            elif columns := undeclared_columns(self._catalog, owner, self._policies):
+            if columns := undeclared_columns(self._catalog, owner, self._policies):
                 self._add_comment(f"Holds on {owner} protect these rows only if a policy for {owner} declares them.")
                 unclear_sources += [f"{owner}.{name}" for name in columns]
         if unclear_sources:
@@ -233,15 +250,11 @@ class _Draft:
                 f"REVIEW: check whether {', '.join(unclear_sources)} can hold these rows, then complete this option."
             )
             self._lines.append(f"# holds = {_to_toml(value)}")
-            self._options["holds"] = value
         elif sources:
             self._set_option("holds", value, "Recognised by name. Add any other source of legal holds.")
         else:
-            self._set_option(
-                "holds",
-                False,
-                'No legal holds were recognised on this table. For a flag, use { column = "legal_hold" }.',
-            )
+            self._set_option("holds", False, 'No holds were recognised here. For a flag, use { column = "held" }.')
+        return rows
 
     def _review_narrower_holds(self, source: dict[str, Any]) -> None:
         """Point out a hold table's other nullable references, which may limit a hold to a part of the swept row."""
@@ -254,7 +267,7 @@ class _Draft:
         keys = {name for key in catalog.of(table) for name in key.columns}
         optional = [name for name in catalog.columns(table) if name not in used | catalog.not_null_columns(table)]
         references = [name for name in optional if name in keys or matching_names([name], ".+_(id|uuid)")]
-        others = matching_names(references, r"(.*_)?by(_.*)?", *_TENANT_PATTERNS)
+        others = matching_names(references, r"(.*_)?by(_.*)?", *TENANTS)
         if objects := [name for name in references if name not in others]:
             where = " AND ".join(f"{self._quote(name)} IS NULL" for name in objects)
             self._add_comment(
@@ -312,7 +325,7 @@ class _Draft:
             seen_keys.add((table, key.columns))
             child = {"table": table, "column": _one_or_list(key.columns)}
             if key.action != "CASCADE" and (nullable := nullable_columns(catalog, table, key.columns)):
-                if matching_names(nullable, *_TENANT_PATTERNS) == list(nullable):
+                if matching_names(nullable, *TENANTS) == list(nullable):
                     self._optional_tenants[f"{table}.{nullable[0]}"] = None
                 else:
                     yield child | {"action": "set_null"}
@@ -363,21 +376,25 @@ class _Draft:
         for table in self._other_tables if len(self._key) == 1 else ():
             references = () if table in self._hold_tables else polymorphic_references(self._catalog, table, self._table)
             for column, type_column in references:
-                if not matching_names([column], *_TENANT_PATTERNS):
+                if not matching_names([column], *TENANTS):
                     child = {"table": table, "column": column}
                     where = f"{self._quote(type_column.name)} = '{type_column.value}'"
                     nested = list(self._children(self._table, table))
                     yield child | {"where": where} | ({"children": nested} if nested else {})
 
-    def _list_consequences(self, name: str) -> None:
-        """Resolve the draft as a sweep would, and list its assumed time zones, cascades and missing indexes."""
+    def _resolve(self, name: str, holds: object) -> Rows | None:
+        """Resolve the draft as a sweep would, among the policies that it does not replace, or explain why it cannot."""
+        peers = tuple(policy for policy in self._policies if policy.name != name)
         try:
-            rows = Rows.reflect(self._catalog.db, build(name, **self._options))
+            return Rows.reflect(self._catalog.db, replace(build(name, **self._options, holds=holds), peers=peers))
         except (ConfigError, InvalidInput) as exc:
             self._add_comment(
                 f"REVIEW: this policy cannot run yet: {exc.message}" + (f" ({exc.hint})" if exc.hint else "")
             )
-            return
+            return None
+
+    def _list_consequences(self, rows: Rows) -> None:
+        """List the draft's assumed time zones, cascades and missing indexes."""
         if warnings := [message for _, message, _ in zone_warnings(rows.graph)]:
             self._add_comment(f"REVIEW: {'. '.join(warnings)}. Declare the zone in which your application writes.")
             self._lines.append('# timezone = "Area/City"')

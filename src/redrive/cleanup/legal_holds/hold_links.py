@@ -11,7 +11,7 @@ from dataclasses import replace
 from functools import cached_property
 
 from redrive.cleanup.catalog.graph import Graph, Node, Owner, TableLink, TenantPath
-from redrive.cleanup.catalog.links import lineages
+from redrive.cleanup.catalog.links import lineages, set_null_lineages
 from redrive.cleanup.catalog.ownership import Ownership
 from redrive.cleanup.catalog.policy_records import HoldLink, LinkKind, PolicyRecord, split_hold_terms
 from redrive.cleanup.catalog.references import SchemaCatalog
@@ -38,7 +38,7 @@ def references(
 ) -> Iterator[HoldLink]:
     """Yield the references that pass on holds to or from the rows that a policy deletes and alters.
 
-    A reference without a foreign key has a ``where``. The caller fills in ``declared_by``.
+    A child with a condition or without a foreign key has a ``where``. The caller fills in ``declared_by``.
     """
     holdable = [node for node in (*deleted, *altered) if node.can_be_held]
     for node in holdable:
@@ -56,7 +56,7 @@ def references(
 
 
 def _as_link(kind: LinkKind, link: TableLink, *, allows_reset: bool = False) -> HoldLink:
-    where = "" if link.enforced else link.where or "true"
+    where = link.where or ("" if link.enforced else "true")
     return HoldLink(kind, link.table, link.columns, link.parent, link.referred, allows_reset, where=where)
 
 
@@ -93,7 +93,7 @@ class LiveLinks:
 
     @cached_property
     def _full_ownership(self) -> Ownership:
-        policy = replace(self._policy, not_owned_by=(), set_null=())
+        policy = replace(self._policy, not_owned_by=())
         return Ownership(self._catalog, policy, self._peers, has_holds=lambda table: False)
 
     def of_graph(self, graph: Graph) -> set[HoldLink]:
@@ -118,17 +118,23 @@ class LiveLinks:
         """Map a record's links to their form with the tables' current names, except those that protect nothing now."""
         names, links = self._new_table_names(record), {}
         for stored in record.hold_links or ():
-            # A source keeps the table name that its policy declared.
-            link = (
-                with_tables(stored, names)._replace(parent=stored.parent)
-                if stored.holds
-                else with_tables(stored, names)
-            )
+            link = with_tables(stored, names)
+            if stored in self._conditions and self.follow(link) is None:
+                link = link._replace(where=self._conditions[stored])
+            if stored.holds:  # a source keeps the table name that its policy declared
+                link = link._replace(parent=stored.parent)
             # Archived rows outlive a dropped table, and without a foreign key, a renamed table may go unrecognised.
             matters = self._catalog.has_table(link.table) or record.policy.archive_us is not None or link.declared_by
-            if matters and not (link.kind == "child" and self.is_withdrawn(link)):
+            if matters:
                 links[stored] = self._with_declared_spelling(link, record)
         return links
+
+    @cached_property
+    def _conditions(self) -> dict[HoldLink, str]:
+        """The ``where`` of each child that has a foreign key, which releases up to 0.10.0 stored only in the nodes."""
+        records = self._catalog.stored_records
+        links = {with_tables(link, record.tables) for record in records for link in references(record.nodes)}
+        return {bare: link.where for link in sorted(links) if (bare := link._replace(where="")) not in links}
 
     def _with_declared_spelling(self, link: HoldLink, record: PolicyRecord) -> HoldLink:
         """Return a link that names its hold table as the policies now do, with or without the schema."""
@@ -226,7 +232,7 @@ class LiveLinks:
         names = (
             policy.name
             for policy in self._policies
-            for *_, child in lineages(policy.children)
+            for *_, child in (*lineages(policy.children), *(set_null_lineages(policy) if link.allows_reset else ()))
             if set(as_tuple(child.column)) == set(link.columns) and self._is_name_of(child.table, link.table)
         )
         return next(names, "")
@@ -270,8 +276,11 @@ class LiveLinks:
                 parent = link.parent if link.referred else key.to
                 yield HoldLink(link.kind, link.table, key.columns, parent, key.referred, link.allows_reset)
         with suppress(ConfigError):  # a child that does not fit the schema passes on nothing
-            for child in self._ownership.declared_references(link.table, with_set_null=link.allows_reset):
-                covers_rows = link.kind == "child" or not link.where or child.where in (None, "true", link.where)
+            # A held child keeps its parent only from the policies that declare it.
+            is_own_child = link.kind == "child" and link.declared_by == self._policy.name
+            ownership = Ownership(catalog, self._policy, (), lambda table: False) if is_own_child else self._ownership
+            for child in ownership.declared_references(link.table, with_set_null=link.allows_reset):
+                covers_rows = not (link.where or link.referred) or child.where in (None, "true", link.where)
                 if covers_rows and self._leads_to_parent(link, child.parent):
                     parent = link.parent if link.referred else child.parent
                     successor = _as_link(link.kind, replace(child, parent=parent), allows_reset=link.allows_reset)
@@ -338,7 +347,7 @@ class LiveLinks:
         names = {table: name for table in vanished if (name := tracked.get(table) or self._successor_tables.get(table))}
         untracked = vanished.difference(tracked)
         for _ in untracked:  # each new name can reveal another
-            for link in sorted(with_tables(link, names) for link in links if link.referred):
+            for link in sorted(with_tables(link, names) for link in links if link.referred and not link.declared_by):
                 ends = [(link.parent, key.to, key) for key in catalog.of(link.table)]
                 ends += [(link.table, key.table, key) for key in catalog.to(link.parent)]
                 for old, new, key in ends:

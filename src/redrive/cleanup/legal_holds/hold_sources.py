@@ -14,6 +14,7 @@ from typing import Final
 from sqlalchemy import Connection
 
 from redrive.cleanup.catalog.graph import Graph
+from redrive.cleanup.catalog.links import set_null_lineages
 from redrive.cleanup.catalog.policy_records import (
     HoldLink,
     PolicyRecord,
@@ -30,7 +31,7 @@ from redrive.cleanup.catalog.table_resolution import record_of
 from redrive.cleanup.database.ddl import Ddl
 from redrive.cleanup.legal_holds.hold_history import share_with_0_7_0, with_earlier_links
 from redrive.cleanup.legal_holds.hold_links import LiveLinks, with_tables
-from redrive.cleanup.policies.policy import RetentionPolicy
+from redrive.cleanup.policies.policy import RetentionPolicy, as_tuple
 from redrive.errors import ConfigError
 
 RECORD_LINKS_HINT: Final = "to record them, run: redrive sweep install"
@@ -82,7 +83,7 @@ def refuse_lost_links(policy: str, lost: Mapping[HoldLink, str]) -> None:
         "declare them for the current tables and columns in one of this application's policies, which may have"
         " enabled = false"
         if link.holds
-        else "restore the foreign key, or declare it in references or in the children of its parent's policy"
+        else "restore the foreign key or the former children entry, or declare the link in references or children"
         for link in lost
     }
     if any(link.kind == "guard" for link in lost):
@@ -109,6 +110,7 @@ def unrecorded_links(catalog: SchemaCatalog, graph: Graph) -> set[HoldLink]:
     stored = (link for record in catalog.stored_records for link in live.of_record(record).values())
     recorded = {link._replace(declared_by="") for link in stored}
     recorded |= {link.identity for link in recorded}
+    links = {link for link in links if link._replace(declared_by="", where="") not in recorded}
     return {link for link in links if link._replace(declared_by="") not in recorded}
 
 
@@ -123,12 +125,27 @@ def depends_on_unrecorded_links(catalog: SchemaCatalog, graph: Graph) -> bool:
     return any(link.identity not in to_parents for link in unrecorded_links(catalog, graph))
 
 
+def ignored_links(catalog: SchemaCatalog, graph: Graph) -> Sequence[str] | None:
+    """Return the references that passed on no holds while a release up to 0.10.0 ran the policy with ``set_null``."""
+    stored = record_of(catalog, graph.policy)
+    links = {
+        f"{link.table}.{', '.join(link.columns)}"
+        for *_, child in (set_null_lineages(stored.policy) if stored else ())
+        for link in graph.owner_links
+        if child.where in (None, "true") and set(as_tuple(child.column)) <= set(link.columns)
+        if catalog.overlap(child.table, link.table)
+    }
+    if stored and stored.ignored_links is not None:
+        links &= set(stored.ignored_links)
+    return sorted(links) if links or any(set_null_lineages(graph.policy)) else None
+
+
 def record_new_links(catalog: SchemaCatalog, ddl: Ddl, graph: Graph) -> list[str]:
     """Return the statements that record a policy which has passed its check, and keep all its recorded links."""
     live, stored = LiveLinks(catalog, graph.policy), record_of(catalog, graph.policy)
     links = live.of_graph(graph).union(live.of_record(stored).values() if stored else ())
     record = with_references(catalog, graph, replace(build_record(graph), hold_links=sorted(links)), stored)
-    return write_record(ddl, record, stored)
+    return write_record(ddl, replace(record, ignored_links=ignored_links(catalog, graph)), stored)
 
 
 def record_policies(
@@ -150,6 +167,7 @@ def record_policies(
         name = graph.policy.name
         key = name, graph.policy.table
         record = _updated_record(catalog, graph, records.get(key), records.pop((name, ""), None))
+        record = replace(record, ignored_links=ignored_links(catalog, graph))
         records[key] = with_references(catalog, graph, record, records.get(key))
 
     stored = {record.key: record for record in catalog.stored_records}

@@ -10,6 +10,10 @@ HOLD: Final = r"(.*_)?(legal|on)?(holds?|held|litigations?)(_.*)?"
 """The name of a column or table that stores legal holds."""
 HOLD_END: Final = r".*(until|till|through|(?<!susp)end|expir|releas|lift).*"
 """The name of a column that stores when a hold ends."""
+TENANTS: Final = tuple(
+    rf"{word}(_?(id|uuid))?" for word in ("tenant", "org(ani[sz]ation)?", "workspace", "company", "account", "team")
+)
+"""The names of a tenant column, the likeliest first."""
 _PLURAL_ENDINGS: Final = {
     "y": "ies",
     "fe?": "ves",

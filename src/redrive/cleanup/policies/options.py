@@ -58,7 +58,7 @@ _REQUIRED_OPTIONS: Final = {
     "tenant": "name the tenant column, or set tenant = false if the table has none",
     "age": 'for example, age = "created_at" or expires = "expires_at"',
     "keep": 'for example, keep = "180d"',
-    "holds": "set holds = false if no row is ever under a legal hold",
+    "holds": 'name the source, as in holds = { column = "legal_hold" }, or set holds = false if the table needs none',
 }
 
 
@@ -142,7 +142,7 @@ def _check_combination(policy: RetentionPolicy) -> None:
             raise InvalidInput(
                 "tenant = false cannot be combined with tenants or holds.tenant",
                 param="tenant",
-                hint='remove that option, or use a foreign key: tenant = { via = "project_id", column = "org_id" }',
+                hint='name the tenant column, or a foreign key: tenant = { via = "project_id", column = "org_id" }',
             )
 
 

@@ -256,8 +256,8 @@ def check_unused(db: Connection, policies: Collection[str]) -> None:
             f"redrive is still in use in the swept database: {'; '.join(reasons)}",
             param="force",
             hint="finish or cancel the sweeps, wait for the archive to expire, and remove the guard of a deleted policy"
-            " with `redrive sweep install --forget POLICY`; or pass --force, which permanently deletes all archived"
-            " rows, including those under legal hold",
+            " with `redrive sweep install --forget POLICY`, which ends its legal holds; or pass --force, which"
+            " permanently deletes all archived rows, including those under legal hold",
         )
 
 

@@ -176,7 +176,7 @@ def _log_effects(change: SchemaChange, messages: Iterable[str]) -> None:
     for policy, tables in change.kept.items():
         _log.warning(
             "kept the guard on %s for policy %s, which this application does not define;"
-            " if the policy was deleted and its legal holds should end, run: redrive sweep install --forget %s",
+            " to keep its legal holds, do nothing; to end them, run: redrive sweep install --forget %s",
             *(", ".join(tables), policy, policy),
         )
 
