@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Any
+from uuid import UUID
 
 DUE = datetime(2025, 6, 1, tzinfo=UTC)
 
@@ -30,6 +31,11 @@ class Respelled:
 
     key: Any
     spell: Callable[[str], str]
+
+
+def is_blank(value: Any) -> bool:
+    """Return whether a hold's object or tenant stands for every object or tenant."""
+    return getattr(value, "key", value) in (None, 0, "", " ", UUID(int=0))
 
 
 @dataclass
@@ -82,7 +88,12 @@ class Link:
         return self.on_delete not in (None, "SET NULL")
 
     def connects(self, child: Row, parent: Row) -> bool:
-        return tuple(child[column] for column in self.columns) == self.parent.key_of(parent)
+        """Return whether the child refers to the parent, in any spelling."""
+        values = (child[column] for column in self.columns)
+        return tuple(getattr(value, "key", value) for value in values) == self.parent.key_of(parent)
+
+    def is_respelled(self, child: Row) -> bool:
+        return any(isinstance(child[column], Respelled) for column in self.columns)
 
 
 @dataclass
@@ -123,7 +134,12 @@ class Model:
         serials = {row["serial"] for _, row in family}
         retained = any(self._is_retained(table, row) for table, row in family[1:])
         referenced = any(link.blocks and row["serial"] not in serials for link, row in referrers)
-        return "blocked" if retained or referenced else "eligible"
+        respelled = any(
+            link.is_respelled(row)
+            and (link.blocks or (self.declares_children and link.declared and link.declared(row)))
+            for link, row in referrers
+        )
+        return "blocked" if retained or referenced or respelled else "eligible"
 
     def _is_held(self, table: Table, row: Row, ignored: set[int]) -> bool:
         """Return whether the row, or any row that owns it, has a hold."""
@@ -147,7 +163,7 @@ class Model:
         yield table, row
         for link, child in _referrers(table, row, deleted):
             if link.declared and self.declares_children:
-                follows = link.declared(child)
+                follows = link.declared(child) and not link.is_respelled(child)
             else:
                 follows = link.on_delete == "CASCADE" and link.table is not table
             if follows:

@@ -15,7 +15,19 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import sqlalchemy as sa
-from tests.cleanup.sweep_model import DUE, Link, Model, Predicate, Respelled, Retention, Row, Table, always, is_time
+from tests.cleanup.sweep_model import (
+    DUE,
+    Link,
+    Model,
+    Predicate,
+    Respelled,
+    Retention,
+    Row,
+    Table,
+    always,
+    is_blank,
+    is_time,
+)
 
 Options = dict[str, Any]
 
@@ -56,7 +68,7 @@ class Quirk(enum.Flag):
 
     NONE = 0
     BLANKS = enum.auto()
-    """``''`` and 0 for "no parent". Sometimes a real parent has that key."""
+    """``''`` and 0 for "no parent", and in holds for "all". Sometimes a real parent has that key."""
     UNVALIDATED_KEYS = enum.auto()
     """Foreign keys that are NOT VALID, or that SQLite has not enforced. Half of the scenarios have orphans."""
     TEXT_KEYS = enum.auto()
@@ -121,7 +133,11 @@ class Scenario:
         self._declares_references = declares_references
         self._has_actions = seed < FIRST_PLAIN_SEED or seed % 2 == 1
         self._references: list[str] = []
+        self._lacks_projects = False
+        self.rows_without_tenant: list[Row] = []
         self._generate(seed)
+        if self._lacks_projects:
+            self._add_rows_without_project()
         names = list(self.policies)
         for number, reference in enumerate(self._references):  # it must not matter which policy declares it
             self.policies[names[number % len(names)]].setdefault("references", []).append(reference)
@@ -132,7 +148,7 @@ class Scenario:
         self._serials = itertools.count(1)
         self._schema = sa.MetaData()
         self._tables: list[Table] = []
-        self._missing_ids: dict[str, Any] = {}
+        self._nth_ids: dict[str, Callable[[int], Any]] = {}
         self._time = self._pick([NaiveTime, sa.DateTime(timezone=True)])
         self._tenant_type, nth_tenant = self._pick(IDENTIFIERS)
         self._tenants = [nth_tenant(number) for number in (1, 2, 3)]
@@ -176,12 +192,23 @@ class Scenario:
         if children and self._chance(0.3):
             self.model.delete_unexpired = options["delete_unexpired"] = [self._pick(children).name]
 
+    def _add_rows_without_project(self) -> None:
+        """Add rows that have no tenant, and so stay. Nothing refers to them, and the model does not know them."""
+        for number, row in enumerate(self._root.rows[:6]):
+            orphan = dict.fromkeys(row) | {name: row[name] for name in ("tenant", "version", "status", "score", "at")}
+            orphan |= {"serial": next(self._serials), "project_id": self._quirk_random.choice([0, MISSING])}
+            if "removed" in row:
+                orphan["removed"] = row["removed"]
+            self.rows_without_tenant.append(orphan | {"id": self._nth_ids[self._root.name](MISSING + 1 + number)})
+
     def create(self, engine: sa.Engine) -> None:
         with engine.begin() as db:
             self._schema.create_all(db, checkfirst=False)
             self.drop_unvalidated_keys(db)
             for table in self._schema.sorted_tables:
                 db.execute(table.insert(), table.info["rows"])
+            if self.rows_without_tenant:
+                db.execute(self._sql(self._root).insert(), self.rows_without_tenant)
             for key in self._unvalidated_keys if db.dialect.name == "postgresql" else ():
                 db.execute(sa.schema.AddConstraint(key))
 
@@ -238,7 +265,7 @@ class Scenario:
         if self._has_quirk(Quirk.BLANKS, 0.25) and (blank := _blank(sa.types.to_instance(id_type))) is not None:
             ids = [value if number else blank for number, value in zip(numbers, ids, strict=True)]
         self._column(table, "id", id_type, ids)
-        self._missing_ids[table.name] = nth_id(MISSING)
+        self._nth_ids[table.name] = nth_id
         self._column(table, "version", sa.Integer, [n % 3 for n in range(size)])
         self._random_column(table, "at", self._pick([self._time, self._time, Milliseconds]), AGES)
         return table
@@ -275,7 +302,7 @@ class Scenario:
         blank = _blank(self._sql(link.table).c[column].type) if self._has_quirk(Quirk.BLANKS, 0.8) else None
         for row in (row for row in link.table.rows if row[column] is None):
             is_orphan = self.has_orphans and self._quirk_random.random() < 0.3
-            key = {"tenant": row["tenant"], "id": self._missing_ids[link.parent.name] if is_orphan else blank}
+            key = {"tenant": row["tenant"], "id": self._nth_ids[link.parent.name](MISSING) if is_orphan else blank}
             values = tuple(key.get(part, 0) for part in link.parent.key)
             # A blank refers to a real parent that has this key. The model has no references between tenants.
             parents = (parent for parent in link.parent.rows if link.parent.key_of(parent) == values)
@@ -380,7 +407,9 @@ class Scenario:
         self._index(projects, "tenant")
         serials = [projects.rows[number % 6]["serial"] for number in range(len(self._root.rows))]
         self._column(self._root, "project_id", sa.Integer, serials)
-        self._foreign_key(self._root, ("project_id",), projects, "NO ACTION", self._is_declared("NO ACTION"))
+        self._sql(self._root).c.project_id.nullable = not self._quirks
+        is_valid = self._foreign_key(self._root, ("project_id",), projects, "NO ACTION", self._is_declared("NO ACTION"))
+        self._lacks_projects = self.has_orphans and not is_valid
         self._index(self._root, "project_id", "at", *self._root.key)
 
     # Policies
@@ -454,7 +483,7 @@ class Scenario:
         return {"column": column, "where": "true"} if is_ambiguous else {"column": column}
 
     def _hold_table(self, table: Table, by_tenant: bool = False) -> Options:
-        """Add a table of cases. A case with a NULL object or tenant applies to every object or tenant."""
+        """Add a table of cases. A case with a NULL or blank object or tenant applies to every object or tenant."""
         by_tenant = by_tenant and self._chance(0.7)
         by_object = not by_tenant or self._chance(0.8)
         cases = self._table("hold", 5 if by_object else 1)
@@ -465,6 +494,7 @@ class Scenario:
             None if held_row and self._chance(0.2) else row["tenant"]
             for row, held_row in zip(targets, objects, strict=True)
         ]
+        columns: tuple[str, ...] = ()
         if by_object:
             columns = self._reference(cases, table, objects, self._has_quirk(Quirk.TEXT_KEYS, 0.5))
             self._respell(cases, columns, 0.7)
@@ -474,10 +504,18 @@ class Scenario:
             self._column(cases, "tenant", self._tenant_type, tenants)
             self._index(cases, "tenant")
         is_open = self._case_state(cases, options)
-        scopes = [scope for case, *scope in zip(cases.rows, objects, tenants, strict=True) if is_open(case)]
-        table.holds.append(
-            lambda row: any(held_row in (None, row) and tenant in (None, row["tenant"]) for held_row, tenant in scopes)
-        )
+        matched = [*zip(columns, table.key, strict=False), *[("tenant", "tenant")] * by_tenant]
+        for column, _ in matched if self._has_quirk(Quirk.BLANKS, 0.7) else ():
+            kind = self._sql(cases).c[column].type
+            blank = uuid.UUID(int=0) if isinstance(kind, sa.Uuid) else _blank(kind)
+            for case in (case for case in cases.rows if case[column] is None):
+                case[column] = self._quirk_random.choice(["", " "]) if blank == "" else blank
+
+        def applies(case: Row, row: Row) -> bool:
+            pairs = ((case[column], row[name]) for column, name in matched)
+            return all(is_blank(value) or getattr(value, "key", value) == key for value, key in pairs)
+
+        table.holds.append(lambda row: any(is_open(case) and applies(case, row) for case in cases.rows))
         return options
 
     def _case_state(self, cases: Table, options: Options) -> Predicate:

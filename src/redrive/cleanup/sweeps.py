@@ -487,8 +487,8 @@ class Sweeps:
             discard_dropped_columns: Restore rows without the values of columns that have been dropped since.
             allow_cross_tenant: Restore references between rows of different tenants. By default they are treated
                 as a sign that a key was reused.
-            allow_incomplete: Restore although a trigger deletes rows of a table that the sweep did not archive, and
-                clear nullable references to rows that are neither live nor archived.
+            allow_incomplete: Restore although a trigger deletes rows of a table that the sweep did not archive, or a
+                parent is neither live nor archived. A validated, nullable foreign key to that parent is cleared.
             triggers: Whether to ``fire`` or ``skip`` the application's triggers and rules. Required if there are any.
             values: Values for columns that were added since, such as ``{"note.rank": 0}``.
             rename_tables: New names of renamed tables, such as ``{"memo": "note"}``.

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 from random import Random
@@ -31,10 +32,11 @@ def seeds(*in_ci: int) -> list[Any]:
     return [pytest.param(seed, marks=pytest.mark.slow if seed in in_ci else pytest.mark.full) for seed in SEEDS]
 
 
-@pytest.mark.full
 @pytest.mark.promise("sweep-keeps-what-is-held")
-@pytest.mark.parametrize("links", ["keys", "references", "quirks"])
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize(
+    "links", [*(pytest.param(links, marks=pytest.mark.full) for links in ("keys", "references")), "quirks"]
+)
+@pytest.mark.parametrize("seed", seeds(8))
 def test_a_sweep_deletes_every_eligible_row_and_no_other(swept: Swept, seed: int, links: str) -> None:
     quirks = ~Quirk.NONE if links == "quirks" else Quirk.NONE
     scenario = Scenario(seed, declares_references=links == "references", quirks=quirks)
@@ -60,11 +62,10 @@ def test_declared_references_give_the_same_deletions_holds_and_restores_as_forei
         twin.engine.dispose()
 
 
-@pytest.mark.full
 @pytest.mark.promise("sweep-restore")
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", seeds(0))
 def test_restores_return_every_value_as_it_was_before_the_sweeps(swept: Swept, seed: int) -> None:
-    scenario = Scenario(seed, quirks=Quirk.TEXT_KEYS)
+    scenario = Scenario(seed, quirks=~Quirk.NONE)
     scenario.create(swept.engine)
     names = [name for name in policies_to_run(scenario, Random(seed)) if "soft_delete" not in scenario.policies[name]]
     for name in names:
@@ -133,6 +134,10 @@ def sweep_to_completion(swept: Swept, app: Redrive, scenario: Scenario, name: st
         assert scenario.describe(required - deleted) == [], f"{name} left eligible rows"
         assert report.deleted + report.children == len(deleted - before)
         assert report.held == len(verdicts["held"])
+        if name == "swept":
+            expiry = replace(model.retention, tenant_days={})
+            rows = scenario.rows_without_tenant
+            assert report.without_tenant == sum(bool(expiry.where(row)) and expiry.has_expired(row) for row in rows)
         if deleted == allowed:
             break
     assert deleted == allowed

@@ -75,7 +75,7 @@ def test_legal_hold_writers_neither_wait_for_nor_deadlock_with_each_other(shop: 
 
 @pytest.mark.critical
 @pytest.mark.promise("sweep-gives-way", "sweep-never-overtakes-a-hold")
-@pytest.mark.parametrize("tenant", ["acme", None])
+@pytest.mark.parametrize("tenant", ["acme", None, " ", "0"])
 def test_sweep_batch_waiting_for_a_long_transaction_does_not_delay_new_legal_holds(
     shop: Shop, target: SweptDatabase, tenant: str | None
 ) -> None:

@@ -90,14 +90,14 @@ def test_legal_hold_ends_at_a_past_timestamp_but_not_at_a_zero_date(swept: Swept
         )
         values = [*map(store, (*times_around(EARLIEST, resolution), *recent)), None]
         age = store(MIDNIGHT - DAY) if unit else OLD
-        rows = ((key, age, value) for key, value in enumerate(values))
+        rows = ((key, age, value) for key, value in enumerate(values, 1))  # a hold on 0 would cover every row
         table(swept, name, f"{ID}, at {kind if unit else 'TIMESTAMP'}, until {kind}", *rows)
-        table(swept, f"hold{number}", f"note INTEGER, until {kind}", *enumerate(values))
+        table(swept, f"hold{number}", f"note INTEGER, until {kind}", *enumerate(values, 1))
         holds = {option: "until"} | ({"table": f"hold{number}", "object": "note"} if option == "released" else {})
         policies[name] = {**UNTENANTED, "table": name, "holds": holds} | ({"unit": unit} if unit else {})
         # NULL or a placeholder time sets no hold on a row, and releases no hold in a table.
-        unset = set() if option == "released" else {5} if unit else {0, 5}
-        expected[name, MIDNIGHT] = {1, 2, 3} | unset
+        unset = set() if option == "released" else {6} if unit else {1, 6}
+        expected[name, MIDNIGHT] = {2, 3, 4} | unset
     assert removable_keys(swept, policies, [MIDNIGHT]) == expected
 
 
@@ -117,11 +117,11 @@ def test_boolean_and_integer_legal_hold_flags_protect_the_same_rows(swept: Swept
     policies, expected = {}, {}
     for number, (option, column, values, unheld) in enumerate(FLAGS):
         name = f"note{number}"
-        table(swept, name, f"{ID}, at BIGINT, {column}", *((key, 10**9, value) for key, value in enumerate(values)))
-        table(swept, f"hold{number}", f"note INTEGER, {column}", *enumerate(values))
+        table(swept, name, f"{ID}, at BIGINT, {column}", *((key, 10**9, flag) for key, flag in enumerate(values, 1)))
+        table(swept, f"hold{number}", f"note INTEGER, {column}", *enumerate(values, 1))
         holds = {option: column.split()[0]} | (
             {} if option == "column" else {"table": f"hold{number}", "object": "note"}
         )
         policies[name] = {**UNTENANTED, "table": name, "unit": "s", "holds": holds}
-        expected[name, MIDNIGHT] = unheld
+        expected[name, MIDNIGHT] = {position + 1 for position in unheld}
     assert removable_keys(swept, policies, [MIDNIGHT]) == expected

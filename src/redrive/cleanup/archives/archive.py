@@ -130,7 +130,7 @@ class Archiver:
         """
 
         def identify(row: Row) -> bytes:
-            values = list(row) if part.layout.link else [row[position] for position in part.layout.record]
+            values = [row[n] for n in (range(part.layout.record[-1] + 1) if part.layout.link else part.layout.record)]
             return hashlib.sha256(repr(values).encode()).digest()
 
         with lossless_text(self._db):
@@ -175,7 +175,8 @@ def _plan_copies(db: Connection, graph: Graph) -> CopyPlan:
     tables = {*(node.table for node in graph.deletion_order), *(link.table for link in graph.nullified)}
     inherited_tables = {table for table in tables if catalog.parts(table)[1:] and not catalog.is_partitioned(table)}
     reset_keys = {link: row_key_of(catalog, link) for link in dict.fromkeys(graph.nullified)}
-    return CopyPlan(jobs, {}, changeable_tables(catalog, graph), inherited_tables, reset_keys, can_protect(db))
+    keys = [key for table in graph.deleted_tables if not graph.is_postgres for key in catalog.of(table) if key.enforced]
+    return CopyPlan(jobs, {}, changeable_tables(catalog, graph), inherited_tables, reset_keys, can_protect(db), keys)
 
 
 def resolve_jobs(catalog: SchemaCatalog, graph: Graph) -> list[AfterDelete]:

@@ -20,7 +20,8 @@ from redrive.cleanup.archive_storage.archive_store import (
 from redrive.cleanup.archives.reuse_lookups import ReusePlanner
 from redrive.cleanup.catalog.graph import Node, TableLink, TenantPath
 from redrive.cleanup.catalog.joins import Test
-from redrive.cleanup.database.columns import TEXT, evaluate_on_row, quote_table
+from redrive.cleanup.catalog.references import ForeignKey
+from redrive.cleanup.database.columns import TEXT, any_row, evaluate_on_row, quote_table
 from redrive.cleanup.policies.policy import AfterDelete
 from redrive.cleanup.policies.scope import Scope
 from redrive.cleanup.selection.locks import lock_query
@@ -38,6 +39,8 @@ class CopyPlan(NamedTuple):
     reset_keys: dict[TableLink, tuple[str, ...]]
     """For each reference whose reset is archived, the columns that identify the referring row."""
     can_protect: bool
+    sqlite_keys: Sequence[ForeignKey] = ()
+    """The foreign keys of the archived tables, which the application may have violated."""
 
 
 class RowCopy(NamedTuple):
@@ -199,4 +202,14 @@ class CopyStatements:
         values: list[ColumnElement[Any]] = [sa.column(quoted_name(name, True)) for name in layout.columns]
         for name in self._graph.key if node.path else ():
             values.append(self._rows.conditions.tenant_of(table, TenantPath(tuple(reversed(node.path)), name)))
+        # A last value tells a restore that SQLite has not enforced one of the row's keys.
+        keys = (key for key in self.plan.sqlite_keys if key.table == node.table and list(key.columns) != layout.link)
+        if layout.deleted and (tests := [_is_orphan(table, key) for key in keys]):
+            values.append(sa.or_(*tests))
         return [sa.cast(value, TEXT).collate("C") for value in values] if self._graph.is_postgres else values
+
+
+def _is_orphan(row: sa.FromClause, key: ForeignKey) -> Test:
+    parent = sa.table(key.to, *map(sa.column, key.referred)).alias()
+    has_parent = any_row(parent, *(parent.c[referred] == row.c[column] for column, referred in sorted(key.pairs)))
+    return sa.and_(*(row.c[column].is_not(None) for column in key.columns), ~has_parent)

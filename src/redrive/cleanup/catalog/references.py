@@ -7,7 +7,7 @@ import math
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import groupby
 from typing import Any, Final
@@ -62,7 +62,9 @@ class ForeignKey:
     deferred: bool = False
     """Whether the key is checked at commit."""
     enforced: bool = True
-    """False for a declared reference, which the database neither checks nor locks."""
+    """False for a declared reference or a NOT ENFORCED key, which the database neither checks nor locks."""
+    validated: bool = field(default=False, compare=False)
+    """Whether the database has checked every row. SQLite checks keys only on the connections that ask for it."""
 
     @property
     def pairs(self) -> set[tuple[str, str]]:
@@ -427,6 +429,12 @@ class SchemaCatalog:
         nullable = key.action == "SET NULL" and not set(key.columns) <= self.not_null_columns(key.table)
         return nullable or key.action == "SET DEFAULT"
 
+    def is_validated(self, table: str, columns: tuple[str, ...]) -> bool:
+        """Return whether a validated key covers every row. A table's key covers its partitions, but not its heirs."""
+        tables = {key.table for key in self.of(table) if key.validated and key.columns == columns}
+        parts = (part for part in self.parts(table) if not self.is_partitioned(part))
+        return bool(tables) and all(tables.intersection([part, *self.partition_of(part)]) for part in parts)
+
     def of(self, table: str) -> list[ForeignKey]:
         """Return the foreign keys that apply to rows of a table, including those declared on single partitions."""
         tables = {*self.parts(table), *self.partition_of(table)}
@@ -450,10 +458,10 @@ class SchemaCatalog:
         keys = []
         rows = self.db.execute(statement("foreign_keys", dialect_of(self.db))).all()
         for (table, _), pairs in groupby(rows, key=lambda row: (row[0], row[1])):
-            _, _, columns, parents, referred, action, deferred = zip(*pairs, strict=True)
+            _, _, columns, parents, referred, action, *flags = zip(*pairs, strict=True)
             parent = _unquoted(parents[0]) if self.is_postgres else self.canonical_name(parents[0])
             if self.is_postgres or (all(referred) and self._inspector.has_table(parent)):
-                keys.append(ForeignKey(_unquoted(table), columns, parent, referred, action[0], bool(deferred[0])))
+                keys.append(ForeignKey(_unquoted(table), columns, parent, referred, action[0], *map(any, flags)))
         return keys
 
     def _normalised(self, key: ForeignKey) -> ForeignKey:

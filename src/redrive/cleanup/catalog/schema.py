@@ -219,10 +219,8 @@ class _Builder:
             return False
         columns = [(link.table, name) for link in path.links for name in link.columns]
         columns.append((path.links[-1].parent if path.links else table, path.column))
-        # SQLite enforces foreign keys only on the connections that ask for it.
-        keys = (key for link in path.links for key in self._catalog.of(link.table) if key.columns == link.columns)
-        is_enforced = all(key.enforced and self._catalog.is_postgres for key in keys)
-        return not (is_enforced and all(name in self._catalog.not_null_columns(owner) for owner, name in columns))
+        is_valid = all(self._catalog.is_validated(link.table, link.columns) for link in path.links)
+        return not (is_valid and all(name in self._catalog.not_null_columns(owner) for owner, name in columns))
 
     def protecting_tables(self) -> list[str]:
         """Return the tables that the policy changes, and those that own their rows."""

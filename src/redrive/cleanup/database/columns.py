@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 import sqlalchemy as sa
-from sqlalchemy import ColumnElement, Connection
+from sqlalchemy import ColumnElement, Connection, func
 from sqlalchemy.dialects.postgresql import DOMAIN
 from sqlalchemy.sql.elements import quoted_name
 from sqlalchemy.types import NullType, TypeEngine, UserDefinedType
@@ -21,6 +21,8 @@ from redrive.process.shared_objects import create_dicts
 Types = dict[str, TypeEngine[Any]]
 TEXT: Final = sa.Text()
 NUMBERS: Final = (sa.Integer, sa.BigInteger, sa.SmallInteger)
+BLANK: Final = " \t\r\n0-"
+"""The characters of which a key consists if it stands for "none"."""
 _DATE_GLOB: Final = "-".join(("[0-9]" * 4, "[0-9]" * 2, "[0-9]" * 2)) + "*"
 
 
@@ -106,7 +108,7 @@ def julian_day(column: ColumnElement[Any]) -> ColumnElement[Any]:
 
     Unchecked, SQLite would read ``2026`` as a Julian day and ``12:00`` as a time in the year 2000.
     """
-    return sa.func.julianday(sa.case((column.op("GLOB")(_DATE_GLOB), column)))
+    return func.julianday(sa.case((column.op("GLOB")(_DATE_GLOB), column)))
 
 
 def are_comparable(one: TypeEngine[Any], other: TypeEngine[Any]) -> bool:
@@ -118,6 +120,22 @@ def are_comparable(one: TypeEngine[Any], other: TypeEngine[Any]) -> bool:
 def columns_equal(one: ColumnElement[Any], other: ColumnElement[Any]) -> ColumnElement[bool]:
     """Compare two columns, as text if their types differ."""
     return one == other if are_comparable(one.type, other.type) else read(one) == read(other)
+
+
+def uuid_digits(value: ColumnElement[Any]) -> ColumnElement[Any]:
+    """Remove the notation from a PostgreSQL value that may be a UUID."""
+    prefix, signs, empty = (sa.literal_column(f"'{text}'", TEXT) for text in ("urn:uuid:", "-{} ", ""))
+    return func.translate(func.replace(func.lower(read(value).collate("default")), prefix, empty), signs, empty)
+
+
+def is_blank(column: ColumnElement[Any]) -> ColumnElement[bool]:
+    """Test for a value that stands for "none": NULL, blank text, 0 or the nil UUID. The column's index applies."""
+    tests: list[ColumnElement[bool]] = [column.is_(None)]
+    if not is_typed(column) or isinstance(column.type, sa.Integer | sa.Numeric | sa.Uuid):
+        tests.append(column == sa.literal_column(f"'{'0' * 32}'" if isinstance(column.type, sa.Uuid) else "0"))
+    if not is_typed(column) or are_comparable(column.type, TEXT):
+        tests.append(column.between("", "000000001z") & (func.ltrim(column, BLANK) == ""))
+    return sa.or_(*tests)
 
 
 def condition(sql: str | None) -> ColumnElement[bool]:

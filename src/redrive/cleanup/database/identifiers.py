@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from sqlalchemy import ColumnElement, func
 
 from redrive.cleanup.database import archive_values
-from redrive.cleanup.database.columns import TEXT, is_typed
+from redrive.cleanup.database.columns import TEXT, is_typed, uuid_digits
 from redrive.cleanup.database.times import parse_instant
 from redrive.cleanup.database.zones import sqlite_local_time
 
@@ -27,13 +27,13 @@ def normalize_id(value: ColumnElement[Any], is_number: bool = False) -> ColumnEl
     # Untyped columns are SQLite's, where a registered Python function does the work.
     if not is_typed(value):
         return func.redrive_normalised(value)
-    return sa.case((may_be_uuid(value), _uuid_digits(value)), else_=_as_text(value))
+    return sa.case((may_be_uuid(value), uuid_digits(value)), else_=_as_text(value))
 
 
 def may_be_uuid(value: ColumnElement[Any]) -> ColumnElement[bool]:
     """Test whether a value has the length of a UUID, ignoring its notation."""
     # Typed columns are PostgreSQL's, where normalize_id() itself depends on this test.
-    return func.length(_uuid_digits(value) if is_typed(value) else normalize_id(value)) == _UUID_DIGITS
+    return func.length(uuid_digits(value) if is_typed(value) else normalize_id(value)) == _UUID_DIGITS
 
 
 def normalized_id_sql(tenant: ColumnElement[Any]) -> ColumnElement[Any]:
@@ -73,10 +73,6 @@ def _normalise(value: object) -> str | None:
         value = value.hex() if len(value) * 2 == _UUID_DIGITS else value.decode(errors="replace")
     digits = _UUID_NOTATION.sub("", str(value).lower())
     return digits if len(digits) == _UUID_DIGITS else str(value)
-
-
-def _uuid_digits(value: ColumnElement[Any]) -> ColumnElement[Any]:
-    return func.translate(func.replace(func.lower(_as_text(value)), "urn:uuid:", ""), "-{} ", "")
 
 
 def _as_text(value: ColumnElement[Any]) -> ColumnElement[Any]:

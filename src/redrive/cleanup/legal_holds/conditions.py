@@ -26,6 +26,7 @@ from redrive.cleanup.database.columns import (
     condition,
     evaluate_on_row,
     filtered_alias,
+    is_blank,
     parameter,
     without_length,
 )
@@ -196,7 +197,8 @@ class Conditions:
         """
         sources: list[tuple[Protection, Test]] = [(protection, sa.true()) for protection in node.protections]
         for protection, link in node.parent_key_protections():
-            is_set = (row.c[name].is_not(None) for name in protection.names if name not in unknown_columns)
+            keys = [row.c[name] for name in protection.names if name not in unknown_columns]
+            is_set = (key.is_not(None) if protection.names[1:] else ~is_blank(key) for key in keys)
             sources.append((protection, and_(evaluate_on_row(self._graph.link_where(link, "OR"), row), *is_set)))
         for protection, applies in sources:
             source = protection.holds

@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from itertools import combinations
-from typing import Any
+from typing import Any, Final
 
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, and_, func, or_
 
 from redrive._compat import lazy_names
 from redrive.cleanup.catalog.graph import Graph, Node, Owner, Protection
-from redrive.cleanup.database.columns import any_row, are_comparable, evaluate_on_row
+from redrive.cleanup.database.columns import any_row, are_comparable, evaluate_on_row, is_blank
 from redrive.cleanup.database.identifiers import may_be_uuid, normalize_id, normalized_id_sql
 from redrive.cleanup.database.times import has_passed, is_false, is_not_true, is_true, is_unset
 from redrive.cleanup.database.zones import UTC_ONLY, Zones
 from redrive.cleanup.policies.policy import Holds, RowHold, as_tuple
+
+_PADDING: Final = sa.literal_column("'0 \t\r\n'", sa.Text())
+_TYPE_COLUMN: Final = re.compile(r"(type|kind|class|model|table|scope)_?(id|name)?$", re.IGNORECASE)
 
 
 def held(
@@ -35,26 +39,15 @@ def held(
         return [any_row(active_holds, tenant_matches)]
     pairs = list(zip(as_tuple(holds.object), protection.names, strict=True))
     tests = refers_to_row(graph, node, protection, rows, active_holds, tenant_matches)
-    # A NULL in the object matches any value, so a hold without an object covers its whole tenant.
+    # A NULL or a blank in the object matches any value, so a hold without an object covers its whole tenant.
     for size in range(len(pairs)):
         for non_null_pairs in combinations(pairs, size):
-            partial_match = and_(
-                tenant_matches,
-                *(
-                    active_holds.c[hold_column].is_(None)
-                    for hold_column, name in pairs
-                    if (hold_column, name) not in non_null_pairs
-                ),
-            )
-            keys, objects = (
-                [normalized_id_sql(rows.c[name]) for _, name in non_null_pairs],
-                [normalized_id_sql(active_holds.c[hold_column]) for hold_column, _ in non_null_pairs],
-            )
-            tests.append(
-                _match_without_index(keys, objects, active_holds, partial_match)
-                if non_null_pairs
-                else any_row(active_holds, partial_match)
-            )
+            others = (active_holds.c[column] for column, name in pairs if (column, name) not in non_null_pairs)
+            partial_match = and_(tenant_matches, *map(is_blank, others))
+            keys = [normalized_id_sql(rows.c[name]) for _, name in non_null_pairs]
+            objects = [normalized_id_sql(active_holds.c[hold_column]) for hold_column, _ in non_null_pairs]
+            is_listed = _match_without_index(keys, objects, active_holds, partial_match) if keys else None
+            tests.append(any_row(active_holds, partial_match) if is_listed is None else is_listed)
     return tests
 
 
@@ -68,7 +61,7 @@ def any_tenant_held(graph: Graph, owner: Owner, protection: Protection) -> Colum
     tenant_columns = {path.column for path in (graph.tenant, protection.tenant) if path} | {protection.same_tenant}
     pairs = zip(as_tuple(holds.object), protection.names, strict=True)
     objects = (column for column, name in pairs if column != holds.tenant and name not in tenant_columns)
-    return any_row(active_holds, *(active_holds.c[column].is_(None) for column in objects))
+    return any_row(active_holds, *(is_blank(active_holds.c[column]) for column in objects))
 
 
 def has_hold_flag(
@@ -85,6 +78,12 @@ def open_holds(graph: Graph, holds: Holds, unit: str | None) -> sa.FromClause:
     """Select the holds that are in force."""
     table, zones = graph.table(holds.table), graph.hold_zones(holds)
     tests = [_not_false(holds, table, graph)]
+    mentioned = [column for column in table.c if column.name.lower() in (holds.where or "").lower()]
+    for column in (column for column in mentioned if _TYPE_COLUMN.search(column.name)):
+        # A blank type counts as NULL, so the hold applies to every type of object.
+        values = (sa.case((sa.false(), other)).label(other.name) if other is column else other for other in mentioned)
+        row = sa.select(*values).correlate(table).subquery(table.name)
+        tests[0] |= is_blank(column) & sa.select(_not_false(holds, row, graph)).select_from(row).scalar_subquery()
     if holds.released is not None:
         # SQLite stores true as 1, but an integer column with a unit stores times, as it does on PostgreSQL.
         if unit is not None and isinstance(graph.types[holds.table][holds.released], sa.Integer):
@@ -105,9 +104,12 @@ def is_open(column: ColumnElement[Any], unit: str | None, zones: Zones = UTC_ONL
 def applies_to(holds: Holds, cases: sa.FromClause, tenant: ColumnElement[Any]) -> ColumnElement[bool]:
     """Build the SQL condition that a legal hold applies to ``tenant``, which must be normalised and in lower case.
 
-    The condition is also true if either ``tenant`` or the hold's tenant is NULL.
+    The condition ignores leading zeros. It is also true if ``tenant`` is NULL, or the hold's tenant is NULL or blank.
     """
-    return sa.true() if holds.tenant is None else is_not_true(normalized_id_sql(cases.c[holds.tenant]) != tenant)
+    if holds.tenant is None:
+        return sa.true()
+    own_tenant = func.nullif(func.ltrim(normalized_id_sql(cases.c[holds.tenant]), _PADDING), sa.literal_column("''"))
+    return is_not_true(own_tenant != func.ltrim(tenant, _PADDING))
 
 
 def refers_to_row(
@@ -125,17 +127,9 @@ def refers_to_row(
     columns = [(cases.c[hold_column], rows.c[name]) for hold_column, name in pairs]
     type_pairs = [(graph.types[holds.table][hold_column], graph.types[node.table][name]) for hold_column, name in pairs]
     types_match = all(are_comparable(*pair) for pair in type_pairs)
-    tests = []
-    if (
-        not types_match
-        and not graph.is_postgres
-        and all(isinstance(column_type, sa.Integer) for _, column_type in type_pairs)
-    ):
-        tests.append(
-            _match_without_index(
-                [key for _, key in columns], [hold_column for hold_column, _ in columns], cases, applies
-            )
-        )
+    has_integer_keys, tests = all(isinstance(column_type, sa.Integer) for _, column_type in type_pairs), []
+    if has_integer_keys and not (types_match or graph.is_postgres):
+        tests.append(_match_without_index([key for _, key in columns], [name for name, _ in columns], cases, applies))
     elif types_match or not graph.is_postgres:
         tests.append(any_row(cases, applies, *(hold_column == key for hold_column, key in columns)))
     if not graph.is_postgres and any(isinstance(column_type, sa.String) for _, column_type in type_pairs):

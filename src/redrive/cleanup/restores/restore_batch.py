@@ -13,7 +13,9 @@ from sqlalchemy import Connection
 from redrive.cleanup.archive_storage.archive_format import Part, RecordKey, records_in
 from redrive.cleanup.archive_storage.archive_index import ArchivedBatch, ArchiveIndex, deleted_parts
 from redrive.cleanup.catalog.graph import TableLink, TenantPath
+from redrive.cleanup.catalog.references import ForeignKey
 from redrive.cleanup.database.archive_values import Row
+from redrive.cleanup.database.columns import BLANK
 from redrive.cleanup.policies.scope import ALL_ROWS
 from redrive.cleanup.restores.restore_comparison import RowComparison
 from redrive.cleanup.restores.restore_conflicts import (
@@ -63,6 +65,8 @@ class BatchRestore:
         """The number of rows whose foreign key, which the deletion had reset, has been restored."""
         self._duplicates: set[Hashable] = set()
         """The keys of this batch's rows that live rows now have."""
+        self._has_orphans = False
+        """Whether rows that violated a foreign key of SQLite are restored."""
 
     def run(self) -> None:
         """Restore every record that has no conflict."""
@@ -109,14 +113,15 @@ class BatchRestore:
         table = part.layout.table
         for key in self._schema.other_parents(part.layout):
             columns = self._schema.reset_columns(table, key.columns)
-            # Under a NOT VALID key, the parent may have been missing before the sweep.
-            is_reset = key.action == "SET NULL" and not self._schema.not_valid_key(table, key.columns)
-            if columns and (is_reset or (key.action != "CASCADE" and self._schema.options.allow_incomplete)):
+            is_reset = key.action == "SET NULL" or (key.action != "CASCADE" and self._schema.options.allow_incomplete)
+            # Under other keys, the parent may have been missing before the sweep.
+            if columns and is_reset and key.enforced and not self._schema.not_valid_key(table, key.columns):
                 values, orphans = part.values(key.columns), []
                 with suppress(RowsRejected), self._db.begin_nested():  # a column's new type may reject a value
                     orphans = self._statements.orphan_indexes(part, key)
                 batches = self._find_archived(key.to, key.referred, [values[i] for i in orphans])
-                lost_indexes = [i for i, batch in zip(orphans, batches, strict=True) if batch is None]
+                parents = zip(orphans, batches, strict=True)
+                lost_indexes = [i for i, batch in parents if batch is None and not _had_no_parent(part, key, i)]
                 self.cleared += [(table, part.records[i]) for i in lost_indexes]
                 part = part.with_values(columns, dict.fromkeys(lost_indexes, [None] * len(columns)))
         return part
@@ -267,14 +272,18 @@ class BatchRestore:
         """Yield the record, the parent's key and a conflict for each archived row whose parent does not exist."""
         for part in parts:
             for key in self._schema.other_parents(part.layout):
+                table = part.layout.table
                 values, orphans = part.values(key.columns), self._statements.orphan_indexes(part, key)
                 batches = self._find_archived(key.to, key.referred, [values[index] for index in orphans])
                 for index, batch in zip(orphans, batches, strict=True):
                     cause = "that does not exist" if batch is None else f"that is in the archive of {batch.sweep}"
                     detail = f"{', '.join(key.columns)} refers to a row of {key.to} {cause}"
                     conflict = ConflictCause(part.layout.table, ConflictKind.PARENT_MISSING, detail)
-                    if batch is None and (constraint := self._schema.not_valid_key(conflict.table, key.columns)):
-                        conflict = not_valid_cause(conflict.table, conflict.kind, constraint)
+                    if batch is None and key.enforced and (name := self._schema.not_valid_key(table, key.columns)):
+                        conflict = not_valid_cause(conflict.table, conflict.kind, name)
+                    elif batch is None and _had_no_parent(part, key, index):
+                        self._has_orphans |= key.enforced
+                        continue
                     elif batch is None and not key.enforced:  # the parent may have been missing before the sweep
                         if self._schema.options.allow_incomplete:
                             continue
@@ -287,7 +296,7 @@ class BatchRestore:
         """Write rows, record a conflict for each difference from the archive, and count the references set back."""
         parts = [part if part.layout.deleted else self._without_reused_keys(part) for part in parts]
         comparison = RowComparison(self._statements, self._schema, parts, fires_triggers=self._fires_triggers)
-        relinked = self._statements.write(parts)
+        relinked = self._statements.write(parts, has_orphans=self._has_orphans)
         for record, cause in comparison.differences(relinked, {table for table, _ in self.cleared}):
             self._record_conflict([record], cause)
         return sum(len(part.rows) for part in relinked)
@@ -299,6 +308,13 @@ class BatchRestore:
             return resets
         reused = self._reused_keys(resets, TableLink(table, row_key, table, row_key))
         return replace(resets, rows=[row for index, row in enumerate(resets.rows) if index not in reused])
+
+
+def _had_no_parent(part: Part, key: ForeignKey, index: int) -> bool:
+    """Return whether a row's reference is blank, or its archived copy ends with the mark of an orphan."""
+    layout, row = part.layout, part.rows[index]
+    is_blank = any(not str(row[layout.columns.index(name)]).strip(BLANK) for name in key.columns)
+    return not key.validated and (is_blank or any(row[max(len(layout.columns), layout.record[-1] + 1) :]))
 
 
 def _comparable(tenant: Any) -> str:

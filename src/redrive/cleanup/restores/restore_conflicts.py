@@ -23,9 +23,7 @@ class ConflictKind(enum.StrEnum):
 
 
 SKIP_HINT: Final = "pass --triggers skip"
-ORPHAN_HINT: Final = (
-    "insert the missing rows, or pass --allow-incomplete, which clears a nullable reference and keeps any other"
-)
+ORPHAN_HINT: Final = "insert the missing rows, or pass --allow-incomplete to restore the reference unchanged"
 _HINTS: Final = {
     ConflictKind.KEY_REUSED: "give the live row another key, or read the record with: redrive sweep export SWEEP",
     ConflictKind.UNIQUE_VIOLATION: "change or delete the live row that has the same value",

@@ -76,14 +76,20 @@ class RestoreStatements:
 
     # Writing
 
-    def write(self, parts: Sequence[Part]) -> list[Part]:
+    def write(self, parts: Sequence[Part], *, has_orphans: bool = False) -> list[Part]:
         """Undo a deletion in reverse order, and return the references that were set back.
 
-        Deferred constraints and triggers have run when this method returns.
+        Deferred constraints and triggers have run when this method returns. ``has_orphans`` suspends SQLite's keys.
         """
         relinked = []
         if self._is_postgres:
             self._db.exec_driver_sql("SET CONSTRAINTS ALL DEFERRED")
+        elif has_orphans:  # foreign_keys cannot change in a transaction, but ending the deferral forgets violations
+            self._db.exec_driver_sql("PRAGMA defer_foreign_keys = ON")
+            try:
+                return self.write(parts)
+            finally:
+                self._db.exec_driver_sql("PRAGMA defer_foreign_keys = OFF")
         for part in reversed(parts):
             if part.layout.deleted:
                 self._insert(part)

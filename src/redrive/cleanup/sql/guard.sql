@@ -90,6 +90,7 @@ BEGIN
         names := ARRAY[''];
     END IF;
     FOREACH name IN ARRAY names LOOP
+        name := CASE WHEN ltrim(name, E'0- \t\r\n') = '' THEN '' ELSE name END;  -- a blank stands for every tenant
         IF name NOT IN ('', '~any') THEN
             locked := CAST(coalesce(nullif(current_setting('redrive.locked', true), ''), '{}') AS text[]);
             IF name <> ALL (locked) THEN

@@ -32,9 +32,7 @@ DiscardDropped = Annotated[
 ]
 AllowIncomplete = Annotated[
     bool,
-    typer.Option(
-        "--allow-incomplete", help="Restore without rows that triggers deleted, and without references to missing rows"
-    ),
+    typer.Option("--allow-incomplete", help="Restore even if a parent is missing, or triggers deleted other rows"),
 ]
 Triggers = Annotated[
     str | None,
