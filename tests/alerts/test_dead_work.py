@@ -8,6 +8,7 @@ from dataclasses import replace
 from functools import partialmethod
 
 import pytest
+import sqlalchemy
 from tests.alerts.rig import survey_after
 from tests.support.cli_rig import ok, run
 from tests.support.duties import run_duties
@@ -22,6 +23,7 @@ from redrive.insight.health import dead_work
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.duties import DutyKind
+from redrive.logs import JSON_FIELDS
 from redrive.recovery.preview import Selection
 from redrive.testing import Clock
 from redrive.worker import engine
@@ -102,6 +104,37 @@ def test_one_dead_letter_alerts_until_it_is_acknowledged_and_again_if_its_replay
     shop.run()
     assert shop.news() == [DIED]
     assert shop.app.operations.verify().problems == ()
+
+
+@pytest.mark.promise("error-codes")
+def test_expected_database_error_does_not_hide_one_with_another_code(shop, url, caplog):
+    engine = sqlalchemy.create_engine(
+        url.replace("postgresql:", "postgresql+psycopg:").replace("ledger.db", "shop.db"), poolclass=sqlalchemy.NullPool
+    )
+    with engine.begin() as connection:
+        connection.exec_driver_sql("CREATE TABLE orders (number int NOT NULL UNIQUE)")
+
+    @shop.app.handler("order", max_attempts=1)
+    def order(context, number):
+        with engine.begin() as connection:
+            connection.execute(sqlalchemy.text("INSERT INTO orders VALUES (:number), (:number)"), {"number": number})
+
+    def news_after(number):
+        shop.app.enqueue("order", number)
+        shop.run()
+        return shop.news()
+
+    assert news_after(1) == [DIED]
+    shop.app.dead_letters.acknowledge(Selection(), reason="duplicates", expected=True)
+    assert [news_after(2), news_after(None)] == [[SETTLED], [DIED]]
+
+    def count(error):
+        return len(ok("--ledger", url, "dead", "list", "--error", error, "--output", "jsonl").lines)
+
+    name, code = "sqlalchemy.exc.IntegrityError", "SQLITE_CONSTRAINT_NOTNULL" if "sqlite" in url else "23502"
+    assert [count(error) for error in (name, f"{name}.{code}", "sqlalchemy.exc", name[:-5])] == [3, 1, 0, 0]
+    failures = [record for record in caplog.records if record.name == "redrive.jobs.failures"]
+    assert {getattr(record, JSON_FIELDS)["error_class"] for record in failures} == {name}
 
 
 @pytest.mark.critical

@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import functools
 import json
+import pickle
 from typing import Any
 
+import asyncpg
+import psycopg
 import pytest
 import sqlalchemy
+from sqlalchemy.pool import NullPool
 from tests.worker.exceptions import load, raised
 
 from redrive import Policy
-from redrive.worker.error_details import MAX_MESSAGE, location_of, message_of, package_of
+from redrive.worker.error_details import MAX_MESSAGE, location_of, message_of, package_of, with_code
 
 
 @pytest.mark.parametrize("root", ["/srv/releases/17", "/opt/venv/lib/python3.12/site-packages"])
@@ -50,3 +56,41 @@ def test_a_broken_str_method_gives_no_message() -> None:
             raise RuntimeError
 
     assert message_of(Broken()) is None
+
+
+def failure_of(connect: Any, statement: str) -> Exception:
+    with contextlib.closing(connect()) as connection:
+        return raised(lambda execute: execute(statement), getattr(connection, "exec_driver_sql", connection.execute))
+
+
+@pytest.mark.promise("error-codes")
+def test_database_code_is_added_unless_the_class_has_only_one(database: str) -> None:
+    async def query(statement: str) -> None:
+        connection = await asyncpg.connect(database)
+        try:
+            await connection.execute(statement)
+        finally:
+            await connection.close()
+
+    engine = sqlalchemy.create_engine(database.replace("postgresql:", "postgresql+psycopg:"), poolclass=NullPool)
+    driver = functools.partial(psycopg.connect, database)
+    known, custom = "SELECT 1 / 0", "DO $$ BEGIN RAISE SQLSTATE 'ZZ001'; END $$"
+    wrapped = failure_of(engine.connect, known)
+    errors = [
+        (wrapped, "Error.22012"),
+        (pickle.loads(pickle.dumps(wrapped)), "Error.22012"),
+        (ExceptionGroup("tasks", [wrapped]), "Error.22012"),
+        (failure_of(driver, known), "Error"),
+        (failure_of(driver, custom), "Error.ZZ001"),
+        (raised(asyncio.run, query(known)), "Error"),
+        (raised(asyncio.run, query(custom)), "Error.ZZ001"),
+    ]
+    assert [with_code("Error", error) for error, _ in errors] == [name for _, name in errors]
+
+
+@pytest.mark.promise("error-codes")
+@pytest.mark.parametrize(
+    "fields", [{"code": "90210"}, {"orig": "12345"}, {"pgcode": "ann@example.com"}, {"orig": property(lambda _: 1 / 0)}]
+)
+def test_other_values_are_not_stored_as_a_code(fields: dict[str, object]) -> None:
+    assert with_code("Error", type("Error", (Exception,), fields)("23505")) == "Error"

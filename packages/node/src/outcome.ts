@@ -39,6 +39,11 @@ interface ErrorReport {
   stack?: string
 }
 
+/** The fields of a driver's error, of Prisma's, and of Sequelize's, which wraps the `original`. */
+interface DatabaseError extends Record<'code' | 'errorCode' | 'severity' | 'clientVersion' | 'original', unknown> {
+  meta?: { code?: unknown; driverAdapterError?: { cause?: { originalCode?: unknown } } }
+}
+
 export interface Reply {
   status: number
   body?: { outcome: 'error' | 'permanent'; error: ErrorReport } | { outcome: 'delay'; seconds: number }
@@ -114,12 +119,22 @@ function messageOf(thrown: unknown): string {
 
 /** Return the name by which redrive groups an error. A driver's stack may have none of the application's frames. */
 function errorName(thrown: unknown): string {
-  const { name, code, severity } = Object(thrown) as Record<string, unknown>
+  const { name } = Object(thrown) as Record<string, unknown>
   const ownName = typeof name === 'string' && name ? name : 'Error'
   // A subclass inherits the name 'Error', and pg names its errors 'error'.
   const className = thrown instanceof Error && /^error$/i.test(ownName) ? thrown.constructor.name || ownName : ownName
-  const hasSqlState = typeof severity === 'string' && typeof code === 'string' && /^[0-9A-Z]{5}$/.test(code)
-  return hasSqlState ? `${className}.${code}` : className
+  const code = [thrown, ...causesOf(thrown)].map(databaseCode).find(Boolean)
+  return code ? `${className}.${code}` : className
+}
+
+/** Return an error's SQLSTATE or Prisma code. The `code` of any other error could be a customer's value. */
+function databaseCode(error: unknown): string | undefined {
+  const { original } = Object(error) as DatabaseError
+  const { code, errorCode, severity, clientVersion, meta } = Object(original ?? error) as DatabaseError
+  // These two Prisma codes stand for any error of a raw query, and any that Prisma does not know.
+  const sqlState = (code === 'P2010' || code === 'P2039') && (meta?.driverAdapterError?.cause?.originalCode ?? meta?.code)
+  const candidates = clientVersion ? [sqlState, code, errorCode] : severity ? [code] : []
+  return candidates.find((text): text is string => typeof text === 'string' && /^[0-9A-Z]{5}$/.test(text))
 }
 
 function truncate(text: string, bytes: number): string {

@@ -25,7 +25,7 @@ TEXT_PARAM: Final = "q"
 ID_PAGES: Final = {"dlv": "deliveries", "rdr": "redrives", "dst": "destinations", "bch": "batches"}
 """The page for each kind of ID. An event has no page of its own, so its deliveries are listed."""
 _WORD_PATTERNS: Final = {
-    "error": re.compile(r"(\w+\.)*[A-Z]\w*(Error|Exception)"),
+    "error": re.compile(r"(\w+\.)*[A-Z]\w*(Error|Exception)(\.[0-9A-Z_]+)?"),
     "location": re.compile(r"\S+\.(py|java|cs|js|ts)(:\d+)?"),
     "event_id": re.compile(r"evt_\S+"),  # an ID of the publisher's, such as Stripe's
 }

@@ -1,13 +1,15 @@
-"""The location and message that the ledger stores for a handler's exception."""
+"""The location, database error code and message that the ledger stores for a handler's exception."""
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import inspect
 import itertools
 import os
+import re
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import PurePath
 from types import CodeType
 from typing import Any, Final
@@ -24,6 +26,8 @@ POOL_TIMEOUT_ADVICE: Final = (
     "app.bind(engine), which fits the default slots to the pool"
 )
 _MAX_CAUSES: Final = 20
+_CODE: Final = re.compile(r"[0-9A-Z]{5}|SQLITE_[A-Z_]+")
+_CODE_FIELDS: Final = ("sqlstate", "pgcode", "sqlite_errorname")
 
 
 class InvalidArguments(Permanent):
@@ -80,15 +84,36 @@ def application_path(filename: str, parent: str, package: str) -> str | None:
 def is_pool_timeout(exc: BaseException) -> bool:
     """Return whether an exception is, contains or was raised from the timeout of a SQLAlchemy pool."""
     timeout_type = getattr(sys.modules.get("sqlalchemy.exc"), "TimeoutError", ())
+    return any(isinstance(error, timeout_type) for error in _with_causes(exc))
+
+
+def _with_causes(exc: BaseException) -> Iterator[BaseException]:
+    """Yield an exception, its members and its causes, nearest first."""
     errors = [exc]
     for error in itertools.islice(errors, _MAX_CAUSES):  # causes can form a cycle
-        if isinstance(error, timeout_type):
-            return True
+        yield error
         if isinstance(error, BaseExceptionGroup):
             errors += error.exceptions
         if error.__cause__ is not None:
             errors.append(error.__cause__)
-    return False
+
+
+def with_code(class_name: str, exc: BaseException) -> str:
+    """Add the code of the database error behind an exception, unless the driver has a class for that one code."""
+    with contextlib.suppress(Exception):  # a broken attribute must not change the attempt's outcome
+        if isinstance(getattr(type(exc), "sqlstate", None), str) or type(exc).__module__ == "psycopg2.errors":
+            return class_name
+        for error, field in itertools.product(_with_causes(exc), _CODE_FIELDS):
+            code = getattr(getattr(error, "orig", error), field, None)  # unlike a cause, orig survives pickling
+            if isinstance(code, str) and _CODE.fullmatch(code):
+                return f"{class_name}.{code}"
+    return class_name
+
+
+def without_code(error: str) -> str:
+    """Turn a stored error such as ``sqlalchemy.exc.DataError.22012`` into its exception class."""
+    class_name, _, code = error.rpartition(".")
+    return class_name if class_name and _CODE.fullmatch(code) else error
 
 
 def message_of(exc: BaseException) -> str | None:

@@ -24,6 +24,7 @@ from redrive.domain.outcome import FAILURE_TEXT, UNCHARGED, Category, Flag, Outc
 from redrive.domain.services import is_wrong_success
 from redrive.domain.text import escape_controls
 from redrive.ledger.times import format_span
+from redrive.worker.error_details import without_code
 
 _UNDECIDED: Final = {
     CompletionStatus.LATER: "not recorded yet",
@@ -79,7 +80,7 @@ def _log_line(lease: Lease | ReapedAttempt, outcome: Outcome, receipt: FailureRe
     max_attempts = lease.attempt if outcome.flags & Flag.FINAL else lease.max_attempts
     # "error" belongs to the exception's own record, so that a filter on it counts each failure once.
     fields = {
-        "error_class": outcome.error,
+        "error_class": outcome.error if is_http_job(lease.handler) else outcome.error and without_code(outcome.error),
         "category": outcome.category.value,
         "max_attempts": max_attempts,
         "next_step": _next_step_code(receipt),

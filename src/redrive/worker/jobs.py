@@ -54,6 +54,7 @@ from redrive.worker.error_details import (
     is_pool_timeout,
     message_of,
     package_of,
+    with_code,
 )
 from redrive.worker.outcomes import (
     HANDLER_FAILED,
@@ -466,7 +467,7 @@ class JobHandler:
 
     def _with_details(self, outcome: Outcome, exc: BaseException) -> Outcome:
         """Add the exception's class and, for a failure, its location, stack and optional message."""
-        error = None if type(exc) in SIGNALS else error_name(exc)
+        error = None if type(exc) in SIGNALS else with_code(error_name(exc), exc)
         if outcome.kind in SUCCESS:
             return outcome if error is None else replace(outcome, error=error)
         has_message = exc.reason if isinstance(exc, Permanent) else not isinstance(exc, Retry)

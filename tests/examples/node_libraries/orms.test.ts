@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { after, describe, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type Adapter, DelayedError, type Job, once } from '@redrive/node'
+import { type Adapter, createHandler, DelayedError, type Job, once } from '@redrive/node'
 import { fromDrizzle, fromKysely, fromPrisma, fromTypeOrm } from '@redrive/node'
 import { sql as drizzleSql } from 'drizzle-orm'
 import { drizzle as drizzlePg } from 'drizzle-orm/node-postgres'
@@ -11,6 +11,7 @@ import { drizzle as drizzlePostgres } from 'drizzle-orm/postgres-js'
 import { CamelCasePlugin, Kysely, ParseJSONResultsPlugin, PostgresDialect, sql as kyselySql } from 'kysely'
 import pg from 'pg'
 import postgres from 'postgres'
+import { Webhook } from 'standardwebhooks'
 import { DataSource, EntitySchema } from 'typeorm'
 import { jobs, knex, prisma, url } from './app.js'
 import { fromKnex } from './with-knex.js'
@@ -32,6 +33,16 @@ const newKey = () => ({ tenant: 'acme', key: randomUUID() })
 const count = async (id: number) => (await admin.query('SELECT FROM orders WHERE id = $1', [id])).rowCount
 const untilNotDelayed = (attempt: () => Promise<void>): Promise<void> =>
   attempt().catch((error) => (error instanceof DelayedError ? untilNotDelayed(attempt) : Promise.reject(error)))
+
+/** Return the name under which the handler reports a job's error. */
+async function reportedName(job: () => PromiseLike<unknown>) {
+  const [secret, body, at] = [`whsec_${'a'.repeat(32)}`, JSON.stringify({ type: 'job', tenant: 'acme', data: null }), new Date()]
+  const signature = new Webhook(secret).sign('id', at, body)
+  const headers = { 'webhook-id': 'id', 'webhook-timestamp': String(Math.floor(+at / 1000)), 'webhook-signature': signature }
+  const handler = createHandler({ secret, jobs: { job: async () => void (await job()) }, onError() {} })
+  const response = await handler.fetch(new Request('http://127.0.0.1/', { method: 'POST', headers, body }))
+  return JSON.parse(await response.text()).error.name as string
+}
 
 /** `pool` gives the other functions the type of the library's transactions, so this also tests the inference. */
 function testLibrary<Tx extends object>(
@@ -90,6 +101,12 @@ function testLibrary<Tx extends object>(
       await assert.rejects(once(pool(), (_, tx) => jobs.publish(adapt(tx), 'bad type', null, newKey()).catch(() => {}))(job))
       await once(pool(), (_, tx) => insert(tx, job.data))(job)
       assert.equal(await count(job.data), 1)
+    })
+
+    test('SQL errors are reported with their codes', async () => {
+      for (const [text, code] of [['SELECT missing', '42703'], ['SELECT 1 / 0', '22012']] as const) {
+        assert.match(await reportedName(() => pool().query(text, [])), new RegExp(`^\\w+\\.${code}$`))
+      }
     })
 
     test('a lost connection fails the attempt, and the retry runs', async () => {
@@ -183,6 +200,17 @@ describe('ORMs', { timeout: 300_000 }, () => {
     const { receipt } = await import('./with-prisma.js')
     await receipt({ ...newJob(), data: { order: 1001 } })
     assert.deepEqual(await prisma.order.findUnique({ where: { id: 1001 } }), { id: 1001, receipt: 'sent' })
+  })
+
+  test("the errors of Prisma's models are reported with their codes", async () => {
+    await admin.query('CREATE UNIQUE INDEX ON orders (id) WHERE id = -1; INSERT INTO orders VALUES (-1)')
+    await admin.query('ALTER TABLE orders ADD CHECK (id <> -2)')
+    const names = await Promise.all([
+      reportedName(() => prisma.order.create({ data: { id: -1 } })),
+      reportedName(() => prisma.order.delete({ where: { id: -3 } })),
+      reportedName(() => prisma.order.create({ data: { id: -2 } })),
+    ])
+    assert.deepEqual(names, ['P2002', 'P2025', '23514'].map((code) => `PrismaClientKnownRequestError.${code}`))
   })
 
   test("a job outlasts Prisma's transaction timeout", async () => {

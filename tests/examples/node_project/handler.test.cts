@@ -119,6 +119,18 @@ describe('handler', () => {
     assert.equal((await fail(new MailError())).error.name, 'MailError')
   })
 
+  test("only a database error's code is added to a name", async () => {
+    const driverError = Object.assign(new Error('no column'), { severity: 'ERROR', code: '42703' })
+    const names = {
+      'SequelizeDatabaseError.42703': { name: 'SequelizeDatabaseError', original: driverError },
+      'PermanentError.42703': new PermanentError('gave up', { cause: new Error('query', { cause: driverError }) }),
+      'PrismaClientInitializationError.P1001': { name: 'PrismaClientInitializationError', clientVersion: '6', errorCode: 'P1001' },
+      UnknownPostcode: { name: 'UnknownPostcode', code: '90210' },
+      Refusal: { name: 'Refusal', severity: 'high', code: 'for ann@example.com' },
+    }
+    for (const [name, thrown] of Object.entries(names)) assert.equal((await fail(thrown)).error.name, name)
+  })
+
   test('any thrown value is reported', async () => {
     for (const thrown of [undefined, null, 'text', 1n, Symbol('x'), Object.create(null), { name: 1, message: 2, stack: 3 }]) {
       const { outcome, error } = await fail(thrown)

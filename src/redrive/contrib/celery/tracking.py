@@ -29,7 +29,7 @@ from redrive.contrib.celery.requests import (
     watch_pool,
 )
 from redrive.domain.message import ID_HEADER
-from redrive.worker.error_details import message_of, package_of
+from redrive.worker.error_details import message_of, package_of, with_code
 
 _log = logging.getLogger("redrive.celery")
 
@@ -100,7 +100,7 @@ class RequestObserver:
             function = None if task is None else inspect.unwrap(task.run)
             failure = TaskFailure(
                 **parts,
-                error=f"{error.__module__}.{error.__qualname__}".removeprefix("builtins."),
+                error=with_code(f"{error.__module__}.{error.__qualname__}".removeprefix("builtins."), exc),
                 message=text,
                 traceback=traceback,
                 code=getattr(function, "__code__", None),

@@ -216,7 +216,7 @@ def error_clauses(owner: Any, filters: DeadLetterFilter | DeliveryFilter) -> lis
         clauses.append(response_lost if filters.response_lost else ~response_lost)
     last_attempt_clauses: list[Clause] = []
     if filters.error is not None:
-        last_attempt_clauses.append(sa.func.coalesce(ERROR, ABSENT) == filters.error)
+        last_attempt_clauses.append(_class_clause(filters.error))
     if filters.location == ABSENT:
         last_attempt_clauses.append(attempt.c.location.is_(None))
     elif filters.location is not None:
@@ -225,6 +225,12 @@ def error_clauses(owner: Any, filters: DeadLetterFilter | DeliveryFilter) -> lis
         unattempted = sa.true() if {filters.error, filters.location} <= {None, ABSENT} else sa.false()
         clauses.append(sa.func.coalesce(last_attempt_value(sa.and_(*last_attempt_clauses), owner), unattempted))
     return clauses
+
+
+def _class_clause(text: str) -> Clause:
+    """Match ``CLASS.CODE``, or ``CLASS`` with or without a database error's code."""
+    error = sa.func.coalesce(ERROR, ABSENT)
+    return sa.or_(error == text, sa.func.rtrim(error, string.digits + string.ascii_uppercase + "_") == text + ".")
 
 
 def _location_clause(text: str) -> Clause:

@@ -26,6 +26,7 @@ from redrive.ledger.records import AttemptView, DeliveryView
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 from redrive.operations.results import read_result
+from redrive.worker.error_details import without_code
 
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 _STATUS: Final = {
@@ -186,7 +187,7 @@ def _attempt_error(attempt: AttemptView) -> TaskError:
     if attempt.error is None:
         error_class = TimeoutError if attempt.category == Category.HANDLER_TIMEOUT else JobFailed
         return _task_error(_class_path(error_class), attempt.message or attempt.category, _frames(attempt))
-    path = attempt.error if "." in attempt.error else f"builtins.{attempt.error}"
+    path = without_code(attempt.error) if "." in attempt.error else f"builtins.{attempt.error}"
     return _task_error(path, attempt.message, _frames(attempt))
 
 
