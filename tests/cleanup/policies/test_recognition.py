@@ -188,3 +188,21 @@ def test_draft_needs_a_decision_if_only_some_rows_inherit_or_its_rows_are_holds(
     tables = ("event", "alert", "country", "dispute")
     complete = [table for table in tables if "holds" in parse_options(suggest_policy(swept, table, orgs=orgs))]
     assert complete == ["event", "country"]
+
+
+@pytest.mark.promise("advice-keeps-holds")
+@pytest.mark.full_except("sqlite")
+def test_check_names_a_tenants_hold_that_a_policy_misses_and_refuses_to_sweep_open_holds(swept: Swept) -> None:
+    make_events(swept, "org_id INTEGER NOT NULL")
+    swept.do(f"CREATE TABLE dispute (id INTEGER PRIMARY KEY, at {swept.time}, org INTEGER, closed {swept.time})")
+    source = {"table": "dispute", "tenant": "org", "released": "closed"}
+
+    def stops(**options: Any) -> list[bool]:
+        with swept.app(orgs=ORGS | {"holds": source}, checked=NOTES | options) as app:
+            return [finding.stops for finding in app.sweeps.check("checked") if "holds" in finding.what]
+
+    assert stops(table="event", tenant="org_id") == [False]
+    assert stops(table="event", tenant="org_id", holds=source) == []
+    assert True in stops(table="dispute", tenant=False)
+    for options in ({"where": "closed IS NOT NULL"}, {"age": "closed"}):
+        assert True not in stops(table="dispute", tenant=False, **options)

@@ -13,7 +13,7 @@ from redrive.cleanup.catalog.links import nullable_columns
 from redrive.cleanup.catalog.proposals import ReferenceProposals, tenant_tables
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.schema import applicable_holds
-from redrive.cleanup.checks.hold_check import Problem
+from redrive.cleanup.checks.hold_check import Problem, consequence
 from redrive.cleanup.database.columns import split_name
 from redrive.cleanup.database.times import has_passed
 from redrive.cleanup.legal_holds.holds import has_hold_flag
@@ -72,6 +72,18 @@ def unreached_holds(catalog: SchemaCatalog, graph: Graph, policies: Sequence[Ret
             holders: list[Node | Owner] = [root, *(sure_owners if covers_tenant else root.owners)]
             if all(key != identity(rows.table, other.holds) for rows in holders for other in rows.protections):
                 yield table, source.holds
+
+
+def ignored_holds(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
+    """Name the declared holds that miss a policy's rows, and refuse a policy that would delete open holds."""
+    policy = rows.policy
+    policies = (policy, *policy.peers)
+    for table, holds in dict.fromkeys(unreached_holds(catalog, rows.graph, policies)):
+        yield consequence(f"{policy.name} can delete rows despite the holds on {table} ({holds})")
+    for holds in dict.fromkeys(holds for _, holds in declared_sources(policies) if isinstance(holds, Holds)):
+        if catalog.overlap(holds.table, policy.table) and policy.where is None and policy.age != holds.released:
+            message = f"the rows of {holds.table} are legal holds, and {policy.name} does not spare the open ones"
+            yield True, message, "select only released holds with where"
 
 
 def undeclared_holds(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
