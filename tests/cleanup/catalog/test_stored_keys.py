@@ -40,6 +40,15 @@ def test_hold_with_a_blank_object_protects_its_whole_tenant(swept: Swept, kind: 
 
 
 @pytest.mark.promise("holds-match-broadly")
+def test_hold_on_part_of_a_key_matches_any_spelling_of_that_part(swept: Swept) -> None:
+    rows = [(number, 5, "acme", OLD) for number in (1, 2, 3)]
+    table(swept, "note", f"id INTEGER, version INTEGER, {ROW}, PRIMARY KEY (id, version)", *rows)
+    table(swept, "hold", "note TEXT, version INTEGER", ("001", None), ("02", 0))
+    swept.sweep(notes={**NOTES, "key": ["id", "version"], "holds": {"table": "hold", "object": ["note", "version"]}})
+    assert swept.notes() == [1, 2]
+
+
+@pytest.mark.promise("holds-match-broadly")
 @pytest.mark.full_except("postgres")
 def test_blank_tenant_or_type_of_a_hold_matches_any(swept: Swept) -> None:
     rows = [(number, 7 if number < 8 else 8, OLD) for number in range(1, 10)]

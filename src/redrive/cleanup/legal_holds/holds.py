@@ -44,8 +44,8 @@ def held(
         for non_null_pairs in combinations(pairs, size):
             others = (active_holds.c[column] for column, name in pairs if (column, name) not in non_null_pairs)
             partial_match = and_(tenant_matches, *map(is_blank, others))
-            keys = [normalized_id_sql(rows.c[name]) for _, name in non_null_pairs]
-            objects = [normalized_id_sql(active_holds.c[hold_column]) for hold_column, _ in non_null_pairs]
+            keys = [func.ltrim(normalized_id_sql(rows.c[name]), _PADDING) for _, name in non_null_pairs]
+            objects = [func.ltrim(normalized_id_sql(active_holds.c[name]), _PADDING) for name, _ in non_null_pairs]
             is_listed = _match_without_index(keys, objects, active_holds, partial_match) if keys else None
             tests.append(any_row(active_holds, partial_match) if is_listed is None else is_listed)
     return tests
