@@ -13,8 +13,9 @@ from starlette.routing import Mount
 from starlette.testclient import TestClient
 from tests.alerts.rig import SECRET_PATH, blocker, received, stop_sequence, survey_after
 from tests.support.cli_rig import ok, receiver
-from tests.support.console_forms import form, link, press
+from tests.support.console_forms import form, link, press, visible
 from tests.support.fleet_support import execute
+from tests.support.waiting import DEADLINE_S
 
 from redrive import DestinationSettings, JobSpec, Permanent, Policy, Redrive
 from redrive.alerts import duty, store
@@ -22,6 +23,7 @@ from redrive.alerts.details import console_url
 from redrive.alerts.notices import opened_notice, resolved_notice
 from redrive.console import Console
 from redrive.domain.actor import Role
+from redrive.domain.gates import Gate, GateKind
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.recovery import steps
 from redrive.recovery.plans import Pacing
@@ -65,6 +67,22 @@ def kill_job(app, tenant="acme", key=0):
     return delivery_id
 
 
+def console(app, role=Role.OPERATOR, prefix="", **limits):
+    site = Starlette(routes=[Mount(prefix, Console(app, read_config=False))])
+    browser = TestClient(site, base_url=ORIGIN, headers={"origin": ORIGIN})
+    token, _ = app.tokens.create(f"user-{len(app.tokens.list())}", role, **limits)
+    browser.post(f"{prefix}/sign-in", data={"token": token})
+    return browser
+
+
+def incidents_on(page):
+    return re.findall(r'data-incident="(\w+)"', page)
+
+
+def path_of(url):
+    return re.sub(r"[?&]incident=\w*$", "", url.removeprefix(ORIGIN))
+
+
 def open_signed_out(app, url, prefix=""):
     """Follow a link to a console at ``prefix``, mistype the token, sign in, and return the browser and the page."""
     site = Starlette(routes=[Mount(prefix, Console(app, read_config=False))])
@@ -86,8 +104,10 @@ def test_link_survives_signing_in_and_recovers_only_the_reported_dead_letters(ap
     [notice] = notices
     other = kill_job(app, "globex")
     browser, page = open_signed_out(app, notice["url"], prefix)
-    assert (reported in page, other in page, 'value="acknowledge"' in page) == (True, False, True)
-    press(browser, browser.get(link(page, "Recover")).text, "Recover", reason="fixed")
+    assert "Acknowledge 1" in visible(browser.get(link(page, "Acknowledge")).text)
+    viewed = console(app, Role.VIEWER, prefix).get(notice["url"]).text
+    assert (reported in viewed, other in viewed) == (True, False)
+    press(browser, page, "Recover", reason="fixed")
     assert [replay.selected for replay in app.plans.list()] == [1]
 
 
@@ -117,7 +137,7 @@ def halt_statuses(notices):
 def test_replay_that_halts_itself_is_announced_once_and_resolves_when_its_failures_are_settled(app, clock, notices):
     plan = halt_a_replay(app, clock, "job")
     _, notice = notices
-    assert (notice["code"], notice["url"]) == ("replay_halted", f"{ORIGIN}/redrives/{plan.id}")
+    assert (notice["code"], path_of(notice["url"])) == ("replay_halted", f"/recover?redrive={plan.id}&resume=0")
     assert plan.id in open_signed_out(app, notice["url"])[1]
 
     app.releases.end(plan.id, reason="still broken")
@@ -183,33 +203,51 @@ def test_every_kind_of_incident_links_to_a_page_of_the_console(app):
     stop_sequence(app)
     dead = kill_job(app)
     destination = app.destinations.add("crm", DestinationSettings("https://crm.example/hook")).destination_id
+    plan = app.plans.create(Selection(deliveries=(kill_job(app, key=1),)), reason="fixed")
+
+    def incident(command, *arguments):
+        return replace(blocker(*arguments), command=command)
+
     incidents = {
         "/workers": blocker("", "no_worker", "all"),
         "/handlers/job": blocker("job", "hanging"),
-        "/failures?handler=job&tenant=acme": blocker("job", "failing", tenant="acme"),
         "/failures?tenant=acme": blocker("acme", "not_starting", "tenant", "acme"),
-        "/failures": blocker("", "dead_letters", "all"),
-        f"/destinations/{destination}": blocker(destination, "breaker_open", "destination"),
-        f"/deliveries/{dead}": replace(blocker("order", "sequence_stopped", "sequence"), delivery=dead),
-        "/redrives": blocker("order", "sequence_stopped", "sequence"),
-        "/deliveries?state=held&handler=job": blocker("job", "held", "destination"),
-        "/schedules": blocker("job", "schedule_stuck", "handler"),
+        "/failures": incident("redrive failures", "webhook", "failing"),
+        f"/destinations/{destination}": incident(
+            "redrive resume --destination crm", destination, "disabled", "destination"
+        ),
+        f"/deliveries/{dead}": incident(f"redrive cancel {dead} --reason withdrawn", "order", "sequence_stopped"),
+        f"/recover?delivery={dead}&include=safe&resume=0": incident(f"redrive recover {dead} --reason fixed", "order"),
+        f"/redrives/{plan.id}": incident(f"redrive replay start {plan.id}", "order", "sequence_stopped", "sequence"),
+        "/deliveries?handler=job&state=held": incident("redrive delivery list --held --handler job", "job", "held"),
+        "/pauses?scope=tenant&name=acme": incident(
+            "redrive resume --tenant acme --reason over", "acme", "paused", "tenant"
+        ),
+        "/limits?tenant=acme&rate=2%2Fs": incident(
+            "redrive limit set --tenant acme --rate 2/s", "acme", "rate", "tenant"
+        ),
+        "/schedules": incident("redrive schedule run recover --at 2027-01-01T00:00Z", "recover", "schedule_stuck"),
         "/schedules?tenant=acme": blocker("report", "schedule_stuck", "schedule", "acme"),
         "/sweeps": blocker("logs", "rows_remain", "policy"),
+        f"/resends/new?destination={destination}&event=a.b&since=1h&backfill=1": incident(
+            f"python manage.py redrive --settings=shop --config recover resend --backfill --destination {destination} "
+            "--event-type a.b --since 1h",
+            destination,
+        ),
     }
     pages = {path: opened_notice("alr_1", [incident], "test", 0) for path, incident in incidents.items()}
     pages["/pauses"] = resolved_notice(pages["/handlers/job"], 0, [], is_confirmed=True)
     pages["/"] = resolved_notice(pages["/workers"], 0, [], is_confirmed=True)
     browser, _ = open_signed_out(app, f"{ORIGIN}/help")
     for path, notice in pages.items():
-        assert console_url(notice, ORIGIN) == ORIGIN + path
+        assert path_of(console_url(notice, ORIGIN)) == path
         assert browser.get(ORIGIN + path).status_code == 200, path
         assert console_url(notice, None) is console_url(notice, "/redrive") is None
 
 
 def test_incomplete_sweep_links_to_its_own_page():
     incident = replace(blocker("logs", "rows_remain", "policy"), command="redrive show swp_1")
-    assert console_url(opened_notice("alr_1", [incident], "test", 0), ORIGIN) == f"{ORIGIN}/sweeps/swp_1"
+    assert path_of(console_url(opened_notice("alr_1", [incident], "test", 0), ORIGIN)) == "/sweeps/swp_1"
 
 
 def test_command_for_several_destinations_selects_only_the_one_in_the_summary():
@@ -276,11 +314,120 @@ def test_surge_of_exceptions_has_a_message_and_a_command_that_recovers_it(app, c
         app.run(burst=True)
     survey_after(app, clock, 60, 40, 40)
     surge = notices[-1]
-    assert (surge["code"], surge["message"], surge["url"]) == ("surge", "division by zero", f"{ORIGIN}/handlers/divide")
+    assert (surge["code"], surge["message"]) == ("surge", "division by zero")
     monkeypatch.setattr(Redrive, "__init__", partialmethod(Redrive.__init__, clock=clock))  # for the CLI
     _, verb, *options = shlex.split(surge["command"])
     ok("--ledger", app.url, verb, "plan", *options, "--reason", "fixed")  # a replay would wait for a worker
-    assert [replay.selected for replay in app.plans.list()] == [20]
+    (planned,) = app.plans.list()
+    app.releases.end(planned.id, reason="the console does the same")
+
+    browser = console(app, Role.ADMIN)
+    assert incidents_on(browser.get("/").text)[0] == surge["blockers"][0]["id"]
+    page = browser.get(surge["url"]).text
+    assert 'name="seen-plan"' not in page  # the command has --allow-in-doubt
+    press(browser, browser.get(link(page, "Include the 20")).text, "Replay 20", reason="fixed")
+    started, _ = app.plans.list()
+    assert (started.selected, started.halt_percent) == (20, planned.halt_percent)
+    assert f"--halt-at {started.halt_percent}" in surge["command"]
+
+
+@pytest.mark.promise("console-alerts")
+@pytest.mark.parametrize("is_large", [False, True])
+@pytest.mark.parametrize(
+    ("option", "error", "policy"),
+    [
+        ("--allow-in-doubt", KeyError, Policy(max_attempts=1)),
+        ("--include-retryable", KeyError, Policy(max_attempts=2, base="1ms", cap="1ms")),
+        ("--include-retryable", Permanent, Policy()),
+    ],
+)
+@sqlite_only
+def test_link_recovers_what_the_command_previews(app, clock, notices, monkeypatch, option, error, policy, is_large):
+    @app.handler("charge", policy=policy)
+    def charge(context, payload):
+        raise error
+
+    def fail(count, tenant):
+        for _ in range(count):
+            app.enqueue("charge", tenant=tenant)
+        for _ in range(2):
+            clock.advance(1)
+            app.run(burst=True)
+
+    fail(1, TENANT)
+    app.dead_letters.acknowledge(Selection(), reason="known")
+    fail(3, TENANT)
+    survey_after(app, clock, 40, 40)
+    fail(1, "globex")
+    [notice] = notices
+    words = shlex.split(notice["command"])
+    assert {"--since", "--tenant", "--category", option} <= set(words)
+    monkeypatch.setattr(Redrive, "__init__", partialmethod(Redrive.__init__, clock=clock))  # for the CLI
+    monkeypatch.setattr("redrive.console.pages.recover._MAX_INLINE", 2 if is_large else 300)
+    monkeypatch.setattr("redrive.console.pages.recover._BRIEF_WAIT_S", DEADLINE_S)
+    preview = ok("--ledger", app.url, *words[1:], "--dry-run", "-o", "json").json["replay"]
+
+    browser = console(app)
+    page = browser.get(notice["url"]).text
+    assert incidents_on(page) == [notice["blockers"][0]["id"]]
+    assert link(browser.get("/").text, "Recover").count("since=") == 1
+    consent = re.search(r'<input type="checkbox" name="include_unknown"([^>]*)>', page)
+    assert (consent and ("required" in consent[1], "checked" in consent[1])) == (
+        (True, False) if option == "--allow-in-doubt" else None
+    )
+    press(browser, page, "Recover", reason="fixed")
+    assert [replay.selected for replay in app.plans.list()] == [preview["selected"]] == [3]
+
+
+@pytest.mark.promise("console-alerts")
+@pytest.mark.parametrize(("verb", "button"), [("recover", "Recover"), ("replay", "Replay 1")])
+@sqlite_only
+def test_link_neither_resumes_nor_includes_more_than_its_command(app, clock, verb, button):
+    app.handler("charge", policy=Policy(max_attempts=2, base="1ms", cap="1ms"))(
+        lambda context, is_rejected: Permanent() if is_rejected else KeyError()
+    )
+    app.enqueue_many([JobSpec("charge", is_rejected, int(is_rejected)) for is_rejected in (True, False)])
+    for _ in range(2):
+        clock.advance(1)
+        app.run(burst=True)
+    incident = replace(blocker("charge", "failing"), command=f"redrive {verb} --handler charge")
+    url, browser = console_url(opened_notice("alr_1", [incident], "test", 0), ORIGIN), console(app)
+    app.operations.pausing.pause(scope := Gate(GateKind.HANDLER, "charge"), reason="broken")
+    assert "Resume and recover" not in browser.get(url).text
+    app.operations.pausing.resume(scope, reason="fixed")
+    action, fields = form(browser.get(url).text, button)
+    fields.pop("include_unknown", None)
+    browser.post(action, data=fields | {"reason": "fixed"})
+    assert [replay.selected for replay in app.plans.list()] == [1]
+
+
+@pytest.mark.promise("console-alerts")
+def test_overview_starts_with_the_open_alerts_and_shows_none_to_restricted_users(app, clock, notices):
+    browser = console(app, Role.VIEWER)
+    assert "alert" not in visible(browser.get("/").text)
+    kill_job(app, "globex")
+    survey_after(app, clock, 40, 40)
+    app.enqueue("renamed", tenant="acme", allow_unknown=True, policy=Policy())
+    app.run(burst=True)
+    survey_after(app, clock, 120, 40, 40)
+    incidents = [notice["blockers"][0] for notice in reversed(notices)]
+    page = browser.get("/").text
+    assert (incidents_on(page), len(incidents)) == ([incident["id"] for incident in incidents], 2)
+    assert page.index("data-incident") < page.index("<h1")
+    assert all(incident["command"] in visible(page) for incident in incidents)
+    assert incidents[0]["command"] in visible(browser.get(notices[-1]["url"]).text)  # which the console cannot run
+    assert incidents_on(browser.get("/?tenant=globex").text) == [incidents[1]["id"]]
+    for limits in ({"tenants": ["acme"]}, {"event_types": ["order.*"]}):
+        restricted = console(app, Role.ADMIN, **limits)
+        for path in ("/", "/failures", "/deliveries"):
+            page = restricted.get(path, params={"incident": incidents[1]["id"]}).text
+            assert (incidents_on(page), "globex" in page) == ([], False)
+
+    app.dead_letters.acknowledge(Selection(), reason="known")
+    survey_after(app, clock, 40, 40)
+    assert incidents_on(browser.get("/").text) == [incidents[0]["id"]]
+    clock.advance("2d")  # as if the setting had been removed
+    assert incidents_on(console(app).get("/").text) == []
 
 
 def test_commands_take_the_settings_from_the_file_before_the_application(tmp_path, monkeypatch):
@@ -292,4 +439,4 @@ def test_commands_take_the_settings_from_the_file_before_the_application(tmp_pat
             ok("init")
             ok("check", "--test-alert")
         urls = [notice["url"] for notice in received(hooks)]
-    assert urls == [f"{ORIGIN}/app/failures", f"{ORIGIN}/file/failures", None]
+    assert [url and path_of(url) for url in urls] == ["/app/failures", "/file/failures", None]

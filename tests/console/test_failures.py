@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import threading
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,7 @@ from tests.support.wording import mentions
 
 from redrive import Policy
 from redrive.domain.actor import Role
+from redrive.domain.gates import Gate
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.insight.failures import snapshot
 from redrive.insight.failures.survey import ScanLimits
@@ -226,3 +228,41 @@ def test_overview_puts_failing_jobs_above_customers_endpoints(rig: ConsoleRig, k
     rig.desk.register("all", f'[["{handler}", 1], ["webhook", 1]]')
     page = visible(main_of(rig.browser().get("/").text))
     assert page.index(handler) < page.index("crm") < page.index("gone-hooks")
+
+
+@pytest.mark.promise("console-one-row")
+def test_cause_is_one_row_across_deploys(rig: ConsoleRig) -> None:
+    error = "sqlalchemy.exc.IntegrityError"
+    bug = replace(BUG, error=f"{error}.23505")
+    for deploy in range(5):
+        for tenant in ("acme", f"shop-{deploy}", f"store-{deploy}"):
+            work(rig, replace(bug, location=f"shop.py:{40 + deploy} in bill"), 2, tenant=tenant)
+    work(rig, replace(bug, location="shop.py:90 in refund"), 6)
+    browser = rig.browser()
+    for path in ("/", "/failures", f"/failures?error={error}", "/handlers/job"):
+        page = browser.get(path).text
+        assert (len(subjects(page)), re.findall(r"shop.py:\d+ in bill</a>", page)) == (2, ["shop.py:44 in bill</a>"])
+        assert "11 tenants" in visible(page)
+    assert "Recover 30 deliveries" in page_text(browser, link(page, "Recover"))
+
+
+@pytest.mark.promise("console-limits")
+def test_limits_lists_the_largest_backlogs_at_a_tenants_limit(rig: ConsoleRig) -> None:
+    rig.app.limits.set(Gate.for_tenant("*"), concurrency=2)
+    rig.app.limits.set(Gate.for_tenant("acme", handler="mail"), rate="1/h")
+    enqueue(rig, 2, tenant="within")
+    enqueue(rig, 50, tenant="paused")
+    rig.app.operations.pausing.pause(Gate.for_tenant("paused"), reason="moving")
+    for number in range(25):
+        enqueue(rig, 3 + number, tenant=f"shop-{number}")
+    enqueue(rig, 40, handler="mail")
+    browser = rig.browser()
+    page = browser.get(link(browser.get("/").text, "Limits")).text
+    rows = re.findall(r"state=due&amp;tenant=([\w-]+)[^>]*>(\d+)<", page)
+    assert rows == [("acme", "40")] * 2 + [(f"shop-{number}", str(3 + number)) for number in range(24, 6, -1)]
+    assert "20 of 27" in visible(page)
+    restricted = rig.browser("ada", Role.ADMIN, ["acme"])
+    assert ("/limits" in restricted.get("/").text, restricted.get("/limits").status_code) == (False, 403)
+
+    press(browser, browser.get("/limits?tenant=shop-24&concurrency=3").text, "Save limits", reason="busy")
+    assert [view.concurrency for view in rig.app.limits.list() if view.name == "shop-24"] == [3]

@@ -22,13 +22,17 @@ from tests.support.console_rig import BUSY, HOUR, INVALID, SECOND, UNAUTHORISED,
 from tests.support.source_rig import Source
 
 from redrive import Policy
+from redrive.alerts.duty import survey_for_alerts
+from redrive.alerts.store import record_survey
 from redrive.app import JobSpec
 from redrive.console.application import PAGES
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.results import EncodedResult
+from redrive.ledger.maintenance.election import set_turn_time
 from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.ledger.stats.duties import ALERT_SURVEY
 from redrive.recovery.preview import Selection
 from redrive.runtime.batch_watcher import settle_batches
 from redrive.webhooks.settings import SigningSecret
@@ -262,6 +266,28 @@ def test_sign_in_layout(chromium: Browser, address: str) -> None:
     with chromium.new_page() as page:
         page.goto(address)
         assert layout_problems(page, "sign-in", NO_DATA) == []
+
+
+@pytest.mark.full
+def test_alerts_layout(chromium: Browser, tmp_path: Path) -> None:
+    with console_rig(tmp_path / "ledger.db") as rig, serve_console(rig) as address:
+        seed(rig)
+        rig.app.limits.set(Gate.for_tenant("*"), concurrency=2)
+        for _ in range(3):
+            record_survey(rig.app.ledger, survey_for_alerts)
+            set_turn_time(rig.app.ledger, ALERT_SURVEY, rig.desk.now)
+            rig.desk.pass_time(40 * SECOND)
+        with signed_in_page(chromium, rig, address, "ada", Role.ADMIN, still=True) as page:
+            page.goto(address)
+            problems = layout_problems(page, "alerts", ".alerts > li")
+            page.get_by_text("more incident").click()
+            problems += layout_problems(page, "alerts-unfolded", ".alerts > li")
+            buttons = page.locator("#alerts .btn:first-of-type")
+            links = {button.inner_text(): button.get_attribute("href") for button in buttons.all()}
+            for label, url in {**links, "Limits": "/limits"}.items():
+                page.goto(f"{address}{url}")
+                problems += layout_problems(page, f"alert-{label.lower()}", NO_DATA)
+    assert (problems, set(links)) == ([], {"Recover", "Review"})
 
 
 @pytest.mark.full

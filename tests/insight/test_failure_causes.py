@@ -65,9 +65,9 @@ def test_moved_line_is_ready_to_recover_only_when_its_cause_has_ended(rig):
     assert recovered_locations() == {REJECTED.location}
     work(rig, moved, 5)
     assert recovered_locations() == set()
-    wait(rig, HOUR)
+    wait(rig, 3 * HOUR)
     work(rig, DELIVERED, 20)
-    assert recovered_locations() == {REJECTED.location, moved.location}
+    assert recovered_locations() == {moved.location}
 
 
 def test_location_without_its_line_selects_only_that_function(rig):

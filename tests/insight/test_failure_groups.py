@@ -63,7 +63,7 @@ def test_group_covers_waiting_and_dead_jobs_until_its_backlog_is_gone(rig: Conso
     started_at = rig.desk.now
     work(rig, BUG, 4)
     work(rig, FATAL, 2, tenant="zoe")
-    work(rig, replace(BUG, location="shop.py:41 in bill"), 1)
+    work(rig, replace(BUG, location="shop.py:41 in refund"), 1)
     enqueue(rig, 1, delay_us=DAY)
     group, other = groups(rig)
     assert (group.kind, group.name, group.error, group.message, group.state) == (

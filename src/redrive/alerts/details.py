@@ -5,23 +5,31 @@ Neither is stored with the alert, so erasure and retention apply to a message in
 
 from __future__ import annotations
 
+import json
 import shlex
 from collections.abc import Mapping
+from itertools import dropwhile
 from typing import Any, Final, NamedTuple
 from urllib.parse import quote, urlencode
 
 from redrive.alerts.notices import DIGEST, SURGE, AlertNotice, shorten
+from redrive.domain.hints import CONNECTION_OPTIONS, PROGRAM
 from redrive.domain.identity import from_text
+from redrive.domain.units import DAY
 from redrive.insight.health.records import BlockerCode
 from redrive.ledger.queries.criteria import PARAMETERS
 from redrive.ledger.statements import sql
+from redrive.ledger.stats.duties import ALERT_SURVEY
 from redrive.ledger.stats.failures import load_examples
 from redrive.ledger.tx import Tx
 
 _MAX_MESSAGE: Final = 200
 _FAILURES: Final = (BlockerCode.FAILING, BlockerCode.DEAD_LETTERS, BlockerCode.SEQUENCE_STOPPED, SURGE)
-_WORKER_FAULTS: Final = (BlockerCode.NO_WORKER, BlockerCode.UNSERVED)
-_FILTER_OPTIONS: Final = {f"--{parameter.name}": parameter.name for parameter in PARAMETERS}
+_OTHER_PARAMS: Final = {"--event-type": "event", "--halt-at": "halt", "--rate": "rate", "--concurrency": "concurrency"}
+_PARAMS: Final = {parameter.flag: parameter.name for parameter in PARAMETERS} | _OTHER_PARAMS
+_IGNORED_OPTIONS: Final = (*CONNECTION_OPTIONS, "reason")
+_ID_PAGES: Final = {"dlv_": "deliveries", "rdr_": "redrives", "swp_": "sweeps"}
+_Page = tuple[str, Mapping[str, str | None]]
 
 
 class NoticeSettings(NamedTuple):
@@ -41,38 +49,68 @@ def console_url(notice: AlertNotice, public_url: str | None) -> str | None:
     elif notice["code"] == DIGEST or not notice["blockers"]:
         path = "/failures"
     else:
-        path, query = _find_page(notice["blockers"][0])
+        path, query = find_page(notice["blockers"][0])
+        query = {**query, "incident": notice["blockers"][0]["id"]}  # the page then shows its summary and command
     params = urlencode({name: value for name, value in query.items() if value is not None})
     return public_url + quote(path) + (f"?{params}" if params else "")
 
 
-def _find_page(blocker: Mapping[str, Any]) -> tuple[str, Mapping[str, str | None]]:
-    code, scope, name, tenant = (blocker[field] for field in ("code", "scope", "name", "tenant"))
-    command = blocker["command"] or ""
-    if code in (BlockerCode.DEAD_LETTERS, BlockerCode.HELD) and scope != "all":
-        return "/deliveries", {"state": "held" if code == BlockerCode.HELD else "dead", **_read_filters(command)}
-    if code in _WORKER_FAULTS:
+def find_page(blocker: Mapping[str, Any]) -> _Page:
+    """Return the page with a button that does what an incident's command does, or else the page of its subject."""
+    scope, (words, options) = blocker["scope"], _parse_command(blocker["command"] or "")
+    query = {name: options.get(option) for option, name in _PARAMS.items()}
+    include = "in_doubt" if "--allow-in-doubt" in options else None if "--include-retryable" in options else "safe"
+    match words:
+        case ["recover", *deliveries]:
+            resume = None if "--resume" in options else "0"
+            return "/recover", query | {"delivery": ",".join(deliveries) or None, "include": include, "resume": resume}
+        case ["replay"]:
+            return "/redrives/new", query | {"include": include}
+        case ["resend"]:
+            return "/resends/new", query | {"backfill": "1"}
+        case ["resume"] if scope != "destination":
+            return "/pauses", {"scope": scope, "name": blocker["name"] or None}
+        case ["limit", "set"] if scope == "tenant":
+            return "/limits", query
+        case ["delivery", "list"]:
+            return "/deliveries", query | {"state": "held"}
+        case ["failures"]:
+            return "/failures", query
+        case [*_, subject] if subject[:4] in _ID_PAGES:
+            return f"/{_ID_PAGES[subject[:4]]}/{subject}", {}
+    return _page_of_subject(blocker["code"], scope, blocker["name"], blocker["tenant"])
+
+
+def _parse_command(command: str) -> tuple[list[str], dict[str, str]]:
+    """Return the words that follow a command's program, and its options. The value of a flag is empty."""
+    words, options = [], {}
+    remaining = dropwhile(lambda word: not word.endswith(PROGRAM), shlex.split(command))
+    for word in remaining:
+        if word.startswith("--"):
+            options[word] = next(remaining, "") if word in _PARAMS or word[2:] in _IGNORED_OPTIONS else ""
+        else:
+            words.append(word)
+    return words[1:], options
+
+
+def _page_of_subject(code: str, scope: str, name: str, tenant: str | None) -> _Page:
+    if code in (BlockerCode.NO_WORKER, BlockerCode.UNSERVED):
         return "/workers", {}
-    if scope == "sequence" and code == BlockerCode.SEQUENCE_STOPPED:
-        return f"/deliveries/{blocker['delivery']}" if blocker["delivery"] else "/redrives", {}
-    if code == BlockerCode.SCHEDULE_STUCK:
+    if scope == "schedule" or code == BlockerCode.SCHEDULE_STUCK:
         return "/schedules", {"tenant": tenant}
-    if code == BlockerCode.REPLAY_HALTED:
-        return "/redrives/" + next(word for word in command.split() if word.startswith("rdr_")), {}
     if scope == "policy":
-        words = command.split()
-        return f"/sweeps/{words[-1]}" if words[-2:-1] == ["show"] else "/sweeps", {}
-    if scope == "handler" and tenant and code in _FAILURES:  # the handler's own page would recover every tenant's jobs
-        return "/failures", {"handler": name, "tenant": tenant}
+        return "/sweeps", {}
     if scope in ("handler", "destination"):
         return f"/{scope}s/{name}", {}
     return "/failures", {"tenant": tenant}
 
 
-def _read_filters(command: str) -> dict[str, str]:
-    """Return a command's search filters, so that the page lists exactly the deliveries that the command selects."""
-    words = iter(shlex.split(command))
-    return {_FILTER_OPTIONS[word]: next(words, "") for word in words if word in _FILTER_OPTIONS}
+def read_open_alerts(tx: Tx, now: int) -> list[AlertNotice]:
+    """Return the latest notice of each open alert, newest first. A day after alerts are turned off, none is open."""
+    notices = [json.loads(notice) for _, notice in tx.rows(sql("alert_notices"))]
+    opened = [notice for notice in notices if notice["status"] == "opened" and notice["code"] != DIGEST]
+    is_tracked = opened and any(now - at < DAY for (at,) in tx.rows(sql("maintenance_ran"), (ALERT_SURVEY,)))
+    return sorted(opened, key=lambda notice: notice["at"], reverse=True) if is_tracked else []
 
 
 def find_example(notice: AlertNotice) -> str | None:

@@ -18,6 +18,8 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse
 
 from redrive import __version__
+from redrive.alerts.details import find_page, read_open_alerts
+from redrive.alerts.notices import AlertNotice
 from redrive.console import formatting
 from redrive.domain.actor import Actor, Role, event_types_of, tenants_of
 from redrive.domain.gates import GateKind, LiteralGate
@@ -357,10 +359,20 @@ class UserContext(RequestContext):
             looks_at=self.tenant,
             pauses=pauses,
             going_out=running_replays,
+            open_alerts=self._open_alerts,
+            linked_incident=self.param("incident"),
+            page_of=find_page,
             has_queues=bool(self.app.queues),
             state=hashlib.sha256(" ".join([state, *state_parts]).encode()).hexdigest()[:16],
             **facts,
         )
+
+    def _open_alerts(self) -> list[AlertNotice]:
+        """Return the open alerts about the selected tenant. Restricted users get none: a notice can name any tenant."""
+        if not self.actor.is_unrestricted:
+            return []
+        alerts = self.app.ledger.read_sync(lambda tx: read_open_alerts(tx, self.now))
+        return [alert for alert in alerts if self.tenant in (None, *(entry["tenant"] for entry in alert["blockers"]))]
 
     def describe_destinations(self, view: RedriveView) -> str:
         """Describe a replay's destinations: ``accounting``, ``3 destinations``."""

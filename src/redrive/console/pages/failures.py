@@ -16,6 +16,7 @@ from redrive.console.search_syntax import SearchKey
 from redrive.errors import InvalidInput
 from redrive.insight.failures.records import FailureGroup, FailureKind, FailureState
 from redrive.insight.failures.survey import MAX_GROUPS
+from redrive.worker.error_details import without_code
 
 SEARCH: Final = Search(
     "Current failures",
@@ -33,7 +34,7 @@ SEARCH: Final = Search(
     infers_keys=True,
 )
 _MAX_BLOCKERS: Final = 50
-_EXACT_FILTERS: Final = ("handler", "destination", "error", "kind", "state")
+_EXACT_FILTERS: Final = ("handler", "destination", "kind", "state")
 
 
 @SEARCH.handles
@@ -71,6 +72,8 @@ def list_failures(visit: UserContext) -> Response:
 
 def _matches(group: FailureGroup, query: Mapping[str, str]) -> bool:
     text = f"{group.name} {group.task or ''} {group.tenant or ''} {group.cause}".casefold()
-    return all(word in text for word in query.get("q", "").casefold().split()) and all(
-        getattr(group, name) == query[name] for name in _EXACT_FILTERS if name in query
+    return (
+        all(word in text for word in query.get("q", "").casefold().split())
+        and all(getattr(group, name) == query[name] for name in _EXACT_FILTERS if name in query)
+        and query.get("error") in (None, group.error, without_code(group.error or ""))
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -17,11 +18,15 @@ from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.limits import gates, inheritance
 from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits.pauses import gate_of
+from redrive.ledger.records import Count
 from redrive.ledger.statements import sql
+from redrive.ledger.stats.throttled import scan_due
 from redrive.ledger.tx import Tx
 
 _EACH_DESTINATION: Final = Gate(GateKind.DESTINATION, EACH)
 _MAX_NUMBER: Final = 10**9
+_MAX_WAITING: Final = 20
 
 
 def tenant_limits(visit: UserContext, tenant: str) -> list[GateView]:
@@ -34,6 +39,15 @@ def tenant_limits(visit: UserContext, tenant: str) -> list[GateView]:
         return gates.find_many(tx, visit.now, [Gate.for_tenant(tenant, handler=name) for name in (None, *handlers)])
 
     return [view for view in visit.app.ledger.read_sync(query) if view.origin is not None]
+
+
+def _limited_backlogs(tx: Tx, now: int, paused: set[Gate]) -> dict[Gate, Count]:
+    """Return the tenants' scopes with more due deliveries than their limits can start, largest backlog first."""
+    scan, sizes = scan_due(tx, now, None), Counter[Gate]()
+    for group in (group for group in scan.groups if paused.isdisjoint(group.scopes)):
+        sizes.update({gate: group.size for gate in group.scopes if gate.kind is GateKind.TENANT})
+    ranked, is_partial = sizes.most_common(), scan.total(scan.groups).more
+    return {inheritance.scope_of(gate): Count(due, is_partial) for gate, due in ranked if due > scan.capacities[gate]}
 
 
 def _selected_scope(visit: UserContext) -> Gate:
@@ -75,11 +89,15 @@ def show(visit: UserContext) -> Response:
         visit.form = {name: text for name, text in visit.form.items() if text != visit.displayed_values.get(name)}
     names = {scope.kind.label: scope.subject, "handler": scope.handler}
     query = {name: value for name, value in names.items() if value}
+    backlogs = visit.app.ledger.read_sync(lambda tx: _limited_backlogs(tx, visit.now, set(map(gate_of, visit.pauses))))
     return visit.page(
         "limits.html",
-        "home",
+        "limits",
         "Limits",
         page=paginate(visit, "/limits", query, rows),
+        backlogs=backlogs,
+        waiting=visit.app.ledger.read_sync(lambda tx: gates.find_many(tx, visit.now, list(backlogs)[:_MAX_WAITING])),
+        proposed={name: text for name in ("rate", "concurrency") if (text := visit.param(name))},
         scope=scope,
         query=query,
         view=view,

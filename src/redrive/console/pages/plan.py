@@ -40,7 +40,7 @@ SEARCH: Final = Search(
     DEAD_LETTER_KEYS,
     example="handler:mail error:KeyError since:3h",
     infers_keys=True,
-    extra_params=("to",),
+    extra_params=("to", "include", "halt"),
 )
 
 
@@ -48,9 +48,8 @@ def parse_selection(visit: UserContext) -> Selection:
     """Build the dead-letter selection from the request."""
     ids = filters.delivery_ids(visit)
     selection = Selection(filters.dead_filter(visit)) if ids is None else Selection(deliveries=ids)
-    return replace(
-        selection, doubts_settled=visit.param("settled") is not None, to=visit.param("to"), include_retryable=True
-    )
+    selection = replace(selection, to=visit.param("to"), include_retryable=visit.param("include") != "safe")
+    return replace(selection, doubts_settled=visit.param("settled") is not None)
 
 
 def parse_pacing(visit: UserContext) -> Pacing:
@@ -183,6 +182,7 @@ def _cache_key(visit: UserContext, query: Mapping[str, str]) -> Hashable:
         active_pauses,
         visit.param("settled"),  # consent to replay deliveries that may have taken effect
         visit.param("to"),
+        visit.param("include"),
         frozenset(query.items() - {("tenant", visit.tenant)}),
     )
 
@@ -238,8 +238,7 @@ def _preview_params(visit: UserContext, query: Mapping[str, str]) -> dict[str, s
     """Return the query parameters for a link back to this replay preview, without the ``each`` parameter."""
     return {
         **query,
-        "to": visit.param("to"),
-        "settled": visit.param("settled"),
+        **{name: visit.param(name) for name in ("settled", "incident", *SEARCH.extra_params)},
         "reason": visit.request.query_params.get("reason"),
     }
 
@@ -289,12 +288,13 @@ def _render_preview(
         suggested_reason=_suggested_reason(visit, shown_preview),
         consent=preview.consent,
         consent_lapsed=selected.doubts_settled and not preview.settled,
-        frozen=frozen_query,  # the filters, with absolute times
+        needs_consent=visit.param("include") == "in_doubt" and ExclusionReason.IN_DOUBT in shown_preview.left_out,
+        frozen={**frozen_query, "include": visit.param("include"), "halt": visit.param("halt")},  # with absolute times
         query=query,
         defaults={
             "rate": DEFAULT_RATE.tokens,
             "canary": DEFAULT_CANARY_SIZE,
-            "halt": f"{HALT_PERCENT}%",
+            "halt": visit.param("halt") or f"{HALT_PERCENT}%",
             "attempts": DEFAULT_REPLAY_ATTEMPTS,
         },
         left_out=[

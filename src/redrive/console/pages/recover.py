@@ -54,7 +54,8 @@ def _selection(visit: UserContext) -> Selection:
     filters.check_bulk_filters(visit)
     if not _query(visit):
         raise InvalidInput("no failures are selected", hint="choose Recover next to a failure on the overview")
-    return Selection(filters.dead_filter(visit), filters.delivery_ids(visit), include_retryable=True)
+    include_retryable = visit.param("include") != "safe"
+    return Selection(filters.dead_filter(visit), filters.delivery_ids(visit), include_retryable=include_retryable)
 
 
 def _resumes(visit: UserContext) -> bool:
@@ -68,7 +69,7 @@ def _whole_number(text: str | None) -> int | None:
 def _fixed_query(visit: UserContext, selection: Selection, selected_at: int) -> dict[str, Any]:
     """Return the parameters that repeat a preview: absolute times, and the time of the selection."""
     query = _query(visit) | filters.absolute_times(selection.filter)
-    return {**query, "resume": None if _resumes(visit) else "0", "at": selected_at}
+    return {**query, "resume": None if _resumes(visit) else "0", "include": visit.param("include"), "at": selected_at}
 
 
 def _is_large(visit: UserContext, selection: Selection) -> bool:
@@ -112,6 +113,8 @@ def show_preview(visit: UserContext) -> Response:
     """
     if not _query(visit):
         return _render(visit, "empty")
+    if visit.param("incident") and not visit.has_role(Role.OPERATOR):  # viewers get notices too
+        return visit.redirect("/deliveries", **_query(visit), incident=visit.param("incident"))
     require_permission(visit.actor, Role.OPERATOR, "recover deliveries")
     selection, requested_at = _selection(visit), _whole_number(visit.param("at"))
     selected_at = requested_at or visit.now
@@ -123,7 +126,9 @@ def show_preview(visit: UserContext) -> Response:
         visit.error = visit.error or (task.lost if task else None)
         task = visit.background_queries.begin([key], partial(_load_choices, visit, selection, selected_at))
     if not requested_at:
-        return visit.redirect("/recover", **_fixed_query(visit, selection, selected_at))
+        return visit.redirect(
+            "/recover", **_fixed_query(visit, selection, selected_at), incident=visit.param("incident")
+        )
     if not task.wait(_BRIEF_WAIT_S):
         return _render(visit, "counting")
     return _render_preview(visit, selection, task.result())
@@ -163,6 +168,7 @@ def _render_preview(visit: UserContext, selection: Selection, choices: RecoveryC
         )
     if widest.replay.selected:
         checks += preflight_checks(visit, widest.replay, preview.needs_approval)
+    needs_consent = visit.param("include") == "in_doubt" or not preview.has_effect
     described = {(block.kind, block.name) for block in preview.blocks}
     return _render(
         visit,
@@ -170,6 +176,7 @@ def _render_preview(visit: UserContext, selection: Selection, choices: RecoveryC
         told=[str(pause.number) for pause in visit.pauses if (pause.kind, pause.name) in described],
         preview=preview,
         with_unknown=choices.with_unknown,
+        needs_consent=needs_consent,
         fixed_query=_fixed_query(visit, selection, preview.selected_at),
         left_out=[
             (count, cause, *EXCLUSION_LABELS.get(cause, (cause, ""))) for cause, count in replay.left_out.items()
@@ -185,7 +192,7 @@ def _render_preview(visit: UserContext, selection: Selection, choices: RecoveryC
         options=[
             *(selection.deliveries or options(visit, _query(visit))),
             *(["--include-retryable"] if replay.retryable else []),
-            *(["--allow-in-doubt"] if choices.with_unknown and not preview.has_effect else []),
+            *(["--allow-in-doubt"] if choices.with_unknown and needs_consent else []),
         ],
     )
 

@@ -126,6 +126,9 @@ def build_groups(counts: Iterable[FailureCount]) -> list[Group]:
     members: dict[GroupKey, list[FailureCount]] = defaultdict(list)
     for count in counts:
         members[_key_of(count)].append(count)
+    lines = Counter(key.without_line() for key in members)  # a deploy can move a line without changing the cause
+    for key in [key for key in members if key != key.without_line() and lines[key.without_line()] > 1]:
+        members[key.without_line()] += members.pop(key)
     for key in [key for key in members if key.status is not None or key.task is not None]:
         if (wider_key := key._replace(status=None, task=None)) in members:  # no filter selects their absence
             members[wider_key] += members.pop(key)
@@ -213,11 +216,6 @@ def assign_states(groups: Sequence[Group], now: int) -> None:
     for group in groups:
         if group.state is FailureState.RECOVERED:
             group.state = _state_of_later_failures(group, tenant_states)
-    # A deploy can move a line without fixing it, so the cause's newest group decides whether it has recovered.
-    newest = {group.key.without_line(): group for group in sorted(groups, key=lambda group: group.own.last_at)}
-    for group in groups:
-        if group.state is FailureState.RECOVERED and newest[group.key.without_line()].state is not group.state:
-            group.state = FailureState.RETRYING if group.own.waiting else FailureState.INACTIVE
 
 
 def _state_of_later_failures(group: Group, tenant_states: Mapping[GroupKey, FailureState]) -> FailureState:

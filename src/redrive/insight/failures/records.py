@@ -90,6 +90,7 @@ class FailureGroup(Record):
     status: int | None = None
     error: str | None = None
     location: str | None = None
+    """The line of the latest failure. ``filters`` select the function's other lines too, if it has failed at any."""
     task: str | None = None
     """The name of the Celery task, Dramatiq actor or BullMQ job, if the failures were imported or captured."""
     event_types: tuple[str, ...] = ()

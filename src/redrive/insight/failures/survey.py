@@ -339,6 +339,7 @@ def _describe(
         series = tuple(map(sum, zip(*(count.series for count in backlog.counts), strict=True)))
         example, message = examples.get(group.own.seq, ("", None))
         newest = max(group.own.counts, key=lambda count: count.newest_seq)
+        location = location and max(backlog.counts, key=lambda count: count.last_at).location
         if outlived_timeout(newest):
             message = explain_timeout(newest.handler, find_destination(newest.destination) if tenant is None else None)
         elif is_http_job(newest.handler) and is_wrong_success(newest.category, newest.status):
