@@ -165,7 +165,8 @@ def _tenant_causes(members: dict[GroupKey, list[FailureCount]]) -> list[tuple[st
     """Return each (tenant, category, exception class) that accounts for much of the failures of several handlers."""
     handlers: dict[tuple[str, str, str | None], set[str]] = defaultdict(set)
     for key, counts in members.items():
-        if key.kind is FailureKind.HANDLER and key.error not in _GENERIC_ERRORS:
+        is_shared = key.error in _GENERIC_ERRORS or key.category == Category.CREDENTIAL_REFUSED
+        if key.kind is FailureKind.HANDLER and not is_shared:
             sizes = count_by_tenant(counts)
             threshold = _MIN_SHARE * sizes.total()
             for tenant, size in sizes.items():

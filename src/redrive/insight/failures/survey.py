@@ -39,6 +39,7 @@ from redrive.insight.failures.records import (
 )
 from redrive.insight.health import stuck_tenants
 from redrive.insight.health.stuck_tenants import StuckReason, StuckTenant
+from redrive.ledger.limits.credentials import describe_rejected_credential
 from redrive.ledger.queries.ambiguity import find_recovery_options
 from redrive.ledger.records import ABSENT
 from redrive.ledger.stats import failures
@@ -351,6 +352,8 @@ def _describe(
             cause = "has only expired signing secrets"
         elif is_webhook and event_types:
             cause += f" for {_name_event_types(event_types)}"
+        elif category == Category.CREDENTIAL_REFUSED and is_http_job(newest.handler) and tenant is None:
+            cause += f"; {describe_rejected_credential(tx, newest.destination)}"
         return FailureGroup(
             id=_group_id(*(group.key if task else group.key[:-1])),
             kind=kind,
