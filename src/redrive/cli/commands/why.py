@@ -122,10 +122,12 @@ def _reason_lines(explanation: StatusExplanation) -> list[str]:
         blocker for blocker in blockers if blocker.severity is BlockerSeverity.INCIDENT and not blocker.code.is_failure
     ]
     lines = [*(describe_blocker(blocker, explanation.now_at) for blocker in leading), explanation.text]
+    is_failing = any(blocker.code is BlockerCode.FAILING for blocker in blockers)  # which covers its dead letters
     lines += [
         reason.text
         for reason in explanation.also
         if reason.text not in explanation.text and not any(blocker.summary in reason.text for blocker in leading)
+        if not (is_failing and reason.code == "dead")
     ]
     explained_codes = {explanation.code, *(reason.code for reason in explanation.also)}
     remaining = [
