@@ -257,10 +257,33 @@ def test_messages_that_halted_a_replay_are_still_an_incident_after_it_resumes(im
     imports.advance(replay)
     imports.store(message(0), message(1))
     assert imports.advance(replay).state == "halted"
-    assert incidents()["replay_halted"].split()[1:3] == ["resume", replay]
+    assert incidents()["replay_halted"].split()[1:5] == ["recover", "--redrive", replay, "--allow-in-doubt"]
 
     imports.app.releases.resume(replay, reason="fixed", attended=True)
     assert imports.advance(replay).released == 3
     assert "replay_halted" not in incidents()
     assert "dead_letters" in incidents()
     assert imports.app.plans.preview(ORDERS).returning == 2
+
+
+@pytest.mark.slow
+@pytest.mark.promise("import-halt-command")
+@pytest.mark.parametrize("idempotent", [True, False])
+def test_halted_replay_recommends_recovering_its_failed_messages_and_then_resuming(
+    imports: Imports, idempotent: bool
+) -> None:
+    def command() -> list[str]:
+        (blocker,) = [entry for entry in imports.app.insight.health().blockers if entry.code == "replay_halted"]
+        return blocker.command.split()[1:]
+
+    imports.store(*map(message, range(3)))
+    replay = imports.start()
+    imports.advance(replay)
+    imports.register("orders", idempotent=idempotent)
+    imports.store(message(0), message(1))
+    imports.advance(replay)
+    assert command()[:4] == ["recover", "--redrive", replay, "--allow-in-doubt"]
+    failed = Selection(DeadLetterFilter(redrive=replay), doubts_settled=True)
+    retry = imports.app.plans.create(failed, reason="fixed", start=True, attended=True)
+    imports.advance(retry.id)
+    assert (imports.advance(retry.id).released, command()[:2]) == (2, ["resume", replay])

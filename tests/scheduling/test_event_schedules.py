@@ -2,8 +2,12 @@
 
 import json
 import re
+import shlex
+import sys
+from types import SimpleNamespace
 
 import pytest
+from tests.support.cli_rig import ok
 
 from redrive import InvalidInput, NotFound
 from redrive.scheduling.definition import build
@@ -62,6 +66,48 @@ def test_tenants_schedules_are_isolated_and_keep_a_run_that_reaches_nobody(saas)
     assert saas.received("/zenith") == [schedules.get("report", tenant="zenith").last.delivery]
     assert stuck_schedules(saas.app) == []
     assert schedules.set("report", "job", tenant="acme", every="1h", allow_unknown=True).event_type is None
+
+
+@pytest.mark.slow
+@pytest.mark.promise("dropped-run-announced")
+@pytest.mark.parametrize("fault", ["removed", "unsubscribed", "failing"])
+@pytest.mark.parametrize("options", [{}, {"every": "6h", "window": "1h"}], ids=["kept", "dropped"])
+@pytest.mark.full_except("sqlite-kept-removed", "sqlite-dropped-unsubscribed", "postgres-dropped-removed")
+def test_schedule_for_one_customers_broken_endpoint_appears_only_in_the_digest(saas, monkeypatch, options, fault):
+    endpoint, notices = saas.acme.create(saas.hooks.url("/acme")), []
+    schedule = saas.app.tenant_schedules.set("report", **REPORT | options, destination=endpoint.id)
+    if fault == "removed":
+        saas.acme.remove(endpoint)
+    elif fault == "unsubscribed":
+        saas.acme.update(endpoint, event_types=["order.*"])
+    saas.hooks.answers["/acme"] = 500
+    for path in ("/one", "/two"):
+        saas.zenith.create(saas.hooks.url(path))
+    saas.clock.advance_to(schedule.next_at)
+    with saas.application(alerts="page") as app:
+        app.handler("page")(lambda context, notice: notices.append(notice))
+        for wait in ("1s", "10m", "1m", "2h", "1m", "5h", "1m", "2h", "1m", "12h", "1m"):
+            saas.clock.advance(wait)
+            saas.publish("report.due", tenant="zenith")
+            app.run(burst=True)
+        (digest,) = notices
+        (command,) = [cause["command"] for cause in digest["blockers"] if cause["name"] == "report"]
+        monkeypatch.setitem(sys.modules, "reports", SimpleNamespace(app=app))
+        ok(*shlex.split(command)[1:], "--app", "reports:app")
+    assert (digest["code"], stuck_schedules(saas.app)) == ("digest", [])
+
+
+@pytest.mark.slow
+@pytest.mark.promise("dropped-run-announced")
+@pytest.mark.full_except("sqlite")
+def test_dropped_run_for_a_working_endpoint_is_an_incident(saas):
+    endpoint = saas.acme.create(saas.hooks.url("/acme"), event_types=["order.paid", "report.*"])
+    schedule = saas.app.tenant_schedules.set("report", **REPORT | {"every": "7d"}, destination=endpoint.id)
+    saas.clock.advance_to(schedule.next_at)
+    saas.work(after="2d")
+    assert [(blocker.name, blocker.severity) for blocker in saas.app.insight.health().blockers] == [
+        ("report", "incident")
+    ]
 
 
 @pytest.mark.parametrize(

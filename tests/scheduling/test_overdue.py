@@ -36,6 +36,7 @@ class Fleet:
         self.declared: dict[str, Any] | None = None
         self.signal: Exception | None = None
         self.rejects_runs = False
+        self.runs: list[dict] = []
         self.notices: list[dict] | None = None
 
     def schedule(self, tenant: str | None, **options: Any) -> None:
@@ -63,6 +64,7 @@ class Fleet:
     def _bill(self, context, payload) -> None:
         if self.signal is not None:
             raise self.signal
+        self.runs.append(payload)
 
     def blockers(self, tenant: str | None = None) -> list:
         return [
@@ -287,3 +289,78 @@ def test_schedule_that_stopped_long_before_the_upgrade_is_only_information(fleet
         ("handler", "incident"),
         ("schedule", "info"),
     ]
+
+
+def run_command(fleet: Fleet, monkeypatch: pytest.MonkeyPatch, command: str) -> None:
+    schedules = {} if fleet.declared is None else {"billing": {"handler": "bill", **fleet.declared}}
+    with Redrive(fleet.url, environment="test", clock=fleet.clock, schedules=schedules) as app:
+        app.handler("bill")(lambda context, payload: None)
+        monkeypatch.setitem(sys.modules, "billing_shop", ModuleType("billing_shop"))
+        sys.modules["billing_shop"].app = app
+        ok(*shlex.split(command)[1:], "--app", "billing_shop:app")
+
+
+@KINDS
+@pytest.mark.promise("dropped-run-announced")
+@pytest.mark.parametrize("ending", ["command", "next run"])
+@pytest.mark.full_except("sqlite-command-declared", "sqlite-next run-tenant", "postgres-command-tenant")
+def test_dropped_run_is_announced_until_it_or_a_later_one_starts(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch, tenant: str | None, ending: str
+) -> None:
+    fleet.notices = []
+    fleet.schedule(tenant, every=None, cron="0 9 21 * *", catch_up="all" if ending == "command" else "latest")
+    fleet.work("26h", "1m", "1m", "1h")
+    (notice,) = [notice for notice in fleet.notices if notice["code"] != "digest"]
+    assert (notice["code"], "--at 2026-08-21T09:00Z" in notice["command"]) == ("schedule_stuck", True)
+    assert fleet.blockers("zenith") == []
+    assert TestClient(Console(fleet.operator)).get("/healthz").json()["status"] == "ok"
+    if ending == "command":
+        run_command(fleet, monkeypatch, notice["command"])
+    fleet.work("1m" if ending == "command" else "30d", "1m", "1m")
+    assert (fleet.notices[-1]["id"], fleet.notices[-1]["status"]) == (notice["id"], "resolved")
+    assert len(fleet.runs) == 1
+
+
+@pytest.mark.promise("dropped-run-announced")
+@pytest.mark.full_except("sqlite")
+def test_schedule_that_returns_to_a_deploy_too_late_gets_a_notice_with_its_run(fleet: Fleet) -> None:
+    fleet.notices = []
+    fleet.schedule(None, every=None, cron="0 9 21 * *", window="1h")
+    declared, fleet.declared = fleet.declared, None
+    fleet.work("10m", "1m", "1m")
+    fleet.declared = declared
+    fleet.work("2h", "1m", "1m")
+    opened = [notice["command"].split()[2] for notice in fleet.notices if notice["status"] == "opened"]
+    assert opened == ["remove", "run"]
+
+
+@KINDS
+@pytest.mark.promise("dropped-run-announced")
+@pytest.mark.parametrize("options", [{"catch_up": "skip"}, {"every": "12h", "window": "3h"}], ids=["skip", "replaced"])
+@pytest.mark.full_except("sqlite-skip-declared", "sqlite-skip-tenant")
+def test_run_that_was_skipped_by_choice_or_replaced_is_no_incident(
+    fleet: Fleet, tenant: str | None, options: dict
+) -> None:
+    fleet.schedule(tenant, **{"every": "1d"} | options)
+    fleet.work("28h")
+    assert fleet.blockers() == []
+
+
+@KINDS
+@pytest.mark.promise("long-waits-reported")
+@pytest.mark.full_except("sqlite-declared", "postgres-tenant")
+def test_paused_schedule_that_skips_runs_appears_only_in_the_digest(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch, tenant: str | None
+) -> None:
+    fleet.notices = []
+    fleet.schedule(tenant, every="1d")
+    run_command(fleet, monkeypatch, "redrive schedule pause billing --reason audit" + " --tenant acme" * bool(tenant))
+    fleet.work("13h", "1m")
+    assert fleet.notices == []
+    fleet.work("2d", "1m")
+    (digest,) = fleet.notices
+    (cause,) = digest["blockers"]
+    assert (digest["code"], cause["code"], cause["name"], cause["tenant"]) == ("digest", "paused", "billing", tenant)
+    run_command(fleet, monkeypatch, cause["command"])
+    fleet.work("1m")
+    assert fleet.operator.insight.health().blockers == ()

@@ -84,6 +84,24 @@ def test_single_attempt_job_survives_a_refused_signature(saas, status, dispositi
     assert saas.app.operations.show(job).disposition == disposition
 
 
+@pytest.mark.promise("services-wrong-secret")
+@pytest.mark.parametrize("job_types", [1, 3])
+@pytest.mark.full_except("sqlite-3", "postgres-1")
+def test_wrong_secret_is_announced_as_that_although_one_tenant_meets_it(saas, job_types):
+    declare(saas, jobs={})
+    saas.hooks.answers["/jobs"], notices = 401, []
+    for number in range(6):
+        saas.publish(f"jobs.type{number % job_types}")
+    with saas.application(alerts="page") as app:
+        app.handler("page")(lambda context, notice: notices.append(notice))
+        for _ in range(6):
+            app.run(burst=True)
+            saas.clock.advance(50)
+    first = notices[0]
+    assert ("JOBS_SECRET" in first["summary"], "acme" in first["summary"] + first["command"]) == (True, False), first
+    assert "JOBS_SECRET" not in repr(saas.app.insight.health(tenant="acme"))
+
+
 def test_refused_connection_to_a_customer_uses_an_attempt(saas, closed_port):
     saas.app.address_policy = AddressPolicy.build(["127.0.0.0/8"], [closed_port], allow_http=True)
     saas.acme.create(f"http://127.0.0.1:{closed_port}/hooks")

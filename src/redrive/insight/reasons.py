@@ -16,6 +16,7 @@ from redrive.domain.ports import LIVE_US
 from redrive.domain.release import ReplayState
 from redrive.insight.blockers import describe_blocker, find_blocker
 from redrive.insight.health.causes import Cause, CauseFinder, gate_of
+from redrive.insight.health.halted_replays import find_stall
 from redrive.insight.health.records import BlockerCode, BlockerSeverity
 from redrive.insight.health.wording import format_relative_time as format_relative_time
 from redrive.insight.health.wording import format_time as format_time
@@ -30,6 +31,7 @@ from redrive.ledger.stats import backlog
 from redrive.ledger.stats.load import MAX_WORKERS, webhook_slots
 from redrive.ledger.tables.history import BY_OPERATOR
 from redrive.ledger.tables.pools import pool_of
+from redrive.ledger.tables.redrives import get_replay
 from redrive.ledger.tx import Tx
 
 _MAX_AHEAD: Final = 1_000
@@ -304,8 +306,12 @@ def describe_planned_replay(tx: Tx, now: int, seq: int) -> str:
     for replay_id, state, halt_reason in tx.rows(sql("redrive_has"), (seq, now)):
         if state == ReplayState.HALTED:
             return f"replay {replay_id} is halted: {halt_reason}; resume the replay to send this delivery"
-        state_text = "is running" if state == ReplayState.RELEASING else "has not been started"
-        return f"included in replay {replay_id}, which {state_text}"
+        if state != ReplayState.RELEASING:
+            return f"included in replay {replay_id}, which has not been started"
+        # The stall's own wording can name another tenant's delivery.
+        is_stalled = find_stall(tx, now, get_replay(tx, replay_id), CauseFinder(tx, now)) is not None
+        stall_text = f", but releases nothing: redrive show {replay_id}" if is_stalled else ""
+        return f"included in replay {replay_id}, which is running{stall_text}"
     return "no replay is planned"
 
 

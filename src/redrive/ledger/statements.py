@@ -90,7 +90,7 @@ def strip_comments(text: str) -> str:
 def _for_sqlite(text: str) -> str:
     """Translate a statement to SQLite, which needs no collation (it compares bytes) or row locks (one writer)."""
     text = text.replace("{schema}.", "").replace(' COLLATE "C"', "")
-    text = text.replace("greatest(", "max(").replace("least(", "min(")
+    text = text.replace("greatest(", "max(").replace("least(", "min(").replace("string_agg(", "group_concat(")
     text = _UNNEST.sub(r"json_each(\1) AS \2", _CAST.sub("", text)).replace("= ANY (ARRAY(", "IN (SELECT * FROM (")
     return _NUMBERED.sub(r"?\1", _LOCK.sub("", text))
 

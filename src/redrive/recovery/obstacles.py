@@ -10,6 +10,7 @@ from redrive.domain.ordering import is_sequence
 from redrive.domain.recovery import RecoveryOption
 from redrive.insight.health import wording
 from redrive.insight.health.causes import BEHIND_HANG_US, CauseFinder, gate_of
+from redrive.insight.health.halted_replays import find_stall
 from redrive.insight.health.ranking import BlockerList
 from redrive.insight.health.records import BlockerCode, BlockerSeverity
 from redrive.ledger.lifecycle.eligibility import find_held, find_withdrawn
@@ -60,6 +61,8 @@ def describe(tx: Tx, now: int, view: RedriveView, *, is_confined: bool = True) -
     for group, cause in finder.examine(groups):
         if cause.code not in _LIMITS or cause.severity or gate_of(cause.scope) in limited:
             blockers.add(cause._replace(severity=cause.severity or BlockerSeverity.INFO), Count(group.size))
+    if stalled := find_stall(tx, now, view, finder):
+        blockers.add(stalled, Count(view.progress.remaining))
     for stall, cause in finder.of_stalls():
         if stall.replay == view.number:
             blockers.add(cause, Count(stall.size))

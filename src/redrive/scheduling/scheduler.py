@@ -169,7 +169,7 @@ class Scheduler:
         is_overruled = self._is_overruled(schedule, state, declared)
         owns = not is_overruled and (state.worker == worker or self._should_take_over(state))
         label = f"{schedule.event_type or schedule.handler} ({timing})"
-        own = Declaration(self._digests[name], label, owner=worker if owns else 0)
+        own = Declaration(self._digests[name], label, schedule.catch_up, owner=worker if owns else 0)
         schedule_definitions.declare(tx, now, name, own, worker, is_burst=self._is_burst)
         if owns and state.timing == timing:  # otherwise, _switch_timing takes over
             schedules.save_progress(tx, state._replace(handler=schedule.handler, worker=worker))

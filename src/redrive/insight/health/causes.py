@@ -13,7 +13,7 @@ from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.gates import Breaker, Gate, GateKind
 from redrive.domain.handlers import ALERT, WEBHOOK, WITHHELD, is_http_job
 from redrive.domain.internal import NO_OWNER
-from redrive.domain.units import MINUTE, SECOND
+from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.domain.watch import StallReason
 from redrive.insight.health import wording
 from redrive.insight.health.activity import FleetActivity
@@ -40,12 +40,15 @@ OVERDUE_US: Final = 5 * MINUTE
 """Time after which a due delivery is reported, whatever the cause. Matches the ``RedriveOldestDueTooOld`` alert."""
 LONG_WAIT_US: Final = 30 * MINUTE
 """Time after which waiting for attempts that seem healthy, or in an overload, is an incident."""
+LASTING_US: Final = 12 * HOUR
+"""Time after which a cause is worth a digest, even if it is no incident."""
 _STALL_US: Final = 3 * SECOND
 """Time that a consumer has to receive a replayed message before the wait is reported."""
 _MAX_WAKEUP_CHECKS: Final = 200
 INCIDENT, WARNING, INFO = BlockerSeverity
 _LIMITS: Final = (BlockerCode.RATE, BlockerCode.CONCURRENCY)
 _DELIBERATE: Final = (BlockerCode.PAUSED, BlockerCode.DISABLED)
+_REPORTED_OTHERWISE: Final = (BlockerCode.NO_WORKER, BlockerCode.UNSERVED, BlockerCode.BREAKER_OPEN)
 _BUSY_UTILISATION: Final = 0.5
 
 
@@ -71,6 +74,9 @@ class Cause(NamedTuple):
     """Distinguishes causes that have the same code and scope."""
     limits: GateView | None = None
     """The state of the limit scope, if that is the cause."""
+    is_lasting: bool = False
+    """Whether this is a long wait or a missed run. The digest lists it, and the health URL ignores it."""
+    last_died_at: int | None = None
 
     @property
     def is_inherited_limit(self) -> bool:
@@ -155,11 +161,12 @@ class CauseFinder:
         if any(cause.severity is INCIDENT or cause.code in _DELIBERATE for cause in causes):
             return causes
         if automatic := list(filter(self._is_automatic, causes)):
-            is_tenants_receiver = group.handler == WEBHOOK and group.tenant != DEFAULT_TENANT
             is_lasting = any(
                 cause.code not in _LIMITS and cause.since_at <= self._progress.since_at for cause in automatic
             )
-            if is_tenants_receiver or (not is_lasting and self._progress.has_successes(group)):
+            if self._is_receivers_fault(automatic[0], group) or (
+                not is_lasting and self._progress.has_successes(group)
+            ):
                 return causes
             return [cause._replace(severity=INCIDENT) if cause in automatic else cause for cause in causes]
         if self._is_limited(group) or not self._progress.is_passed_over(group):
@@ -167,6 +174,24 @@ class CauseFinder:
         scope = CauseScope("tenant", group.tenant, group.tenant)
         incident = Cause(BlockerCode.NOT_STARTING, INCIDENT, scope, group.at, partial(wording.passed_over, group))
         return [incident, *(cause for cause in causes if cause.code is not BlockerCode.NOT_STARTING)]
+
+    def judge_long_wait(self, group: BacklogGroup, cause: Cause, half_aged_at: int) -> Cause:
+        """Make a cause of overdue work an incident at half of ``max_age``, or else list it in the digest in time."""
+        is_customers_choice = cause.code is BlockerCode.DISABLED and cause.severity is INFO
+        if cause.severity in (None, INCIDENT) or cause.code in _REPORTED_OTHERWISE or is_customers_choice:
+            return cause
+        stops_age = any(self.pauses[gate].age == "stop" for gate in group.scopes if gate in self.pauses)
+        if half_aged_at <= self._now and not (stops_age or self._is_receivers_fault(cause, group)):
+            return cause._replace(severity=INCIDENT, describe=partial(wording.ageing, cause.describe), is_lasting=True)
+        return cause._replace(is_lasting=self._now - max(group.at, cause.since_at) >= LASTING_US)
+
+    def _is_receivers_fault(self, cause: Cause, group: BacklogGroup) -> bool:
+        """Return whether a tenant's webhooks wait because its own receiver is slow or failing."""
+        if group.handler != WEBHOOK or group.tenant == DEFAULT_TENANT:
+            return False
+        if cause.code is BlockerCode.CONCURRENCY and cause.scope.tenant is not None:
+            return Gate.for_tenant(group.tenant, handler=WEBHOOK) in self.activity.last_starts
+        return cause.detail == "paced" or self._is_automatic(cause)
 
     def _is_automatic(self, cause: Cause) -> bool:
         """Return whether redrive itself imposed a restriction, in response to failures."""
@@ -281,15 +306,9 @@ class CauseFinder:
                 if not (group.is_due or cause.code is BlockerCode.PAUSED):
                     yield cause._replace(severity=None)
                 elif cause.is_inherited_limit:  # reported at once, unlike a scope's own limit
-                    yield cause._replace(since_at=self._limit_reached_at(cause, gate, group))
+                    yield cause._replace(since_at=group.at)
                 else:
                     yield cause
-
-    def _limit_reached_at(self, cause: Cause, gate: Gate, group: BacklogGroup) -> int:
-        """Return when a group began to wait for a limit, or when the concurrency limit filled, if that was earlier."""
-        if cause.code is BlockerCode.RATE:
-            return group.at
-        return min(group.at, self.activity.last_starts.get(gate, group.at))
 
     def _of_destination(self, group: BacklogGroup) -> Iterator[Cause]:
         known = self._internal_destinations if is_http_job(group.handler) else self.destinations
@@ -384,7 +403,7 @@ class CauseFinder:
         return Cause(BlockerCode.HANGING, severity, CauseScope("all"), group.at, wording.foreign_hang)
 
     def _limit_severity(self, cause: Cause, group: BacklogGroup) -> BlockerSeverity:
-        if cause.is_inherited_limit:
+        if cause.is_inherited_limit and (cause.code is BlockerCode.RATE or self._is_receivers_fault(cause, group)):
             return INFO
         if cause.code is BlockerCode.RATE:
             return INFO if (cause.until_at or 0) - self._now < OVERDUE_US else WARNING

@@ -16,7 +16,7 @@ from redrive.ledger.stats.duties import ALERT_SURVEY
 from redrive.ledger.stats.failures import destination_names
 from redrive.ledger.tx import Tx
 
-_PART: Final = "old_groups.1"
+_PART: Final = "old_groups.2"
 _ALL_TIME: Final = (-(2**62), 2**62)
 
 
@@ -36,6 +36,7 @@ class DeadGroup(NamedTuple):
     """The tenant, if there is only one."""
     newest_seq: int
     newest_letter: int
+    last_died_at: int
     newest_id: str
 
     def merge(self, older: DeadGroup) -> DeadGroup:

@@ -84,7 +84,7 @@ def add_dead_letters(
         describe = partial(_describe_group, group, count, tenant or sole_tenant(tenants), since, failures, options)
         detail = str(group.cause.filters)
         cause = Cause(BlockerCode.DEAD_LETTERS, INCIDENT, scope, group.since_at, describe, detail=detail)
-        blockers.add(cause, count, group.newest_id, tenants)
+        blockers.add(cause._replace(last_died_at=group.last_died_at), count, group.newest_id, tenants)
         remaining -= group.size
     if remaining > 0:
         count = Count(remaining, total.more)

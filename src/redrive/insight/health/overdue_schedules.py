@@ -14,18 +14,19 @@ from functools import cached_property, partial
 from typing import Final, NamedTuple
 
 from redrive.domain.actor import DEFAULT_TENANT
+from redrive.domain.event_filter import filter_matches
 from redrive.domain.gates import GateKind
 from redrive.domain.handlers import CLEANUP, SWEEP, WEBHOOK
-from redrive.domain.schedule import MAX_START_DELAY
+from redrive.domain.schedule import MAX_START_DELAY, CatchUp, format_due_time
 from redrive.domain.text import plural
 from redrive.domain.units import DAY, HOUR
-from redrive.insight.health.causes import INCIDENT, INFO, OVERDUE_US, WARNING, Cause, CauseScope
+from redrive.insight.health.causes import INCIDENT, INFO, LASTING_US, OVERDUE_US, WARNING, Cause, CauseScope
 from redrive.insight.health.records import BlockerCode, BlockerSeverity
 from redrive.insight.health.wording import Wording, of_tenant, tenant_option
 from redrive.ledger.stats import schedule_progress
 from redrive.ledger.stats.schedule_progress import PreviousRun, ScheduleProgress
 from redrive.ledger.tables import schedules
-from redrive.ledger.tables.schedule_definitions import find_conflicts
+from redrive.ledger.tables.schedule_definitions import find_conflicts, list_declarations
 from redrive.ledger.tables.schedules import ScheduleState
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
@@ -45,6 +46,9 @@ class _Reason(enum.StrEnum):
     SNOOZED = "its previous run keeps snoozing"
     UNFINISHED = "its previous run is still running or retrying"
     SWEEPING = "its previous sweep is unfinished"
+    DROPPED = "that run was dropped, and no later one has started"
+    PAUSED = "it is paused"
+    UNRECEIVED = "its destination was removed, is failing or does not subscribe to the event type"
 
 
 class _MissedRun(NamedTuple):
@@ -67,7 +71,10 @@ def find_overdue_schedules(tx: Tx, now: int, tenant: str | None) -> Iterator[tup
         is_summed = not is_declared and (reason is _Reason.UNSERVED or len(members) > _MAX_NAMED)
         for missed in members[:1] if is_summed else members:
             scope = CauseScope("schedule", missed.schedule.name, missed.schedule.tenant)
-            cause = Cause(BlockerCode.SCHEDULE_STUCK, severity, scope, missed.since_at, partial(_describe, missed))
+            code = BlockerCode.PAUSED if reason is _Reason.PAUSED else BlockerCode.SCHEDULE_STUCK
+            cause = Cause(code, severity, scope, missed.since_at, partial(_describe, missed))
+            if reason in (_Reason.DROPPED, _Reason.PAUSED, _Reason.UNRECEIVED):
+                cause = cause._replace(detail=reason.name, is_lasting=True)
             if is_summed:
                 scope, detail = CauseScope("handler", handler, tenant), f"{reason.name} {severity}"
                 cause = cause._replace(scope=scope, describe=partial(_describe_group, members), detail=detail)
@@ -88,21 +95,34 @@ class _ScheduleJudge:
     """Applies the rule. Each fact is read when a late schedule first needs it."""
 
     def __init__(self, tx: Tx, now: int) -> None:
-        self._tx, self._now = tx, now
+        self._tx, self._now, self._declarations = tx, now, list_declarations(tx)
 
     def missed_runs(self, tenant: str | None) -> Iterator[_MissedRun]:
         late_at = self._now - OVERDUE_US
         progress = schedule_progress.list_progress(self._tx, self._now, tenant, late_at)
-        late = [schedule for schedule in progress if schedule.error or _first_missed_at(schedule) <= late_at]
+        late = []
+        for schedule in progress:
+            if schedule.paused_at is not None:
+                if self._now - schedule.paused_at >= LASTING_US:
+                    yield _MissedRun(schedule, _Reason.PAUSED, INFO if schedule.tenant else WARNING, schedule.paused_at)
+            elif schedule.error or min(_first_missed_at(schedule), schedule.dropped_at or self._now) <= late_at:
+                late.append(schedule)
         runs = schedule_progress.previous_runs(self._tx, [schedule.run_seq for schedule in late if schedule.run_seq])
         for schedule in late:
             run = runs.get(schedule.run_seq or 0)
             if schedule.error or run is None or (run.is_finished and not self._is_sweeping(schedule)):
-                missed = self._judge_idle(schedule)
+                missed = self._judge_idle(schedule) or self._judge_dropped(schedule)
             else:
                 missed = self._judge_busy(schedule, run)
             if missed is not None:
-                yield missed
+                yield missed._replace(reason=_Reason.UNRECEIVED, severity=WARNING) if _is_unreceived(missed) else missed
+
+    def _judge_dropped(self, schedule: ScheduleProgress) -> _MissedRun | None:
+        """Judge a schedule whose latest due time may have been too old to run."""
+        catch_up = schedule.catch_up or next((entry.catch_up for entry in self._declarations[schedule.name]), "")
+        if schedule.dropped_at is None or catch_up not in (CatchUp.LATEST, CatchUp.ALL):
+            return None
+        return _MissedRun(schedule, _Reason.DROPPED, INCIDENT, schedule.dropped_at)
 
     def _judge_idle(self, schedule: ScheduleProgress) -> _MissedRun | None:
         """Judge a schedule that is free to run. If no worker has had a chance to run it, ``no_worker`` applies."""
@@ -127,7 +147,7 @@ class _ScheduleJudge:
         if run.is_finished:
             is_overdue = self._now - since_at >= _MAX_OVERLAP_US
             return _MissedRun(schedule, _Reason.SWEEPING, INCIDENT, due_at) if is_overdue else None
-        if run.is_held or (run.handler == WEBHOOK and run.tenant != DEFAULT_TENANT):  # the tenant's own receiver
+        if run.is_held:
             return None
         # Only the run's own delays count, and not its waits for a worker or a limit.
         waited_us = min(run.available_at, self._now) - max(since_at, run.first_attempt_at or self._now)
@@ -171,10 +191,26 @@ def _first_missed_at(schedule: ScheduleProgress) -> int:
     return max(schedule.ready_at, min(schedule.next_at, schedule.skipped_at or schedule.next_at))
 
 
+def _is_unreceived(missed: _MissedRun) -> bool:
+    """Return whether a tenant's own receiver does not accept a schedule's events, or has held up its previous run."""
+    schedule, run = missed.schedule, missed.previous_run
+    if schedule.handler != WEBHOOK or (run.tenant if run else schedule.tenant) in (None, DEFAULT_TENANT):
+        return False
+    is_subscribed = any(filter_matches(text, schedule.event_type) for text in (schedule.filters or "").split())
+    return run is not None or not is_subscribed or schedule.ready_at > missed.since_at
+
+
 def _describe(missed: _MissedRun) -> Wording:
     schedule = missed.schedule
     subject = f"schedule {schedule.name}{of_tenant(schedule.tenant or DEFAULT_TENANT)}"
     summary = f"{subject} has been due since {format_utc(missed.since_at)}, but {missed.reason}"
+    target = shlex.quote(schedule.name) + tenant_option(schedule.tenant)
+    if missed.reason is _Reason.PAUSED:
+        return Wording(f"{subject} is paused, and skips its runs", "resume it", f"redrive schedule resume {target}")
+    if missed.reason is _Reason.DROPPED:
+        return Wording(summary, "run it", f"redrive schedule run {target} --at {format_due_time(missed.since_at)}")
+    if missed.reason is _Reason.UNRECEIVED:
+        return Wording(summary, "fix that, or pause the schedule", f"redrive schedule pause {target} --reason unused")
     if missed.reason is _Reason.UNDECLARED:
         remedy = "start a worker that declares it or, only if you removed it on purpose, retire it"
         return Wording(summary, remedy, f"redrive schedule remove {shlex.quote(schedule.name)} --reason retired")

@@ -48,7 +48,8 @@ class BlockerList:
         """Add work to a cause. Its most severe and then oldest occurrence supplies the wording and the example."""
         entry = self._entries.setdefault((cause.code, cause.scope, cause.detail), _Entry(cause, delivery))
         if _urgency(cause) < _urgency(entry.cause):
-            entry.cause, entry.delivery = cause, delivery or entry.delivery
+            is_lasting = cause.is_lasting or (entry.cause.is_lasting and cause.severity is not BlockerSeverity.INCIDENT)
+            entry.cause, entry.delivery = cause._replace(is_lasting=is_lasting), delivery or entry.delivery
         entry.waiting += waiting.count
         entry.tenants.update(tenants)
         entry.more |= waiting.more
@@ -57,7 +58,9 @@ class BlockerList:
         """Return whether work has been added to a cause."""
         return (cause.code, cause.scope, cause.detail) in self._entries
 
-    def report(self, limit: int, *, complete: bool = True, incidents_only: bool = False) -> HealthReport:
+    def report(
+        self, limit: int, *, complete: bool = True, incidents_only: bool = False, with_lasting: bool = False
+    ) -> HealthReport:
         """Return the first ``limit`` blockers, and the totals of all. Ordinary waits are left out."""
         entries = [entry for entry in self._entries.values() if entry.cause.severity is not None]
         entries.sort(key=lambda entry: (-entry.waiting, entry.cause.since_at, entry.cause.scope.name))
@@ -73,7 +76,7 @@ class BlockerList:
         listed = [
             entry
             for entry in entries[:limit]
-            if entry.severity is BlockerSeverity.INCIDENT
+            if (with_lasting if entry.cause.is_lasting else entry.severity is BlockerSeverity.INCIDENT)
             or not incidents_only
             or is_expected_failure(entry.cause.code, entry.severity, entry.cause.scope.kind)
         ]
@@ -118,11 +121,12 @@ class BlockerList:
             remedy=words.remedy,
             command=words.command,
             delivery=entry.delivery,
+            last_died_at=cause.last_died_at,
         )
 
 
-def _urgency(cause: Cause) -> tuple[int, int]:
-    return _SEVERITY_RANKS[cause.severity], cause.since_at
+def _urgency(cause: Cause) -> tuple[int, bool, int]:
+    return _SEVERITY_RANKS[cause.severity], not cause.is_lasting, cause.since_at
 
 
 def _kind(entry: _Entry) -> tuple[BlockerCode, BlockerSeverity, str]:

@@ -26,9 +26,9 @@ class BlockerCode(enum.StrEnum):
     NOT_STARTING = "not_starting"
     """Due work does not start, and no other blocker explains it."""
     SCHEDULE_STUCK = "schedule_stuck"
-    """An unpaused schedule is overdue, or cannot enqueue its run."""
+    """A schedule is overdue, cannot enqueue its run, or has dropped its latest one."""
     REPLAY_HALTED = "replay_halted"
-    """A replay has halted itself, and no other replay can send its remaining deliveries."""
+    """A replay has halted itself, or runs but releases nothing. No other replay can send its remaining deliveries."""
     SERVICES_DIFFER = "services_differ"
     """Reported only by releases before 0.10.0, after a rollback of the declared services."""
     ROWS_REMAIN = "rows_remain"
@@ -36,7 +36,7 @@ class BlockerCode(enum.StrEnum):
     SWEEP_REFUSED = "sweep_refused"
     """A cleanup policy fails its check, for example after a migration, and so deletes nothing."""
     PAUSED = "paused"
-    """An operator has paused the scope."""
+    """An operator has paused the scope or schedule."""
     ERASURE_OVERDUE = "erasure_overdue"
     """Archived records have outlived their undo period, as during a pause, or ``after_delete`` jobs are late."""
     NOT_CONSUMED = "not_consumed"
@@ -118,6 +118,8 @@ class WorkBlocker(Record):
     """The command for the remedy, without connection options."""
     delivery: str | None = None
     """The ID of the delivery that blocks the others, or of one that is blocked."""
+    last_died_at: int | None = None
+    """When the newest of a cause's unacknowledged dead letters died. None for other blockers."""
 
     @property
     def is_expected(self) -> bool:

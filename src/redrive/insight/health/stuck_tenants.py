@@ -127,7 +127,7 @@ def _confirm_reason(finder: CauseFinder, suspect: Suspect, due: int) -> StuckRea
         return suspect.reason if due * suspect.interval_us >= _SLOW_DRAIN_US else None
     view = finder.limits.get(Gate(GateKind.TENANT, suspect.tenant))
     causes = finder.of_scope(view, suspect.tenant) if view else ()
-    if codes := {cause.code for cause in causes if not cause.is_inherited_limit}:
+    if codes := {cause.code for cause in causes if not (cause.is_inherited_limit and cause.code is BlockerCode.RATE)}:
         return StuckReason.CONCURRENCY if BlockerCode.CONCURRENCY in codes and BlockerCode.PAUSED not in codes else None
     is_hanging = any(suspect.tenant in hang.tenants for hang in finder.hangs.values() if not hang.is_looping)
     return StuckReason.HANGING if is_hanging and suspect.tenant != DEFAULT_TENANT else None

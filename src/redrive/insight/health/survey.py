@@ -12,6 +12,7 @@ from redrive.domain.failure_cause import FailureCause
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import HTTP_JOB_PREFIX, WEBHOOK
 from redrive.domain.internal import NO_OWNER
+from redrive.domain.outcome import Category
 from redrive.domain.units import HOUR
 from redrive.insight.destination_state import read_blocks
 from redrive.insight.explanation import describe_failure
@@ -29,6 +30,7 @@ from redrive.insight.health import wording
 from redrive.insight.health.causes import (
     INCIDENT,
     INFO,
+    LASTING_US,
     LONG_WAIT_US,
     OVERDUE_US,
     WARNING,
@@ -39,17 +41,18 @@ from redrive.insight.health.causes import (
     sole_tenant,
 )
 from redrive.insight.health.dead_work import add_dead_letters, find_unacknowledged
-from redrive.insight.health.halted_replays import find_halted_replays
+from redrive.insight.health.halted_replays import find_halted_replays, find_stall
 from redrive.insight.health.overdue_schedules import find_overdue_schedules
 from redrive.insight.health.ranking import BlockerList
 from redrive.insight.health.records import BlockerCode, HealthReport
 from redrive.insight.health.remaining_rows import find_remaining_rows
 from redrive.ledger.lifecycle import unreachable
 from redrive.ledger.lifecycle.expected_causes import ExpectedCause, list_marks
+from redrive.ledger.limits.inheritance import scope_of
 from redrive.ledger.maintenance.overdue_erasures import list_overdue
 from redrive.ledger.records import NONE, Count
 from redrive.ledger.statements import ALL_ROWS, prefer_index_scans
-from redrive.ledger.stats import backlog, duties, load, replays, unsent
+from redrive.ledger.stats import backlog, duties, load, replays, throttled, unsent
 from redrive.ledger.stats.backlog import BacklogGroup
 from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.failures import destination_names
@@ -60,7 +63,8 @@ from redrive.ledger.tx import Tx
 MAX_BLOCKERS: Final = 1_000
 _MAX_FAILURE_GROUPS: Final = 200
 _MAX_LOOKUPS: Final = 500
-"""Number of unusable destinations that are looked up beside the sample of a large backlog."""
+"""Number of unusable destinations, and of tenants, that are looked up beside the sample of a large backlog."""
+_MAX_PER_TENANT: Final = 100
 _EVERYTHING: Final = Gate(GateKind.ALL)
 
 
@@ -87,13 +91,15 @@ def survey_health(
         incidents_only: Describe only incidents and expected failures. The totals still count every blocker.
         ignored_handlers: Handlers whose work is left out.
         failures: The current failures of ``tenant``, if the caller also uses them.
-        for_alerts: Read every unacknowledged dead letter, skip slowed tenants, and count only waiting work as failing.
+        for_alerts: Read every unacknowledged dead letter, skip slowed tenants, count only waiting work as failing, and
+            describe long waits and missed runs, which ``incidents_only`` otherwise leaves out.
     """
     tx = with_cached_reads(tx)
     failures = failures or CurrentFailures(tx, now, tenant)
     prefer_index_scans(tx)
     survey = _Survey(tx, now, tenant, within, ignored_handlers)
     survey.add_backlog()
+    survey.add_running_replays()
     survey.add_closed_scopes()
     survey.add_hangs()
     survey.add_stalls()
@@ -117,7 +123,7 @@ def survey_health(
         survey.add_unreachable_batches()
         survey.add_overloads()
     is_complete &= not any(group.more for group in survey.groups)
-    return survey.blockers.report(limit, complete=is_complete, incidents_only=incidents_only)
+    return survey.blockers.report(limit, complete=is_complete, incidents_only=incidents_only, with_lasting=for_alerts)
 
 
 class _Survey:
@@ -130,7 +136,10 @@ class _Survey:
         self.blockers = BlockerList(now, self._finder.names)
         self._has_failures = False
         lost = [group for group in self._finder.activity.running if group.condition == WaitCondition.LOST]
-        self.groups = list(filter(self._includes, [*self._read_waiting(), *lost, *backlog.awaiting_turn(tx, now)]))
+        waiting = self._read_waiting()
+        if tenant is None and any(group.more for group in waiting):
+            waiting += self._read_long_waits(waiting)
+        self.groups = list(filter(self._includes, [*waiting, *lost, *backlog.awaiting_turn(tx, now)]))
 
     def _includes(self, group: BacklogGroup) -> bool:
         return (
@@ -154,13 +163,42 @@ class _Survey:
         pairs = [(row.tenant, row.destination_id) for row in missed[:_MAX_LOOKUPS]]
         return groups + backlog.webhook_groups(self._tx, self._now, pairs, versions)
 
+    def _read_long_waits(self, sample: list[BacklogGroup]) -> list[BacklogGroup]:
+        """Read the holds that a sample has missed, and the due work of tenants that may have waited for long."""
+        tx, now, names = self._tx, self._now, self._finder.names
+        tenants = [group.tenant for group in self._finder.activity.running if group.at <= now - OVERDUE_US]
+        due = [group for group in sample if group.is_due]  # which includes the oldest of each route
+        half_aged = backlog.half_aged_times(tx, due, now - OVERDUE_US).values()
+        if any(at <= now for at in [*half_aged, *(group.at + LASTING_US for group in due)]):
+            oldest_first = sorted(throttled.scan_due(tx, now, None).groups, key=lambda group: group.due_at)
+            scopes = [scope_of(gate) for group in oldest_first[:_MAX_LOOKUPS] for gate in group.scopes]
+            names.load(scopes)
+            tenants += filter(None, map(names.owner, scopes))
+        groups = backlog.held_groups(tx, now) + backlog.due_groups(tx, now, set(tenants), _MAX_PER_TENANT)
+        sampled = {(*group.scopes, group.condition) for group in sample if group.size}
+        return [group._replace(more=True) for group in groups if (*group.scopes, group.condition) not in sampled]
+
     def add_backlog(self) -> None:
+        half_aged = backlog.half_aged_times(self._tx, self.groups, self._now - OVERDUE_US)
         for group, cause in self._finder.examine(self.groups):
             if cause.code is BlockerCode.NO_WORKER and not (group.is_due or group.condition == WaitCondition.BLOCKED):
                 continue
+            if group.seq in half_aged:
+                cause = self._finder.judge_long_wait(group, cause, half_aged[group.seq])
             self.blockers.add(
                 cause, Count(group.size, group.more), group.delivery if cause.severity else None, [group.tenant]
             )
+
+    def add_running_replays(self) -> None:
+        """Add the started replays that wait for a worker, or have stalled."""
+        for replay in replays.list_running(self._tx, self._tenant):
+            remaining, is_in_scope = Count(replay.progress.remaining), self._within == _EVERYTHING
+            if is_in_scope and not self._finder.activity.workers:
+                self.blockers.add(self._finder.without_workers(replay.decided_at or self._now), remaining)
+            elif stall := find_stall(self._tx, self._now, replay, self._finder):
+                queued = list(filter(self._includes, backlog.replay_groups(self._tx, self._now, replay.number)))
+                if is_in_scope or queued:
+                    self.blockers.add(stall, remaining, queued[0].delivery if queued else None)
 
     def add_closed_scopes(self) -> None:
         """Add the pauses, circuit breakers and receivers' rate limiting behind which no due work was found."""
@@ -199,11 +237,18 @@ class _Survey:
                 self.blockers.add(cause, Count(stall.size), tenants=[stall.tenant])
 
     def add_stopped_sequences(self) -> None:
+        """Add the sequences that dead letters stop, and other jobs that have long waited for a lock or sequence."""
         queues = {queue.seq: queue for queue in backlog.stopped_sequences(self._tx, self._tenant)}
+        blocked = {(group.handler, group.tenant): group for group in self.groups if _is_long_blocked(group, self._now)}
         for head in filter(self._includes, backlog.load_deliveries(self._tx, self._now, queues)):
             queue = queues[head.seq]
             example = None if queue.replay else head.delivery  # only its replay can send a reserved dead letter
             self.blockers.add(self._finder.of_sequence(queue, head), queue.behind, example)
+            blocked.pop((head.handler, head.tenant), None)
+        for group in blocked.values():
+            scope, describe = CauseScope("handler", group.handler, group.tenant), partial(wording.blocked, group)
+            cause = Cause(BlockerCode.NOT_STARTING, INFO, scope, group.at, describe, is_lasting=True)
+            self.blockers.add(cause, Count(group.size, group.more), group.delivery)
 
     def add_failures(self, failures: CurrentFailures, *, for_alerts: bool) -> bool:
         """Add the dead letters and failing groups, and return whether the whole failed backlog was examined."""
@@ -238,7 +283,8 @@ class _Survey:
     def _add_failing_jobs(self, group: FailureGroup, failure: str, *, is_expected: bool) -> None:
         """Add a group to the blocker of its cause, which has a group for each line. ``failure`` names the latest."""
         subject, command = group.subject, at_any_line(group).recover_command
-        tenants = [] if group.more or group.tenant else [entry.tenant for entry in group.top_tenants]
+        is_shared = group.more or group.category == Category.CREDENTIAL_REFUSED
+        tenants = [] if is_shared or group.tenant else [entry.tenant for entry in group.top_tenants]
         if (tenant := sole_tenant(tenants)) and command:
             subject += wording.of_tenant(tenant)
             command += "" if "tenant" in group.filters else wording.tenant_option(tenant)
@@ -275,7 +321,7 @@ class _Survey:
         for group in groups:
             view = self._finder.limits.get(group.gate)
             for cause in self._finder.of_scope(view, group.name) if view else ():
-                if cause.severity is None and cause.code.value == group.stuck_reason:
+                if cause.severity in (None, INFO) and cause.code.value == group.stuck_reason:
                     waiting = NONE if self.blockers.has(cause) else Count(group.waiting, group.more)
                     self.blockers.add(
                         cause._replace(severity=WARNING, since_at=group.first_seen_at), waiting, group.example
@@ -328,13 +374,9 @@ class _Survey:
             self.blockers.add(cause, Count(waiting, more=group is None or group.more), group.example if group else None)
 
     def add_background_work(self) -> None:
-        """Add the started replays and overdue schedules that wait for a worker."""
+        """Add the overdue schedules and other duties that wait for a worker."""
         if self._finder.activity.workers:
             return
-        for replay in replays.list_running(self._tx, self._tenant):
-            self.blockers.add(
-                self._finder.without_workers(replay.decided_at or self._now), Count(replay.progress.remaining)
-            )
         due = duties.next_due(self._tx, self._now - OVERDUE_US, duties.Served()) if self._tenant is None else None
         if due is not None and due.at < self._now - OVERDUE_US:
             self.blockers.add(self._finder.without_workers(due.at), NONE)
@@ -400,8 +442,10 @@ class _Survey:
             for overload in load.overloads(self._tx, self._now, count)
         }
         self._finder.names.load(overloads)
+        newest_first = sorted(unpaused if overloads else (), key=lambda group: -group.at)
+        oldest_at = {gate: group.at for group in newest_first for gate in group.scopes}
         for gate, overload in overloads.items():
-            since_at = min((group.at for group in unpaused if gate in group.scopes), default=self._now)
+            since_at = oldest_at.get(gate, self._now)
             severity = INCIDENT if self._now - since_at >= LONG_WAIT_US else WARNING
             scope = CauseScope(overload.kind, overload.name, self._finder.names.owner(gate))
             cause = Cause(BlockerCode.OVERLOAD, severity, scope, since_at, partial(wording.overload, overload))
@@ -418,6 +462,10 @@ def _find_expected(groups: list[FailureGroup], marks: list[ExpectedCause]) -> se
             is_expected = (cause, None) in covered or tenants == group.tenant_count
             (expected if is_expected else unexpected).update({group.id, group.destination or group.id})
     return expected - unexpected
+
+
+def _is_long_blocked(group: BacklogGroup, now: int) -> bool:
+    return group.condition == WaitCondition.BLOCKED and group.handler != WEBHOOK and group.at <= now - LASTING_US
 
 
 def _scopes(group: FailureGroup) -> tuple[Gate, ...]:

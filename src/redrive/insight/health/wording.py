@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 
 from redrive.domain.gates import MAX_TOKENS, Breaker, Gate, GateKind, Rate
@@ -151,6 +151,11 @@ def paced(group: BacklogGroup) -> Wording:
     return Wording(summary, "workers have free slots, so review the limit", f"redrive why {group.delivery}")
 
 
+def blocked(group: BacklogGroup) -> Wording:
+    summary = f"due deliveries of handler {group.handler}{of_tenant(group.tenant)} wait for a lock or sequence"
+    return Wording(summary, "fix or cancel the delivery that has its turn", f"redrive why {group.delivery}")
+
+
 def passed_over(group: BacklogGroup) -> Wording:
     summary = f"due deliveries of tenant {group.tenant} do not start, although workers are running"
     return Wording(summary, "find out what they wait for, or add a worker", f"redrive why {group.delivery}")
@@ -237,6 +242,11 @@ def not_consumed(stall: QueueStall) -> Wording:
     }[StallReason(stall.reason)]
     summary = f"replayed messages wait for the broker's queue {stall.broker_queue}, which {state}"
     return Wording(summary, f"{remedy}, and the replay continues by itself; check again", "redrive status")
+
+
+def ageing(describe: Callable[[], Wording]) -> Wording:
+    words = describe()
+    return words._replace(summary=f"{words.summary}; waiting work has used half of its max_age, after which it dies")
 
 
 def held(group: BacklogGroup) -> Wording:

@@ -41,6 +41,7 @@ WITH letters AS MATERIALIZED (
 )
 SELECT g.handler, g.destination, g.task, g.category, g.status, g.error, g.location, g.size, g.since_at, t.name, t.tenant,
        g.failed_at, g.tenant, (SELECT x.seq FROM {schema}.dead_letter x WHERE x.dead_letter = g.newest), g.newest,
+       (SELECT x.died_at FROM {schema}.dead_letter x WHERE x.dead_letter = g.newest),
        (SELECT d.delivery_id FROM {schema}.delivery d
         WHERE d.seq = (SELECT x.seq FROM {schema}.dead_letter x WHERE x.dead_letter = g.newest))
 FROM grouped g LEFT JOIN {schema}.destination t ON t.destination_id = g.destination

@@ -85,6 +85,18 @@ FROM {schema}.redrive_item i CROSS JOIN {schema}.delivery_state s
 WHERE i.redrive = $1::bigint AND i.state = 'under_way' AND s.seq = i.seq AND s.disposition + 0 = 0
 GROUP BY s.route, s.flow, s.hold, s.stage = 2, s.available_at > $2::bigint
 
+-- name: backlog_held
+-- Tallies of the deliveries that operators hold. $1 held deliveries to read
+SELECT min(seq), count(*), 0 FROM (SELECT seq, flow, hold FROM {schema}.delivery_state WHERE hold <> 0
+                                   ORDER BY flow LIMIT $1::bigint) AS held WHERE hold = 2 GROUP BY flow
+
+-- name: backlog_half_aged
+-- When each delivery has used half of its max_age. A retry can be that old, so it must also be due for a tenth. $1 seqs
+SELECT s.seq, (SELECT greatest(s.deadline_at - max_age / 2, s.available_at + max_age / 10) FROM (
+                 SELECT (p.spec::json ->> 'max_age')::bigint AS max_age FROM {schema}.policy p
+                 WHERE p.version = (SELECT d.policy_version FROM {schema}.delivery d WHERE d.seq = s.seq)) AS spec)
+FROM {schema}.delivery_state s WHERE s.seq = ANY (ARRAY(SELECT e.value FROM unnest($1::text::bigint[]) AS e (value)))
+
 -- name: backlog_replay_keys
 -- The locks and sequences of a replay's first unfinished items, as backlog.ReplayKey.
 -- $1 redrive $2 its cursor $3 pending items to read

@@ -137,14 +137,10 @@ FROM {schema}.generation g JOIN {schema}.redrive r ON r.redrive = g.redrive_item
 WHERE g.seq = $1::bigint AND g.generation = $2::integer
   AND NOT EXISTS (SELECT 1 FROM {schema}.attempt a WHERE a.seq = $1::bigint AND a.generation = $2::integer)
 
--- name: redrive_withdraw (postgres)
+-- name: redrive_withdraw
 -- Return waiting deliveries to the dead state and clear their holds. $1 seqs
 UPDATE {schema}.delivery_state SET disposition = 4, hold = 0
-WHERE seq = ANY ($1::text::bigint[]) AND disposition + 0 = 0
-
--- name: redrive_withdraw (sqlite)
-UPDATE delivery_state SET disposition = 4, hold = 0
-WHERE seq IN (SELECT value FROM json_each(?1)) AND disposition + 0 = 0
+WHERE seq = ANY (ARRAY(SELECT e.value FROM unnest($1::text::bigint[]) AS e (value))) AND disposition + 0 = 0
 
 -- name: redrive_withdrawn
 -- Update a replay's counts after a withdrawal, and move its cursor back if needed.
@@ -270,11 +266,13 @@ SELECT d.handler, d.destination, d.tenant, d.envelope_version, count(*), count(C
            AND ((SELECT (SELECT h.disposition FROM {schema}.delivery_state h WHERE h.seq = t.seq)
                  FROM {schema}.order_turn t WHERE t.key_id = q.key_id) = 1
                 OR (q.key_id & 1 = 1 AND q.seq <> (SELECT f.seq FROM {schema}.order_queue f WHERE f.key_id = q.key_id
-                                                   ORDER BY f.place, f.seq LIMIT 1)))) > 0
+                                                   ORDER BY f.place, f.seq LIMIT 1)))) > 0,
+       (SELECT a.retry_after FROM {schema}.attempt a
+        WHERE a.seq = s.seq AND a.fence = s.fence AND a.generation = s.generation) IS NOT NULL
 FROM {schema}.redrive_item i CROSS JOIN {schema}.delivery_state s CROSS JOIN {schema}.delivery d
 WHERE i.redrive = $1::bigint AND i.state = 'under_way' AND s.seq = i.seq AND d.seq = i.seq AND s.disposition + 0 = 0
   AND s.hold <> 2
-GROUP BY 1, 2, 3, 4, 9, 10, 11
+GROUP BY 1, 2, 3, 4, 9, 10, 11, 12
 
 -- name: letters_lock (postgres)
 -- Lock the deliveries of these dead letters in seq order. Read them in a separate statement, because this one's
@@ -289,7 +287,7 @@ FOR UPDATE OF s
 -- No-op: the transaction already holds SQLite's write lock. ?1 unused
 SELECT 1 WHERE ?1 IS NULL
 
--- name: redrive_standing (postgres)
+-- name: redrive_standing
 -- The state of these dead letters and their deliveries in seq order, as redrives.LetterStanding. Callers must also
 -- match plan items by seq, because SQLite reuses the highest dead letter numbers after a purge.
 -- $1 dead letters
@@ -297,28 +295,13 @@ SELECT x.dead_letter, x.seq, x.state, x.generation, s.disposition, s.generation,
        x.policy_version, x.handler,
        EXISTS (SELECT 1 FROM {schema}.transition t
                WHERE t.seq = x.seq AND t.kind IN ('evidence_delivered', 'evidence_no_op'))
-FROM {schema}.dead_letter x
-JOIN {schema}.delivery_state s ON s.seq = x.seq
-JOIN {schema}.delivery d ON d.seq = x.seq
-WHERE x.dead_letter = ANY ($1::text::bigint[])
+FROM {schema}.dead_letter x CROSS JOIN {schema}.delivery_state s CROSS JOIN {schema}.delivery d
+WHERE s.seq = x.seq AND d.seq = x.seq AND x.dead_letter = ANY (ARRAY(SELECT e.value FROM unnest($1::text::bigint[]) AS e (value)))
 ORDER BY x.seq
 
--- name: redrive_standing (sqlite)
-SELECT x.dead_letter, x.seq, x.state, x.generation, s.disposition, s.generation, s.ambiguous, d.delivery_id,
-       x.policy_version, x.handler,
-       EXISTS (SELECT 1 FROM transition t WHERE t.seq = x.seq AND t.kind IN ('evidence_delivered', 'evidence_no_op'))
-FROM json_each(?1) j
-CROSS JOIN dead_letter x ON x.dead_letter = j.value
-CROSS JOIN delivery_state s ON s.seq = x.seq
-CROSS JOIN delivery d ON d.seq = x.seq
-ORDER BY x.seq
-
--- name: redrive_letters (postgres)
+-- name: redrive_letters
 -- $1 dead letters $2 state
-UPDATE {schema}.dead_letter SET state = $2::text WHERE dead_letter = ANY ($1::text::bigint[])
-
--- name: redrive_letters (sqlite)
-UPDATE dead_letter SET state = ?2 WHERE dead_letter IN (SELECT value FROM json_each(?1))
+UPDATE {schema}.dead_letter SET state = $2::text WHERE dead_letter = ANY (ARRAY(SELECT e.value FROM unnest($1::text::bigint[]) AS e (value)))
 
 -- name: redrive_generation
 -- $1 seq $2 generation $3 replay_id $4 parent $5 max_attempts $6 deadline_at $7 policy_version $8 now $9 redrive
@@ -346,14 +329,10 @@ SET disposition = 0, generation = generation + 1, attempt = 0, max_attempts = ?2
     lane = 2, stage = 0, ambiguous = ?5
 WHERE seq IN (SELECT value FROM json_each(?1))
 
--- name: redrive_items_set (postgres)
+-- name: redrive_items_set
 -- $1 redrive $2 dead letters $3 state $4 why $5 now
 UPDATE {schema}.redrive_item SET state = $3::text, why = $4::text, at = $5::bigint
-WHERE redrive = $1::bigint AND dead_letter = ANY ($2::text::bigint[])
-
--- name: redrive_items_set (sqlite)
-UPDATE redrive_item SET state = ?3, why = ?4, at = ?5
-WHERE redrive = ?1 AND dead_letter IN (SELECT value FROM json_each(?2))
+WHERE redrive = $1::bigint AND dead_letter = ANY (ARRAY(SELECT e.value FROM unnest($2::text::bigint[]) AS e (value)))
 
 -- name: redrive_ended
 -- In-flight items whose latest generation from this replay has ended. Returns the dead letter, release time, state,
@@ -398,12 +377,13 @@ SELECT seq FROM {schema}.redrive_item WHERE redrive = $1::bigint AND state = 'fa
 
 -- name: redrive_still_dead
 -- An item that failed again and is still a dead letter, with the replay in which it failed last. $1 redrive
--- SQLite uses the partial index only if its condition is repeated.
-SELECT i.seq, (SELECT d.delivery_id FROM {schema}.delivery d WHERE d.seq = i.seq), l.handler,
+-- An imported message fails again as a new delivery. SQLite uses the partial index only if its condition is repeated.
+SELECT l.seq, (SELECT d.delivery_id FROM {schema}.delivery d WHERE d.seq = l.seq), l.handler,
        (SELECT r.redrive_id FROM {schema}.generation g JOIN {schema}.redrive r ON r.redrive = g.redrive_item
-        WHERE g.seq = i.seq AND g.generation = l.generation)
-FROM {schema}.redrive_item i
-JOIN {schema}.dead_letter l ON l.dead_letter = (SELECT max(n.dead_letter + 0) FROM {schema}.dead_letter n WHERE n.seq = i.seq)
+        WHERE g.seq = i.seq AND (g.generation = l.generation OR l.seq <> i.seq) ORDER BY g.generation DESC LIMIT 1)
+FROM {schema}.redrive_item i JOIN {schema}.dead_letter l ON l.dead_letter = (
+  SELECT max(n.dead_letter + 0) FROM {schema}.dead_letter n
+  WHERE n.seq = coalesce((SELECT min(c.seq) FROM {schema}.foreign_letter c WHERE c.parent = i.seq), i.seq))
 WHERE i.redrive = $1::bigint AND i.state IN ('failed', 'skipped') AND i.state = 'failed' AND l.state = 'open'
 ORDER BY i.why, i.at, i.dead_letter LIMIT 1
 
@@ -454,15 +434,10 @@ WHERE i.state = 'to_go' AND r.redrive <> ?3
   AND r.state IN ('planned', 'releasing', 'halted')
   AND (r.expires_at > ?2 OR r.state = 'releasing' OR (r.state = 'halted' AND r.second_person = 0))
 
--- name: redrive_returns (postgres)
+-- name: redrive_returns
 -- Count each delivery's replays that made at least one attempt. $1 seqs
 SELECT a.seq, count(DISTINCT a.generation) FROM {schema}.attempt a
-WHERE a.seq = ANY ($1::text::bigint[]) AND a.generation > 0
-GROUP BY a.seq
-
--- name: redrive_returns (sqlite)
-SELECT a.seq, count(DISTINCT a.generation) FROM json_each(?1) j CROSS JOIN attempt a ON a.seq = j.value
-WHERE a.generation > 0
+WHERE a.seq = ANY (ARRAY(SELECT e.value FROM unnest($1::text::bigint[]) AS e (value))) AND a.generation > 0
 GROUP BY a.seq
 
 -- name: redrive_inherited (postgres)

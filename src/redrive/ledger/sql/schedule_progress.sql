@@ -1,33 +1,41 @@
 -- The progress of declared and tenants' schedules, for the health survey.
 
 -- name: schedule_progress
--- The unpaused schedules that may be behind, as schedule_progress.ScheduleProgress.
+-- The schedules that may be behind, as schedule_progress.ScheduleProgress.
 -- $1 now $2 latest due time that is late $3 tenant, or null for all schedules
 --
 -- A tenant's schedule is examined only if it has an error, a due time is unprocessed, or its rules can skip a due time
--- before the next one. A run that has never started (fence 0) is in the backlog, which has its own rules.
+-- before the next one and did not run the latest. A run that has never started (fence 0) is in the backlog, which has its
+-- own rules. A decision from before the schedule's position (decided_at) belongs to an earlier definition.
 -- The two kinds of name have separate columns, because their indexes have different collations.
 WITH candidate AS (
-  SELECT name AS declared, NULL::text AS tenant, NULL::text AS name, handler, decided_at, next_at, run_seq, NULL::text AS error, worker
-  FROM {schema}.job_schedule WHERE $3::text IS NULL AND paused_at IS NULL
+  SELECT name AS declared, NULL::text AS tenant, NULL::text AS name, handler, decided_at, next_at, run_seq, NULL::text AS error, worker,
+         paused_at, NULL::text AS catch_up, NULL::text AS event_type, NULL::text AS destination
+  FROM {schema}.job_schedule WHERE $3::text IS NULL AND (paused_at IS NULL OR next_at <= $1::bigint OR decided_at > paused_at)
   UNION ALL
-  SELECT NULL, s.tenant, s.name, s.handler, s.decided_at, s.next_at, s.run_seq, s.error, NULL
+  SELECT NULL, s.tenant, s.name, s.handler, s.decided_at, s.next_at, s.run_seq, s.error, NULL, s.paused_at, s.catch_up, s.event_type, s.destination
   FROM {schema}.tenant_schedule s
   WHERE s.tenant BETWEEN coalesce($3::text, '') AND coalesce($3::text, (SELECT max(tenant) FROM {schema}.tenant_schedule))
-    AND s.paused_at IS NULL AND CASE
+    AND CASE WHEN s.paused_at IS NOT NULL THEN s.next_at <= $1::bigint
     WHEN s.error IS NOT NULL THEN true
     WHEN s.next_at > $1::bigint AND s.overlap <> 'skip' AND s.catch_up <> 'skip' AND s.window_us >= s.next_at - s.decided_at
       THEN false
-    ELSE coalesce((SELECT d.fence > 0 FROM {schema}.delivery_state d WHERE d.seq = s.run_seq AND d.disposition <= 1),
-                  s.next_at <= $2::bigint OR (s.catch_up = 'skip' AND 'outside_window' = (
-                    SELECT o.decision FROM {schema}.tenant_occurrence o
-                    WHERE o.tenant = s.tenant AND o.schedule = s.name AND o.due_at = s.decided_at))) END
+    WHEN s.next_at <= $2::bigint OR 'run' <> (SELECT o.decision FROM {schema}.tenant_occurrence o
+                                              WHERE o.tenant = s.tenant AND o.schedule = s.name ORDER BY o.due_at DESC LIMIT 1)
+      THEN coalesce((SELECT d.fence > 0 FROM {schema}.delivery_state d WHERE d.seq = s.run_seq AND d.disposition <= 1), true) END
 ), progress AS MATERIALIZED (
   SELECT c.*, (SELECT CASE WHEN d.disposition <= 1 THEN 0 ELSE greatest(
                  coalesce((SELECT a.ended_at FROM {schema}.attempt a WHERE a.seq = d.seq ORDER BY a.fence DESC LIMIT 1), 0),
                  coalesce((SELECT max(t.at) FROM {schema}.transition t WHERE t.seq = d.seq), 0)) END
                FROM {schema}.delivery_state d WHERE d.seq = c.run_seq) AS ended_at,
-         (SELECT r.first_queued_at FROM {schema}.delivery r WHERE r.seq = c.run_seq) AS queued_at
+         (SELECT r.first_queued_at FROM {schema}.delivery r WHERE r.seq = c.run_seq) AS queued_at,
+         (SELECT o.due_at FROM (
+            SELECT * FROM (SELECT due_at, decision, decided_at FROM {schema}.job_occurrence
+                           WHERE schedule = c.declared ORDER BY due_at DESC LIMIT 1) AS of_declared
+            UNION ALL
+            SELECT * FROM (SELECT due_at, decision, decided_at FROM {schema}.tenant_occurrence
+                           WHERE tenant = c.tenant AND schedule = c.name ORDER BY due_at DESC LIMIT 1) AS of_tenant
+          ) o WHERE o.decision = 'outside_window' AND o.decided_at >= c.decided_at) AS dropped_at
   FROM candidate c
 ), skips AS MATERIALIZED (
   SELECT p.*, greatest(coalesce(p.ended_at, 0), coalesce(p.queued_at, 0)) AS ready_at, CASE WHEN p.tenant IS NULL
@@ -41,16 +49,15 @@ WITH candidate AS (
   FROM progress p
 )
 SELECT s.tenant, coalesce(s.declared, s.name), s.handler, s.next_at, s.error, s.ready_at, s.skipped_at,
-       coalesce(s.decided_at > CASE WHEN s.tenant IS NULL
-         THEN (SELECT o.decided_at FROM {schema}.job_occurrence o
-               WHERE o.schedule = s.declared AND o.due_at = s.skipped_at AND 'outside_window' = (
-                 SELECT l.decision FROM {schema}.job_occurrence l WHERE l.schedule = s.declared AND l.due_at = s.decided_at))
+       coalesce(s.dropped_at > CASE WHEN s.tenant IS NULL
+         THEN (SELECT o.decided_at FROM {schema}.job_occurrence o WHERE o.schedule = s.declared AND o.due_at = s.skipped_at)
          ELSE (SELECT o.decided_at FROM {schema}.tenant_occurrence o
-               WHERE o.tenant = s.tenant AND o.schedule = s.name AND o.due_at = s.skipped_at AND 'outside_window' = (
-                 SELECT l.decision FROM {schema}.tenant_occurrence l
-                 WHERE l.tenant = s.tenant AND l.schedule = s.name AND l.due_at = s.decided_at)) END, false),
+               WHERE o.tenant = s.tenant AND o.schedule = s.name AND o.due_at = s.skipped_at) END, false),
        coalesce((SELECT w.seen_at FROM {schema}.worker w WHERE w.worker = s.worker), 0),
-       s.run_seq
+       s.run_seq, s.paused_at, s.dropped_at, s.catch_up, s.event_type,
+       (SELECT coalesce((SELECT string_agg(u.filter, ' ') FROM {schema}.subscription u WHERE u.destination_id = x.destination_id), '*')
+        FROM {schema}.destination x
+        WHERE x.tenant = s.tenant AND s.destination IN (x.name, x.destination_id) AND x.name NOT LIKE '%~removed%' LIMIT 1)
 FROM skips s
 
 -- name: schedule_runs

@@ -46,6 +46,7 @@ _MAX_WAKEUPS: Final = 100
 _LANES: Final = range(4)
 """First attempts, retries, replays, and the deliveries outside the ready queue."""
 _MAX_ID: Final = 2**63 - 1
+_AGEING: Final = (WaitCondition.DUE, WaitCondition.SOLO, WaitCondition.HELD, WaitCondition.DISABLED)
 
 
 class BacklogGroup(NamedTuple):
@@ -216,6 +217,17 @@ def due_groups(tx: Tx, now: int, tenants: Iterable[str], cap: int) -> list[Backl
     """Return up to ``cap`` ready or parked deliveries of each of these tenants."""
     params = (int_array(tx, load.waiting_routes(tx)), int_array(tx, map(compute_share_id, tenants)), now, cap)
     return _load_groups(tx, now, [_GroupSize(*row) for row in tx.rows(sql("failures_due"), params)])
+
+
+def held_groups(tx: Tx, now: int) -> list[BacklogGroup]:
+    """Return the deliveries of all tenants that operators hold."""
+    return _load_groups(tx, now, [_GroupSize(*row) for row in tx.rows(sql("backlog_held"), (_MAX_COUNTED,))])
+
+
+def half_aged_times(tx: Tx, groups: Iterable[BacklogGroup], due_by: int) -> dict[int, int]:
+    """Return, by seq, when each group that was due or held by a time has used half of its ``max_age``."""
+    seqs = [group.seq for group in groups if group.at <= due_by and group.condition in _AGEING]
+    return dict(tx.rows(sql("backlog_half_aged"), (int_array(tx, seqs),))) if seqs else {}
 
 
 def running_groups(tx: Tx, now: int) -> list[BacklogGroup]:

@@ -28,7 +28,7 @@ from redrive.ledger.limits.gates import GateView
 from redrive.ledger.limits.inheritance import scope_of
 from redrive.ledger.records import Count, Record
 from redrive.ledger.statements import ALL_ROWS, prefer_index_scans, sql
-from redrive.ledger.stats.cached_reads import with_cached_reads
+from redrive.ledger.stats.cached_reads import shared_result, with_cached_reads
 from redrive.ledger.stats.throttled import free_capacities, scan_due
 from redrive.ledger.tx import Tx
 
@@ -421,10 +421,15 @@ def overloads(tx: Tx, now: int, due: Count) -> tuple[Load, ...]:
     """Return the scopes under sustained overload. ``due`` is the total number of due deliveries."""
     if not due.count:
         return ()
-    meter = LoadMeter(tx, now)
-    limited = limited_overloads(meter)
+    meter, limited = _measure_limited(tx, now)
     total_load = meter.load(_EVERYTHING, due)
     return (*((total_load,) if total_load.over else ()), *limited)
+
+
+@shared_result
+def _measure_limited(tx: Tx, now: int) -> tuple[LoadMeter, list[Load]]:
+    meter = LoadMeter(tx, now)
+    return meter, limited_overloads(meter)
 
 
 def limited_overloads(meter: LoadMeter) -> list[Load]:

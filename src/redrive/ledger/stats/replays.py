@@ -39,6 +39,8 @@ class QueuedGroup(NamedTuple):
     pool: str | None = None
     awaits_key: bool = False
     """Whether they wait for a running attempt of their lock, or for another delivery of their sequence."""
+    asked_to_wait: bool = False
+    """Whether their last attempt requested its own delay, as with ``Snooze`` or Retry-After."""
 
 
 class BlockedGroup(NamedTuple):
@@ -134,11 +136,14 @@ def allowance(
     limited = [block for block in _find_blocked(tx, now, view, groups) if block.gate.kind is not GateKind.ALL]
     unserved, awaiting_key = _find_unserved(tx, now, groups), [group for group in groups if group.awaits_key]
     blocked = {*(block.waiting for block in limited), *unserved, *awaiting_key}
+    postponed = [group for group in groups if group.asked_to_wait and group not in blocked]
     # Held and blocked deliveries delay neither the canary batch, in which others replace them, nor other destinations.
+    # Postponed ones have been attempted, so only one batch of them is replaced, and another for each success.
+    replaced = min(sum(group.recent for group in postponed), view.canary * (1 + since_resume.delivered))
     unblocked_progress = since_resume._replace(
-        released=since_resume.released - held - sum(group.recent for group in blocked)
+        released=since_resume.released - held - replaced - sum(group.recent for group in blocked)
     )
-    unstarted = max(0, unstarted - sum(group.unstarted for group in blocked))
+    unstarted = max(0, unstarted - sum(group.unstarted for group in (*blocked, *postponed)))
     exempt = watched + sum(group.total for group in blocked)
     # Followers start when their keys unblock, whatever the rate, so there is at most one burst of them.
     followers = view.pace.default_burst - sum(group.unstarted for group in awaiting_key)
@@ -148,6 +153,12 @@ def allowance(
         unserved=frozenset((group.handler, group.route) for group in unserved),
         followers=followers if since_resume.ended >= view.canary else 0,
     )
+
+
+def current_allowance(tx: Tx, now: int, view: RedriveView) -> ReplayAllowance:
+    """Return the allowance for a replay's stored progress."""
+    progress = view.progress
+    return allowance(tx, now, view, progress, progress.since(*view.resumed_from), count_watched(tx, view, progress))
 
 
 def _find_unserved(tx: Tx, now: int, groups: Sequence[QueuedGroup]) -> list[QueuedGroup]:
@@ -175,8 +186,7 @@ def next_step(tx: Tx, now: int, view: RedriveView) -> tuple[int, int] | None:
         return now, min(remaining, 1)
     if not remaining:
         return None
-    since_resume = progress.since(*view.resumed_from)
-    allowed = allowance(tx, now, view, progress, since_resume, count_watched(tx, view, progress))
+    allowed = current_allowance(tx, now, view)
     if not allowed.size:
         return None
     if (batch_at := next_batch_at(view, view.full_ns)) > now:

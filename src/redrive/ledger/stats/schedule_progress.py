@@ -13,10 +13,10 @@ from redrive.ledger.tx import Tx, int_array
 
 
 class ScheduleProgress(NamedTuple):
-    """An unpaused schedule that may be behind."""
+    """A schedule that may be behind."""
 
     tenant: str | None
-    """None for a declared schedule, which stores neither its tenant nor its error."""
+    """None for a declared schedule, which stores neither its tenant, its error, its ``catch_up`` nor its event."""
     name: str
     handler: str
     next_at: int
@@ -30,6 +30,14 @@ class ScheduleProgress(NamedTuple):
     declared_at: int
     """The last heartbeat of a declared schedule's worker, or 0."""
     run_seq: int | None
+    paused_at: int | None = None
+    """The start of a pause in which a due time has passed."""
+    dropped_at: int | None = None
+    """The latest due time, if it was too old to run."""
+    catch_up: str | None = None
+    event_type: str | None = None
+    filters: str | None = None
+    """The subscriptions of a tenant's destination, separated by spaces, or None if it was removed."""
 
 
 class PreviousRun(NamedTuple):

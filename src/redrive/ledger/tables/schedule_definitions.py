@@ -32,6 +32,7 @@ class Declaration(NamedTuple):
     digest: str
     label: str
     """The handler or event type, and the timing."""
+    catch_up: str = ""
     owner: int = 0
     """The latest worker that took over the schedule with this definition."""
     since_at: int = 0
