@@ -1,8 +1,11 @@
 """Hand-made health reports, and an application that sends alerts on a manual clock."""
 
 import json
+import shlex
 from dataclasses import replace
+from functools import partialmethod
 
+from tests.support.cli_rig import ok
 from tests.support.duties import run_duties
 
 from redrive import Permanent, Redrive
@@ -60,6 +63,14 @@ def survey_after(app, clock, *delays):
     for delay in delays:
         clock.advance(delay)
         run_duties(app, DutyKind.ALERTS)
+
+
+def plan_command(app, clock, notice, monkeypatch):
+    """Return the plan of a notice's command. The replay itself would wait for a worker."""
+    monkeypatch.setattr(Redrive, "__init__", partialmethod(Redrive.__init__, clock=clock))  # for the CLI
+    ok("--ledger", app.url, "replay", "plan", *shlex.split(notice["command"])[2:], "--reason", "fixed")
+    [replay] = app.plans.list()
+    return replay
 
 
 def received(hooks):

@@ -250,7 +250,58 @@ def test_dead_notice_raises_no_alert(shop):
 
     shop.app.alerts = "refuse"
     shop.run(1)
-    assert (shop.news(), shop.news("1h"), len(shop.app.dead_letters.list())) == ([DIED], [], 2)
+    assert (shop.news(), shop.news("50m"), len(shop.app.dead_letters.list())) == ([DIED], [], 2)
+    assert (shop.news("10m"), shop.notices[1]) == ([DIED], shop.notices[0])
+
+
+def first_notices(shop):
+    return [notice["code"] for notice in shop.notices if (notice["status"], notice["update"]) == ("opened", 0)]
+
+
+@pytest.mark.promise("alerts-named")
+@pytest.mark.parametrize(("url", "error"), [("postgres", Permanent), ("sqlite", KeyError)], indirect=["url"])
+def test_cause_pages_again_after_three_days_without_it_but_not_every_night(shop, error):
+    def run_nights(count, shop_error):
+        shop.error, notices = shop_error, []
+        for _ in range(count):
+            shop.clock.advance("1d")
+            shop.run(1, max_attempts=1)
+            notices += [notice for notice in shop.news() if notice != DIGEST]
+        return notices
+
+    assert [run_nights(*nights) for nights in ((1, error), (1, None), (1, error), (10, None))] == [[DIED], [], [], []]
+    assert (run_nights(1, error), run_nights(5, error)) == ([DIED], [])
+    assert first_notices(shop).count("dead_letters") == 2
+    shop.acknowledge()
+    assert shop.news() == [SETTLED] * 2
+
+
+@sqlite_only
+def test_expected_cause_is_not_new_again(shop):
+    shop.run(1)
+    shop.app.dead_letters.acknowledge(Selection(), reason="routine", expected=True)
+    shop.clock.advance("10d")
+    shop.run(1)
+    assert set(shop.news()) <= {DIGEST}
+
+
+@pytest.mark.promise("alerts-named")
+@pytest.mark.parametrize(("url", "retried_before"), [("postgres", False), ("sqlite", True)], indirect=["url"])
+def test_old_dead_letter_does_not_hide_that_its_cause_keeps_a_job_retrying(shop, retried_before):
+    def retry(times, max_attempts):
+        shop.run(1, max_attempts=max_attempts, base="1m", cap="1m", jitter="none", max_age="2d")
+        for _ in range(times):
+            shop.clock.advance("1m")
+            shop.run()
+            shop.news()
+
+    shop.error = KeyError
+    retry(3, max_attempts=4 if retried_before else 1)
+    assert first_notices(shop) == ["failing" if retried_before else "dead_letters"]
+    shop.news("10d")
+    shop.notices.clear()
+    retry(2, max_attempts=4)
+    assert first_notices(shop) == ["failing"]
 
 
 def outcomes(notice):

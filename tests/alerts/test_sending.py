@@ -2,24 +2,28 @@
 
 import asyncio
 import html
+import logging
 import shlex
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from functools import partialmethod
 from pathlib import Path
 
 import pytest
 from tests.alerts.rig import SECRET_PATH, blocker, create_app, received, stop_sequence, survey_after, young_report
-from tests.support.cli_rig import receiver
+from tests.support.cli_rig import receiver, run
 from tests.support.duties import hurry_duties
 from tests.support.fleet_support import execute
 from tests.support.waiting import DEADLINE_S, NEVER_S, until_async
 
-from redrive import WorkerSettings
+from redrive import Redrive, WorkerSettings
 from redrive.alerts import duty, sending, store
 from redrive.alerts.details import NoticeSettings
+from redrive.alerts.surges.history import FailureHistory
 from redrive.config.alert_target import parse_alert_target
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.hints import HintBuilder
+from redrive.errors import LedgerError
 from redrive.hints import use_hints
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.recovery.preview import Selection
@@ -234,10 +238,98 @@ def test_workers_share_surveys_and_rest_after_slow_ones(app, clock, monkeypatch,
 
 
 @sqlite_only
-def test_workers_of_0_9_0_survey_only_after_the_newer_ones_have_stopped(app, clock):
+@pytest.mark.parametrize("earlier_turn", ["alerts", "alert survey"])
+def test_workers_of_earlier_releases_survey_only_after_the_newer_ones_have_stopped(app, clock, earlier_turn):
     survey_after(app, clock, 0)
     turns = []
     for _ in range(2):
         clock.advance(45)
-        turns.append(try_acquire_turn(app.ledger, "alerts", 25))
+        turns.append(try_acquire_turn(app.ledger, earlier_turn, 25))
     assert turns == [False, True]
+
+
+def expire_notices(app, clock):
+    clock.advance("25h")
+    asyncio.run(app.ledger.reap(10, [0.5], []))
+
+
+@pytest.mark.promise("alerts-named")
+@pytest.mark.parametrize(
+    ("url", "status", "is_cleared"), [("postgres", 503, False), ("sqlite", 404, True)], indirect=["url"]
+)
+def test_notice_that_expired_is_sent_when_the_receiver_returns(app, clock, hooks, incidents, status, is_cleared):
+    hooks.answers[SECRET_PATH] = status
+    survey_after(app, clock, 0, 30)
+    for _ in range(2):
+        expire_notices(app, clock)
+        if is_cleared:
+            app.dead_letters.discard(Selection(), reason="seen")
+        survey_after(app, clock, 30)
+    hooks.answers.clear()
+    hooks.seen.clear()
+    survey_after(app, clock, 120, "2h")
+    incidents.clear()
+    survey_after(app, clock, 30, 30)
+    assert [(notice["status"], notice["update"]) for notice in received(hooks)] == [("opened", 0), ("resolved", 0)]
+
+
+@sqlite_only
+def test_alert_that_ends_before_its_receiver_hears_of_it_sends_no_resolution(app, clock, hooks, incidents):
+    hooks.answers[SECRET_PATH] = 503
+    survey_after(app, clock, 0, 30)
+    incidents.clear()
+    survey_after(app, clock, 30, 30)
+    expire_notices(app, clock)
+    hooks.seen.clear()
+    survey_after(app, clock, 30, 30)
+    assert (received(hooks), execute(app.url, "SELECT name FROM alert_group")) == ([], [("tracker",)])
+
+
+def fail(error):
+    def raise_error(*arguments):
+        raise error
+
+    return raise_error
+
+
+@pytest.mark.promise("alerts-own-faults")
+@pytest.mark.parametrize(
+    ("url", "target", "error", "codes"),
+    [
+        ("postgres", (FailureHistory, "read_failures"), LedgerError("timeout"), ["sequence_stopped"]),
+        ("sqlite", (FailureHistory, "read_failures"), ZeroDivisionError(), ["sequence_stopped"]),
+        ("sqlite", (duty, "survey_for_alerts"), LedgerError("timeout"), []),
+    ],
+    indirect=["url"],
+)
+def test_failed_search_stops_no_other_notice_and_is_reported_until_one_succeeds(
+    url, clock, hooks, monkeypatch, caplog, target, error, codes
+):
+    log = logging.getLogger("redrive")
+
+    def poll(times):
+        async def main():
+            for _ in range(times):
+                await worker_duty.run_once()
+                clock.advance(10)
+
+        asyncio.run(main())
+        checks = run("--ledger", url, "--environment", "production", "check", "-o", "json").json["checks"]
+        log.propagate = True  # the CLI has changed these
+        log.setLevel(logging.NOTSET)
+        [state] = [check["state"] for check in checks if check["check"] == "production: alerts"]
+        return state == "ok", "recovered" in caplog.text
+
+    with create_app(url, clock, alerts=hooks.url(SECRET_PATH), environment="production") as app:
+        app.init()
+        stop_sequence(app)
+        app.run(burst=True)
+        monkeypatch.setattr(Redrive, "__init__", partialmethod(Redrive.__init__, clock=clock))  # for the CLI
+        worker_duty = duty.AlertDuty(app.ledger, app.alerts, app.random, NoticeSettings())
+        with monkeypatch.context() as patch:
+            patch.setattr(*target, fail(error))
+            clock.advance("1m")
+            assert poll(15) == (False, False)
+            assert [notice["code"] for notice in received(hooks)] == codes
+            assert any(record.levelname == "ERROR" for record in caplog.records)
+        assert poll(10) == (True, True)

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from redrive.alerts.surges.shares import Period, find_rise
+from redrive.alerts.surges.shares import Period, find_rise, find_whole_rise
 
 pytestmark = pytest.mark.promise("alerts-surges")
 
@@ -33,6 +33,27 @@ def history(*stretches, jobs=200):
 def test_surge_begins_at_the_last_rise_above_the_usual_share(stretches, start_at):
     rise = find_rise(history(*stretches))
     assert (rise and rise[0].start_at) == start_at
+
+
+@pytest.mark.parametrize(
+    ("stretches", "share"),
+    [
+        pytest.param([(60, 0.35), (3, 0.6)], 0.36, id="briefly over half"),
+        pytest.param([(50, 0.035), (50, 0.3)], 0.3, id="large after small"),
+        pytest.param([(900, 0.035), (1, 0.3)], 0.3, id="short after long"),
+        pytest.param([(5, 0.05), (5, 0.2), (5, 1)], 1, id="three steps"),
+        pytest.param([(2, 1), (3, 0.3)], 0.3, id="partial recovery"),
+    ],
+)
+def test_rise_has_the_start_and_usual_share_of_its_first_step_and_the_share_of_its_last(stretches, share):
+    rise = find_whole_rise(history((100, 0.005), *stretches), lambda step: True, max_age_us=1000)
+    assert (rise.since_at, rise.usual.share, round(rise.recent.share, 2)) == (100, 0.005, share)
+
+
+def test_rise_does_not_begin_with_a_change_that_has_become_normal():
+    periods = history((100, 0.005), (900, 0.035), (1, 0.3))
+    rise = find_whole_rise(periods, lambda step: step.recent.start_at > 500, max_age_us=500)
+    assert (rise.since_at, rise.usual.share) == (1000, 0.035)
 
 
 @pytest.mark.parametrize("share", [0.001, 0.05, 0.5])

@@ -4,13 +4,13 @@ import asyncio
 import itertools
 import json
 import re
-import shlex
 import threading
+from dataclasses import replace
 from functools import partialmethod
 
 import pytest
-from tests.alerts.rig import survey_after
-from tests.support.cli_rig import ok, run
+from tests.alerts.rig import plan_command, survey_after
+from tests.support.cli_rig import run
 from tests.support.failing_jobs import BUG
 from tests.support.reads_support import BUSY, OK, REFUSED
 
@@ -30,7 +30,7 @@ from redrive.worker.tally import WorkerStatistics
 pytestmark = [pytest.mark.slow, pytest.mark.promise("alerts-surges")]
 sqlite_only = pytest.mark.parametrize("url", ["sqlite"], indirect=True)
 TENANTS = [f"tenant{number}" for number in range(20)]
-ROUTES = [("mail", 1), ("webhook", 1)]
+ROUTES = [(handler, 1) for handler in ("mail", "seal", "sign", "webhook")]
 
 
 class Mailer:
@@ -46,10 +46,10 @@ class Mailer:
             )
         )[0][0]
 
-    def send(self, tenants, outcome=OK):
-        policy = Policy(base="1h", cap="1h")
+    def send(self, tenants, outcome=OK, handler="mail", **options):
+        options["policy"] = Policy(base="1h", cap="1h")
         self.app.enqueue_many(
-            [JobSpec("mail", {}, next(self._keys), tenant, policy=policy) for tenant in tenants], allow_unknown=True
+            [JobSpec(handler, {}, next(self._keys), tenant, **options) for tenant in tenants], allow_unknown=True
         )
         asyncio.run(self._attempt(outcome))
 
@@ -65,6 +65,15 @@ class Mailer:
                 allow_unknown=True,
             )
             asyncio.run(self._attempt(BUG))
+            self.send((TENANTS * 5)[:succeeding])
+            codes += self.news(20)
+        return codes
+
+    def lose(self, minutes, failing, succeeding):
+        """Reject some jobs each minute, each for another tenant, and return the notices' codes."""
+        codes = []
+        for _ in range(minutes):
+            self.send([f"user{next(self._keys)}" for _ in range(failing)], REFUSED)
             self.send((TENANTS * 5)[:succeeding])
             codes += self.news(20)
         return codes
@@ -116,10 +125,7 @@ def test_outage_behind_a_trickle_is_announced_once_and_does_not_become_usual(mai
         assert mailer.news("20m") == []
     _, first, second = mailer.notices
     assert (first["id"] == second["id"], second["waiting"], second["blockers"][0]["name"]) == (False, 20, "mail")
-    monkeypatch.setattr(Redrive, "__init__", partialmethod(Redrive.__init__, clock=mailer.clock))  # for the CLI
-    _, verb, *options = shlex.split(second["command"])
-    ok("--ledger", mailer.app.url, verb, "plan", *options, "--reason", "fixed")  # a replay would wait for a worker
-    [replay] = mailer.app.plans.list()
+    replay = plan_command(mailer.app, mailer.clock, second, monkeypatch)
     assert (replay.selected, 10 <= replay.halt_percent <= 20) == (60, True)
 
 
@@ -494,3 +500,84 @@ def test_steady_failures_that_late_retries_cure_are_no_surge(mailer):
         mailer.send(TENANTS[:10] * 2)
         mailer.send(TENANTS[10:] * 2, BUSY)
     assert mailer.news("4m") == ["failing"]
+
+
+@pytest.mark.promise("alerts-named")
+@pytest.mark.parametrize(
+    ("url", "handler", "outcome"),
+    [("postgres", "seal", BUG), ("sqlite", "seal", BUSY), ("sqlite", "mail", BUG)],
+    indirect=["url"],
+)
+def test_surge_of_a_service_does_not_hide_another_handler_or_cause(mailer, handler, outcome):
+    mailer.send(TENANTS * 2, destination="jobs")
+    mailer.clock.advance("1h")
+    for name in ("mail", "sign"):
+        mailer.send([f"{name}{number}" for number in range(3)], REFUSED, name, destination="jobs")
+    assert (mailer.news(), mailer.notices[0]["blockers"][0]["scope"]) == (["surge"], "destination")
+    mailer.send(TENANTS[:6], outcome, handler, destination="jobs")
+    assert (mailer.news(), mailer.notices[-1]["blockers"][0]["name"]) == (["failing"], handler)
+
+
+@pytest.mark.promise("alerts-named")
+@sqlite_only
+def test_second_error_of_a_failing_handler_is_named(mailer):
+    mailer.send(TENANTS[:6], BUSY)
+    assert mailer.news() == ["failing"]
+    mailer.send(TENANTS[6:12], replace(BUG, error="ValueError"))
+    assert (mailer.news(), "ValueError" in mailer.notices[-1]["summary"]) == (["failing"], True)
+
+
+@pytest.mark.promise("alerts-named")
+@pytest.mark.parametrize(("url", "is_expected"), [("postgres", False), ("sqlite", True)], indirect=["url"])
+def test_small_surge_does_not_hide_a_large_one(mailer, monkeypatch, is_expected):
+    mailer.send(TENANTS * 25)
+    mailer.send(["tenant0"], REFUSED)
+    if is_expected:
+        mailer.app.dead_letters.acknowledge(Selection(), reason="routine", expected=True)
+    mailer.news("1h")
+    assert mailer.lose(6, 2, 38) == ["surge"]
+    assert mailer.lose(3, 4, 36) == []
+    assert mailer.lose(6, 14, 26) == ["surge"]
+    small, large = mailer.notices[-2:]
+    assert (large["id"] == small["id"], large["update"], large["since_at"]) == (False, 0, small["since_at"])
+    assert plan_command(mailer.app, mailer.clock, large, monkeypatch).selected == 12 + 12 + 84
+
+
+@sqlite_only
+@pytest.mark.parametrize("delay", ["20s", "3h"])
+def test_command_and_usual_share_cover_the_whole_rise(mailer, monkeypatch, delay):
+    mailer.send(TENANTS * 10)
+    mailer.clock.advance("1h")
+    with monkeypatch.context() as patch:
+        patch.setattr(mailer.app, "alerts", None)
+        mailer.lose(10, 7, 13)
+        mailer.clock.advance(delay)
+        mailer.lose(1, 7, 13)
+    assert mailer.lose(2, 18, 2)[0] == "surge"
+    assert "usual 0.0%" in mailer.notices[0]["summary"]
+    assert plan_command(mailer.app, mailer.clock, mailer.notices[0], monkeypatch).selected == 77 + 36
+
+
+@sqlite_only
+@pytest.mark.parametrize(("others", "tenant"), [(0, "tenant5"), (3, "tenant5"), (60, None)])
+def test_surge_names_the_tenant_that_explains_it(mailer, others, tenant):
+    mailer.run_usual_hours(mailer.send, TENANTS)
+    mailer.send(["tenant5"] * 150 + [f"user{number}" for number in range(others)], REFUSED)
+    mailer.send(TENANTS * 2)
+    assert mailer.news() == ["surge"]
+    notice = mailer.notices[-1]
+    assert (notice["blockers"][0]["tenant"], "tenant5" in notice["summary"]) == (tenant, bool(tenant))
+    assert notice["blockers"][0].keys() == mailer.notices[0]["blockers"][0].keys()
+
+
+def test_search_reads_a_bounded_number_of_events_and_failures(mailer, monkeypatch):
+    monkeypatch.setattr(history, "_MAX_RETRYING", 3)
+    mailer.add_endpoints(TENANTS[:6])
+    mailer.publish(TENANTS[:6], REFUSED)
+    mailer.publish(TENANTS[:6])
+
+    def read(tx):
+        reads = history.FailureHistory(tx, mailer.clock(), [], mailer.clock())
+        return len(reads.read_successes("order.paid", 0)), len(reads.read_endpoint_failures())
+
+    assert mailer.app.ledger.read_sync(read) == (3, 3)

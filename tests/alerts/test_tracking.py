@@ -1,10 +1,13 @@
 """When alerts open and resolve, given a series of health reports."""
 
 import json
+import subprocess
+import sys
 from dataclasses import fields, replace
 
 import pytest
 from tests.alerts.rig import blocker, report
+from tests.compatibility.record import commits, extract
 
 from redrive.alerts.conditions import Condition, Surge, find_conditions, surge_conditions
 from redrive.alerts.harm import Example, scope_id
@@ -132,13 +135,58 @@ def test_receiver_that_is_down_for_hours_is_owed_at_most_ten_notices(timeline):
     assert sum(len(timeline.run(3600, hung[:count], step=1800)) for count in range(15)) == 10
 
 
-def test_further_causes_of_one_harm_send_nothing_but_later_harm_does(timeline):
+def named(notices):
+    return [entry["id"] for notice in notices if notice["status"] == "opened" for entry in notice["blockers"]]
+
+
+@pytest.mark.promise("alerts-named")
+@pytest.mark.parametrize("code", ["breaker_open", "hanging", "not_starting", "sequence_stopped"])
+def test_incident_that_begins_with_an_alert_about_the_same_work_is_named_in_an_update(timeline, code):
     timeline.examples["dlv_1"] = Example([scope_id("handler", "mail", None)], died_at=0, is_unsettled=False)
-    breaker = replace(blocker("smtp", "breaker_open", "destination"), delivery="dlv_1")
-    stages = [blocker("mail", "failing"), breaker, blocker("mail", "not_starting")]
-    assert [len(timeline.run(600, [stage])) for stage in stages] == [1, 0, 0]
+    current = [blocker("mail", "failing")]
+    [opened] = timeline.run(60, current)
+    current.append(replace(blocker("smtp", code, "destination"), delivery="dlv_1"))
+    [update] = timeline.run(600, current)
+    assert (update["id"], update["code"]) == (opened["id"], code)
     hang = replace(blocker("mail"), since_at=timeline.now)
-    assert [notice["code"] for notice in timeline.run(60, [stages[-1], hang])] == ["hanging"]
+    assert [(notice["code"], notice["update"]) for notice in timeline.run(60, [*current, hang])] == [("hanging", 0)]
+
+
+@pytest.mark.promise("alerts-named")
+@pytest.mark.parametrize(
+    ("code", "count", "earlier"), [("dead_letters", 25, 0), ("failing", 130, 0), ("unserved", 12, 5)]
+)
+def test_updates_name_the_incidents_that_did_not_fit_and_leave_room_for_new_ones(timeline, code, count, earlier):
+    current, notices = [], []
+    for number in range(earlier):
+        current.append(blocker(f"hung{number}"))
+        notices += timeline.run(40, current)
+    current += [blocker(str(number), code) for number in range(count)]
+    notices += timeline.run(300, current, step=30)
+    current.append(blocker("billing", "schedule_stuck", "schedule"))
+    late = timeline.run(60, current, step=30)
+    assert named(late)[0] == current[-1].id
+    notices += late + timeline.run(2 * 3600, current, step=300)
+    assert set(named(notices)) == {incident.id for incident in current}
+    assert len({notice["id"] for notice in notices}) == earlier + 2
+    assert timeline.run(7200, current, step=3600) == []
+
+
+@pytest.mark.promise("alerts-named")
+@pytest.mark.parametrize(("code", "scope"), [("failing", "destination"), ("sequence_stopped", "sequence")])
+def test_large_group_hides_neither_a_later_incident_nor_its_own_tripling(timeline, code, scope):
+    def begin(numbers):
+        timeline.now += SECOND
+        return [replace(blocker(f"n{number}", code, scope, f"t{number}"), since_at=timeline.now) for number in numbers]
+
+    current = begin(range(150))
+    assert len(timeline.run(60, current)) == 1
+    current += begin([150])
+    assert named(timeline.run(60, current)) == [current[-1].id]
+    current += begin(range(151, 300))
+    assert timeline.run(60, current) == []
+    current += begin(range(300, 450))
+    assert [(notice["update"], notice["count"]) for notice in timeline.run(120, current)] == [(0, 450)]
 
 
 def test_cause_is_announced_once_however_it_grows_and_ages(timeline):
@@ -167,9 +215,61 @@ def test_alerts_of_0_9_0_continue_without_a_notice(timeline):
     assert AlertTracker.from_json(timeline.state).alerts.keys() == set(keys)
 
 
-def surge(incident):
+def surge(incident, **extent):
     values = {field.name: getattr(incident, field.name) for field in fields(incident)}
-    return Surge(**values | {"id": f"surge_{incident.id}"})
+    return Surge(**values | {"id": f"surge_{incident.id}"}, **extent)
+
+
+def mail_surge(share, tenant=None):
+    return surge_conditions([surge(blocker("mail", "failing", tenant=tenant), share=share)], [])
+
+
+@pytest.mark.promise("alerts-named")
+def test_surge_opens_an_alert_whenever_it_has_tripled_and_none_resolves_before_it_ends(timeline):
+    notices = [timeline.run(600, surges=mail_surge(share)) for share in (0.04, 0.11, 0.13, 0.3, 0.6, 1)]
+    assert [[notice["update"] for notice in step] for step in notices] == [[0], [], [0], [], [0], []]
+    assert [notice["status"] for notice in timeline.run(60)] == ["resolved"] * 3
+
+
+@pytest.mark.promise("alerts-named")
+def test_surge_that_has_fallen_far_is_announced_when_it_rises_again(timeline):
+    shares = (0.4, 0.2, 0.9, 0.04, 0.1, 0.9)
+    assert [len(timeline.run(600, surges=mail_surge(share))) for share in shares] == [1, 0, 0, 0, 0, 1]
+
+
+def test_surge_that_named_one_tenant_gets_an_update_when_it_spreads(timeline):
+    notices = timeline.run(60, surges=mail_surge(0.2, "acme")) + timeline.run(600, surges=mail_surge(0.2))
+    assert [(notice["update"], notice["blockers"][0]["tenant"]) for notice in notices] == [(0, "acme"), (1, None)]
+
+
+@pytest.mark.parametrize(("victim", "tenant"), [("surge_blk_failing_mail", None), ("", "acme")])
+def test_surge_of_0_10_0_continues_without_a_notice_until_it_triples(timeline, victim, tenant):
+    key = "surge handler/surge_blk_failing_mail"
+    stored = {"key": key, "alert_id": "old", "first_seen_at": DAY, "since_at": SECOND, "resolve_after_us": SECOND}
+    alerts = {"old": {"opened_at": DAY, "notified_at": DAY}}
+    timeline.state = json.dumps({"conditions": {key: stored | {"victim": victim}}, "alerts": alerts})
+    assert [len(timeline.run(600, surges=mail_surge(share, tenant))) for share in (0.1, 0.4)] == [0, 1]
+
+
+READ_TRACKER = """
+import json, sys
+sys.path.insert(0, sys.argv[1])
+from redrive.alerts import tracking
+assert tracking.__file__.startswith(sys.argv[1])
+print(json.dumps(sorted(tracking.AlertTracker.from_json(sys.stdin.read()).alerts)))
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", ["0.9.0", "0.10.0"])
+def test_earlier_release_reads_the_stored_state(timeline, tmp_path, release):
+    for share in (0.1, 0.4):
+        timeline.run(60, [blocker("mail")], surges=mail_surge(share))
+    extract(commits()[release], tmp_path)
+    output = subprocess.check_output(
+        [sys.executable, "-c", READ_TRACKER, tmp_path / "src"], input=timeline.state.encode()
+    )
+    assert json.loads(output) == sorted(timeline.latest)
 
 
 def test_collected_notice_begins_with_surges_and_new_causes(timeline):

@@ -10,7 +10,7 @@ from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from redrive.alerts.harm import Example, FailedWork, scope_id
+from redrive.alerts.harm import NEW_AGAIN_US, Example, FailedWork, scope_id
 from redrive.alerts.notices import SURGE
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.units import MINUTE
@@ -21,8 +21,10 @@ Incidents = Mapping[str, Sequence[WorkBlocker]]
 
 MAX_EXAMPLES: Final = 20
 SAME_START_US: Final = 5 * MINUTE
+NEWS_FACTOR: Final = 3
+"""A surge or a large group is announced again when it has grown by this factor."""
 _MAX_TRACKED: Final = 100
-"""A group with more incidents than this is one condition."""
+"""More new incidents of one group than this are one condition."""
 _MIN_STILL_MANY: Final = 10
 _ALL_WORK: Final = scope_id("all", "", None)
 _DESTINATIONS: Final = "destinations"
@@ -51,17 +53,21 @@ _ALWAYS_FOUND: Final = (
 )
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Surge(WorkBlocker):
     """A rise in a subject's share of failures. Only notices report these, with the code ``surge``."""
 
-    __slots__ = ()
+    share: float = 0
+    """The current share of failures, or their rate if they are imported. 0 if the summary gives neither."""
+    task: str | None = None
 
     def as_dict(self) -> dict[str, Any]:
-        return {**super().as_dict(), "code": SURGE}
+        values = WorkBlocker.as_dict(self) | {"code": SURGE}
+        return {name: value for name, value in values.items() if name not in ("share", "task")}
 
 
 class PartialSurge(Surge):
-    """A surge that spares most of the subject's work, or some event types. Its alert gets an update if it spreads."""
+    """A surge that spares some event types. Its alert gets an update if it spreads."""
 
     __slots__ = ()
 
@@ -80,14 +86,22 @@ class Condition:
     """When harmed work was last found although the condition was missing."""
     alert_id: str | None = None
     has_returned: bool = False
-    """Whether the condition began anew while its alert was still open."""
+    """Whether a notice is owed, although the condition has an alert or had one before."""
     victim: str = ""
     """The :func:`sole_victim` that the last notice about failing jobs or a surge named."""
     scopes: list[str] = field(default_factory=list)
     examples: list[str] = field(default_factory=list)
     """The IDs of the first and the latest deliveries that the incidents named."""
     example_scopes: list[str] = field(default_factory=list)
+    """The scopes of the latest examples, followed by the :attr:`Example.cause` of one."""
     last_died_at: int = 0
+    share: float = field(init=False, default=0)
+    """The :attr:`Surge.share` that the last notice gave, or a far lower one since. It is stored separately."""
+    code: str = field(init=False)
+    """The kind of condition. It is the first word of the key, and is not stored."""
+
+    def __post_init__(self) -> None:
+        self.code = self.key.partition(" ")[0]
 
     @property
     def group(self) -> str:
@@ -95,25 +109,56 @@ class Condition:
 
     @property
     def is_dead_work(self) -> bool:
-        return self.key.startswith(BlockerCode.DEAD_LETTERS)
+        return self.code == BlockerCode.DEAD_LETTERS
 
     @property
     def is_surge(self) -> bool:
-        return self.key.startswith(SURGE)
+        return self.code == SURGE
 
     @property
     def rank(self) -> int:
         """The position in a notice: surges, then causes of failure, then other incidents."""
-        return 0 if self.is_surge else 1 if self.key.startswith(_CAUSES) else 2
+        return 0 if self.is_surge else 1 if self.code in _CAUSES else 2
 
     @property
     def is_about_rows(self) -> bool:
-        return self.key.startswith(BlockerCode.ROWS_REMAIN)
+        return self.code == BlockerCode.ROWS_REMAIN
 
     @property
     def is_always_found(self) -> bool:
         """Whether a survey finds the cause even if it examines only part of the backlog."""
-        return self.key.startswith(_ALWAYS_FOUND)
+        return self.code in _ALWAYS_FOUND
+
+    def is_new_again(self, incident: WorkBlocker, died_at: int, now: int) -> bool:
+        """Return whether an announced condition needs a new alert, which pages, unlike an update."""
+        if self.alert_id is None:
+            return False
+        if self.is_dead_work:
+            return 0 < self.last_died_at < died_at - NEW_AGAIN_US
+        if not self.is_surge:
+            return now - (self.missing_since or now) > NEW_AGAIN_US
+        if self.missing_since and incident.since_at > (self.last_died_at or self.missing_since) + SAME_START_US:
+            return True
+        return 0 < NEWS_FACTOR * self.share <= _share_of(incident)
+
+    def is_back(self, blockers: Sequence[WorkBlocker]) -> bool:
+        """Return whether an incident returned before its alert resolved, as after a pause or an acknowledgement."""
+        if self.is_dead_work:
+            return bool(self.alert_id) and 0 < self.last_died_at < min(blocker.since_at for blocker in blockers)
+        return not self.is_surge and self.harm_found_at is not None
+
+    def observe_extent(self, blockers: Sequence[WorkBlocker]) -> None:
+        """Owe an update if failures have spread, and follow a share that has fallen, so that its next rise is news."""
+        share = _share_of(blockers[0])
+        if self.alert_id and share and not self.share:  # announced without its share
+            self.record_extent(blockers)
+        elif NEWS_FACTOR * share <= self.share:
+            self.share = share
+        self.has_returned |= self.victim not in ("", sole_victim(blockers))
+
+    def record_extent(self, blockers: Sequence[WorkBlocker]) -> None:
+        """Remember how much of the work a notice has described."""
+        self.victim, self.share = sole_victim(blockers), _share_of(blockers[0])
 
     def locate(self, blockers: Sequence[WorkBlocker], examples: Mapping[str, Example]) -> None:
         """Record which work the condition's incidents affect."""
@@ -127,7 +172,8 @@ class Condition:
         self.scopes = sorted(scopes)
         if named:
             self.examples = list(dict.fromkeys([*self.examples[:1], *named]))
-            self.example_scopes = sorted({scope for delivery in named for scope in examples[delivery].scopes})
+            scopes = {scope for delivery in named for scope in examples[delivery].scopes}
+            self.example_scopes = [*sorted(scopes), examples[named[0]].cause]
 
     def overlaps(self, other: Condition) -> bool:
         """Return whether a condition of another group concerns the same work. One about all work stays separate."""
@@ -139,18 +185,22 @@ class Condition:
         )
 
     def continues(self, other: Condition) -> bool:
-        """Return whether this belongs to the alert of ``other``: it began with it, or the failing work has died."""
-        if other.is_dead_work:
+        """Return whether this updates the recent alert of ``other``: it began with it, or the failing work has died."""
+        if other.is_dead_work or self.first_seen_at - other.first_seen_at > NEW_AGAIN_US:
             return False
         if other.is_about_rows and not set(self.examples).isdisjoint(other.examples):  # the sweep's own job
             return True
-        has_died = self.is_dead_work and not other.is_surge
+        has_died = self.is_dead_work and self._has_cause_of(other)
         return (has_died or abs(self.since_at - other.since_at) <= SAME_START_US) and self.overlaps(other)
 
     def repeats(self, other: Condition) -> bool:
-        """Return whether this continues ``other`` without news. Deaths, stuck rows and other work's surges are news."""
-        is_news = self.is_dead_work or (self.is_surge and (other.is_surge or self.last_died_at or not self.examples))
-        return not (is_news or self.is_about_rows) and self.continues(other)
+        """Return whether ``other`` has announced the cause of this retrying work: a first surge, or a refused sweep."""
+        is_first_retrying = self.is_surge and not (self.last_died_at or self.has_returned)
+        is_refused_sweep = other.is_about_rows and self.code == BlockerCode.FAILING
+        return (is_first_retrying or is_refused_sweep) and self._has_cause_of(other) and self.continues(other)
+
+    def _has_cause_of(self, other: Condition) -> bool:
+        return not other.is_surge and any(cause in other.example_scopes for cause in self.example_scopes[-1:])
 
     def renames(self, other: Condition) -> bool:
         """Return whether ``other`` is the same cause under the key of release 0.9.0, which included a line number."""
@@ -185,18 +235,23 @@ def find_conditions(
             # These wait for the digest. Only the alerts that an earlier release opened about them continue.
             incidents |= {key: list(members.values()) for key in (*many, *members) if key in tracked}
             continue
-        tracks_all = len(members) <= _MAX_TRACKED or group == _DEAD_OWN_WORK
-        incidents |= {key: [blocker] for key, blocker in members.items() if tracks_all or key in tracked}
-        if not tracks_all or (many and len(members) >= _MIN_STILL_MANY):
-            incidents |= {key: list(members.values()) for key in many or [f"{group}/at least {_MAX_TRACKED}"]}
+        described_at = max((tracked[key].first_seen_at for key in many), default=0)
+        new = {key for key, blocker in members.items() if blocker.since_at > described_at}
+        tracks_new = len(new) <= _MAX_TRACKED or group == _DEAD_OWN_WORK or group.endswith(" handler")
+        named = members if len(members) <= _MAX_TRACKED else new if tracks_new else ()
+        incidents |= {key: [blocker] for key, blocker in members.items() if key in named or key in tracked}
+        if not tracks_new and len(new) >= (NEWS_FACTOR - 1) * (len(members) - len(new)):
+            many.append(f"{group}/at least {_MAX_TRACKED}" + (f" since {described_at}" if many else ""))
+        if len(members) >= _MIN_STILL_MANY:
+            incidents |= dict.fromkeys(many, tuple(members.values()))
     return incidents
 
 
-def surge_conditions(in_own_work: Sequence[Surge], at_endpoints: Sequence[Surge]) -> Incidents:
+def surge_conditions(in_own_work: Sequence[Surge], at_endpoints: Sequence[Surge]) -> dict[str, Sequence[Surge]]:
     """Return a condition for each surge of the team's own work, and one for all customers' endpoints."""
-    incidents: dict[str, Sequence[WorkBlocker]] = {f"{SURGE} endpoints/most": at_endpoints} if at_endpoints else {}
+    incidents = {f"{SURGE} endpoints/most": at_endpoints} if at_endpoints else {}
     for surge in in_own_work:
-        subject = "tenant" if surge.scope == "handler" and surge.tenant else surge.scope
+        subject = "tenant" if surge.scope == "handler" and surge.tenant and not surge.share else surge.scope
         incidents[f"{SURGE} {subject}/{surge.id}"] = [surge]
     return incidents
 
@@ -204,6 +259,11 @@ def surge_conditions(in_own_work: Sequence[Surge], at_endpoints: Sequence[Surge]
 def _owner(blocker: WorkBlocker) -> str | None:
     """Return the tenant that owns an incident's scope. A handler's failure can spread from one tenant to others."""
     return None if blocker.code.is_failure and blocker.scope == "handler" else blocker.tenant
+
+
+def _share_of(blocker: WorkBlocker) -> float:
+    """Return a surge's share of failures, or 0 for another incident."""
+    return blocker.share if isinstance(blocker, Surge) else 0
 
 
 def sole_victim(blockers: Sequence[WorkBlocker]) -> str:

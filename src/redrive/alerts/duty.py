@@ -21,9 +21,12 @@ from redrive.ledger.statements import sql
 from redrive.ledger.stats.duties import ALERT_REVIEW, ALERT_SURVEY, EARLIER_ALERT_SURVEY, DutyKind
 from redrive.ledger.tx import Tx
 from redrive.worker.duties import IDLE, Duty
+from redrive.worker.failures import FailureStreak
 from redrive.worker.jobs import JobHandler
 from redrive.worker.maintenance import DutyResult, in_thread
 
+_TURN: Final = "alert survey 2"
+"""Each completed survey postpones the turns of earlier releases, so that two sets of rules never alternate."""
 _EARLIER_WAIT_US: Final = 60 * SECOND
 _POLL_S: Final = 2.5
 _SURVEY_INTERVAL_S: Final = 5
@@ -49,6 +52,8 @@ class AlertDuty(Duty):
         self._ledger = ledger
         self._sender = NoticeSender(ledger, target, random, settings)
         self._has_new_outcomes = False
+        self._failures = FailureStreak("looking for incidents", random)
+        """Counts surveys. The loop's own count would take a poll without the turn for a recovery."""
 
     def on_outcomes(self) -> None:
         """Remember that the last survey is out of date."""
@@ -59,15 +64,14 @@ class AlertDuty(Duty):
             return IDLE
         try:
             await in_thread(lambda stop: self._survey())()
-        except Exception:
-            await self._send()
-            raise
+        except Exception as exc:
+            self._failures.record_failure(exc)
         has_sent = await self._send()
         await in_thread(lambda stop: store.schedule_review(self._ledger))()
         return DutyResult(worked=has_sent)
 
     def _acquire_turn(self, final: bool) -> bool:
-        if try_acquire_turn(self._ledger, ALERT_SURVEY, _TAKEOVER_S + (0 if final else _SURVEY_INTERVAL_S)):
+        if try_acquire_turn(self._ledger, _TURN, _TAKEOVER_S + (0 if final else _SURVEY_INTERVAL_S)):
             return True
         if final and self._has_new_outcomes:  # this may be the last worker
             self._has_new_outcomes = False
@@ -76,14 +80,21 @@ class AlertDuty(Duty):
 
     def _survey(self) -> None:
         self._has_new_outcomes = False
+        try:
+            self._record_survey()
+        except Exception:
+            set_turn_time(self._ledger, store.FAILED_SURVEY, self._ledger.estimate())
+            self._record_survey()  # now without the search for surges, which must not stop other notices
+            raise
+
+    def _record_survey(self) -> None:
         started_at = self._ledger.estimate()
-        store.record_survey(self._ledger, survey_for_alerts)
+        if store.record_survey(self._ledger, survey_for_alerts):
+            self._failures.record_success()
         now = self._ledger.estimate()
         rest_us = _REST_FACTOR * min(now - started_at, _TAKEOVER_S * SECOND)  # the process may have been suspended
-        turns = [
-            (ALERT_SURVEY, now + rest_us - _TAKEOVER_S * SECOND),
-            (EARLIER_ALERT_SURVEY, now + rest_us + _EARLIER_WAIT_US),
-        ]
+        turns = [(job, now + rest_us + _EARLIER_WAIT_US) for job in (ALERT_SURVEY, EARLIER_ALERT_SURVEY)]
+        turns.append((_TURN, now + rest_us - _TAKEOVER_S * SECOND))
         self._ledger.transact_sync(lambda tx, _: tx.many(sql("maintenance_set"), turns), "maintenance")
 
     async def _send(self) -> bool:

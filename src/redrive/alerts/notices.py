@@ -22,7 +22,7 @@ _OUTCOMES: Final = {
     "cancelled": "cancelled or corrected",
     "recovered": "recovered",
 }
-_MAX_LISTED: Final = 5
+MAX_LISTED: Final = 5
 _MAX_SLACK_TEXT: Final = 4000
 """Slack splits a longer message, which would break its code blocks."""
 _MAX_SLACK_SUMMARY: Final = 700
@@ -60,7 +60,7 @@ def opened_notice(
     environment: str,
     now: int,
     update: int = 0,
-    listed: int = _MAX_LISTED,
+    listed: int = MAX_LISTED,
 ) -> AlertNotice:
     """Describe an alert that has had ``update`` notices. The most important of the ``blockers`` comes first."""
     first, hints = blockers[0], current_hints()
@@ -123,7 +123,7 @@ def slack_message(notice: AlertNotice) -> dict[str, str]:
     status = "updated" if notice["status"] == "opened" and notice.get("update") else notice["status"]
     title = f"*redrive alert {status}* in {notice['environment']} ({notice['id']})"
     lines: list[str] = []
-    others = [blocker["summary"] for blocker in notice["blockers"][1:]]
+    others = [shorten(blocker["summary"], _MAX_SLACK_CAUSE) for blocker in notice["blockers"][1:]]
     parts = [f"<{_escape(url)}|Open in the console>"] if (url := notice.get("url")) else []
     if notice["status"] == "resolved":
         if notice["remedy"] == _AFTER_HANG:

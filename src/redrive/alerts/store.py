@@ -9,13 +9,13 @@ those of the maintenance jobs.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from functools import partial
 from typing import Any, Final, NamedTuple
 
 from redrive.alerts import harm
-from redrive.alerts.conditions import MAX_EXAMPLES, Condition, Incidents, find_conditions, surge_conditions
+from redrive.alerts.conditions import MAX_EXAMPLES, Condition, Incidents, Surge, find_conditions, surge_conditions
 from redrive.alerts.digest import digest_notice
 from redrive.alerts.notices import AlertNotice
 from redrive.alerts.surges.endpoints import find_endpoint_surges
@@ -25,8 +25,8 @@ from redrive.alerts.tracking import Alert, AlertTracker
 from redrive.domain.delivery import Lease
 from redrive.domain.handlers import ALERT, ALERT_TENANT
 from redrive.domain.policy import Policy
-from redrive.domain.units import DAY, MINUTE, SECOND
-from redrive.insight.health.records import BlockerCode, BlockerSeverity, HealthReport
+from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
+from redrive.insight.health.records import BlockerCode, HealthReport
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import alert_leases
 from redrive.ledger.maintenance.election import release_turn, set_turn_time
@@ -41,7 +41,10 @@ _POLICY: Final = Policy(max_attempts=1000, max_age="1d", base="5s", cap="2m", re
 _TRACKER_ROW: Final = "tracker"
 _DIGEST_JOB: Final = "alert digest"
 _SURGE_JOB: Final = "alert surges"
+FAILED_SURVEY: Final = "alert survey failed"
+"""The ``maintenance`` row with the time of a failure, until a search for surges succeeds. None starts for a minute."""
 _SURGE_INTERVAL_US: Final = MINUTE
+_RESEND_INTERVAL_US: Final = HOUR
 
 
 class _StoredAlert(NamedTuple):
@@ -51,6 +54,7 @@ class _StoredAlert(NamedTuple):
     tracker: str | None
     unsent_due_at: int | None
     """When the notice is next due, if it is unsent."""
+    undelivered_since: int | None
 
 
 class _StoredAlerts:
@@ -64,13 +68,17 @@ class _StoredAlerts:
         """The latest notice of each unresolved alert."""
         self.unsent: dict[str, int] = {}
         """When each alert's unsent notice is next due."""
+        self.lost: dict[str, int] = {}
+        """When each alert's notice that expired or was refused can be enqueued again."""
         self._adopted: list[AlertNotice] = []
-        self.digest_at, self.searched_at, self.last_died_at = (
-            at or 0 for at in tx.rows(sql("alert_times"), (_DIGEST_JOB, _SURGE_JOB))[0]
+        self.digest_at, self.searched_at, self.failed_at, self.last_died_at = (
+            at or 0 for at in tx.rows(sql("alert_times"), (_DIGEST_JOB, _SURGE_JOB, FAILED_SURVEY))[0]
         )
         for row in self.rows:
             if row.notice and row.unsent_due_at is not None:
                 self.unsent[json.loads(row.notice)["id"]] = row.unsent_due_at
+            elif row.undelivered_since is not None:
+                self.lost[row.name] = row.undelivered_since + _RESEND_INTERVAL_US
             if row.notice and row.name in self.tracker.alerts:
                 self.latest[row.name] = json.loads(row.notice)
             self._adopt_group(row.name, json.loads(row.state))
@@ -114,6 +122,7 @@ class _StoredAlerts:
                 tx.run(sql("erase_alert_save"), (row.name, _empty_group(row.name), row.notice))
         if searched_at != self.searched_at:
             tx.run(sql("maintenance_set"), (_SURGE_JOB, searched_at))
+            tx.run(sql("maintenance_forget"), (FAILED_SURVEY,))
         if digest is not None and tx.run(sql("maintenance_turn"), (_DIGEST_JOB, now, now - DAY)):
             notices = [*notices, digest]
         for notice in self._adopted:
@@ -139,18 +148,15 @@ class _SurveyResult(NamedTuple):
     now: int
 
 
-def _find_surges(tx: Tx, stored: _StoredAlerts, report: HealthReport) -> Incidents:
-    now = report.now_at
-    incidents = [
-        blocker for blocker in report.blockers if blocker.severity is BlockerSeverity.INCIDENT or blocker.is_expected
-    ]
-    history = FailureHistory(tx, now, incidents, min(stored.searched_at or now, now))
-    has_failures = stored.last_died_at > stored.searched_at - _SURGE_INTERVAL_US or any(
-        incident.code is BlockerCode.FAILING for incident in incidents
-    )
+def find_surges(
+    tx: Tx, report: HealthReport, searched_at: int, *, has_deaths: bool = True, at_endpoints: bool = True
+) -> dict[str, Sequence[Surge]]:
+    """Return the surges since the previous search, by condition. The review of expected causes uses this too."""
     prefer_index_scans(tx)
-    in_own_work = find_own_surges(history) if has_failures or stored.tracker.has_surge else []
-    return surge_conditions(in_own_work, find_endpoint_surges(history))
+    history = FailureHistory(tx, report.now_at, report.blockers, searched_at)
+    has_failures = has_deaths or any(blocker.code is BlockerCode.FAILING for blocker in report.blockers)
+    in_own_work = find_own_surges(history) if has_failures else []
+    return surge_conditions(in_own_work, find_endpoint_surges(history) if at_endpoints else [])
 
 
 def _observe(tx: Tx, stored: _StoredAlerts, report: HealthReport, environment: str) -> _SurveyResult:
@@ -160,9 +166,11 @@ def _observe(tx: Tx, stored: _StoredAlerts, report: HealthReport, environment: s
     rows = tx.rows(sql("alert_destinations"), (json.dumps(destinations),)) if destinations else []
     owned: dict[str, bool] = dict(rows)
     endpoints = {destination for destination, is_endpoint in owned.items() if is_endpoint}
-    incidents = find_conditions(report, tracker.conditions, endpoints, owned)
-    if with_surges := tracker.has_unreported_surge or not 0 <= now - stored.searched_at < _SURGE_INTERVAL_US:
-        incidents = {**incidents, **_find_surges(tx, stored, report)}
+    incidents = find_conditions(harm.with_returned_failures(tx, report), tracker.conditions, endpoints, owned)
+    is_due = tracker.has_unreported_surge or not 0 <= now - stored.searched_at < _SURGE_INTERVAL_US
+    if with_surges := is_due and not 0 <= now - stored.failed_at < _SURGE_INTERVAL_US:
+        has_deaths = stored.last_died_at > stored.searched_at - _SURGE_INTERVAL_US or tracker.has_surge
+        incidents = {**incidents, **find_surges(tx, report, min(stored.searched_at or now, now), has_deaths=has_deaths)}
     named = {blocker.delivery for blockers in incidents.values() for blocker in blockers[:MAX_EXAMPLES]}
     examples = harm.read_examples(tx, list(filter(None, named)))
     tracker.observe(incidents, examples, now, complete=report.complete, with_surges=with_surges)
@@ -176,8 +184,8 @@ def _observe(tx: Tx, stored: _StoredAlerts, report: HealthReport, environment: s
     return _SurveyResult(incidents, digest, with_surges, now)
 
 
-def record_survey(ledger: Ledger, survey: Callable[[Tx, int], HealthReport]) -> None:
-    """Update the alerts from ``survey(tx, now)``, which must list every incident, and enqueue due notices."""
+def record_survey(ledger: Ledger, survey: Callable[[Tx, int], HealthReport]) -> bool:
+    """Update the alerts from ``survey(tx, now)``, enqueue due notices, and return whether it searched for surges."""
 
     def read(tx: Tx) -> tuple[_StoredAlerts, _SurveyResult]:
         stored, report = _StoredAlerts(tx), survey(tx, ledger_now(tx, ledger.estimate()))
@@ -187,13 +195,14 @@ def record_survey(ledger: Ledger, survey: Callable[[Tx, int], HealthReport]) -> 
         return ledger.read_sync(lambda tx: harm.read_outcomes(tx, alert.death_times, alert.dead_examples))
 
     stored, (incidents, digest, has_searched, now) = ledger.read_sync(read)
-    tracker = stored.tracker
-    notices = tracker.due_notices(incidents, stored.latest, stored.unsent, ledger.environment, now, read_outcomes)
+    tracker, environment = stored.tracker, ledger.environment
+    notices = tracker.due_notices(incidents, stored.latest, stored.unsent, environment, now, read_outcomes, stored.lost)
     # A surge that has ended stays in view until it has been announced.
     searched_at = now if has_searched and not tracker.has_unreported_surge else stored.searched_at
     if digest or searched_at != stored.searched_at or tracker.to_json() != stored.tracker_json:
         save = partial(stored.save, ledger=ledger, notices=notices, digest=digest, searched_at=searched_at)
         ledger.transact_sync(save, "maintenance")
+    return has_searched
 
 
 def lease_notices(ledger: Ledger, limit: int, lease_us: int) -> list[Lease]:
@@ -215,9 +224,9 @@ def lease_notices(ledger: Ledger, limit: int, lease_us: int) -> list[Lease]:
 def schedule_review(ledger: Ledger) -> None:
     """Store when alerts next need a worker, so that a fleet that scales to zero starts one."""
     alerts, stored = ledger.peek_sync(lambda tx: (_StoredAlerts(tx), tx.rows(sql("maintenance_ran"), (ALERT_REVIEW,))))
-    times = [*alerts.unsent.values(), *alerts.tracker.review_times(alerts.unsent, ledger.estimate())]
+    times = [*alerts.unsent.values(), *alerts.tracker.review_times(alerts.unsent, ledger.estimate(), alerts.lost)]
     if alerts.last_died_at > alerts.searched_at and not alerts.tracker.has_unreported_surge:
-        times.append(alerts.searched_at + _SURGE_INTERVAL_US)
+        times.append(max(alerts.searched_at, alerts.failed_at) + _SURGE_INTERVAL_US)
     if times and stored != [(min(times),)]:
         set_turn_time(ledger, ALERT_REVIEW, min(times))
     elif stored and not times:

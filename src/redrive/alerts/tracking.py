@@ -1,8 +1,8 @@
 """The rules for opening, updating and resolving alerts, without I/O.
 
-A notice reports a change: each condition is announced once. An alert covers the conditions that were new when it
-opened, and later ones about the same work. It resolves when all of them have ended, and a condition ends only when the
-work that it harmed is settled. All these notices share one budget.
+A condition is announced unless a delivered notice has named it at about its size. An alert has the conditions that were
+new when it opened, and later ones about the same work. It resolves when all of them have ended, and a condition ends
+only when the work that it harmed is settled. All these notices share one budget.
 """
 
 from __future__ import annotations
@@ -10,12 +10,13 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, field, fields
+from dataclasses import asdict, dataclass, field, fields, replace
+from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
-from redrive.alerts.conditions import SAME_START_US, Condition, Incidents, sole_victim
+from redrive.alerts.conditions import Condition, Incidents
 from redrive.alerts.harm import Example, FailedWork
-from redrive.alerts.notices import AlertNotice, muting_notice, opened_notice, resolved_notice
+from redrive.alerts.notices import MAX_LISTED, AlertNotice, muting_notice, opened_notice, resolved_notice
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.insight.health.records import BlockerCode, WorkBlocker
 
@@ -32,9 +33,11 @@ _FAILING_FLAP_WINDOW_US: Final = DAY
 _BUDGET_WINDOW_US: Final = HOUR + MINUTE
 """An hour, and the time that a notice may need to arrive."""
 _MAX_DEAD_EXAMPLES: Final = 200
+_MAX_NAMED: Final = 10
+"""Number of new conditions that fit in one chat message. Updates name the others."""
 _NEWS_BUDGET: Final = 10
 _RESOLUTION_BUDGET: Final = 7
-"""Resolutions leave the rest of the budget to new incidents."""
+"""Resolutions, and notices that only complete or replace another, leave the rest of the budget to new incidents."""
 _STORM_NOTICES: Final = 5
 _STORM_INTERVAL_US: Final = 4 * MINUTE
 """After ``_STORM_NOTICES``, new incidents are collected into one notice until the first is this old."""
@@ -45,8 +48,8 @@ class Alert:
     """An unresolved alert."""
 
     opened_at: int
+    """Only workers of 0.9.0 read this, and they require it."""
     notified_at: int
-    """Only workers of 0.9.0 read these two times, which they require."""
     is_confirmed: bool = True
     death_times: list[int] = field(default_factory=list)
     """The first and the last death among the conditions that have ended, if any was about dead work."""
@@ -64,7 +67,7 @@ class _PlannedNotice(NamedTuple):
     alert_id: str | None
     """None for a new alert."""
     condition: Condition | None
-    """None for a resolution."""
+    """None for a resolution, or to repeat a lost notice."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -83,37 +86,46 @@ class AlertTracker:
         """Restore the result of :meth:`to_json`."""
         values = json.loads(text)
         values["conditions"] = {key: Condition(**_known(Condition, row)) for key, row in values["conditions"].items()}
+        for key, condition in values["conditions"].items():
+            _, condition.share = values.get("ended", {}).pop(f"share {key}", (0, 0))
         values["alerts"] = {alert_id: Alert(**_known(Alert, row)) for alert_id, row in values["alerts"].items()}
         return cls(**values)
 
     def to_json(self) -> str:
         """Serialize the state. The text stays the same while the same incidents continue."""
-        return json.dumps(asdict(self))
+        values = asdict(self)
+        values["conditions"] = {key: _known(Condition, row) for key, row in values["conditions"].items()}
+        # Release 0.9.0 fails on a new field, but discards an entry that has expired.
+        values["ended"] |= {f"share {key}": (0, row.share) for key, row in self.conditions.items() if row.share}
+        return json.dumps(values)
 
     def observe(
         self, incidents: Incidents, examples: Mapping[str, Example], now: int, *, complete: bool, with_surges: bool
     ) -> None:
         """Update the conditions from a survey, which may have missed incidents unless it is ``complete``."""
-        self.ended = {key: (at, us) for key, (at, us) in self.ended.items() if 0 <= now - at < _flap_window_us(key)}
+        self.ended = {key: end for key, end in self.ended.items() if 0 <= now - end[0] < _flap_window_us(key)}
         for key, blockers in incidents.items():
-            if (earlier := self.conditions.get(key)) and _is_further_surge(earlier, blockers[0]):
-                earlier.key = f"{key} {earlier.first_seen_at}"  # its alert stays open until its own work is settled
-                self.conditions[earlier.key] = self.conditions.pop(key)
+            named = (examples.get(blocker.delivery or "") for blocker in blockers)
+            died_at = max((example.died_at for example in named if example), default=0)
+            if (earlier := self.conditions.get(key)) and earlier.is_new_again(blockers[0], died_at, now):
+                earlier.key, earlier.has_returned = f"{key} {earlier.first_seen_at}", False
+                self.conditions[earlier.key] = earlier  # its alert stays open until its work is settled
+                self.conditions[key] = replace(self._new_condition(key, now), has_returned=True)
             condition = self.conditions.setdefault(key, self._new_condition(key, now))
-            if condition.is_dead_work or condition.is_surge:
-                _observe_deaths(condition, blockers, examples)
-            elif condition.harm_found_at is not None:
+            if condition.is_back(blockers):
                 condition.has_returned, condition.first_seen_at = True, now
                 condition.resolve_after_us = _damped(key, condition.resolve_after_us)
-            if condition.is_surge or key.startswith(BlockerCode.FAILING):
-                _observe_spread(condition, blockers, now)
+            if condition.is_surge or condition.code == BlockerCode.FAILING:
+                condition.observe_extent(blockers)
+            if condition.is_surge or condition.is_dead_work:
+                condition.last_died_at = max(condition.last_died_at, died_at)
             condition.first_seen_at = min(condition.first_seen_at, now)  # a clock repair can set ledger time back
             condition.since_at = min(condition.since_at, *(blocker.since_at for blocker in blockers))
             condition.missing_since = condition.harm_found_at = None
             condition.locate(blockers, examples)
         for key in self.conditions.keys() - incidents.keys():
             condition = self.conditions[key]
-            if condition.is_surge and not with_surges:
+            if (condition.is_surge and not with_surges) or key.removesuffix(f" {condition.first_seen_at}") in incidents:
                 continue
             condition.missing_since = min(condition.missing_since or now, now)
             is_gone = complete or condition.is_always_found or now - condition.missing_since >= _OPEN_AFTER_US
@@ -158,65 +170,82 @@ class AlertTracker:
         environment: str,
         now: int,
         read_outcomes: Callable[[Alert], list[str]],
+        lost: Mapping[str, int] = MappingProxyType({}),
     ) -> list[AlertNotice]:
-        """Return the notices to send, given each alert's ``latest`` notice and the alerts whose latest is unsent."""
+        """Return the notices to send, given each alert's ``latest`` notice and the alerts whose latest is unsent.
+
+        ``lost`` has the alerts whose latest notice never arrived, with the time from which it can be sent again.
+        """
         self._expire_budget(unsent, now)
         notices: dict[str, AlertNotice] = {}
-        while plan := next((plan for plan in self._plan({*unsent, *notices}, now) if plan.due_at <= now), None):
+
+        def is_due(plan: _PlannedNotice) -> bool:  # a notice about a surge waits for a survey that has searched
+            return plan.due_at <= now and (plan.condition is None or plan.condition.key in incidents)
+
+        while plan := next(filter(is_due, self._plan({*unsent, *notices}, lost, now)), None):
             alert_id = plan.alert_id or "alr_" + hashlib.sha256(f"{now} {plan}".encode()).hexdigest()[:16]
-            if plan.condition is None:
+            if plan.condition is not None:
+                blockers, listed = self._report(alert_id, plan.condition, incidents, now)
+                update = latest[alert_id]["update"] + 1 if plan.alert_id else 0
+                notices[alert_id] = opened_notice(alert_id, blockers, environment, now, update, listed)
+            elif any(condition.alert_id == alert_id for condition in self.conditions.values()):
+                notices[alert_id] = latest[alert_id]
+            else:
                 alert = self.alerts.pop(alert_id)
+                if alert_id in lost and not latest[alert_id]["update"]:  # the receiver never heard of it
+                    continue
                 outcomes = read_outcomes(alert) if alert.death_times else []
                 notices[alert_id] = resolved_notice(latest[alert_id], now, outcomes, is_confirmed=alert.is_confirmed)
-            else:
-                blockers = self._report(alert_id, plan.condition, incidents, now)
-                update = latest[alert_id]["update"] + 1 if plan.alert_id else 0
-                notices[alert_id] = opened_notice(alert_id, blockers, environment, now, update)
             self.sent.append((now, alert_id))
             if (next_news_at := self._budget_allows_at(_NEWS_BUDGET)) > now:
                 notices[alert_id] = muting_notice(notices[alert_id], next_news_at)
         return list(notices.values())
 
-    def review_times(self, unsent: Container[str], now: int) -> Iterator[int]:
+    def review_times(
+        self, unsent: Container[str], now: int, lost: Mapping[str, int] = MappingProxyType({})
+    ) -> Iterator[int]:
         """Yield the times at which a survey with unchanged results could produce a notice."""
-        yield from (plan.due_at for plan in self._plan(unsent, now))
+        yield from (plan.due_at for plan in self._plan(unsent, lost, now))
         for condition in self.conditions.values():
             if condition.alert_id and condition.missing_since is not None and condition.harm_found_at is None:
                 ends_at = condition.missing_since + condition.resolve_after_us
                 yield ends_at if ends_at > now else condition.missing_since + _RESOLVE_UNCONFIRMED_AFTER_US
 
-    def _plan(self, unsent: Container[str], now: int) -> Iterator[_PlannedNotice]:
+    def _plan(self, unsent: Container[str], lost: Mapping[str, int], now: int) -> Iterator[_PlannedNotice]:
         """Yield the pending notices, the most important first. An alert's notice waits for its previous one."""
+        delivered = {alert_id for alert_id in self.alerts if alert_id not in unsent and alert_id not in lost}
+        spare_at = max(now, self._budget_allows_at(_RESOLUTION_BUDGET))
         for condition in self._unreported():
             # A surge must page, which an update does not, and any of these notices could include it.
             alert_id = None if self.has_unreported_surge else self._find_alert(condition, Condition.continues)
-            yield _PlannedNotice(self._news_at(condition), None if alert_id in unsent else alert_id, condition)
+            yield _PlannedNotice(self._news_at(condition), alert_id if alert_id in delivered else None, condition)
         for condition in self._present():
-            if condition.has_returned and condition.alert_id is not None and condition.alert_id not in unsent:
-                yield _PlannedNotice(self._news_at(condition), condition.alert_id, condition)
+            if condition.has_returned and condition.alert_id in delivered:
+                is_known = condition.first_seen_at <= self.alerts[condition.alert_id].notified_at
+                yield _PlannedNotice(spare_at if is_known else self._news_at(condition), condition.alert_id, condition)
         active = {condition.alert_id for condition in self.conditions.values()}
         for alert_id in self.alerts:
-            if alert_id not in active and alert_id not in unsent:
-                yield _PlannedNotice(max(now, self._budget_allows_at(_RESOLUTION_BUDGET)), alert_id, None)
+            if alert_id not in unsent and (alert_id not in active or alert_id in lost):
+                yield _PlannedNotice(max(spare_at, lost.get(alert_id, 0)), alert_id, None)
 
-    def _report(self, alert_id: str, first: Condition, incidents: Incidents, now: int) -> list[WorkBlocker]:
-        """Mark a condition and its companions as reported, and return the alert's incidents with the new ones first."""
-        news = {first.key}
-        unreported = self._unreported() if first.alert_id is None else []
+    def _report(self, alert_id: str, first: Condition, incidents: Incidents, now: int) -> tuple[list[WorkBlocker], int]:
+        """Add a condition and its companions to an alert. Return its incidents, news first, and how many to list."""
+        current = [self.conditions[key] for key in incidents]
+        unreported = [condition for condition in current if condition.alert_id is None and first.alert_id is None]
         groups = {first.group, *(condition.group for condition in unreported if condition.overlaps(first))}
         for condition in unreported:
             if condition.group in groups or len(self.sent) >= _STORM_NOTICES:
-                condition.alert_id = alert_id
-                news.add(condition.key)
+                condition.alert_id, condition.has_returned = alert_id, True
         self.alerts.setdefault(alert_id, Alert(opened_at=now, notified_at=now)).notified_at = now
-        listed: list[tuple[bool, WorkBlocker]] = []
-        for key in sorted(incidents, key=lambda key: (key not in news, self.conditions[key].rank)):
-            if (condition := self.conditions[key]).alert_id == alert_id:
-                condition.has_returned = False
-                condition.victim = sole_victim(incidents[key])
-                listed += [(position > 0, blocker) for position, blocker in enumerate(incidents[key])]
-        listed.sort(key=lambda entry: entry[0])  # a large condition must not displace the others
-        return list({blocker.id: blocker for _, blocker in listed}.values())
+        members = [condition for condition in current if condition.alert_id == alert_id]
+        members.sort(key=lambda condition: (not condition.has_returned, condition.rank))
+        count = max(MAX_LISTED, sum(condition.has_returned for condition in members[:_MAX_NAMED]))
+        for condition in members[:count]:
+            condition.has_returned = False
+            condition.record_extent(incidents[condition.key])
+        listed = [entry for condition in members for entry in enumerate(incidents[condition.key])]
+        listed.sort(key=lambda entry: entry[0] > 0)  # a large condition must not displace the others
+        return list({blocker.id: blocker for _, blocker in listed}.values()), count
 
     def _find_alert(self, condition: Condition, matches: Callable[[Condition, Condition], bool]) -> str | None:
         reported = (other for other in self.conditions.values() if other.alert_id)
@@ -251,8 +280,8 @@ class AlertTracker:
 
 
 def _known(record: type[Condition | Alert], stored: Mapping[str, Any]) -> dict[str, Any]:
-    """Leave out the fields that only another release uses."""
-    return {known.name: stored[known.name] for known in fields(record) if known.name in stored}
+    """Leave out the fields that are derived, or that only another release uses."""
+    return {known.name: stored[known.name] for known in fields(record) if known.init and known.name in stored}
 
 
 def _flap_window_us(key: str) -> int:
@@ -274,25 +303,3 @@ def _may_end(condition: Condition, now: int, *, complete: bool) -> bool:
         return now // interval_us != condition.harm_found_at // interval_us
     is_certain = complete or condition.is_always_found
     return missing_us >= max(condition.resolve_after_us, 0 if is_certain else _RESOLVE_UNCONFIRMED_AFTER_US)
-
-
-def _is_further_surge(earlier: Condition, surge: WorkBlocker) -> bool:
-    """Return whether a surge began after an announced one of the same subject had ended."""
-    if not (earlier.is_surge and earlier.alert_id and earlier.missing_since):
-        return False
-    return surge.since_at > (earlier.last_died_at or earlier.missing_since) + SAME_START_US
-
-
-def _observe_deaths(condition: Condition, blockers: Sequence[WorkBlocker], examples: Mapping[str, Example]) -> None:
-    """Record the latest death. A cause is new again if all its earlier dead letters have been settled."""
-    if condition.is_dead_work and condition.alert_id is not None:
-        condition.has_returned |= 0 < condition.last_died_at < min(blocker.since_at for blocker in blockers)
-    named = (examples.get(blocker.delivery or "") for blocker in blockers)
-    condition.last_died_at = max([condition.last_died_at, *(example.died_at for example in named if example)])
-
-
-def _observe_spread(condition: Condition, blockers: Sequence[WorkBlocker], now: int) -> None:
-    """Detect that a failure has spread beyond the work that its notice named. A new surge's extent is still unclear."""
-    if condition.is_surge and now - condition.first_seen_at < SAME_START_US:
-        condition.victim = sole_victim(blockers)
-    condition.has_returned |= condition.victim not in ("", sole_victim(blockers))

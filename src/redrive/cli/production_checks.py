@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from redrive.alerts.store import FAILED_SURVEY
 from redrive.cli.limit_checks import newest_tenants
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
@@ -67,9 +68,13 @@ def _check_tenant_limit(session: CliSession) -> CheckResult:
 
 
 def _check_alerts(session: CliSession) -> CheckResult:
-    """Judge by the workers' surveys, because this process may have other settings than the workers."""
+    """Judge by the workers' completed surveys, because this process may have other settings than the workers."""
     app, ran = session.app(), sql("maintenance_ran")
     surveys = app.ledger.read_sync(lambda tx: tx.rows(ran, (ALERT_SURVEY,)) or tx.rows(ran, (EARLIER_ALERT_SURVEY,)))
+    failures = app.ledger.read_sync(lambda tx: tx.rows(ran, (FAILED_SURVEY,)))
+    if any(at > app.ledger.estimate() - 10 * MINUTE for (at,) in failures):
+        advice = "fix the error that the workers log as: looking for incidents failed"
+        return warning("alerts", "the last search for incidents and surges failed", advice)
     if any(at > app.ledger.estimate() - MINUTE for (at,) in surveys):
         return ok("alerts", "a worker is looking for incidents")
     advice = "set alerts, restart the workers" if app.alerts is None else "start a worker with this setting"

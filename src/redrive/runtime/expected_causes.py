@@ -5,11 +5,9 @@ from __future__ import annotations
 import threading
 from functools import partial
 
-from redrive.alerts.surges.endpoints import find_endpoint_surges
-from redrive.alerts.surges.history import FailureHistory
-from redrive.alerts.surges.own_work import find_own_surges
+from redrive.alerts.conditions import Surge
+from redrive.alerts.store import find_surges
 from redrive.domain.handlers import ALERT
-from redrive.insight.health.records import WorkBlocker
 from redrive.insight.health.survey import MAX_BLOCKERS, survey_health
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import expected_causes
@@ -35,18 +33,17 @@ def review_expected_causes(ledger: Ledger, stop: threading.Event) -> bool:
 def _find_surges(tx: Tx, now: int) -> dict[str, dict[str | None, int]]:
     """Return, for each mark that surges or did before, the start of each surge by its tenant."""
     report = survey_health(tx, now, limit=MAX_BLOCKERS, incidents_only=True, ignored_handlers=(ALERT,))
-    history = FailureHistory(tx, now, report.blockers, now)
-    marks, surges = expected_causes.list_marks(tx, None), find_own_surges(history)
-    if any(mark.destination for mark in marks):
-        surges += find_endpoint_surges(history)
+    marks = expected_causes.list_marks(tx, None)
+    surges = find_surges(tx, report, now, at_endpoints=any(mark.destination for mark in marks)).values()
     starts_by_mark = {}
     for mark in marks:
-        starts = {surge.tenant: surge.since_at for surge in surges if _affects(surge, mark)}
+        starts = {surge.tenant: surge.since_at for parts in surges for surge in parts if _affects(surge, mark)}
         if starts or mark.surging_since_at:
             starts_by_mark[mark.id] = starts
     return starts_by_mark
 
 
-def _affects(surge: WorkBlocker, mark: ExpectedCause) -> bool:
+def _affects(surge: Surge, mark: ExpectedCause) -> bool:
     subject = ("destination", mark.destination) if mark.destination else ("handler", mark.handler)
-    return (surge.scope, surge.name) == subject and (surge.tenant is None or mark.tenant in (None, surge.tenant))
+    is_same_work = (surge.scope, surge.name) == subject and surge.task == mark.task
+    return is_same_work and (surge.tenant is None or mark.tenant in (None, surge.tenant))

@@ -14,7 +14,7 @@ from redrive.alerts.surges.shares import MIN_FAILURES, Period
 from redrive.domain.handlers import ALERT
 from redrive.domain.units import DAY, HOUR, MINUTE
 from redrive.insight.health.records import BlockerCode, WorkBlocker
-from redrive.ledger.statements import ALL_ROWS, sql
+from redrive.ledger.statements import sql
 from redrive.ledger.stats.attempt_history import complete_since
 from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.failures import find_waiting
@@ -31,7 +31,9 @@ RETRY_US: Final = 3 * MINUTE
 _MAX_SCANNED: Final = 100_000
 """Number of dead letters to scan, and of deliveries that the subjects of one kind share."""
 _MAX_RETRYING: Final = 100_000
-"""Reading the attempts of millions could time out, and so stop every notice during the worst outage."""
+"""Number of other failures, and of events, to read. Millions could make the search time out in the worst outage."""
+_MAX_WAITING: Final = 1_000_000
+"""Number of waiting deliveries among which the retrying ones are found."""
 MAX_SAMPLE: Final = 2_000
 """Number of deliveries that are read of one subject."""
 
@@ -48,6 +50,9 @@ class CountedFailure(NamedTuple):
     is_replayed: bool = False
     delay_us: int = 0
     """Time from ``at`` until it counted as a failure."""
+    imported_at: int = 0
+    """When a message that failed in another system was imported or captured."""
+    task: str | None = None
 
 
 class DeliveryResult(NamedTuple):
@@ -87,12 +92,12 @@ class FailureHistory:
     def read_endpoint_failures(self) -> list[DeliveryResult]:
         """Return the open failures that could be part of a surge, and that no endpoint's streak shows."""
         seqs = self._find_retrying()
-        params = (int_array(self.tx, seqs), max(self.now - LASTING_US, complete_since(self.tx)))
+        params = (int_array(self.tx, seqs), max(self.now - LASTING_US, complete_since(self.tx)), _MAX_RETRYING)
         return list(map(DeliveryResult._make, self.tx.rows(sql("surge_endpoint_failures"), params)))
 
     def read_successes(self, event_type: str, since_at: int) -> list[DeliveryResult]:
-        """Return each destination's newest success with an event type. This scans all the events since a time."""
-        rows = self.tx.rows(sql("surge_type_successes"), (event_type, since_at))
+        """Return each destination's newest success with an event type. This scans the newest events since a time."""
+        rows = self.tx.rows(sql("surge_type_successes"), (event_type, since_at, _MAX_RETRYING))
         return [DeliveryResult._make(row) for row in rows if row[0]]
 
     def read_results(self, anchors: Mapping[str, int], size: int) -> list[DeliveryResult]:
@@ -119,7 +124,9 @@ class FailureHistory:
     def is_quiet(self, failures: Sequence[CountedFailure | DeliveryResult]) -> bool:
         """Return whether no failure has come for five minutes, and for five of the mean intervals between them."""
         interval_us = (failures[-1].at - failures[0].at) // len(failures)
-        return self._searched_at - failures[-1].at > 5 * max(MINUTE, interval_us)
+        last = failures[-1]
+        seen_at = max(last.at, last.imported_at) if isinstance(last, CountedFailure) else last.at
+        return self._searched_at - seen_at > 5 * max(MINUTE, interval_us)
 
     def is_current(self, failures: Sequence[CountedFailure]) -> bool:
         """Return whether failures still come, and have not become the new normal."""
@@ -138,7 +145,7 @@ class FailureHistory:
         return at - at % (MINUTE if at >= self._minutes_since else HOUR)
 
     def _find_retrying(self) -> list[int]:
-        seqs, _ = find_waiting(self.tx, self.now, None, ALL_ROWS)
+        seqs, _ = find_waiting(self.tx, self.now, None, _MAX_WAITING)
         return sorted(seqs)[-_MAX_RETRYING:]
 
 

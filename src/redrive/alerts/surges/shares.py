@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import groupby
 from typing import Final, NamedTuple
 
@@ -11,6 +11,10 @@ MIN_FAILURES: Final = 5
 MIN_STREAK: Final = 2 * MIN_FAILURES
 """Number of failures that show a total outage."""
 _SURGE_FACTOR: Final = 5
+_STEP_FACTOR: Final = 2
+"""The factor by which a surge must rise further for its latest part to give its share."""
+_START_MARGIN: Final = 3.0
+"""A surge may have begun at any time whose evidence is within this margin of the clearest."""
 _MIN_EVIDENCE: Final = 9.0
 """A log-likelihood ratio that independent failures at a steady share exceed about once in 100,000 comparisons."""
 
@@ -33,22 +37,40 @@ class Period(NamedTuple):
     def without(self, part: Period) -> Period:
         return Period(self.start_at, self.failed - part.failed, self.succeeded - part.succeeded)
 
-    def exceeds(self, usual: Period) -> bool:
-        """Return whether the share is ``_SURGE_FACTOR`` times the usual one, or halfway from it to 100%."""
-        return self.share > usual.share and self.share >= min(_SURGE_FACTOR * usual.share, (1 + usual.share) / 2)
+    def exceeds(self, usual: Period, factor: int = _SURGE_FACTOR) -> bool:
+        """Return whether the share is ``factor`` times the usual one, or halfway from it to 100%."""
+        return self.share > usual.share and self.share >= min(factor * usual.share, (1 + usual.share) / 2)
 
-    def surges_above(self, usual: Period) -> bool:
-        return self.failed >= MIN_FAILURES and self.exceeds(usual) and _evidence(usual, self) >= _MIN_EVIDENCE
+    def surges_above(self, usual: Period, factor: int = _SURGE_FACTOR) -> bool:
+        return self.failed >= MIN_FAILURES and self.exceeds(usual, factor) and _evidence(usual, self) >= _MIN_EVIDENCE
 
 
 class Rise(NamedTuple):
-    """A subject's results since a surge began, and its usual results before."""
+    """A subject's results since its share last rose by ``factor``, and its usual results before."""
 
     recent: Period
     usual: Period
+    since_at: int = 0
+    """The earliest time at which the rise may have begun."""
+    factor: int = _SURGE_FACTOR
 
 
-def find_rise(periods: Sequence[Period]) -> Rise | None:
+def find_whole_rise(periods: Sequence[Period], is_confirmed: Callable[[Rise], bool], max_age_us: int) -> Rise | None:
+    """Return the last confirmed step of a rise, with the start and the usual results of its first."""
+    steps, later = list[Rise](), periods
+    while rise := find_rise(later, _STEP_FACTOR if steps else _SURGE_FACTOR):
+        steps += filter(is_confirmed, [rise])
+        later = [period for period in later if period.start_at >= rise.recent.start_at]
+    if not steps:
+        return None
+    while rise := find_rise([period for period in periods if period.start_at < steps[0].recent.start_at]):
+        if rise.recent.start_at < periods[-1].start_at - max_age_us:
+            break
+        steps.insert(0, rise)
+    return steps[0]._replace(recent=steps[-1].recent)
+
+
+def find_rise(periods: Sequence[Period], factor: int = _SURGE_FACTOR) -> Rise | None:
     """Return the clearest surge that lasts until the last of the sorted ``periods``."""
     periods = _join_outages(periods)
     usual, surges = _combine(periods), set()
@@ -63,9 +85,13 @@ def find_rise(periods: Sequence[Period]) -> Rise | None:
         recent = _combine([period, recent])
         usual = usual if period in surges else usual.without(period)
         if recent.failed >= MIN_FAILURES:
-            rises.append(Rise(recent, usual))
-    clearest = max((rise for rise in rises if rise.recent.surges_above(rise.usual)), key=_clarity, default=None)
-    return clearest if clearest and rises[0].recent.exceeds(clearest.usual) else None
+            rises.append(Rise(recent, usual, factor=factor))
+    evidence = {rise: _evidence(rise.recent, rise.usual) for rise in rises if rise.recent.exceeds(rise.usual, factor)}
+    clearest = max(evidence, key=evidence.__getitem__, default=None)
+    if not (clearest and evidence[clearest] >= _MIN_EVIDENCE and rises[0].recent.exceeds(clearest.usual, factor)):
+        return None
+    starts = (rise.recent.start_at for rise in evidence if evidence[rise] >= evidence[clearest] - _START_MARGIN)
+    return clearest._replace(since_at=min(starts))
 
 
 def has_doubled(periods: Sequence[Period], since_at: int) -> bool:
@@ -73,10 +99,6 @@ def has_doubled(periods: Sequence[Period], since_at: int) -> bool:
     start = sum(period.start_at < since_at for period in periods)
     recent, earlier = _combine(periods[start:]), _combine(periods[max(0, 2 * start - len(periods)) : start])
     return recent.failed * earlier.succeeded >= 2 * earlier.failed * recent.succeeded
-
-
-def _clarity(rise: Rise) -> tuple[bool, float]:
-    return rise.recent.is_outage and rise.recent.failed >= MIN_STREAK, _evidence(*rise)
 
 
 def _join_outages(periods: Sequence[Period]) -> list[Period]:

@@ -4,16 +4,20 @@ from __future__ import annotations
 
 import math
 import shlex
+from collections import Counter
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import Final
 
 from redrive.alerts.conditions import PartialSurge, Surge
 from redrive.alerts.notices import shorten
 from redrive.alerts.surges.history import CountedFailure
 from redrive.alerts.surges.shares import Rise
+from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import derive_id
 from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT
+from redrive.domain.units import HOUR
 from redrive.insight.health.records import BlockerCode, BlockerSeverity
 from redrive.insight.health.wording import failing, of_tenant, tenant_option
 from redrive.ledger.queries.ambiguity import find_recovery_options
@@ -40,32 +44,44 @@ def describe_surge(
 
     The command selects the failures from ``first_at``, if the surge may have begun before its first certain failure.
     """
-    summary = f"{scope} {label}{of_tenant(tenant) if tenant else ''} " + (
-        f"now fails {rise.recent.share:.1%} of the time, instead of the usual {rise.usual.share:.1%}"
-        if rise
-        else f"has failed all of its last {len(failures):,} jobs"
-    )
-    newest, since_at = failures[-1].seq, failures[0].at
+    newest, since_at, task = failures[-1].seq, failures[0].at, failures[-1].task
+    summary = f"task {task}" if task else f"{scope} {label}{of_tenant(tenant) if tenant else ''}"
+    if rise is None:
+        summary += f" has failed all of its last {len(failures):,} jobs"
+    elif failures[-1].imported_at:
+        rate, usual_rate = rise.recent.share * HOUR, rise.usual.share * HOUR
+        summary += f" now fails {rate:,.0f} times an hour, instead of the usual {usual_rate:,.1f}"
+    else:
+        summary += f" now fails {rise.recent.share:.1%} of the time, instead of the usual {rise.usual.share:.1%}"
+    if main_tenant := _main_tenant(rise, failures) if rise and not tenant else None:
+        summary += f", mostly for tenant {main_tenant}"
     options = f"--{scope} {shlex.quote(name)}{tenant_option(tenant)}"
+    options += f" --scope {shlex.quote(task)}" if task else ""
     options += f" --category {category}" if category else ""
     option = find_recovery_options(tx, [newest])[newest]
     # Only "replay" has the option, and only "recover" retries waiting deliveries.
     halt = _halt_option(rise) if rise and not any(failure.delay_us for failure in failures) else ""
     options += f" --since {format_iso(first_at or since_at)}"
     command = f"redrive {'replay' if halt else 'recover'} {options}{option}{halt}"
-    return _surge(
-        scope,
-        name,
-        tenant,
-        since_at,
-        Count(len(failures)),
+    return _surge_of(scope, name, tenant, f"{category} {task}" if task else category)(
+        tenant=tenant or main_tenant,
+        since_at=since_at,
+        waiting=Count(len(failures)),
         summary=summary + (f" (category {category})" if category else ""),
         remedy=failing(name, summary, command).remedy,
         command=command,
         delivery=load_examples(tx, [newest]).get(newest, (None,))[0],
-        detail=category,
-        is_partial=rise is not None and not rise.recent.is_outage,
+        share=rise.recent.share if rise else 0,
+        task=task,
     )
+
+
+def _main_tenant(rise: Rise, failures: Sequence[CountedFailure]) -> str | None:
+    """Return the tenant that has most of a rise's recent failures, and nearly all that exceed the usual share."""
+    counts = Counter(failure.tenant for failure in failures if failure.at + failure.delay_us >= rise.recent.start_at)
+    [(tenant, count)] = counts.most_common(1)
+    excess = 1 - rise.usual.share / rise.recent.share
+    return tenant if tenant != DEFAULT_TENANT and count / counts.total() > max(0.5, 0.9 * excess) else None
 
 
 def _halt_option(rise: Rise) -> str:
@@ -81,43 +97,25 @@ def describe_endpoints(
     """Yield a summary, and an entry for each endpoint's ID, tenant and name."""
     types = shorten(", ".join(event_types), 200)
     events = f" for events of type {types}" if types else ""
-    summary = f"most of the customers' endpoints that were healthy now fail{events}"
-    remedy = "check your last deploy, the signing secrets and the network; list the failures"
-    command = "redrive failures"
-    yield _surge(
-        "handler", WEBHOOK, None, since_at, Count(0), summary, remedy, command, detail=types, is_partial=bool(types)
+    yield _surge_of("handler", WEBHOOK, None, types, PartialSurge if types else Surge)(
+        since_at=since_at,
+        waiting=Count(0),
+        summary=f"most of the customers' endpoints that were healthy now fail{events}",
+        remedy="check your last deploy, the signing secrets and the network; list the failures",
+        command="redrive failures",
     )
     for endpoint, tenant, name in failed:
-        summary = f"destination {name}{of_tenant(tenant)} is failing{events}"
-        remedy, command = "fix the cause, then recover the deliveries", f"redrive recover --destination {endpoint}"
-        yield _surge("destination", endpoint, tenant, since_at, Count(1, more=True), summary, remedy, command)
+        yield _surge_of("destination", endpoint, tenant)(
+            since_at=since_at,
+            waiting=Count(1, more=True),
+            summary=f"destination {name}{of_tenant(tenant)} is failing{events}",
+            remedy="fix the cause, then recover the deliveries",
+            command=f"redrive recover --destination {endpoint}",
+        )
 
 
-def _surge(
-    scope: str,
-    name: str,
-    tenant: str | None,
-    since_at: int,
-    waiting: Count,
-    summary: str,
-    remedy: str,
-    command: str,
-    *,
-    delivery: str | None = None,
-    detail: str = "",
-    is_partial: bool = False,
-) -> Surge:
-    return (PartialSurge if is_partial else Surge)(
-        id=f"blk_{derive_id('blocker', 'surge', scope, name, tenant or '', detail)[:8].hex()}",
-        code=BlockerCode.FAILING,
-        severity=BlockerSeverity.INCIDENT,
-        scope=scope,
-        name=name,
-        tenant=tenant,
-        since_at=since_at,
-        waiting=waiting,
-        summary=summary,
-        remedy=remedy,
-        command=command,
-        delivery=delivery,
-    )
+def _surge_of(scope: str, name: str, tenant: str | None, detail: str = "", kind: type[Surge] = Surge) -> partial[Surge]:
+    """Return a constructor for the surge of one subject."""
+    surge_id = f"blk_{derive_id('blocker', 'surge', scope, name, tenant or '', detail)[:8].hex()}"
+    code, severity = BlockerCode.FAILING, BlockerSeverity.INCIDENT
+    return partial(kind, id=surge_id, code=code, severity=severity, scope=scope, name=name, tenant=tenant)

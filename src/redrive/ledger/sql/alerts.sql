@@ -1,16 +1,20 @@
 -- Alerts: their state, the work that keeps them open, and the jobs that send their notices.
 
 -- name: alert_groups
--- Each row, with the time at which its notice's job is due or loses its lease, unless that job has finished.
+-- Each row, with the time at which its notice's job is due or loses its lease, unless that job has finished,
+-- and the time at which the job was enqueued, unless it has succeeded.
 SELECT g.name, g.state, g.notice, g.tracker,
        (SELECT coalesce(s.leased_until, s.available_at) FROM {schema}.delivery_state s
-        WHERE s.seq = g.notice_seq AND s.disposition + 0 <= 1 AND s.hold + 0 = 0)
+        WHERE s.seq = g.notice_seq AND s.disposition + 0 <= 1 AND s.hold + 0 = 0),
+       (SELECT d.first_due_at FROM {schema}.delivery d JOIN {schema}.delivery_state s ON s.seq = d.seq
+        WHERE d.seq = g.notice_seq AND s.disposition + 0 NOT IN (2, 3))
 FROM {schema}.alert_group g
 
 -- name: alert_times
--- The times of two maintenance jobs, and of the newest dead letter. $1 $2 jobs
+-- The times of three maintenance jobs, and of the newest dead letter. $1 $2 $3 jobs
 SELECT (SELECT ran_at FROM {schema}.maintenance WHERE job = $1::text),
        (SELECT ran_at FROM {schema}.maintenance WHERE job = $2::text),
+       (SELECT ran_at FROM {schema}.maintenance WHERE job = $3::text),
        (SELECT died_at FROM {schema}.dead_letter ORDER BY dead_letter DESC LIMIT 1)
 
 -- name: alert_tracker_save
@@ -53,10 +57,12 @@ FROM {schema}.destination WHERE tenant <> '' AND destination_id IN (SELECT key F
 -- $1 seqs
 SELECT d.delivery_id, d.handler, d.destination, d.tenant,
        EXISTS (SELECT 1 FROM {schema}.managed_endpoint e WHERE e.destination_id = d.destination),
-       s.disposition <= 1, s.last_category IS NOT NULL,
+       s.disposition <= 1, s.last_category,
        (SELECT l.died_at FROM {schema}.dead_letter l
-        WHERE l.seq = s.seq AND l.state || '' = 'open' AND l.acknowledged_at IS NULL LIMIT 1)
+        WHERE l.seq = s.seq AND l.state || '' = 'open' AND l.acknowledged_at IS NULL LIMIT 1),
+       a.status, CASE WHEN a.status IS NULL THEN a.excerpt END, a.location
 FROM {schema}.delivery_state s JOIN {schema}.delivery d ON d.seq = s.seq
+LEFT JOIN {schema}.attempt a ON a.seq = s.seq AND a.fence = (SELECT max(n.fence) FROM {schema}.attempt n WHERE n.seq = s.seq)
 WHERE s.seq = ANY (ARRAY(SELECT j.value FROM unnest($1::text::bigint[]) AS j (value)))
 
 -- name: alert_failed_work

@@ -1,16 +1,21 @@
 -- The reads from which alerts find surges. Failures are rows of CountedFailure.
 
 -- name: surge_dead_letters
--- The newest dead letters of the team's own work. $1 dead letters to scan $2 ignored handler $3 earliest death
-SELECT died_at, seq, handler, destination, tenant, category, state = 'redriven'
-FROM (SELECT died_at, seq, handler, destination, tenant, category, state, cause FROM {schema}.dead_letter
-      ORDER BY dead_letter DESC LIMIT $1::bigint) AS l
-WHERE died_at >= $3::bigint AND cause <> 'imported' AND handler <> $2::text
+-- The newest dead letters of the team's own work. $1 dead letters to scan $2 ignored handler $3 earliest failure
+SELECT failed_at, seq, handler, destination, tenant, category, state = 'redriven', 0,
+       CASE WHEN cause = 'imported' THEN died_at ELSE 0 END, CASE WHEN cause = 'imported' THEN scope END
+FROM (SELECT died_at, seq, handler, destination, tenant, category, state, cause, scope,
+             coalesce(CASE WHEN cause = 'imported' THEN last_at END, died_at) AS failed_at
+      FROM {schema}.dead_letter ORDER BY dead_letter DESC LIMIT $1::bigint) AS l
+WHERE failed_at >= $3::bigint AND handler <> $2::text
   AND destination NOT IN (SELECT destination_id FROM {schema}.managed_endpoint)
 
 -- name: surge_unscanned_death
 -- The time of the newest dead letter that surge_dead_letters does not reach. $1 dead letters to scan
 SELECT died_at FROM {schema}.dead_letter ORDER BY dead_letter DESC LIMIT 1 OFFSET $1::bigint
+
+-- name: surge_marks
+SELECT handler, task, category, min(marked_at) FROM {schema}.expected_cause GROUP BY handler, task, category
 
 -- name: surge_retrying
 -- Those of some deliveries that are unfinished although they first failed before a time. Flag 128 marks a snooze.
@@ -106,7 +111,7 @@ WHERE (SELECT first_due_at FROM {schema}.delivery d WHERE d.seq = t.seq) >= $1::
 
 -- name: surge_endpoint_failures
 -- Rows of DeliveryResult for the endpoints' open dead letters and retrying deliveries, apart from those in a current
--- streak of failures. Flag 128 marks a snooze. $1 seqs of the retrying deliveries $2 earliest failure
+-- streak of failures. Flag 128 marks a snooze. $1 seqs of the retrying deliveries $2 earliest failure $3 cap
 WITH letters AS MATERIALIZED (
   SELECT seq, generation, attempts, destination, first_at FROM {schema}.dead_letter
   WHERE state = 'open' AND acknowledged_at IS NULL AND died_at >= $2::bigint AND handler = 'webhook'
@@ -126,6 +131,7 @@ WITH letters AS MATERIALIZED (
   WHERE destination IN (SELECT destination_id FROM {schema}.managed_endpoint)
     AND NOT EXISTS (SELECT 1 FROM {schema}.failure_streak f
                     WHERE f.destination_id = l.destination AND f.failures > 0 AND f.first_at <= l.first_at)
+  ORDER BY seq DESC LIMIT $3::bigint
 )
 SELECT failed_at, destination,
        (SELECT event_type FROM {schema}.event e
@@ -135,12 +141,13 @@ FROM failed WHERE failed_at >= $2::bigint
 
 -- name: surge_type_successes
 -- Rows of DeliveryResult for each destination's newest success with an event type. This scans the events since a time.
--- $1 event type $2 time
+-- $1 event type $2 time $3 events to scan
 SELECT (SELECT max(a.ended_at + 0) FROM {schema}.attempt a WHERE a.seq = newest.seq), destination, $1::text, 0
 FROM (
   SELECT d.destination || '' AS destination, max(d.seq) AS seq FROM {schema}.event e CROSS JOIN {schema}.delivery d
-  WHERE e.event_seq > coalesce((SELECT event_seq FROM {schema}.event WHERE accepted_at < $2::bigint
-                                ORDER BY event_seq DESC LIMIT 1), 0)
+  WHERE e.event_seq >= (SELECT min(event_seq) FROM (SELECT event_seq, accepted_at FROM {schema}.event
+                                                    ORDER BY event_seq DESC LIMIT $3::bigint) AS scanned
+                        WHERE accepted_at >= $2::bigint)
     AND e.event_type = $1::text AND d.event_seq = e.event_seq
     AND (SELECT disposition FROM {schema}.delivery_state s WHERE s.seq = d.seq) IN (2, 3)
   GROUP BY 1
