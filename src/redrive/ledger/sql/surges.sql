@@ -145,9 +145,10 @@ FROM failed WHERE failed_at >= $2::bigint
 SELECT (SELECT max(a.ended_at + 0) FROM {schema}.attempt a WHERE a.seq = newest.seq), destination, $1::text, 0
 FROM (
   SELECT d.destination || '' AS destination, max(d.seq) AS seq FROM {schema}.event e CROSS JOIN {schema}.delivery d
-  WHERE e.event_seq >= (SELECT min(event_seq) FROM (SELECT event_seq, accepted_at FROM {schema}.event
-                                                    ORDER BY event_seq DESC LIMIT $3::bigint) AS scanned
-                        WHERE accepted_at >= $2::bigint)
+  WHERE e.event_seq > coalesce(
+      (SELECT event_seq FROM (SELECT event_seq, accepted_at FROM {schema}.event ORDER BY event_seq DESC LIMIT $3::bigint) AS scanned
+       WHERE accepted_at < $2::bigint LIMIT 1),
+      (SELECT event_seq FROM {schema}.event ORDER BY event_seq DESC LIMIT 1 OFFSET $3::bigint), 0)
     AND e.event_type = $1::text AND d.event_seq = e.event_seq
     AND (SELECT disposition FROM {schema}.delivery_state s WHERE s.seq = d.seq) IN (2, 3)
   GROUP BY 1
