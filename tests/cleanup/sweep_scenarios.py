@@ -72,7 +72,7 @@ class Quirk(enum.Flag):
     UNVALIDATED_KEYS = enum.auto()
     """Foreign keys that are NOT VALID, or that SQLite has not enforced. Half of the scenarios have orphans."""
     TEXT_KEYS = enum.auto()
-    """Integers and UUIDs as text, in declared children and, in any spelling, in holds."""
+    """Integers and UUIDs as text and in several spellings, in declared children, references and holds."""
 
 
 def _strict(column: str, test: Callable[[Any], bool]) -> Predicate:
@@ -327,10 +327,11 @@ class Scenario:
             targets.append(self._pick(candidates) if self._chance(share) else None)
         on_delete = on_delete if self._has_actions else on_delete and "NO ACTION"
         is_declared = self._is_declared(on_delete)
-        as_text = on_delete is None and self._has_quirk(Quirk.TEXT_KEYS, 0.7)
+        as_text = (on_delete is None or is_declared) and self._has_quirk(Quirk.TEXT_KEYS, 0.7)
         link = Link(table, self._reference(table, parent, targets, as_text), parent, on_delete)
         if not (on_delete and self._foreign_key(table, link.columns, parent, on_delete, is_declared)):
             self._fill_unset_references(link)
+            self._respell(table, link.columns, 0.2)
         parent.links.append(link)
         table.outgoing.append(link)
         return link

@@ -129,7 +129,7 @@ def test_invalid_reference_of_any_policy_is_named_with_its_fault(swept: Swept) -
         "conversations.contact_id -> people": "no table people",
         "conversations.person_id -> contacts": "no column person_id",
         "conversations.mail -> contacts.email": "no column email",
-        "conversations.mail -> contacts": "cannot be compared",
+        "conversations.contact_id -> contacts.mail": "cannot be compared",
         "conversations.account -> contacts(account)": "not unique",
         "conversations(account, contact_id) -> contacts": "which columns",
     }

@@ -2,24 +2,46 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 from uuid import UUID
 
 import pytest
-from tests.cleanup.archive_support import contents, run_sweep
-from tests.cleanup.model_tables import FUTURE, ID, NOTES, OLD, table
+from tests.cleanup.archive_support import contents, end_undo_period, run_sweep, upkeep
+from tests.cleanup.model_tables import FLAG, FUTURE, ID, NOTES, OLD, table
 from tests.support.swept_support import Swept
+
+from redrive.cleanup.checks.explain import explain
+from redrive.cleanup.policies.scope import Scope
 
 pytestmark = pytest.mark.slow
 
 TICKETS = {**NOTES, "table": "ticket"}
 ARCHIVED_NOTES = {**NOTES, "archive": "30d"}
 REFERENCE = ["note.ticket_id -> ticket"]
+NOTE_CHILD = {"table": "note", "column": "ticket_id", "where": "ticket_type = 'Ticket'"}
 ROW = "tenant TEXT NOT NULL, at TIMESTAMP"
 
 
 def key(kind: str, number: int) -> Any:
     return number if kind == "BIGINT" else str(UUID(int=(0xABCDEF << 104) + number))
+
+
+def other_spellings(kind: str) -> list[str]:
+    """Return the keys 1 to 4, each in another spelling than :func:`key` has."""
+    if kind == "BIGINT":
+        return ["01", "002", "3".zfill(10), "4".zfill(20)]
+    first, second, third, fourth = (UUID(key(kind, number)) for number in (1, 2, 3, 4))
+    return [first.hex, str(second).upper(), f"{{{third}}}", fourth.hex.upper()]
+
+
+def create_tickets(swept: Swept, kind: str, references: list[Any], *, polymorphic: bool = False) -> None:
+    """Create expired tickets 1 to 6, and an expired note for each reference. A ticket's ``id`` is its number."""
+    tickets = ((key(kind, number), number, "acme", OLD, False) for number in range(1, 7))
+    table(swept, "ticket", f"pk {kind} PRIMARY KEY, id INTEGER, {ROW}, held BOOLEAN", *tickets, indexes=("tenant, at",))
+    notes = ((number, "acme", OLD, value, "Ticket") for number, value in enumerate(references, 1))
+    columns = f"{ID}, {ROW}, ticket_id TEXT, {'ticket_type' if polymorphic else 'subject'} TEXT"
+    table(swept, "note", columns, *notes, indexes=("tenant, at", "ticket_id"))
 
 
 @pytest.mark.promise("holds-match-broadly")
@@ -59,6 +81,100 @@ def test_blank_tenant_or_type_of_a_hold_matches_any(swept: Swept) -> None:
     where = "object_type = 'note' AND hold.status = 'open'"
     swept.sweep(notes={**NOTES, "holds": {"table": "hold", "object": "object_id", "tenant": "tenant", "where": where}})
     assert swept.notes() == [1, 2, 3, 4, 5, 8, 9]
+
+
+@pytest.mark.promise("holds-match-broadly", "sweep-key-spellings")
+@pytest.mark.parametrize("kind", ["UUID", "BIGINT", "TEXT"])
+@pytest.mark.parametrize("index", ["indexed", "scanned"])
+@pytest.mark.full_except("sqlite-indexed-TEXT", "postgres-indexed-UUID", "postgres-scanned-BIGINT")
+def test_child_in_another_spelling_inherits_holds_and_keeps_its_parent(swept: Swept, kind: str, index: str) -> None:
+    create_tickets(swept, kind, [*other_spellings(kind), str(key(kind, 5)), "no key"], polymorphic=True)
+    if index == "scanned":
+        swept.do("DROP INDEX note_1")
+    tickets = {**TICKETS, "key": "pk", "holds": FLAG, "children": [NOTE_CHILD], "delete_unexpired": ["note"]}
+    with swept.app(tickets=tickets, notes=NOTES) as app:
+        report = app.sweeps.show(run_sweep(app, "tickets"))
+        assert (swept.notes("ticket"), swept.notes()) == ([1, 2, 3, 4], [1, 2, 3, 4, 6])
+        assert [(name.split()[0], count) for name, count in report.stuck_by.items()] == [("note", 4)]
+        swept.do("UPDATE ticket SET held = true")
+        run_sweep(app, "notes")
+    assert swept.notes() == [1, 2, 3, 4]
+
+
+@pytest.mark.promise("sweep-key-spellings", "sweep-declared-references")
+@pytest.mark.parametrize("kind", ["UUID", "BIGINT"])
+@pytest.mark.full_except("sqlite-BIGINT", "postgres-UUID")
+def test_text_reference_keeps_its_parent_from_live_and_archived_rows_and_is_restored(swept: Swept, kind: str) -> None:
+    create_tickets(swept, kind, [*other_spellings(kind), str(key(kind, 5)), ""])
+    tickets = {**TICKETS, "key": "pk", "references": REFERENCE}
+    with swept.app(notes=ARCHIVED_NOTES, live=tickets, archived={**tickets, "where": "true"}) as app:
+        run_sweep(app, "live")
+        assert swept.notes("ticket") == [1, 2, 3, 4, 5]
+        before, sweep = contents(swept), run_sweep(app, "notes")
+        run_sweep(app, "archived")
+        assert (swept.notes("ticket"), swept.notes()) == ([1, 2, 3, 4, 5], [])
+        assert app.sweeps.restore(sweep, reason="undo").conflicts == ()
+    assert contents(swept) == before
+
+
+@pytest.mark.promise("sweep-key-spellings", "sweep-declared-references")
+@pytest.mark.parametrize("index", ["indexed", "scanned"])
+@pytest.mark.full_except("sqlite-scanned", "postgres-indexed")
+def test_parent_waits_for_a_reference_in_another_spelling_that_will_expire(swept: Swept, index: str) -> None:
+    create_tickets(swept, "BIGINT", ["01", "02"])
+    swept.do("UPDATE note SET at = '2026-08-01'", f"UPDATE note SET at = '{FUTURE}' WHERE id = 2")
+    if index == "scanned":
+        swept.do("DROP INDEX note_1")
+    with swept.app(tickets={**TICKETS, "key": "pk", "references": REFERENCE}, notes=NOTES) as app:
+        report = app.sweeps.show(run_sweep(app, "tickets"))
+    assert (report.deleted, report.waiting, report.stuck) == (4, 1, 1)
+
+
+@pytest.mark.promise("sweep-key-spellings", "sweep-archive-holds")
+@pytest.mark.parametrize("kind", ["UUID", "BIGINT"])
+@pytest.mark.full_except("sqlite-UUID", "postgres-BIGINT")
+def test_archived_row_inherits_the_holds_of_an_archived_parent_in_any_spelling(swept: Swept, kind: str) -> None:
+    create_tickets(swept, kind, [*other_spellings(kind), str(key(kind, 5))], polymorphic=True)
+    table(swept, "hold", "ticket INTEGER", indexes=("ticket",))
+    holds = {"table": "hold", "object": "ticket", "names": "id"}
+    tickets = {**TICKETS, "key": "pk", "holds": holds, "children": [NOTE_CHILD], "archive": "30d"}
+    with swept.app(notes=ARCHIVED_NOTES, tickets=tickets) as app:
+        sweep = run_sweep(app, "notes")
+        run_sweep(app, "tickets")
+        assert swept.notes("ticket") == []
+        swept.do("INSERT INTO hold VALUES (1), (2), (3), (4)")
+        end_undo_period(swept)
+        upkeep(app)
+        assert len(list(app.sweeps.export(sweep))) == 4
+
+
+@pytest.mark.promise("sweep-key-spellings", "sweep-declared-references")
+@pytest.mark.parametrize("kind", ["UUID", "BIGINT"])
+@pytest.mark.full_except("sqlite-UUID", "postgres-BIGINT")
+def test_text_reference_gives_a_tenant_only_in_the_spelling_of_the_key(swept: Swept, kind: str) -> None:
+    create_tickets(swept, kind, [other_spellings(kind)[0], str(key(kind, 2)), "", "0"])
+    before, via = contents(swept), {"via": "ticket_id", "column": "tenant"}
+    with swept.app(notes={**ARCHIVED_NOTES, "tenant": via, "references": REFERENCE}) as app:
+        sweep = run_sweep(app)
+        assert (swept.notes(), app.sweeps.show(sweep).without_tenant) == ([1, 3, 4], 3)
+        assert app.sweeps.restore(sweep, reason="undo").conflicts == ()
+    assert contents(swept) == before
+
+
+@pytest.mark.promise("sweep-key-spellings")
+@pytest.mark.parametrize("kind", ["UUID", "BIGINT"])
+def test_keys_in_any_spelling_are_found_through_indexes(swept: Swept, kind: str) -> None:
+    create_tickets(swept, kind, [], polymorphic=True)
+    tickets = {**TICKETS, "key": "pk", "holds": FLAG, "children": [NOTE_CHILD]}
+    with swept.app(tickets=tickets, notes=NOTES) as app:
+        for name, other_table, column in (("tickets", "note", "ticket_id"), ("notes", "ticket", "pk")):
+            rows = (target := app.cleanup_policies.target(name)).rows(app.sweeps.policy(name))
+            with target.read_transaction() as db:
+                if rows.graph.is_postgres:
+                    db.exec_driver_sql("SET LOCAL enable_seqscan = off")
+                plan = explain(db, *rows.next_positions_query(Scope("acme", 0), limit=1))
+            assert any(re.search(rf"(Index Cond:|SEARCH) .*\b{column}\b", line) for line in plan), plan
+            assert not any(re.search(rf"(Seq Scan on|SCAN) {other_table}", line) for line in plan), plan
 
 
 @pytest.mark.promise("sweep-restore")

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import shlex
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
@@ -27,6 +27,7 @@ from redrive.cleanup.catalog.joins import Test
 from redrive.cleanup.database.archive_tables import ARCHIVE, ARCHIVE_PART
 from redrive.cleanup.database.columns import any_row, split_name
 from redrive.cleanup.database.guard import NarrowedGuard, hold_version, share_guard, widen_guard, widened
+from redrive.cleanup.database.identifiers import referred_keys
 from redrive.cleanup.policies.policy import AfterDelete, Holds, RowHold
 from redrive.cleanup.policies.scope import NO_TENANT, Scope
 from redrive.cleanup.selection.locks import acquire_locks
@@ -116,13 +117,13 @@ class ExpiringBatch:
     def _records(self, relation: _Relation, test: Test) -> set[RecordKey]:
         return {self.stored.record_of(relation.part, number) for number in self._numbers(relation, test)}
 
-    def _values(self, relation: _Relation, columns: Collection[str]) -> Iterator[tuple[RecordKey, tuple[Any, ...]]]:
-        """Yield each row's record with its values in some columns, unless one of them is NULL."""
+    def _values(self, relation: _Relation, columns: Sequence[str]) -> Iterator[tuple[RecordKey, tuple[Any, ...]]]:
+        """Yield each row's record with each spelling of its values in some columns, unless one of them is NULL."""
         if set(columns) <= set(relation.archived_names):
-            names = [relation.archived_names[name] for name in columns]
+            names, types = [relation.archived_names[name] for name in columns], self._graph.types[relation.node.table]
             for number, entry in read_entries(self._db, relation.part, names).items():
-                if None not in entry.key:
-                    yield self.stored.record_of(relation.part, number), entry.key
+                for key in () if None in entry.key else referred_keys(types, columns, entry.key):
+                    yield self.stored.record_of(relation.part, number), key
 
     # Legal holds
 

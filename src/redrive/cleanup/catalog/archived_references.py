@@ -20,7 +20,7 @@ from redrive.cleanup.catalog.joins import Test
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.table_resolution import former_names
 from redrive.cleanup.database.archive_tables import ARCHIVE, ARCHIVE_PART, ARCHIVE_ROW
-from redrive.cleanup.database.columns import correlated_expression
+from redrive.cleanup.database.columns import Respelled, correlated_expression, spellings
 from redrive.errors import ConfigError
 
 
@@ -73,7 +73,10 @@ def has_archived_referrer(
     )
     values = {column: target.c[referred] for column, referred in link.pairs}
     referrer = graph.table(link.table, None if link.where else link.columns)
-    return sa.case((has_parts, archive.any_row(referrer, values, matches)), else_=sa.false())
+    others = {name: spellings(key) for name, key in values.items() if isinstance(referrer.c[name].type, Respelled)}
+    forms = [{name: keys[number] for name, keys in others.items()} for number in range(5 if others else 0)]
+    tests = (archive.any_row(referrer, values | form, matches) for form in ({}, *forms))  # its index ignores case
+    return sa.case((has_parts, sa.or_(*tests)), else_=sa.false())
 
 
 def can_search_archives(catalog: SchemaCatalog, tables: set[str]) -> bool:

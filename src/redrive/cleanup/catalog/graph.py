@@ -14,10 +14,10 @@ from functools import cached_property
 from typing import Any, Final, Literal, NamedTuple
 
 import sqlalchemy as sa
-from sqlalchemy.types import NullType, TypeEngine
+from sqlalchemy.types import TypeEngine
 
 from redrive.cleanup.archive_storage.archive_relation import ArchivedTable
-from redrive.cleanup.database.columns import Types, evaluate_on_row, table_clause
+from redrive.cleanup.database.columns import Types, evaluate_on_row, table_clause, untyped
 from redrive.cleanup.database.guard import ANY_TENANT, NarrowedGuard, PeriodGuard
 from redrive.cleanup.database.times import is_before
 from redrive.cleanup.database.zones import (
@@ -326,6 +326,8 @@ class Graph:
     """Whether the schema allows a swept row to have no tenant."""
     has_tenant_table: bool = False
     """Whether ``via`` leads to a table with one row for each tenant."""
+    respelled_links: Mapping[TableLink, bool] = field(default_factory=dict)
+    """The links whose rows may spell their parent's key differently, and whether an index finds those rows."""
 
     def is_whole_tenant(self, owner: Owner) -> bool:
         """Return whether an owner is the tenant's own row, or owns that row."""
@@ -434,7 +436,7 @@ class Graph:
         """Build a new clause for one of the tables, by default with all its columns."""
         types = self.types[name] if columns is None else {column: self.types[name][column] for column in columns}
         name = self.qualified_names.get(name, name)
-        return table_clause(name, types if self.is_postgres else dict.fromkeys(types, NullType()))
+        return table_clause(name, types if self.is_postgres else untyped(types))
 
     @cached_property
     def nodes(self) -> list[Node]:

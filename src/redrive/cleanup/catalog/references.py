@@ -28,6 +28,7 @@ from redrive.cleanup.database.columns import (
     quote_table,
     read_column_types,
     read_many_column_types,
+    respelled,
     split_name,
     table_clause,
 )
@@ -311,7 +312,12 @@ class SchemaCatalog:
         partitions = self._child_tables.get(self.canonical_name(table), ())
         return self.is_partitioned(table) and all(self.has_index(partition, columns) for partition in partitions)
 
-    def _list_indexes(self, table: str) -> list[tuple[tuple[str, ...], bool]]:
+    def can_search(self, table: str, columns: Sequence[str], where: str | None) -> bool:
+        """Return whether an index has one of the columns, after none but those that ``where`` mentions."""
+        indexes = (names for part in self.parts(table) for names, _ in self._list_indexes(part, with_partial=True))
+        return any(next((name for name in names if name not in (where or "")), None) in columns for names in indexes)
+
+    def _list_indexes(self, table: str, *, with_partial: bool = False) -> list[tuple[tuple[str, ...], bool]]:
         """Return the columns and uniqueness of each complete index. An expression appears as an empty name."""
         schema, name = split_name(table)
         primary_index = [(self.primary_key(table), True)]
@@ -319,7 +325,7 @@ class SchemaCatalog:
             return primary_index + [
                 (tuple(column or "" for column in index["column_names"]), index["unique"])
                 for index in self._inspector.get_indexes(name, schema)
-                if "postgresql_where" not in index.get("dialect_options", {})
+                if with_partial or "postgresql_where" not in index.get("dialect_options", {})
             ]
         rows = self.db.execute(statement("index_columns", "sqlite"), {"name": name}).all()
         indexes = groupby(rows, key=lambda row: (row[0], row[1]))
@@ -407,15 +413,32 @@ class SchemaCatalog:
         if referred != self.primary_key(to) and not self.is_unique(to, referred):
             hint = f"refer to the primary key, or create a unique index on {to} ({', '.join(referred)})"
             raise ConfigError(f"{to}.{', '.join(referred)} is not unique", hint=hint)
+        self.mark_respelled(table, key.pairs, to)
         return key
 
+    def mark_respelled(self, table: str, pairs: Iterable[tuple[str, str]], parent: str) -> bool:
+        """Mark any column without a foreign key that differs in type from its key, or is polymorphic. True if any."""
+        is_marked = False
+        for column, referred in pairs:
+            own, other = kinds = self.columns(table)[column], self.columns(parent)[referred]
+            texts = [kind for kind in kinds if are_comparable(kind, TEXT)]
+            if len(texts) == 2 and (table, column) != (parent, referred):  # both must have room for a UUID
+                differs = str(own) != str(other) or self.type_column(table, column) is not None
+                differs &= all((getattr(kind, "length", None) or 32) >= 32 for kind in texts)
+            else:  # SQLite's type UUID is numeric
+                key_types = (sa.Integer, sa.Uuid if self.is_postgres else sa.Numeric)
+                differs = bool(texts) and any(isinstance(kind, key_types) for kind in kinds)
+            keys = (key for key in self._constraints if column in key.columns and self.overlap(key.table, table))
+            if differs and not any(self.overlap(key.to, parent) for key in keys):
+                self.types[table][column] = own.adapt(respelled(own.__class__))  # type: ignore[arg-type]
+                is_marked = True
+        return is_marked
+
     def _can_join(self, left: TypeEngine[Any], right: TypeEngine[Any]) -> bool:
-        if self.is_postgres:
-            return are_comparable(left, right) and isinstance(left, CITEXT) == isinstance(right, CITEXT)
-        # SQLite's other type names say little about the stored values.
-        return are_comparable(left, right) or not all(
-            isinstance(kind, sa.String | sa.Integer) for kind in (left, right)
-        )
+        if not self.is_postgres:  # its other type names say little about the stored values
+            return not (isinstance(left, sa.Integer) and isinstance(right, sa.String))
+        is_alike = are_comparable(left, right) and isinstance(left, CITEXT) == isinstance(right, CITEXT)
+        return is_alike or (are_comparable(left, TEXT) and isinstance(right, sa.Integer | sa.Uuid))
 
     def to(self, table: str) -> list[ForeignKey]:
         """Return the foreign keys that refer to a table or to one of its partitions."""

@@ -190,12 +190,18 @@ class _Builder:
         graph = Graph(
             policy, root, key, unique, self._tenant, order[:-1], self._nullified, *catalog_info, deleted_tables
         )
+        links = [*graph.owner_links, *(link for node in graph.nodes for link in (*node.path, *node.incoming))]
+        links += [reference.link for node in graph.nodes for reference in node.references]
+        respelled = [
+            link for link in dict.fromkeys(links) if catalog.mark_respelled(link.table, link.pairs, link.parent)
+        ]
         hold_tables = [source.holds.table for source in root.protections if isinstance(source.holds, Holds)]
         graph = replace(
             graph,
             altered_tables=tuple(self._altered_tables),
             has_own_child_tenants=self._has_own_child_tenants,
             may_lack_tenant=self._may_lack_tenant(root.table),
+            respelled_links={link: catalog.can_search(link.table, link.columns, link.where) for link in respelled},
             has_tenant_table=self._has_tenant_table(),
             server_zones=catalog.server_zones,
             hold_timezones={

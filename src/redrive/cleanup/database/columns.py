@@ -7,11 +7,12 @@ columns accept any value and are represented without a type.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import cache
 from typing import Any, Final
 
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection, func
-from sqlalchemy.dialects.postgresql import DOMAIN
+from sqlalchemy.dialects.postgresql import DOMAIN, array
 from sqlalchemy.sql.elements import quoted_name
 from sqlalchemy.types import NullType, TypeEngine, UserDefinedType
 
@@ -30,6 +31,25 @@ class _UntypedText(UserDefinedType[str]):
     """Text that is sent without a type, so that PostgreSQL parses it as the type of the enclosing cast."""
 
     cache_ok = True
+
+
+class Respelled:
+    """A mixin for the type of a column that may spell the key that it refers to differently, as in ``'007'``."""
+
+
+class _SqliteRespelled(Respelled, UserDefinedType[Any]):
+    cache_ok = True
+
+
+@cache
+def respelled(kind: type[TypeEngine[Any]]) -> type[TypeEngine[Any]]:
+    """Return the :class:`Respelled` version of a type."""
+    return kind if issubclass(kind, Respelled) else type(f"Respelled{kind.__name__}", (Respelled, kind), {})
+
+
+def untyped(types: Types) -> Types:
+    """Return the types that represent a SQLite table's columns."""
+    return {name: _SqliteRespelled() if isinstance(kind, Respelled) else NullType() for name, kind in types.items()}
 
 
 def split_name(name: str) -> tuple[str | None, str]:
@@ -81,7 +101,7 @@ def table_clause(name: str, types: Types) -> sa.TableClause:
 
 def is_typed(column: ColumnElement[Any]) -> bool:
     """Return whether a column has a SQLAlchemy type. Only PostgreSQL columns do, so this identifies the dialect."""
-    return not isinstance(column.type, NullType)
+    return not isinstance(column.type, NullType | _SqliteRespelled)
 
 
 def read(column: ColumnElement[Any]) -> ColumnElement[Any]:
@@ -118,8 +138,40 @@ def are_comparable(one: TypeEngine[Any], other: TypeEngine[Any]) -> bool:
 
 
 def columns_equal(one: ColumnElement[Any], other: ColumnElement[Any]) -> ColumnElement[bool]:
-    """Compare two columns, as text if their types differ."""
-    return one == other if are_comparable(one.type, other.type) else read(one) == read(other)
+    """Compare two columns, as text if their types differ. If ``other`` is :class:`Respelled`, any spelling matches."""
+    is_equal = one == other if are_comparable(one.type, other.type) else read(one) == read(other)
+    if not isinstance(other.type, Respelled):
+        return is_equal
+    return spells(one, other) if isinstance(one.type, sa.Integer | sa.Uuid) else is_equal | spells(one, other)
+
+
+def spells(column: ColumnElement[Any], value: ColumnElement[Any]) -> ColumnElement[bool]:
+    """Test whether a column has a spelling of the integer or UUID in ``value``. The column's index applies."""
+    if not is_typed(column):
+        return column.in_(spellings(value))
+    if isinstance(column.type, sa.String):
+        return column == sa.any_(sa.cast(array(spellings(value)), sa.ARRAY(without_length(column.type))))
+    if isinstance(column.type, sa.Uuid):
+        return column == _as_uuid(value)
+    number = func.least(func.greatest(sa.cast(read(value), sa.Numeric()), 1 - 2**63), 2**63 - 1)
+    return column == sa.case((read(value).regexp_match("^ *-?[0-9]{1,99} *$"), sa.cast(number, sa.BigInteger())))
+
+
+def spellings(value: ColumnElement[Any]) -> list[ColumnElement[Any]]:
+    """Return the usual spellings of an integer or a UUID, or else NULLs. The first five are in lower case."""
+    if not is_typed(value):
+        return [func.redrive_spelling(value, sa.literal_column(str(number))) for number in range(20)]
+    if isinstance(value.type, sa.Integer):
+        return ["0" * zeros + read(value) for zeros in range(20)]
+    dashed = read(_as_uuid(value))
+    forms = [form for text in (dashed, func.replace(dashed, "-", "", type_=TEXT)) for form in (text, "{" + text + "}")]
+    return [*forms, "urn:uuid:" + dashed, *map(func.upper, forms)]
+
+
+def _as_uuid(value: ColumnElement[Any]) -> ColumnElement[Any]:
+    if isinstance(value.type, sa.Uuid):
+        return value
+    return sa.case((uuid_digits(value).regexp_match("^[0-9a-f]{32}$"), sa.cast(uuid_digits(value), sa.Uuid())))
 
 
 def uuid_digits(value: ColumnElement[Any]) -> ColumnElement[Any]:

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import re
 import sqlite3
+from collections.abc import Sequence
 from contextlib import suppress
+from functools import lru_cache
+from itertools import product
 from typing import Any, Final
 from uuid import UUID
 
@@ -12,7 +15,7 @@ import sqlalchemy as sa
 from sqlalchemy import ColumnElement, func
 
 from redrive.cleanup.database import archive_values
-from redrive.cleanup.database.columns import TEXT, is_typed, uuid_digits
+from redrive.cleanup.database.columns import TEXT, Respelled, Types, is_typed, uuid_digits
 from redrive.cleanup.database.times import parse_instant
 from redrive.cleanup.database.zones import sqlite_local_time
 
@@ -50,9 +53,20 @@ def uuid_notations(tenant: str) -> list[str]:
     return sorted({tenant.lower(), str(value), value.hex, value.urn, f"{{{value}}}"})
 
 
+def referred_keys(types: Types, columns: Sequence[str], values: Sequence[Any]) -> list[tuple[Any, ...]]:
+    """Return the keys to which the ``values`` of some ``columns`` may refer, starting with their own spelling."""
+    pairs = zip(columns, values, strict=True)
+    return [
+        *product(*([key, *(_spellings(key) if isinstance(types.get(name), Respelled) else ())] for name, key in pairs))
+    ]
+
+
 def register(connection: sqlite3.Connection) -> None:
     """Define redrive's functions on a SQLite connection. In SQL, they would exceed the parser's nesting limit."""
     connection.create_function("redrive_normalised", 1, _normalise, deterministic=True)
+    connection.create_function(
+        "redrive_spelling", 2, lambda key, n: [*_spellings(key)[n:], None][0], deterministic=True
+    )
     connection.create_function("redrive_instant", 3, parse_instant, deterministic=True)
     connection.create_function("redrive_local_time", 4, sqlite_local_time, deterministic=True)
     archive_values.register(connection)
@@ -73,6 +87,16 @@ def _normalise(value: object) -> str | None:
         value = value.hex() if len(value) * 2 == _UUID_DIGITS else value.decode(errors="replace")
     digits = _UUID_NOTATION.sub("", str(value).lower())
     return digits if len(digits) == _UUID_DIGITS else str(value)
+
+
+@lru_cache(maxsize=16, typed=True)
+def _spellings(value: object) -> list[int | str]:
+    """Return the usual spellings of an integer or a UUID. SQLite may pass an integer as text after comparing it."""
+    if not re.fullmatch("[0-9a-f]{32}", digits := _normalise(value) or ""):
+        is_integer = re.fullmatch(" *-?[0-9]{1,99} *", digits) and abs(int(digits)) < 2**63
+        return [int(digits), *(f"{'0' * zeros}{int(digits)}" for zeros in range(1, 20))] if is_integer else []
+    forms = [form for text in (str(UUID(digits)), digits) for form in (text, f"{{{text}}}")]
+    return [*forms, UUID(digits).urn, *map(str.upper, forms)]
 
 
 def _as_text(value: ColumnElement[Any]) -> ColumnElement[Any]:

@@ -16,7 +16,14 @@ from sqlalchemy import ColumnElement, FromClause, and_, func, or_
 
 from redrive.cleanup.catalog.archived_references import blocking_links, has_archived_referrer
 from redrive.cleanup.catalog.graph import Graph, Node, Owner, Protection, Reference, TableLink, TenantPath
-from redrive.cleanup.catalog.joins import Test, among, column_pairs, join_condition, with_planner_fence
+from redrive.cleanup.catalog.joins import (
+    Test,
+    among,
+    column_pairs,
+    join_condition,
+    respelled_referrer,
+    with_planner_fence,
+)
 from redrive.cleanup.catalog.owner_walk import WalkOrigin, any_held_owner
 from redrive.cleanup.catalog.periods import period_cutoff
 from redrive.cleanup.database.columns import (
@@ -161,16 +168,29 @@ class Conditions:
                 disputed = filtered_alias(self._graph.table(link.table), is_disputed)
                 test = any_row(disputed, join_condition(link, disputed, row))
                 self.blocked.append((link.table, self._any_descendant(node, row, test)))
+            self._add_respelled_test(node, row, link, in_any)
         for reference in node.references:
             test = self._any_descendant(node, row, self._is_referenced(reference, row))
             if reference.is_hold:
                 self.held.append(test)
             else:
                 self.blocked.append((reference.link.table, test))
+                self._add_respelled_test(node, row, reference.link, None, reference)
         for link in blocking_links(self._graph, node):
             if archive := self._graph.archives.get(link.table):
                 test = has_archived_referrer(self._graph, archive, link, row)
                 self.blocked.append((f"archived {link.table}", self._any_descendant(node, row, test)))
+
+    def _add_respelled_test(
+        self, node: Node, row: FromClause, link: TableLink, where: str | None, reference: Reference | None = None
+    ) -> None:
+        """Keep a row to which another spelling of its key refers. The referring row is neither changed nor orphaned."""
+        if link in self._graph.respelled_links:
+            rows = filtered_alias(self._graph.table(link.table), condition(where))
+            test = respelled_referrer(
+                self._graph, link, rows, row, *(self._survival_tests(reference, rows) if reference else ())
+            )
+            self.blocked.append((f"{link.table} with a respelled key", self._any_descendant(node, row, test)))
 
     def _tenantless_tests(self, node: Node) -> Iterator[tuple[Owner, Protection, Test]]:
         """Yield the tests that the batch has no tenant, and an inherited source holds a whole tenant.
@@ -367,11 +387,9 @@ class Conditions:
         if path is None or not path.links:
             return sa.true() if path is None else self.table.c[path.column] == tenant
         tables, joins = self._ascend(self.table, path)
-        link = path.links[0]
-        parents = sa.select(*(tables[0].c[name] for name in link.referred)).correlate_except(*tables)
-        foreign_key = sa.tuple_(*(self.table.c[name] for name in link.columns))
-        parents = parents.where(*joins[1:], tables[-1].c[path.column] == tenant)
-        return foreign_key.in_(with_planner_fence(parents) if joins[1:] else parents)
+        columns, referred = zip(*column_pairs(path.links[0], self.table, tables[0]), strict=True)
+        parents = sa.select(*referred).correlate_except(*tables).where(*joins[1:], tables[-1].c[path.column] == tenant)
+        return sa.tuple_(*columns).in_(with_planner_fence(parents) if joins[1:] else parents)
 
     def cutoff(
         self, periods: Tenants | None, tenant: ColumnElement[Any], default: ColumnElement[int]

@@ -11,11 +11,11 @@ from typing import Any
 from sqlalchemy import Connection
 
 from redrive.cleanup.archive_storage.archive_format import Part, RecordKey, records_in
-from redrive.cleanup.archive_storage.archive_index import ArchivedBatch, ArchiveIndex, deleted_parts
+from redrive.cleanup.archive_storage.archive_index import ArchivedBatch, ArchiveIndex, deleted_parts, text_key
 from redrive.cleanup.catalog.graph import TableLink, TenantPath
 from redrive.cleanup.catalog.references import ForeignKey
-from redrive.cleanup.database.archive_values import Row
 from redrive.cleanup.database.columns import BLANK
+from redrive.cleanup.database.identifiers import referred_keys
 from redrive.cleanup.policies.scope import ALL_ROWS
 from redrive.cleanup.restores.restore_comparison import RowComparison
 from redrive.cleanup.restores.restore_conflicts import (
@@ -116,23 +116,28 @@ class BatchRestore:
             is_reset = key.action == "SET NULL" or (key.action != "CASCADE" and self._schema.options.allow_incomplete)
             # Under other keys, the parent may have been missing before the sweep.
             if columns and is_reset and key.enforced and not self._schema.not_valid_key(table, key.columns):
-                values, orphans = part.values(key.columns), []
+                orphans = []
                 with suppress(RowsRejected), self._db.begin_nested():  # a column's new type may reject a value
                     orphans = self._statements.orphan_indexes(part, key)
-                batches = self._find_archived(key.to, key.referred, [values[i] for i in orphans])
-                parents = zip(orphans, batches, strict=True)
-                lost_indexes = [i for i, batch in parents if batch is None and not _had_no_parent(part, key, i)]
+                parents = self._find_parents(part, TableLink(table, key.columns, key.to, key.referred), orphans)
+                lost_indexes = [i for i, _, batch in parents if batch is None and not _had_no_parent(part, key, i)]
                 self.cleared += [(table, part.records[i]) for i in lost_indexes]
                 part = part.with_values(columns, dict.fromkeys(lost_indexes, [None] * len(columns)))
         return part
 
-    def _find_archived(self, table: str, columns: Sequence[str], keys: Sequence[Row]) -> list[ArchivedBatch | None]:
-        """Return the batch that has a deleted row with each key, under the table's current or former names."""
-        results = [
-            self._index.find(self._db, name, [former_names.get(column, column) for column in columns], keys)
-            for name, former_names in self._schema.options.archived_names(table)
-        ]
-        return [next(filter(None, batches), None) for batches in zip(*results, strict=True)]
+    def _find_parents(
+        self, part: Part, link: TableLink, indexes: Sequence[int]
+    ) -> Iterator[tuple[int, Hashable, ArchivedBatch | None]]:
+        """Yield each index, its parent's key, and the batch that has the parent under a current or former name."""
+        values, types = part.values(link.columns), self._schema.types.get(link.table, {})
+        candidates = [referred_keys(types, link.columns, values[index]) for index in indexes]
+        keys, batches = [*{key for keys in candidates for key in keys}], dict[Hashable, ArchivedBatch]()
+        for name, former_names in reversed(self._schema.options.archived_names(link.parent)):
+            columns = [former_names.get(column, column) for column in link.referred]
+            batches |= {row.key: row.batch for row in self._index.locate(self._db, name, columns, keys)}
+        for index, keys in zip(indexes, candidates, strict=True):
+            key = next((key for key in keys if text_key(key) in batches), keys[0])
+            yield index, reference_key(link.parent, link.referred, key), batches.get(text_key(key))
 
     def _restore_records(self, records: list[RecordKey], parts: list[Part]) -> None:
         """Restore records in a savepoint. If the database rejects them, bisect to find the conflicting records."""
@@ -218,7 +223,7 @@ class BatchRestore:
 
         A key has been reused if the row that had it is in this or a later batch, or if another tenant now has it.
         """
-        reused, values = {}, part.values(link.columns)
+        reused = {}
         indexes_with_parent = self._statements.matching_indexes(part, link.columns, link.parent, link.referred)
         path = self._schema.tenant_paths.get(link.parent)
         if indexes_with_parent and path is not None and self._header.tenant != ALL_ROWS:
@@ -226,18 +231,14 @@ class BatchRestore:
             for index, parent_tenant in tenants.items():
                 if _comparable(parent_tenant) != _comparable(self._header.tenant):
                     reused[index] = ConflictKind.OTHER_TENANT, "that belongs to another tenant"
-        batches = self._find_archived(link.parent, link.referred, [values[index] for index in indexes_with_parent])
         # During bisection, the rows that are being restored can be both live and archived.
         own_keys = {
             reference_key(link.parent, link.referred, key)
             for own_part in deleted_parts(self._parts, link.parent, link.referred)
             for key in own_part.values(link.referred)
         } - self._duplicates
-        for index, batch in zip(indexes_with_parent, batches, strict=True):
-            is_own = reference_key(link.parent, link.referred, values[index]) in own_keys
-            if batch is not None and (
-                batch.number > self._header.number or (batch.id == self._header.id and not is_own)
-            ):
+        for index, key, batch in self._find_parents(part, link, indexes_with_parent):
+            if batch and (batch.number > self._header.number or (batch.id == self._header.id and key not in own_keys)):
                 reused[index] = ConflictKind.PARENT_REPLACED, f"that {batch.sweep} archived, and whose key was reused"
         return reused
 
@@ -272,14 +273,12 @@ class BatchRestore:
         """Yield the record, the parent's key and a conflict for each archived row whose parent does not exist."""
         for part in parts:
             for key in self._schema.other_parents(part.layout):
-                table = part.layout.table
-                values, orphans = part.values(key.columns), self._statements.orphan_indexes(part, key)
-                batches = self._find_archived(key.to, key.referred, [values[index] for index in orphans])
-                for index, batch in zip(orphans, batches, strict=True):
+                link = TableLink(part.layout.table, key.columns, key.to, key.referred)
+                for index, parent, batch in self._find_parents(part, link, self._statements.orphan_indexes(part, key)):
                     cause = "that does not exist" if batch is None else f"that is in the archive of {batch.sweep}"
                     detail = f"{', '.join(key.columns)} refers to a row of {key.to} {cause}"
                     conflict = ConflictCause(part.layout.table, ConflictKind.PARENT_MISSING, detail)
-                    if batch is None and key.enforced and (name := self._schema.not_valid_key(table, key.columns)):
+                    if batch is None and key.enforced and (name := self._schema.not_valid_key(link.table, key.columns)):
                         conflict = not_valid_cause(conflict.table, conflict.kind, name)
                     elif batch is None and _had_no_parent(part, key, index):
                         self._has_orphans |= key.enforced
@@ -288,7 +287,7 @@ class BatchRestore:
                         if self._schema.options.allow_incomplete:
                             continue
                         conflict = conflict._replace(specific_hint=ORPHAN_HINT)
-                    yield part.records[index], reference_key(key.to, key.referred, values[index]), conflict
+                    yield part.records[index], parent, conflict
 
     # Writing
 

@@ -19,6 +19,7 @@ from redrive.cleanup.archive_storage.archive_format import (
 from redrive.cleanup.catalog.graph import TenantPath
 from redrive.cleanup.catalog.references import ForeignKey, SchemaCatalog
 from redrive.cleanup.checks.privileges import RequiredPrivilege, find_missing_privileges
+from redrive.cleanup.database.columns import untyped
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.restores.restore_conflicts import ConflictCause, ConflictKind
 from redrive.cleanup.restores.restore_options import RestoreOptions
@@ -49,7 +50,8 @@ class LiveSchema:
                 table_and_parents = (table, *catalog.partition_of(table))
                 self.unique_keys[table] = catalog.unique_keys(table)
                 self.foreign_keys[table] = [key for key in catalog.of(table) if key.table in table_and_parents]
-        for key in {key for layout in layouts for key in self.other_parents(layout)}:
+        for child, key in {(layout.table, key) for layout in layouts for key in self.other_parents(layout)}:
+            catalog.mark_respelled(child, key.pairs, key.to)
             for table in self.foreign_keys:
                 if catalog.overlap(table, key.to):
                     self._referred[table].add((key.to, key.referred))
@@ -72,6 +74,7 @@ class LiveSchema:
             tables = {key.to for layout in layouts for key in self.other_parents(layout)}
             tables |= {layout.table for layout in layouts if not layout.deleted and self.columns[layout.table]}
             self.tenant_paths = {table: locator.path(table) for table in tables}
+        self.types = {table: types if catalog.is_postgres else untyped(types) for table, types in catalog.types.items()}
 
     def other_parents(self, layout: Layout) -> list[ForeignKey]:
         """Return the foreign keys of deleted rows, except the one to the parent that they were deleted with."""

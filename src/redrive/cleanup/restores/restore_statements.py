@@ -16,7 +16,7 @@ from redrive.cleanup.archive_storage.archive_format import (
     lossless_text,
     quote_identifier,
 )
-from redrive.cleanup.catalog.graph import TenantPath
+from redrive.cleanup.catalog.graph import TableLink, TenantPath
 from redrive.cleanup.catalog.references import ForeignKey
 from redrive.cleanup.database.archive_values import Row
 from redrive.cleanup.database.columns import quote_table
@@ -29,7 +29,7 @@ from redrive.cleanup.restores.restore_conflicts import (
     not_valid_cause,
 )
 from redrive.cleanup.restores.restore_schema import LiveSchema
-from redrive.cleanup.restores.row_tenants import tenant_sql
+from redrive.cleanup.restores.row_tenants import join_sql, tenant_sql
 from redrive.cleanup.selection.target import error_summary
 
 MAX_INSERT_SIZE: Final = 32_000_000
@@ -48,18 +48,19 @@ class RestoreStatements:
 
     def matching_indexes(self, part: Part, columns: Sequence[str], table: str, referred: Sequence[str]) -> list[int]:
         """Return the indexes of the rows whose ``columns`` equal the ``referred`` columns of a live row."""
-        return self._select_indexes(part, columns, _exists_sql(table, _equal_sql(referred, columns)))
+        link = TableLink(part.layout.table, tuple(columns), table, tuple(referred))
+        return self._select_indexes(part, columns, _exists_sql(table, join_sql(link, self._schema.types)))
 
     def orphan_indexes(self, part: Part, key: ForeignKey) -> list[int]:
         """Return the indexes of the rows that refer to a row which does not exist."""
         is_set = " AND ".join(f"archived.{quote_identifier(name)} IS NOT NULL" for name in key.columns)
         lock = " FOR KEY SHARE" if key.to in self._schema.locked_parents else ""
-        has_parent = _exists_sql(key.to, _equal_sql(key.referred, key.columns) + lock)
-        return self._select_indexes(part, key.columns, f"{is_set} AND NOT {has_parent}")
+        test = join_sql(TableLink(part.layout.table, key.columns, key.to, key.referred), self._schema.types)
+        return self._select_indexes(part, key.columns, f"{is_set} AND NOT {_exists_sql(key.to, test + lock)}")
 
     def live_tenants(self, part: Part, path: TenantPath) -> dict[int, Any]:
         """Return the tenant of the live row that each row refers to through ``path``, by the row's index."""
-        tenant = tenant_sql(path)
+        tenant = tenant_sql(path, self._schema.types)
         fields = {"column": f"{ROW_NUMBER}, {tenant}", "test": f"{tenant} IS NOT NULL"}
         return dict(map(tuple, self._execute("select_archived", part, path.links[0].columns, **fields)))
 
@@ -115,7 +116,7 @@ class RestoreStatements:
         if not reset_columns:
             return replace(part, rows=[])
         unchanged_columns = [name for name in layout.columns if name not in reset_columns]
-        tests = [_equal_sql(unchanged_columns, unchanged_columns)]
+        tests = [f"live.{name} = archived.{name}" for name in map(quote_identifier, unchanged_columns)]
         for column in reset_columns:
             name, default = quote_identifier(column), self._schema.columns[layout.table][column].default or "NULL"
             tests.append(f"(live.{name} IS NULL OR live.{name} IN (archived.{name}, ({escape_colons(default)})))")
@@ -167,11 +168,6 @@ class RestoreStatements:
 
 def _names_sql(columns: Sequence[str]) -> str:
     return ", ".join(map(quote_identifier, columns))
-
-
-def _equal_sql(live: Sequence[str], archived: Sequence[str]) -> str:
-    pairs = zip(map(quote_identifier, live), map(quote_identifier, archived), strict=True)
-    return " AND ".join(f"live.{live_column} = archived.{archived_column}" for live_column, archived_column in pairs)
 
 
 def _exists_sql(table: str, test: str) -> str:

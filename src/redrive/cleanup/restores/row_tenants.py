@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final
+
+import sqlalchemy as sa
+from sqlalchemy.dialects import postgresql
 
 from redrive.cleanup.archive_storage.archive_format import escape_colons, quote_identifier
 from redrive.cleanup.catalog.graph import TableLink, TenantPath
 from redrive.cleanup.catalog.links import tenant_path
 from redrive.cleanup.catalog.references import SchemaCatalog
-from redrive.cleanup.database.columns import quote_table
+from redrive.cleanup.database.columns import Respelled, Types, columns_equal, quote_table
 from redrive.cleanup.database.tables import compose
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.errors import ConfigError
@@ -58,7 +62,18 @@ class TenantLocator:
         return None
 
 
-def tenant_sql(path: TenantPath) -> str:
+def join_sql(link: TableLink, types: Mapping[str, Types], child: str = "archived", parent: str = "live") -> str:
+    """Return the SQL condition that the row with the alias ``child`` refers to ``parent``, in any spelling."""
+    tests, dialect = [], postgresql.dialect(paramstyle="named")  # type: ignore[no-untyped-call]
+    for column, to in link.pairs:
+        key = sa.literal_column(f"{parent}.{quote_identifier(to)}", types.get(link.parent, {}).get(to))
+        value = sa.literal_column(f"{child}.{quote_identifier(column)}", types.get(link.table, {}).get(column))
+        is_respelled = isinstance(value.type, Respelled) and (link.table, column) != (link.parent, to)
+        tests.append(columns_equal(key, value) if is_respelled else key == value)
+    return f"({sa.and_(*tests).compile(dialect=dialect, compile_kwargs={'literal_binds': True})})"
+
+
+def tenant_sql(path: TenantPath, types: Mapping[str, Types] | None = None) -> str:
     """Return the SQL expression for the tenant of the row with the alias ``archived``.
 
     Each foreign key in ``path`` becomes a nested subquery on the live parent table.
@@ -66,10 +81,6 @@ def tenant_sql(path: TenantPath) -> str:
     aliases = ["archived", *(f"live{depth}" for depth in range(len(path.links)))]
     value = f"{aliases[-1]}.{quote_identifier(path.column)}"
     for link, child, parent in reversed(list(zip(path.links, aliases, aliases[1:], strict=False))):
-        test = " AND ".join(
-            f"{parent}.{quote_identifier(to)} = {child}.{quote_identifier(column)}" for column, to in link.pairs
-        )
-        value = compose(
-            "live_value", value=value, table=escape_colons(quote_table(link.parent)), alias=parent, test=test
-        )
+        table, test = escape_colons(quote_table(link.parent)), join_sql(link, types or {}, child, parent)
+        value = compose("live_value", value=value, table=table, alias=parent, test=test)
     return value
