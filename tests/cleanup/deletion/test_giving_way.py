@@ -369,3 +369,19 @@ def test_results_under_a_batchs_locks_do_not_grow_with_its_children(swept_postgr
         assert app.sweeps.show(run_sweep(app)).children == 2000
         assert app.sweeps.erase("t0", reason="request").erased == 1
     assert max(sizes) < 5000
+
+
+@pytest.mark.promise("sweep-lets-writers-go-first")
+def test_restore_releases_its_locks_while_it_waits_for_the_application(swept_postgres: Swept) -> None:
+    swept = swept_postgres
+    create_accounts(swept, 1, 2)
+    with swept.app(**OWNERS, notes={**NOTES, "archive": "30d"}) as app, ThreadPoolExecutor(1) as pool:
+        sweep = run_sweep(app)
+        with swept.engine.begin() as application:
+            application.exec_driver_sql("INSERT INTO note VALUES (2, 't0', now())")
+            restore = pool.submit(app.sweeps.restore, sweep, reason="mistake")
+            until(lambda: sessions(swept, "wait_event_type = 'Lock'"))
+            application.exec_driver_sql("SET LOCAL deadlock_timeout = '1h'")  # only the restore may give way
+            application.exec_driver_sql("INSERT INTO note VALUES (1, 't0', now())")
+            application.exec_driver_sql("DELETE FROM note")
+        assert restore.result(DEADLINE_S).restored == 2

@@ -28,6 +28,7 @@ from redrive.cleanup.database.archive_tables import ARCHIVE, ARCHIVE_PART
 from redrive.cleanup.database.columns import any_row, split_name
 from redrive.cleanup.database.guard import NarrowedGuard, hold_version, share_guard, widen_guard, widened
 from redrive.cleanup.database.identifiers import referred_keys
+from redrive.cleanup.database.tables import ROWS_PER_FETCH
 from redrive.cleanup.policies.policy import AfterDelete, Holds, RowHold
 from redrive.cleanup.policies.scope import NO_TENANT, Scope
 from redrive.cleanup.selection.locks import acquire_locks
@@ -112,7 +113,8 @@ class ExpiringBatch:
         return True
 
     def _numbers(self, relation: _Relation, test: Test) -> set[int]:
-        return set(self._db.scalars(sa.select(relation.rows.c[ROW_NUMBER]).where(test), self._parameters))
+        query = sa.select(relation.rows.c[ROW_NUMBER]).where(test).execution_options(yield_per=ROWS_PER_FETCH)
+        return set(self._db.scalars(query, self._parameters))
 
     def _records(self, relation: _Relation, test: Test) -> set[RecordKey]:
         return {self.stored.record_of(relation.part, number) for number in self._numbers(relation, test)}

@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final
 from uuid import UUID
 
@@ -210,8 +211,8 @@ class ArchiveErasure:
         query = sa.select(ARCHIVE).where(ARCHIVE.c.id == batch_id, ARCHIVE.c.records > 0)
         records = None if self._records is None else self._records[batch_id]
         policy = self._known.in_database(policy_name, target)
-        timeouts = {"lock_ms": policy.lock_timeout, "statement_ms": policy.statement_timeout}
-        with target.read_transaction(snapshot=True) if preview else target.write_transaction(**timeouts) as db:
+        write = partial(target.write_transaction, lock_ms=policy.lock_timeout, statement_ms=policy.statement_timeout)
+        with target.read_transaction(snapshot=True) if preview else write() as db:
             if (batch := db.execute(query if preview else query.with_for_update()).first()) is None:
                 return 0
             if preview:

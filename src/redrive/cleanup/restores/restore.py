@@ -30,7 +30,12 @@ from redrive.cleanup.restores.restore_conflicts import ConflictCause, ConflictKi
 from redrive.cleanup.restores.restore_options import RestoreOptions
 from redrive.cleanup.restores.restore_schema import LiveSchema
 from redrive.cleanup.restores.restore_triggers import ApplicationTriggers, RestoreTrigger, TableWrite
-from redrive.cleanup.selection.target import LONG_LOCK_TIMEOUT_MS, LONG_TIMEOUT_MS, SweptDatabase
+from redrive.cleanup.selection.target import (
+    LONG_LOCK_TIMEOUT_MS,
+    LONG_TIMEOUT_MS,
+    RESTORE_IDLE_TIMEOUT_MS,
+    SweptDatabase,
+)
 from redrive.errors import ConfigError, Conflict
 from redrive.ledger.records import Record
 
@@ -235,14 +240,10 @@ class Restore:
         if self._preview:
             with target.dry_run_transaction() as db:
                 return self.restore_batch(db, archive)
-        if self._triggers and self._options.triggers == "skip":
-            attempts = []
-            target.alter_schema(lambda db: attempts.append(self.restore_batch(db, archive)))
-            return attempts[-1]
-        with target.write_transaction(
-            lock_ms=LONG_LOCK_TIMEOUT_MS, statement_ms=LONG_TIMEOUT_MS, idle_ms=LONG_TIMEOUT_MS
-        ) as db:
-            return self.restore_batch(db, archive)
+        restore = partial(self.restore_batch, archive=archive)
+        if self._triggers and self._options.triggers == "skip":  # disabling them locks whole tables
+            return target.write_with_retries(restore)
+        return target.write_with_retries(restore, statement_ms=LONG_TIMEOUT_MS, idle_ms=RESTORE_IDLE_TIMEOUT_MS)
 
     def restore_batch(self, db: Connection, archive: str) -> RestoreTotals:
         """Restore one archived batch in the caller's transaction. Records with a conflict stay in the archive."""

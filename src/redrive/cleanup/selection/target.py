@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 from urllib.parse import quote
 
 import sqlalchemy as sa
@@ -33,6 +33,8 @@ LONG_LOCK_TIMEOUT_MS: Final = 30_000
 """Lock timeout for transactions that wait for running batches while holding no row locks."""
 IDLE_TIMEOUT_MS: Final = 10_000
 """Idle timeout for transactions that can block others, in case their worker freezes."""
+RESTORE_IDLE_TIMEOUT_MS: Final = 60_000
+"""The same for a restore, which checks a page of records between its statements."""
 LONG_TIMEOUT_MS: Final = 600_000
 """Idle and statement timeout for transactions that do not block others: reads, and starting a sweep."""
 SCHEMA_CACHE_TTL_S: Final = 60.0
@@ -44,6 +46,7 @@ WRITER_PAUSE_RATIO: Final = 0.5
 UNTRUSTED: Final = "untrusted:"
 """Marks a URL that was read from the ledger, and that this process must not connect to."""
 _READ_ONLY_OPTION: Final = "redrive_reads"
+_T = TypeVar("_T")
 _log = logging.getLogger("redrive.cleanup")
 
 
@@ -191,16 +194,14 @@ class SweptDatabase:
         lock_ms: int = LOCK_MS,
         statement_ms: int = STATEMENT_MS,
         idle_ms: int = IDLE_TIMEOUT_MS,
-        alone: bool | int = False,
+        alone: bool = False,
     ) -> Iterator[Connection]:
         """Open a write transaction, with timeouts that limit how long it blocks others. A dry run rolls it back.
 
         It begins once no other session is waiting for such a transaction. With ``alone``, none runs beside it.
         """
         with self._write_turn, self._engine.connect() as db:
-            self._begin_transaction(
-                db, lock_ms, statement_ms + lock_ms, idle_ms, lambda: _await_turn(db, alone=bool(alone))
-            )
+            self._begin_transaction(db, lock_ms, statement_ms + lock_ms, idle_ms, lambda: _await_turn(db, alone=alone))
             yield db
             stop_if_dry_run()
             try:
@@ -220,12 +221,21 @@ class SweptDatabase:
 
         It retries with a short lock timeout, because other queries on a table queue behind waiting DDL.
         """
+        self.write_with_retries(alter)
+
+    def write_with_retries(
+        self,
+        write: Callable[[Connection], _T],
+        *,
+        statement_ms: int = LONG_LOCK_TIMEOUT_MS,
+        idle_ms: int = IDLE_TIMEOUT_MS,
+    ) -> _T:
+        """Call ``write`` in a transaction that rolls back and starts again, rather than wait for long with locks."""
         deadline = time.monotonic() + LONG_LOCK_TIMEOUT_MS / 1000
         while True:
             try:
-                with self.write_transaction(statement_ms=LONG_LOCK_TIMEOUT_MS) as db:
-                    alter(db)
-                break
+                with self.write_transaction(statement_ms=statement_ms, idle_ms=idle_ms) as db:
+                    return write(db)
             except sa.exc.DBAPIError as exc:
                 if time.monotonic() > deadline or not is_lock_conflict(exc):
                     raise
@@ -248,7 +258,8 @@ class SweptDatabase:
         with self._write_turn, self._engine.connect() as db:
             is_limited = statement_ms and db.dialect.name == "sqlite"
             with _sqlite_timeouts(db, lock_ms, statement_ms) if is_limited else nullcontext():
-                self._begin_transaction(db, lock_ms, statement_ms, IDLE_TIMEOUT_MS if statement_ms else LONG_TIMEOUT_MS)
+                idle_ms = IDLE_TIMEOUT_MS if statement_ms else RESTORE_IDLE_TIMEOUT_MS
+                self._begin_transaction(db, lock_ms, statement_ms, idle_ms)
                 yield db
 
     def rows(self, policy: RetentionPolicy) -> Rows:
