@@ -159,3 +159,10 @@ sys.addaudithook(check_order)
 {statement}
 """
     assert subprocess.run([sys.executable, "-c", program], check=False, timeout=60).returncode == 0
+
+
+@pytest.mark.parametrize("table", [STREAM, BULLMQ], ids=["stream", "bullmq"])
+@pytest.mark.parametrize("suffix", ["", "s"], ids=["plain", "tls"])
+def test_valkey_url_is_read_as_a_redis_url(table: dict[str, Any], suffix: str) -> None:
+    queues = parse_queues({"orders": table | {"url": f"valkey{suffix}://127.0.0.1:1"}})
+    assert queues["orders"].resolve_url() == f"redis{suffix}://127.0.0.1:1"

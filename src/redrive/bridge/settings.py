@@ -267,7 +267,7 @@ class QueueSettings:
         try:
             if looks_like_ref(url):
                 url = resolve(parse_ref(url, "url")).reveal().decode(errors="replace")
-            url = _sqs_url(url)
+            url = _standard_url(url)
             _check_url(self, url)
         except (InvalidInput, SecretUnavailable) as error:
             raise ConfigError(f"queues.{self.name}: {error.message}", param="queues", hint=error.hint) from None
@@ -307,7 +307,7 @@ def _parse_queue(name: str, table: Any) -> QueueSettings:
     if looks_like_ref(url):
         parse_ref(url, "url")
     else:
-        _check_url(settings, url)
+        _check_url(settings, _standard_url(url))
     _check_combination(settings)
     return settings
 
@@ -315,10 +315,10 @@ def _parse_queue(name: str, table: Any) -> QueueSettings:
 def _expand_sqs_addresses(values: dict[str, Any]) -> None:
     """Replace an ARN or URL in ``queue`` and ``dead`` with its name, and take the default location from it."""
     if "url" in values:
-        values["url"] = _sqs_url(values["url"])
+        values["url"] = _standard_url(values["url"])
     addresses = []
     for key in ("queue", "dead"):
-        address = _sqs_url(values.get(key) or "")
+        address = _standard_url(values.get(key) or "")
         if name := _queue_name_in_url(address):
             if values[key].startswith("arn:"):  # it names no endpoint, so AWS_ENDPOINT_URL still applies
                 values.setdefault("region", values[key].split(":")[3])
@@ -329,12 +329,12 @@ def _expand_sqs_addresses(values: dict[str, Any]) -> None:
     values["sqs_addresses"] = tuple(addresses)
 
 
-def _sqs_url(address: str) -> str:
-    """Convert a queue's ARN to its URL. Other text is returned unchanged."""
+def _standard_url(address: str) -> str:
+    """Convert a queue's ARN to its URL, and a Valkey URL to a Redis URL. Other text is returned unchanged."""
     if match := re.fullmatch(r"arn:(aws[a-z-]*):sqs:([a-z0-9-]+):([0-9]+):([\w.-]+)", address):
         partition, region, account, name = match.groups()
         return f"https://sqs.{region}.amazonaws.com{'.cn' if partition == 'aws-cn' else ''}/{account}/{name}"
-    return address
+    return re.sub("^valkey(?=s?://)", "redis", address)
 
 
 def _check_sqs_location(settings: QueueSettings, url: str) -> None:
