@@ -83,6 +83,5 @@ def _check_alerts(session: CliSession) -> CheckResult:
 
 def _check_approvals(session: CliSession) -> CheckResult:
     threshold = session.app().plans.rules().approve_over
-    if threshold is None:
-        return ok("approvals", "replays need no approval")
-    return ok("approvals", f"a second person approves replays of over {threshold:,}")
+    large = "" if threshold is None else f"replays of over {threshold:,}, and "
+    return ok("approvals", f"a second person approves {large}operators' replays of several tenants")

@@ -96,7 +96,7 @@ class Releases:
                 raise Conflict(
                     f"replaying {view.selected:,} deliveries requires a second person's approval",
                     param="id",
-                    hint=f"have another person run: redrive replay approve {view.id} --reason ...",
+                    hint=f"have another approver or admin run: redrive replay approve {view.id} --reason ...",
                 )
             begin_release(tx, now, view, actor)
             return redrives.get_replay(tx, redrive_id)

@@ -187,7 +187,7 @@ def _print_preview(session: CliSession, preview: RecoveryPreview, handler: str |
             output.note("to retry only the waiting deliveries, run redrive delivery retry with the same filters")
     elif preview.needs_approval:
         retries_text = "; the retries do not wait for it" if retry.count else ""
-        output.note(f"the replay needs a second person's approval{retries_text}")
+        output.note(f"the replay needs a second person's approval, from an approver or admin{retries_text}")
 
 
 def _print_result(session: CliSession, preview: RecoveryPreview, result: RecoveryReport) -> None:
