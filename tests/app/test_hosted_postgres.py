@@ -11,8 +11,9 @@ from tests.support.cli_rig import ok, run
 from tests.support.services.postgres import PostgresServer
 
 from redrive import UNIQUE, Policy, Redrive
-from redrive.errors import ConfigError
+from redrive.errors import ConfigError, RedriveError
 from redrive.ledger import opening
+from redrive.ledger.postgres import connect
 from redrive.ledger.postgres.connect import PostgresUrl
 
 pytestmark = pytest.mark.promise("postgres-hosted")
@@ -137,3 +138,54 @@ def test_pooled_mode_sends_no_statement_that_pins_rds_proxy(database: str, postg
     statements = postgres.log()[log_start:]
     assert "lock_timeout" in statements
     assert "set_config(" not in statements
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_tables", [False, True])
+def test_prismas_schema_parameter_does_not_move_a_new_ledger(database: str, has_tables: bool) -> None:
+    with psycopg.connect(database, autocommit=True) as connection:
+        if has_tables:
+            connection.execute("CREATE TABLE note (id int)")
+        with Redrive(f"{database}?schema=public") as app:
+            app.init()
+            with connection.transaction():
+                app.enqueue("mail", {}, key=UNIQUE, allow_unknown=True, policy=Policy(), connection=connection)
+        assert connection.execute("SELECT count(*) FROM redrive.delivery").fetchone() == (1,)
+        tables = connection.execute("SELECT count(*) FROM pg_tables WHERE schemaname = 'public'")
+        assert tables.fetchone() == (int(has_tables),)
+
+
+@pytest.mark.slow
+@pytest.mark.real_migrations
+def test_ledger_that_is_already_in_the_public_schema_stays_there(
+    database: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url = f"{database}?schema=public"
+    with monkeypatch.context() as earlier_release, Redrive(url) as app:
+        earlier_release.setattr(connect, "_settle_schema", lambda conn, url: None)
+        app.init()
+    with Redrive(url) as app, psycopg.connect(database) as connection:
+        app.init()
+        app.enqueue("mail", {}, key=UNIQUE, allow_unknown=True, policy=Policy())
+        query = "SELECT count(*), to_regnamespace('redrive') FROM public.delivery"
+        assert connection.execute(query).fetchone() == (1, None)
+
+
+@pytest.mark.slow
+@pytest.mark.real_migrations
+@pytest.mark.parametrize(
+    "damage",
+    [
+        "DROP TABLE redrive.delivery_state CASCADE",
+        "DROP TABLE redrive.schema_migration",
+        "DELETE FROM redrive.schema_migration WHERE version > 88",
+    ],
+    ids=["dropped table", "dropped record", "restored over a newer version"],
+)
+def test_error_of_a_damaged_ledger_recommends_a_restore(database: str, damage: str) -> None:
+    with Redrive(database) as app, psycopg.connect(database) as connection:
+        app.init()
+        connection.execute(damage.encode())
+    with Redrive(database) as app, pytest.raises(RedriveError) as refused:
+        app.init(), app.enqueue("mail", {}, key=UNIQUE, allow_unknown=True, policy=Policy())
+    assert connect.RESTORE_HINT in str(refused.value.hint)

@@ -184,9 +184,10 @@ def _open_postgres(url: str) -> Iterator[Rows]:
     import psycopg
     from psycopg.rows import dict_row
 
-    from redrive.ledger.postgres.connect import PostgresUrl
+    from redrive.ledger.postgres.connect import PostgresUrl, connect
 
     parsed = PostgresUrl.parse(url)
+    connect(parsed).close()  # settles the schema
     with closing(psycopg.connect(parsed.current_conninfo(), row_factory=dict_row)) as conn:
         conn.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
         conn.read_only = True

@@ -60,6 +60,7 @@ SCHEMES: Final = ("postgresql://", "postgres://")
 _DRIVER_SUFFIX: Final = re.compile(r"^(\w+)\+\w+(?=://)")
 _AUTHORITY: Final = re.compile(r"postgres(?:ql)?://([^/?#]*)(.*)", re.DOTALL)
 _HOST: Final = re.compile(r"(\[[^]@]*\]|[^]\[:@]*)(:\d{0,5})?")
+_DEFAULT_SCHEMA: Final = "redrive"
 _OWN_PARAMETERS: Final = ("schema", "notify", "pooled", "pgbouncer", "listen")
 _DISPLAYED_PARAMETERS: Final = ("host", "port", "dbname", "service", *_OWN_PARAMETERS)
 _PARAMETER_NAME: Final = re.compile(r"[\w.-]{1,64}")
@@ -110,7 +111,8 @@ _BOOLEAN_WORDS: Final = {"on": True, "true": True, "1": True, "off": False, "fal
 class PostgresUrl:
     """A ledger on PostgreSQL. ``str()`` and ``repr()`` never show the password.
 
-    :func:`connect` updates ``pooled`` and ``notify`` when it detects a pooler. The other fields never change.
+    :func:`connect` settles ``schema``, and updates ``pooled`` and ``notify`` when it detects a pooler. The other fields
+    never change.
     """
 
     conninfo: str = field(repr=False)
@@ -119,7 +121,7 @@ class PostgresUrl:
     """The URL for display, without anything that could be a password."""
     place: str = field(repr=False)
     """Hosts, database and schema. URLs with the same value refer to the same ledger."""
-    schema: str = "redrive"
+    schema: str = field(default=_DEFAULT_SCHEMA, hash=False)
     notify: bool = field(default=True, hash=False)
     """Whether NOTIFY wakes workers. If False, they only poll."""
     pooled: bool = field(default=False, hash=False)
@@ -171,7 +173,7 @@ class PostgresUrl:
                 redrive_params[name] = value
             else:
                 libpq_params.append((name, value))
-        schema = redrive_params.get("schema", "redrive")
+        schema = redrive_params.get("schema", _DEFAULT_SCHEMA)
         if not _SCHEMA.fullmatch(schema) or schema.startswith("pg_") or schema in _RESERVED:
             raise ConfigError(
                 "the schema name must have at most 48 lowercase letters, digits and underscores, "
@@ -362,6 +364,7 @@ def _connect(url: PostgresUrl, *, bare: bool, address: Mapping[str, str] | None 
                 raise _OptionsNotApplied from None
             raise
         try:
+            _settle_schema(conn, url)
             if url.pooled:
                 conn.isolation_level = psycopg_module.IsolationLevel.READ_COMMITTED
             if sets_options:
@@ -375,6 +378,13 @@ def _connect(url: PostgresUrl, *, bare: bool, address: Mapping[str, str] | None 
             conn.close()
             raise
     return track(conn)
+
+
+def _settle_schema(conn: psycopg.Connection[Any], url: PostgresUrl) -> None:
+    """Ignore ``schema=public``, which Prisma's URLs have for the application's tables, unless a ledger is there."""
+    if url.schema == "public":
+        ((*_, is_ledger),) = conn.execute(get_statement("migration_state", url.schema).dollar, (url.schema,))
+        url.schema = url.schema if is_ledger else _DEFAULT_SCHEMA
 
 
 def track(conn: psycopg.Connection[Any]) -> psycopg.Connection[Any]:
@@ -499,6 +509,7 @@ _BY_STATE: Final[Sequence[tuple[str, type[RedriveError], str, str | None]]] = (
     ("22023", InvalidInput, "rejected an argument", None),
     ("XX", LedgerCorrupt, "reported an internal error", "check the PostgreSQL server log"),
 )
+RESTORE_HINT: Final = "restore a backup into an empty database"
 _OUTAGE_STATES: Final = ("08", "28", "53300", "57P")
 """The SQLSTATEs whose own message describes an outage."""
 _CONNECT_HINTS: Final = {
@@ -536,7 +547,7 @@ def translate(exc: BaseException, where: str) -> RedriveError | None:
         return LedgerVersion(
             f"ledger {where} does not exist or has a different schema version: {_message(exc)}",
             param="ledger",
-            hint="run: redrive init, or redrive ledger migrate",
+            hint=f"run: redrive init, or redrive ledger migrate; if its tables were dropped, {RESTORE_HINT}",
         )
     if state == "":
         # libpq does not expose the SQLSTATE of a rejected connection.

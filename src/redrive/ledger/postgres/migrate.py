@@ -14,6 +14,7 @@ from redrive.domain.ports import LIVE_US
 from redrive.errors import (
     CREATE_LEDGER_HINT,
     Conflict,
+    LedgerCorrupt,
     LedgerError,
     LedgerReadOnly,
     LedgerVersion,
@@ -23,7 +24,7 @@ from redrive.errors import (
 from redrive.ledger import migrate as migration_rules
 from redrive.ledger.migrate import PendingMigrations, Progress, RunningWorker, SchemaMigration
 from redrive.ledger.postgres import install
-from redrive.ledger.postgres.connect import PostgresUrl, get_sqlstate, translate_errors
+from redrive.ledger.postgres.connect import RESTORE_HINT, PostgresUrl, get_sqlstate, translate_errors
 from redrive.ledger.postgres.statements import get_statement
 from redrive.process.deferred_import import DeferredModule
 
@@ -42,6 +43,7 @@ LOCK_WAIT_S: float = 300.0
 MIGRATION_LOCK_WAIT_S: float = 900.0
 """Seconds to wait for a concurrent migration of the same ledger."""
 _NO_PRIVILEGE: Final = "42501"
+_ALREADY_EXISTS: Final = ("42701", "42710", "42P07")
 _SCHEMA_PUBLICATIONS_VERSION: Final = 150_000
 _log = logging.getLogger("redrive.ledger")
 
@@ -111,6 +113,9 @@ def apply(
         try:
             return [*plan.dumped, *migration_runner.run(conn, pid, plan, make_plan, progress or _log.info)]
         except Exception as exc:
+            if get_sqlstate(exc) in _ALREADY_EXISTS:
+                message = f"ledger {url.where} has parts of a newer schema version: {str(exc).splitlines()[0]}"
+                raise LedgerCorrupt(message, hint=f"pg_restore --clean leaves them behind; {RESTORE_HINT}") from exc
             if get_sqlstate(exc) != _NO_PRIVILEGE:
                 raise
             raise _not_owner_error(url, server) from exc
@@ -327,7 +332,7 @@ def _is_ledger(state: _SchemaState, url: PostgresUrl) -> bool:
         raise NotALedger(
             f"the schema of {url.where} is not empty and is not a redrive ledger",
             param="ledger",
-            hint="nothing was changed; choose a new or empty schema with ?schema=...",
+            hint=f"choose a new or empty schema with ?schema=...; if a ledger's tables were dropped, {RESTORE_HINT}",
         )
     return False
 
