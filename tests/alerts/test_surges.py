@@ -220,6 +220,15 @@ def test_one_tenants_cluster_is_no_surge_but_its_outage_is(mailer):
 
 
 @sqlite_only
+@pytest.mark.parametrize(("failing_tenants", "expected"), [(5, []), (20, ["surge"])])
+def test_batch_that_partly_fails_for_many_tenants_is_a_surge(mailer, failing_tenants, expected):
+    mailer.run_usual_hours(mailer.send, TENANTS)
+    mailer.send(TENANTS * 15)
+    mailer.send(TENANTS[:failing_tenants] * (160 // failing_tenants), REFUSED)
+    assert mailer.news() == expected
+
+
+@sqlite_only
 def test_burst_of_a_single_tenant_application_is_a_surge(mailer):
     mailer.run_usual_hours(mailer.send, ["default"] * 20)
     mailer.send(["default"] * 20, REFUSED)

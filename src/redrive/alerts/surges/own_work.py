@@ -6,6 +6,7 @@ import json
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
+from heapq import nlargest
 from itertools import pairwise
 from typing import Final
 
@@ -21,6 +22,8 @@ from redrive.ledger.statements import sql
 from redrive.ledger.stats.failures import destination_names
 
 _OUTAGE_TENANTS: Final = 3
+_MAX_CLUSTERS: Final = 5
+"""Number of tenants whose clusters of failures can be a coincidence."""
 _MAX_TENANT_SURGES: Final = 100
 _MAX_IMPORT_DELAY_US: Final = 30 * MINUTE
 _SAME_TIME_OF_DAY_US: Final = 15 * MINUTE
@@ -63,7 +66,7 @@ def _is_confirmed(history: FailureHistory, failures: Sequence[CountedFailure], r
     is_widespread = len(by_tenant) >= _OUTAGE_TENANTS or DEFAULT_TENANT in by_tenant
     succeeded = 1 if failures and failures[0].imported_at else rise.recent.succeeded
     if not (is_widespread and count >= succeeded * MIN_STREAK):
-        count -= sum(largest_cluster(own) - 1 for own in by_tenant.values())
+        count -= sum(size - 1 for size in nlargest(_MAX_CLUSTERS, map(largest_cluster, by_tenant.values())))
     return rise.recent._replace(failed=count).surges_above(rise.usual, rise.factor) and history.is_current(failures)
 
 
