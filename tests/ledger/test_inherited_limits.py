@@ -183,7 +183,7 @@ def test_each_tenant_has_its_own_queue_depth_limit(harness, queue, limits):
 
 @pytest.mark.parametrize("limit", [{"concurrency": 2}, {"rate": "1/h", "burst": 2}], ids=["concurrency", "rate"])
 @pytest.mark.parametrize("handler", [None, "job"])
-def test_throttled_work_is_explained_and_is_neither_startable_nor_an_incident(harness, queue, limits, limit, handler):
+def test_throttled_work_is_explained_and_is_not_startable(harness, queue, limits, limit, handler):
     template = Gate.for_tenant("*", handler=handler)
     limits.set(template, **limit)
     add(queue, 6, "acme")
@@ -202,7 +202,7 @@ def test_throttled_work_is_explained_and_is_neither_startable_nor_an_incident(ha
     insight = Insight(harness.ledger)
     blockers = [blocker for blocker in insight.health().blockers if blocker.code is not BlockerCode.HANGING]
     assert [(blocker.code.value, blocker.severity, blocker.tenant) for blocker in blockers] == [
-        (next(iter(limit)), BlockerSeverity.INFO, "acme")
+        (next(iter(limit)), BlockerSeverity.INFO if "rate" in limit else BlockerSeverity.INCIDENT, "acme")
     ]
     assert str(template) in blockers[0].summary
     assert str(template) in str(insight.why(tenant="acme").as_dict())
@@ -351,13 +351,14 @@ def test_earlier_template_is_reported_even_before_the_migration_until_it_ends_ro
 
 
 @pytest.mark.parametrize("rate", [None, "50/s"])
-def test_long_attempts_withdraw_the_estimate_and_date_the_limit(harness, queue, limits, rate):
-    limits.set(EACH_TENANT, concurrency=2, rate=rate)
+@pytest.mark.parametrize("gate", [EACH_TENANT, Gate.for_tenant("slow")], ids=["inherited", "named"])
+def test_long_attempts_withdraw_the_estimate_and_date_the_wait(harness, queue, limits, gate, rate):
+    limits.set(gate, concurrency=2, rate=rate)
     harness.change("UPDATE @worker SET slots = 10")
     add(queue, 2, "slow")
     assert len(queue.claim(10, lease_us=HOUR).leases) == 2
-    filled_at, insight = harness.now, Insight(harness.ledger)
     harness.pass_time(SECOND // 10)
+    waiting_since_at, insight = harness.now, Insight(harness.ledger)
     add(queue, 4, "slow")
     harness.change(
         "INSERT INTO @worker_minute (minute, worker, claims, empty, lock_wait, attempts, busy)"
@@ -371,7 +372,7 @@ def test_long_attempts_withdraw_the_estimate_and_date_the_limit(harness, queue, 
     explanation = insight.why(tenant="slow")
     assert (explanation.load.drain_us, explanation.load.per_second, explanation.load.attempt_us) == (None, None, None)
     (blocker,) = (blocker for blocker in explanation.blockers if blocker.code is BlockerCode.CONCURRENCY)
-    assert blocker.since_at == pytest.approx(filled_at, abs=SECOND // 20)
+    assert blocker.since_at == pytest.approx(waiting_since_at, abs=SECOND // 20)
 
 
 def test_tenant_that_is_not_text_is_converted_or_refused(limits):
