@@ -37,8 +37,10 @@ class BusyJudge:
 
     def violations(self):
         """Return the violations of each rule that has any, by the rule's name."""
-        rules = self.noisy, self.unannounced, self.resolved_early, self.delayed
-        return {rule.__name__: violations for rule in rules if (violations := list(rule()))}
+        return {rule.__name__: violations for rule in self.rules() if (violations := list(rule()))}
+
+    def rules(self):
+        return self.noisy, self.unannounced, self.resolved_early, self.delayed
 
     # The rules.
 
@@ -60,8 +62,7 @@ class BusyJudge:
     def unannounced(self):
         """Each fault has a notice within ten minutes or 20 failures, whichever is later. A digest does not count."""
         for fault in self.scenario.faults:
-            deadline = self._deadline(fault)
-            at = min((at for at, notice in self.notices if self._announces(at, notice, fault)), default=math.inf)
+            deadline, at = self._deadline(fault), self._announced_at(fault)
             if at > deadline:
                 actual = "none came" if at == math.inf else f"the next came on {clock_time(at)}"
                 yield f"{fault} needed a notice by {clock_time(deadline)}, but {actual}"
@@ -82,8 +83,7 @@ class BusyJudge:
                 before, after = (
                     any(self._announces(*item, fault) for item in items) for items in (alert.notices, still_open)
                 )
-                # A surge is a matter of chance, and may pause. The next check covers its dead letters.
-                if before and not after and at < fault.end and fault.kind != "surge":
+                if before and not after and at < fault.end and not self._may_resolve(fault, at):
                     yield f"{alert_id} resolved on {clock_time(at)}, during the {fault}"
             for subject, died_at in self.first_death_at.items():
                 before, after = (
@@ -112,6 +112,13 @@ class BusyJudge:
         times = sorted(self.failures[fault].values())[:NOTICE_WITHIN_FAILURES]
         assert times, f"the {fault} had no victim"
         return max(times[0] + NOTICE_WITHIN_S, times[-1] + _STEP_S)
+
+    def _may_resolve(self, fault, at):
+        """A surge is a matter of chance, and may pause. Its dead letters are judged separately."""
+        return fault.kind == "surge"
+
+    def _announced_at(self, fault):
+        return min((at for at, notice in self.notices if self._announces(at, notice, fault)), default=math.inf)
 
     def _announces(self, at, notice, fault):
         began_at = min(self.failures[fault].values(), default=fault.start)

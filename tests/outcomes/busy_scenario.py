@@ -40,6 +40,8 @@ class Fault(NamedTuple):
     tenant: str | None = None
     job_ids: frozenset[int] | None = None
     """The victims, unless they are all the jobs of the subject and tenant."""
+    names: tuple[str, ...] = ()
+    """In a crossed scenario, the names of which a notice must mention one."""
 
     def targets(self, job_id, job):
         is_chosen = self.job_ids is None or job_id in self.job_ids
@@ -82,6 +84,13 @@ class BusyScenario:
             return False
         return not any(fault.start <= at and fault.targets(job_id, job) for fault in self.faults)
 
+    def flaky_share(self, job):
+        """Return the share of a job's attempts that fail and are retried."""
+        if job.subject == WEBHOOKS:
+            return self.background.endpoints[job.tenant]
+        traffic = self.background.traffic.get(job.subject)
+        return traffic.flaky_share if traffic else 0
+
     def __str__(self):
         background, job_count = self.background, sum(job.at <= self.steps[-1] for job in self.jobs)
         title = (
@@ -114,7 +123,7 @@ def generate(seed):
         endpoint_count=ENDPOINT_COUNTS[seed % len(ENDPOINT_COUNTS)],
         peak=(start - 5 * MINUTE, start + NOTICE_WITHIN_S),
     )
-    planter = _Planter(background, rng)
+    planter = Planter(background, rng)
     tasks = [subject for subject in background.traffic if subject in TASKS]
     if background.traffic[tasks[0]].quiet_rate > 1 / MINUTE:
         planter.surge(tasks.pop(0), start)
@@ -130,7 +139,7 @@ def generate(seed):
     return planter.scenario()
 
 
-class _Planter:
+class Planter:
     """Plants faults, each of which lasts until its notice is overdue."""
 
     def __init__(self, background, rng):

@@ -49,7 +49,7 @@ class BusyWorld(Receivers):
             await self._step(at, arrivals[position])
             for extra_at in range(at + MINUTE, steps[min(position + 1, len(steps) - 1)], MINUTE)[:_MAX_EXTRA_STEPS]:
                 if self._unfinished:  # a long step would delay its retry
-                    await self._step(extra_at, [])
+                    await self._retry_step(extra_at)
         return {
             "enqueued_at": self._enqueued_at,
             "attempts": self._attempts,
@@ -59,15 +59,25 @@ class BusyWorld(Receivers):
         }
 
     async def _step(self, at, job_ids):
+        await self._catch_up(at, job_ids)
+        self.clock.allow_survey()
+        await self._run_for(1)
+
+    async def _retry_step(self, at):
+        await self._step(at, [])
+
+    async def _catch_up(self, at, job_ids):
         self.clock.skip_to(max(at, self.clock.now()))
         if at in self.scenario.deploy_times:
             await self._deploy()
+        self._before_arrivals(at)
         self._enqueue(job_ids)
         await self._run_for(_CATCH_UP_S)
         while self._unfinished and self.clock.now() < at + MINUTE - 4 * _CATCH_UP_S:
             await self._run_for(_CATCH_UP_S)
-        self.clock.allow_survey()
-        await self._run_for(1)
+
+    def _before_arrivals(self, at):
+        """Act as the operator, who does nothing in this world."""
 
     async def _run_for(self, seconds):
         await asyncio.wait([self._worker], timeout=seconds)
@@ -75,9 +85,9 @@ class BusyWorld(Receivers):
 
     # The application.
 
-    def _load_application(self):
+    def _create_app(self, **options):
         loopback = AddressPolicy.build(["127.0.0.1/32"])
-        self.app = app = plain_app(
+        return plain_app(
             self.url,
             clock=self.clock.unix_us,
             random=self._rng.random,
@@ -85,9 +95,13 @@ class BusyWorld(Receivers):
             secret_keys=self._secret_key,
             address_policy=loopback,
             endpoint_address_policy=loopback,
+            **options,
         )
+
+    def _load_application(self):
+        self.app = app = self._create_app()
         ignore_other_processes(app.ledger)
-        shop = {"__name__": "shop"}
+        self._shop = shop = {"__name__": "shop"}
         exec(compile("\n" * self._added_lines + _SHOP.read_text(), _SHOP, "exec"), shop)
         self._tasks = {name: shop["declare_task"](app, name, self._attempt) for name in TASKS}
         declare = shop["declare_scheduled_task"]
@@ -126,12 +140,15 @@ class BusyWorld(Receivers):
         self._start_worker()
 
     def _enqueue(self, job_ids):
-        now, specs, events = self.clock.now(), [], []
+        now = self.clock.now()
+        self._enqueued_at += [(now, job_id) for job_id in job_ids]
+        self._unfinished |= {job_id for job_id in job_ids if self.scenario.is_spared(job_id, now)}
+        self._submit(job_ids)
+
+    def _submit(self, job_ids):
+        specs, events = [], []
         for job_id in job_ids:
             job = self.scenario.jobs[job_id]
-            self._enqueued_at.append((now, job_id))
-            if self.scenario.is_spared(job_id, now):
-                self._unfinished.add(job_id)
             if job.subject in self._tasks:
                 specs.append(self._tasks[job.subject].using(tenant=job.tenant).spec(job_id))
             else:
@@ -146,9 +163,7 @@ class BusyWorld(Receivers):
     def _attempt(self, job_id):
         """Record an attempt, and return its result."""
         job, now = self.scenario.jobs[job_id], self.clock.now()
-        flaky_share = self.background.traffic[job.subject].flaky_share
-        if job.subject == WEBHOOKS:
-            flaky_share = self.background.endpoints[job.tenant]
+        flaky_share = self.scenario.flaky_share(job)
         fault = None if flaky_share == 1 else self.scenario.fault_of(job_id, now)
         if fault:
             result = fault.symptom

@@ -10,6 +10,7 @@ import os
 import pickle
 import sys
 
+from tests.outcomes.crossed_scenario import CrossedScenario
 from tests.outcomes.scenario import Scenario, generate
 from tests.outcomes.simulated_time import SimulatedTime, SteppedTime
 
@@ -23,6 +24,9 @@ def main(scenario, url):
     if isinstance(scenario, Scenario):
         clock = SimulatedTime(scenario.seed)
         from tests.outcomes.world import World
+    elif isinstance(scenario, CrossedScenario):
+        clock = SteppedTime(scenario.seed)
+        from tests.outcomes.crossed_world import CrossedWorld as World
     else:
         clock = SteppedTime(scenario.seed)
         from tests.outcomes.busy_world import BusyWorld as World

@@ -1,6 +1,9 @@
 """The tasks of the busy background. Each deploy loads this file anew, with its lines moved."""
 
-from redrive import Permanent, Snooze
+import asyncio
+from datetime import datetime
+
+from redrive import Context, Permanent, Retry, Snooze
 
 
 class AccountClosed(Permanent):
@@ -38,5 +41,23 @@ def declare_scheduled_task(app, name, is_endless=lambda: False):
     async def run() -> None:
         if is_endless():
             raise Snooze(300)
+
+    return run
+
+
+def declare_subject_task(app, name, attempt):
+    """Register a task that schedules can run too. ``attempt(ctx, job_id, due)`` returns a result and a duration."""
+
+    @app.task(name=name, timeout="2d")
+    async def run(ctx: Context, job: int | None = None, due: datetime | None = None) -> None:
+        result, seconds = attempt(ctx, job, due)
+        if seconds:
+            await asyncio.sleep(seconds)
+        if result == "snooze":
+            raise Snooze("6h")
+        if result == "retry later":
+            raise Retry(after="1d")
+        render_template(result)
+        call_provider(result)
 
     return run
