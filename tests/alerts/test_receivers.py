@@ -178,7 +178,7 @@ def test_recipe_sends_the_format_that_its_service_documents(service, incidents, 
         survey_after(app, clock, 40, 40)
     test, opened, resolved = accepted
     assert CONSOLE not in json.dumps(test)
-    link = f"{CONSOLE}/handlers/mail"
+    link = f"{CONSOLE}/handlers/mail?incident=blk_hanging_mail"
     if service == "pagerduty":
         assert test["dedup_key"] != opened["dedup_key"] == resolved["dedup_key"]
         assert (opened["event_action"], resolved["event_action"]) == ("trigger", "resolve")
