@@ -10,10 +10,11 @@ from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from redrive.alerts.harm import NEW_AGAIN_US, Example, FailedWork, scope_id
+from redrive.alerts.harm import Example, FailedWork, scope_id
 from redrive.alerts.notices import SURGE
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.units import MINUTE
+from redrive.insight.health.dead_work import NEW_AGAIN_US
 from redrive.insight.health.records import BlockerCode, BlockerSeverity, HealthReport, WorkBlocker
 
 Incidents = Mapping[str, Sequence[WorkBlocker]]

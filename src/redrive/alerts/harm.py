@@ -3,20 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from dataclasses import replace
 from typing import Final, NamedTuple
 
 from redrive.domain.delivery import ReasonCode
 from redrive.domain.failure_cause import FailureCause
 from redrive.domain.handlers import ALERT
 from redrive.domain.identity import derive_id, from_text, to_text
-from redrive.domain.units import DAY
-from redrive.insight.health.records import BlockerCode, BlockerSeverity, HealthReport
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx, int_array
 
-NEW_AGAIN_US: Final = 3 * DAY
-"""A cause that has stayed away for longer is new again."""
 ENDPOINTS: Final = "endpoints"
 """The ID of the scope that contains all customers' endpoints, in the conditions that release 0.9.0 stored."""
 
@@ -73,20 +68,6 @@ def read_examples(tx: Tx, delivery_ids: Collection[str]) -> dict[str, Example]:
         )
         for raw_id, handler, destination, tenant, is_endpoint, is_unfinished, category, died_at, *failure in rows
     }
-
-
-def with_returned_failures(tx: Tx, report: HealthReport) -> HealthReport:
-    """Make incidents of the failing jobs that the survey leaves to their cause's dead letters, if those are all old."""
-    muted = {row.delivery for row in report.blockers if row.is_expected and row.delivery}
-    dead = {row.delivery for row in report.problems if row.code is BlockerCode.DEAD_LETTERS and row.delivery}
-    examples, old_at = read_examples(tx, muted | dead if muted and dead else ()), report.now_at - NEW_AGAIN_US
-    dormant = {example.cause for key, example in examples.items() if key in dead and example.died_at < old_at}
-    returned = {key for key, example in examples.items() if example.cause in dormant}
-    blockers = (
-        replace(row, severity=BlockerSeverity.INCIDENT) if row.is_expected and row.delivery in returned else row
-        for row in report.blockers
-    )
-    return replace(report, blockers=tuple(blockers))
 
 
 def read_failed_work(tx: Tx, since_at: int) -> list[FailedWork]:

@@ -166,7 +166,7 @@ def _observe(tx: Tx, stored: _StoredAlerts, report: HealthReport, environment: s
     rows = tx.rows(sql("alert_destinations"), (json.dumps(destinations),)) if destinations else []
     owned: dict[str, bool] = dict(rows)
     endpoints = {destination for destination, is_endpoint in owned.items() if is_endpoint}
-    incidents = find_conditions(harm.with_returned_failures(tx, report), tracker.conditions, endpoints, owned)
+    incidents = find_conditions(report, tracker.conditions, endpoints, owned)
     is_due = tracker.has_unreported_surge or not 0 <= now - stored.searched_at < _SURGE_INTERVAL_US
     if with_surges := is_due and not 0 <= now - stored.failed_at < _SURGE_INTERVAL_US:
         has_deaths = stored.last_died_at > stored.searched_at - _SURGE_INTERVAL_US or tracker.has_surge

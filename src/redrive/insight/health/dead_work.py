@@ -11,6 +11,7 @@ from typing import Final
 from redrive.domain.failure_cause import FailureCause
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.recovery import RecoveryOption
+from redrive.domain.units import DAY
 from redrive.insight.explanation import describe_failure
 from redrive.insight.failures.records import FailureGroup, at_any_line
 from redrive.insight.health.causes import INCIDENT, INFO, WARNING, Cause, CauseScope, sole_tenant
@@ -27,6 +28,8 @@ from redrive.ledger.times import format_iso
 from redrive.ledger.tx import Tx
 
 MAX_READ = 200
+NEW_AGAIN_US: Final = 3 * DAY
+"""A cause that has stayed away for longer is new again."""
 _MAX_MATCHED: Final = 1_000
 _MAX_LISTED: Final = 3
 """Number of failures in a report for people, in which more would displace the other blockers."""
@@ -94,10 +97,10 @@ def add_dead_letters(
     return surging | {group.cause.handler or WEBHOOK for group in groups}
 
 
-def find_unacknowledged(tx: Tx, tenant: str | None, failures: Sequence[FailureGroup]) -> set[str]:
-    """Return the IDs of the failures that have any of the newest unacknowledged dead letters."""
+def find_unacknowledged(tx: Tx, tenant: str | None, failures: Sequence[FailureGroup], since_at: int = 0) -> set[str]:
+    """Return the IDs of the failures that have any of the newest unacknowledged dead letters since a time."""
     groups = read_groups(tx, tenant, _MAX_MATCHED, merge_endpoints=False)
-    causes = [(group.cause.filters, group.tenant) for group in groups]
+    causes = [(group.cause.filters, group.tenant) for group in groups if group.last_died_at >= since_at]
     return {
         failure.id
         for failure in map(at_any_line, failures)

@@ -40,7 +40,7 @@ from redrive.insight.health.causes import (
     gate_of,
     sole_tenant,
 )
-from redrive.insight.health.dead_work import add_dead_letters, find_unacknowledged
+from redrive.insight.health.dead_work import NEW_AGAIN_US, add_dead_letters, find_unacknowledged
 from redrive.insight.health.halted_replays import find_halted_replays, find_stall
 from redrive.insight.health.overdue_schedules import find_overdue_schedules
 from redrive.insight.health.ranking import BlockerList
@@ -269,7 +269,7 @@ class _Survey:
             needs_waiting = WEBHOOK not in dying
             failing = [group for group in groups if group.state is FailureState.FAILING and cause_of(group)]
             if for_alerts and handlers and failing:  # their dead letters announce these causes, and a rise is a surge
-                expected |= find_unacknowledged(self._tx, self._tenant, failing)
+                expected |= find_unacknowledged(self._tx, self._tenant, failing, self._now - NEW_AGAIN_US)
         self._add_limited_tenants([group for group in groups if group.state is FailureState.STUCK])
         latest: dict[FailureCause | str, FailureGroup] = {}
         for group in sorted(groups, key=lambda group: -group.last_seen_at):
