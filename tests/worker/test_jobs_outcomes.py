@@ -26,9 +26,10 @@ from tests.support.engine_support import (
 from tests.support.waiting import NEVER_S, until_async
 from tests.support.worker_time import freeze_monotonic
 
-from redrive import Context, NoOp, Permanent, Policy, Retry, Unknown
+from redrive import Context, NoOp, Permanent, Policy, Redrive, Retry, Snooze, Unknown
 from redrive.errors import ConfigError
 from redrive.worker import jobs as job_runner
+from redrive.worker import outcomes as job_outcomes
 from redrive.worker.settings import WorkerSettings
 
 
@@ -103,6 +104,53 @@ def test_exceptions_that_handlers_raise_to_signal_an_outcome_are_recorded_as_tha
     tmp_path: Path, kind: str, error: Any, final_state: str, attempt: tuple[str, str]
 ) -> None:
     assert outcome_of(tmp_path, raising_handler(kind, error)) == (final_state, [attempt])
+
+
+def test_unknown_outcome_inside_a_task_group_is_held_instead_of_retried(tmp_path: Path) -> None:
+    async def charge() -> None:
+        raise TimeoutError
+
+    async def pay(context: Context, payload: Any) -> None:
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(charge())
+
+    ending = outcome_of(tmp_path, pay, FAST, outcomes={TimeoutError: Unknown()}, unknown="hold")
+    assert ending == ("dead", [("unknown", "handler_error")])
+
+
+@pytest.mark.parametrize(
+    ("members", "outcomes", "retry_on", "expected"),
+    [
+        ([ValueError(), Permanent(), ExceptionGroup("inner", [Unknown()])], {}, None, Unknown()),
+        ([TimeoutError()], {Exception: Permanent(), TimeoutError: Unknown()}, None, Unknown()),
+        ([Unknown()], {}, ["ExceptionGroup"], Unknown()),
+        ([ValueError(), Permanent("gone")], {}, None, Permanent("gone")),
+        ([Snooze(5)], {}, None, Snooze(5)),
+        ([Snooze(5), Retry(9)], {}, None, Retry(9)),
+        ([Snooze(5), ValueError()], {}, None, ValueError()),
+        ([NoOp()], {}, None, ValueError()),
+        ([KeyError()], {KeyError: NoOp()}, None, ValueError()),
+        ([KeyError(), OSError()], {Exception: NoOp(), OSError: Retry(9)}, None, Retry(9)),
+        ([ConnectionResetError()], {}, ["ConnectionError"], ValueError()),
+        ([ConnectionError(), KeyError()], {}, ["ConnectionError"], Permanent("handler_error")),
+        ([KeyError()], {}, ["ExceptionGroup"], ValueError()),
+        ([KeyError()], {ExceptionGroup: Retry(9)}, None, Retry(9)),
+    ],
+)
+def test_most_cautious_member_of_an_exception_group_decides(
+    members: list[Exception], outcomes: Any, retry_on: list[str] | None, expected: Exception
+) -> None:
+    for ordered in (members, members[::-1]):
+        signal = job_outcomes.signal_for(ExceptionGroup("tasks", ordered), outcomes, retry_on)
+        assert job_outcomes.outcome_of(signal) == job_outcomes.outcome_of(expected)
+
+
+@pytest.mark.parametrize("outcomes", [[(TimeoutError, Unknown())], {TimeoutError, Unknown()}], ids=["pairs", "set"])
+def test_outcomes_that_are_not_a_dictionary_are_rejected(outcomes: Any) -> None:
+    with pytest.raises(ConfigError, match="outcomes"):
+        Redrive().handler("job", outcomes=outcomes)(lambda context, payload: None)
+    with pytest.raises(ConfigError, match="outcomes"):
+        Redrive(task_defaults={"outcomes": outcomes})
 
 
 @pytest.mark.promise("outcome-total", "worker-raising-row")

@@ -441,7 +441,7 @@ class JobHandler:
             retry_on = options_of(context._lease.options).retry_on
             retry_on = self._retry_on if retry_on is None else retry_on
             signal = signal_for(exc, self._outcomes, retry_on)
-            if signal is exc:
+            if not isinstance(signal, SIGNALS):
                 text = self._log_exception(context, "raised", exc)
             elif signal is NOT_RETRIED:
                 text = self._log_exception(context, "raised an exception that retry_on does not list", exc)

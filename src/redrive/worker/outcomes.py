@@ -34,8 +34,9 @@ _LAZY_TYPES: Final = (GeneratorType, AsyncGeneratorType, map, filter)
 
 def check_outcomes(outcomes: object) -> dict[type[BaseException], Retry | Permanent | NoOp | Unknown]:
     """Validate a handler's ``outcomes`` mapping and return a copy. Raise :class:`ConfigError` if it is invalid."""
-    validated: dict[type[BaseException], Retry | Permanent | NoOp | Unknown] = {}
-    for exc_type, signal in dict(outcomes).items() if isinstance(outcomes, Mapping) else ():
+    if not isinstance(outcomes, Mapping):
+        raise ConfigError("outcomes must be a dictionary, such as {TimeoutError: Unknown()}", param="outcomes")
+    for exc_type, signal in outcomes.items():
         if not (isinstance(exc_type, type) and issubclass(exc_type, BaseException)):
             raise ConfigError("the keys of outcomes must be exception types", param="outcomes")
         if not isinstance(signal, SIGNALS):
@@ -43,8 +44,7 @@ def check_outcomes(outcomes: object) -> dict[type[BaseException], Retry | Perman
                 "each value of outcomes must be an instance: Retry(), Permanent(...), NoOp() or Unknown()",
                 param="outcomes",
             )
-        validated[exc_type] = signal
-    return validated
+    return dict(outcomes)
 
 
 def signal_for(
@@ -52,14 +52,43 @@ def signal_for(
 ) -> BaseException:
     """Return the signal that a handler's options give an exception, or the exception itself if it is a plain failure.
 
-    The most specific class in ``outcomes`` or ``retry_on`` decides.
+    The most specific class in ``outcomes`` or ``retry_on`` decides. In a group, the most cautious member does.
     """
+    signal = _declared_signal(exc, outcomes, retry_on)
+    if signal is None:
+        signal = exc if retry_on is None else NOT_RETRIED
+    if not isinstance(exc, BaseExceptionGroup):
+        return signal
+    declared = (_declared_signal(member, outcomes, retry_on) for member in _members(exc))
+    # One member's NoOp is no success, because a task group has cancelled its other tasks.
+    return max((signal if isinstance(member, NoOp | None) else member for member in declared), key=_caution)
+
+
+def _declared_signal(
+    exc: BaseException, outcomes: Mapping[type[BaseException], BaseException], retry_on: Collection[str] | None
+) -> BaseException | None:
+    """Return the signal that an exception is or is mapped to, or None if neither it nor the options define one."""
+    if isinstance(exc, SIGNALS):
+        return exc
     for exc_type in type(exc).__mro__:
         if exc_type in outcomes:
             return outcomes[exc_type]
         if retry_on and is_listed(exc_type, retry_on):
             return exc
-    return exc if retry_on is None or outcome_of(exc) is not HANDLER_FAILED else NOT_RETRIED
+    return None if outcome_of(exc) is HANDLER_FAILED else exc
+
+
+def _members(exc: BaseException) -> list[BaseException]:
+    """Return the exceptions in a group and its nested groups."""
+    if isinstance(exc, BaseExceptionGroup):
+        return [member for child in exc.exceptions for member in _members(child)]
+    return [exc]
+
+
+def _caution(signal: BaseException) -> int:
+    """Rank a signal by the harm of ignoring it."""
+    ranks = {NoOp: 0, Snooze: 1, Retry: 2, BaseException: 3, Permanent: 4, Unknown: 5}
+    return next(ranks[cls] for cls in type(signal).__mro__ if cls in ranks)
 
 
 def error_name(exc: BaseException) -> str:
