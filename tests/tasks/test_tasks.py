@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import enum
 import functools
+import io
 import socket
 import sqlite3
 import subprocess
@@ -22,7 +23,7 @@ from pydantic import BaseModel, ConfigDict, Field, SecretStr, field_validator
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 from tests.tasks.recorder import recorder
 
-from redrive import ConfigError, Conflict, Context, InvalidInput, PayloadInvalid, Redrive, Retry
+from redrive import ConfigError, Conflict, Context, InvalidInput, PayloadInvalid, Redrive, ResultUnavailable, Retry
 from redrive.testing import Sandbox
 
 ID = UUID(int=7)
@@ -126,6 +127,29 @@ def test_argument_that_cannot_round_trip_is_rejected_without_leaking_its_value(a
         recorder(app, annotation)[0].enqueue(value)
     assert expected in str(caught.value)
     assert "hunter2" not in str(caught.value)
+
+
+def test_iterator_argument_is_stored_whole_or_rejected(app):
+    for annotation in (list[str], list[int] | list[str]):
+        assert recorder(app, annotation)[0].spec(iter("ab")).payload == {"value": ["a", "b"]}
+    for annotation, value in [
+        (list[int], map({"a": 1, "c": 3}.get, "abc")),
+        (dict[str, set[int]], {"viewers": (user for user in (1, None))}),
+        (dict, {"file": io.StringIO("text")}),
+    ]:
+        with pytest.raises(PayloadInvalid):
+            recorder(app, annotation)[0].spec(value)
+
+
+def test_invalid_iterator_in_a_result_is_not_stored_as_an_empty_list(app, box):
+    @app.task
+    def list_viewers() -> dict[str, list[int]]:
+        return {"viewers": iter([1, None])}
+
+    job = list_viewers.enqueue()
+    box.drain()
+    with pytest.raises(ResultUnavailable):
+        job.result()
 
 
 def test_task_accepts_positional_keyword_and_variadic_parameters(app, box):

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from datetime import datetime
+from io import IOBase
 from types import GenericAlias
 from typing import Any, Final
 
@@ -39,6 +41,7 @@ class Codec:
     def __init__(self, name: str, annotation: Any) -> None:
         self._name = name
         self._scalar = annotation if annotation in (int, str, bool, float) else None
+        self._is_untyped = annotation in (Any, Any | None)
         if _is_orm_class(annotation):
             raise ConfigError(f"{name} is annotated with an ORM model", param=name, hint=_USE_AN_ID_HINT)
         try:
@@ -63,13 +66,12 @@ class Codec:
         return self._dump(value, may_tag=True)
 
     def _dump(self, value: Any, *, may_tag: bool) -> tuple[Any, Any]:
+        with suppress(RecursionError):  # a container that contains itself is rejected below
+            value = value if self._is_untyped else _evaluated(value)
         for item in value if isinstance(value, list | tuple | set) else (value,):
             if _is_orm_class(type(item)):
                 raise self._invalid_error(f"{type(item).__name__} is an ORM model", _USE_AN_ID_HINT)
-        try:
-            (validated,) = self._validator.validate_python((value,))
-        except ValidationError:
-            validated = self._validate(_without_lazy_strings(value))
+        validated = self._validate(value)
         try:
             (stored,) = json.loads(
                 self._serializer.to_json(
@@ -150,12 +152,19 @@ def _lazy_string_text(value: object) -> str:
     return str(value)
 
 
-def _without_lazy_strings(value: Any) -> Any:
-    """Evaluate the lazy strings in a value and its built-in containers, because pydantic rejects them as ``str``."""
+def _evaluated(value: Any) -> Any:
+    """Evaluate the lazy strings and iterators in a value and its built-in containers.
+
+    Pydantic rejects a lazy string as ``str``. It reads an iterator again for each type in a union.
+    """
+    if type(value) in (int, str, float, bool):
+        return value
     if type(value) is dict:
-        return {_without_lazy_strings(key): _without_lazy_strings(member) for key, member in value.items()}
+        return {_evaluated(key): _evaluated(member) for key, member in value.items()}
     if type(value) in (list, tuple, set, frozenset):
-        return type(value)(map(_without_lazy_strings, value))
+        return type(value)(map(_evaluated, value))
+    if isinstance(value, Iterator) and not isinstance(value, IOBase):
+        return list(map(_evaluated, value))
     return str(value) if _is_lazy_string(value) else value
 
 
