@@ -30,6 +30,7 @@ from redrive.webhooks.observation import Response
 from redrive.webhooks.outcomes import OutcomeTable
 
 FRAME = "    at send (/app/src/mail.js:7:3)"
+FUNCTIONS = {10: "send", 11: "render"}
 
 
 def classify(body, status=500, **rules):
@@ -154,7 +155,8 @@ def test_oversized_and_unprintable_errors_are_bounded(unit):
 
 def two_bugs(request, number):
     line, message = 10 + json.loads(request.body)["data"].get("n", 0) % 2, "<b>declined</b> token=hunter2"
-    return 500, {}, report(message=message, stack=f"TypeError: {message}\n    at send (/app/src/mail.js:{line}:3)")
+    frame = f"    at {FUNCTIONS[line]} (/app/src/mail.js:{line}:3)"
+    return 500, {}, report(message=message, stack=f"TypeError: {message}\n{frame}")
 
 
 def add_jobs(app, service, **settings):
@@ -181,7 +183,7 @@ def test_two_bugs_are_shown_announced_and_recovered_separately(url, caplog, monk
         groups = sorted(app.failures.list().groups, key=lambda group: group.location)
         message = "<b>declined</b> token=***" if stores_messages else None
         assert [(group.error, group.location, group.message, group.dead) for group in groups] == [
-            ("TypeError", f"src/mail.js:{line} in send", message, 2) for line in (10, 11)
+            ("TypeError", f"src/mail.js:{line} in {function}", message, 2) for line, function in FUNCTIONS.items()
         ]
         assert "declined" not in "".join(map(JsonFormatter().format, caplog.records))
         survey_after(app, clock, 40, 40, 40)
