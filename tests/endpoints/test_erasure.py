@@ -61,6 +61,40 @@ def test_erasure_deletes_the_bytes_and_nothing_more_is_sent(saas):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("corrections", [1, 2])
+def test_erasure_deletes_and_cancels_the_corrections(saas, corrections):
+    saas.configure(overrides={"400": "permanent"})
+    saas.hooks.answers["/acme"] = 400
+    saas.acme.create(saas.hooks.url("/acme"))
+    delivery_ids = list(publish(saas).deliveries)
+    for number in range(corrections):
+        saas.work()
+        delivery_ids.append(saas.app.correct(delivery_ids[-1], {**PERSONAL, "fix": number}, reason="fixed").id)
+    saas.acme.erase_payload("personal", actor=CUSTOMER)
+    saas.work()
+    assert saas.received() == delivery_ids[:-1]
+    assert not any(saas.acme.payload(delivery_id) for delivery_id in delivery_ids)
+
+
+@pytest.mark.slow
+def test_customer_erases_another_destinations_correction_only_after_its_delivery(saas):
+    saas.hooks.answers.update({"/acme": 200, "/crm": 400})
+    saas.acme.create(saas.hooks.url("/acme"))
+    saas.app.destinations.add("crm", DestinationSettings(saas.hooks.url("/crm"), allow_http=True), tenant="acme")
+    publish(saas)
+    saas.work()
+    (dead_letter,) = saas.app.dead_letters.list()
+    correction = saas.app.correct(dead_letter.delivery, {**PERSONAL, "fix": 1}, reason="fixed")
+    with pytest.raises(Conflict):
+        saas.acme.erase_payload("personal", actor=CUSTOMER)
+    saas.hooks.answers["/crm"] = 200
+    saas.work()
+    saas.acme.erase_payload("personal", actor=CUSTOMER)
+    with pytest.raises(Conflict):
+        saas.app.operations.payload(correction.id)
+
+
+@pytest.mark.slow
 @on_sqlite_by_default
 @pytest.mark.parametrize(("response", "status"), [(200, "succeeded"), (500, "cancelled")])
 def test_attempt_that_runs_during_the_erasure_is_the_last(saas, response, status):

@@ -271,7 +271,7 @@ class EndpointDeliveries(TenantService):
 
     @operation(Role.ADMIN, "erase payloads", BY_TENANT, customers=True)
     def erase_payload(self, event_id: identity.Key, *, actor: str = "library") -> None:
-        """Delete an event's payload and stored responses permanently, and cancel its unfinished deliveries.
+        """Delete an event's payload, corrections and stored responses permanently, and cancel unfinished deliveries.
 
         The deliveries' history stays. Publishing the same event ID again is a duplicate
         while any of the deliveries exists, and for retention's ``identity`` period after the erasure.

@@ -13,7 +13,7 @@ from functools import cache, partial
 from typing import Final, NamedTuple
 
 from redrive.domain.delivery import Disposition, HoldReason, ReasonCode
-from redrive.domain.identity import to_text
+from redrive.domain.identity import from_text, to_text
 from redrive.domain.ordering import BLOCKED_OFFSET_US
 from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, MAX_GENERATIONS
 from redrive.endpoints.records import RecoveryResult
@@ -289,17 +289,20 @@ def discard_dead_letters(ledger: Ledger, endpoint_id: str, actor: str, reason: s
         pass
 
 
-def erase_payload(tx: Tx, now: int, tenant: str, event_id: bytes, actor: str, *, endpoints_only: bool) -> None:
+def erase_payload(
+    tx: Tx, now: int, tenant: str, event_id: bytes, actor: str, *, endpoints_only: bool, is_correction: bool = False
+) -> None:
     """Delete an event's payload and response excerpts, cancel its pending deliveries and close its dead letters.
 
-    With ``endpoints_only``, the event must have gone to an endpoint, and no other destination may still need it.
+    Its corrections are separate events, and are erased too. With ``endpoints_only``, the original event must have gone
+    to an endpoint, and no other destination may still need it or a correction.
     """
 
     def read_event() -> tuple[int, bool, dict[int, bool]]:
         """Return its seq, whether its payload is gone, and for each of its deliveries whether it is an endpoint's."""
         for event_seq, erased_at in tx.rows(sql("erasure_event"), (event_id, tenant)):
             deliveries: dict[int, bool] = dict(tx.rows(sql("erasure_deliveries"), (event_seq,)))
-            if not endpoints_only or any(deliveries.values()):
+            if not endpoints_only or is_correction or any(deliveries.values()):
                 return event_seq, erased_at is not None, deliveries
         raise NotFound("there is no such event", param="event")
 
@@ -310,6 +313,8 @@ def erase_payload(tx: Tx, now: int, tenant: str, event_id: bytes, actor: str, *,
     event_seq, is_erased, deliveries = read_event()
     states = lock_states(tx, deliveries)
     erase_excerpts(tx, event_seq)  # also of a payload that an earlier release erased without them
+    for correction_id in _find_corrections(tx, deliveries):
+        erase_payload(tx, now, tenant, correction_id, actor, endpoints_only=endpoints_only, is_correction=True)
     if is_erased:
         return
     unfinished = [state for state in states if state.disposition <= Disposition.LEASED or state.open_dead_letter]
@@ -324,3 +329,12 @@ def erase_payload(tx: Tx, now: int, tenant: str, event_id: bytes, actor: str, *,
     tx.run(sql("erasure_payload"), (event_seq, now, b""))
     tx.run(sql("purge_end"))
     append_audit(tx, now, actor, "event.payload_erased", to_text("evt", event_id))
+
+
+def _find_corrections(tx: Tx, seqs: Collection[int]) -> set[bytes]:
+    """Return the event IDs of these deliveries' corrections, unless ledger retention has deleted them."""
+    links = tx.rows(sql("successor_links"), (int_array(tx, seqs),))
+    delivery_ids = [from_text("dlv", other_id) for _, kind, other_id in links if kind == "corrected"]
+    correction_seqs = [row[0] for raw_id in delivery_ids for row in tx.rows(sql("identity_find"), (raw_id,))]
+    views = (timeline.load_delivery(tx, state.seq) for state in read_states(tx, correction_seqs))
+    return {from_text("evt", view.event_id) for view in views if view.event_id}
