@@ -41,6 +41,11 @@ _OMITTED_TENANT = dict.fromkeys(
     ("Redrive.recover tenant", "Client.recover tenant"),
     "the default still selects every tenant, but is a sentinel so that an explicit None is noticed",
 )
+_SCOPE_ARGUMENTS = ("pause handler", "pause destination", "resume handler", "resume destination")
+_OMITTED_NAMES = dict.fromkeys(
+    (f"{owner}.{argument}" for owner in ("Redrive", "Client") for argument in ("resend event_id", *_SCOPE_ARGUMENTS)),
+    "the default is a sentinel, so that an explicit None cannot select every event or a whole tenant",
+)
 _ANY_SUBJECT = dict.fromkeys(
     ("Redrive.show", "Client.show"), "returns the same values, annotated Any because the ID's value selects the class"
 )
@@ -66,7 +71,11 @@ ON_PURPOSE: dict[str, str] = {
 
 def allowed_changes(version: str) -> set[str]:
     """Return the signatures that have changed on purpose since a build."""
-    changes = {"0.8.0": _SAME_AS_ENQUEUE, "0.9.0": _OMITTED_TENANT | _ANY_SUBJECT | _SIZE_OPTIONS}
+    changes = {
+        "0.8.0": _SAME_AS_ENQUEUE,
+        "0.9.0": _OMITTED_TENANT | _ANY_SUBJECT | _SIZE_OPTIONS,
+        "0.11.0": _OMITTED_NAMES,
+    }
     return {name for release, names in changes.items() if Version(version) < Version(release) for name in names}
 
 

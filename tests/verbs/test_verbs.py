@@ -140,6 +140,11 @@ def test_mistakes_change_nothing_and_name_the_keyword(world):
         (app.cancel, [], {"tenant": own.name, "handler": None}, "handler"),
         (app.cancel, [], {"tenant": own.name, "event_type": None}, "event_type"),
         (app.resend, [], {"event_type": "order.paid", "tenant": None}, "tenant"),
+        (app.resend, [], {"tenant": own.name, "event_id": None}, "event_id"),
+        (app.resend, [], {"destination": own.destination, "event_id": None}, "event_id"),
+        (app.pause, [], {"tenant": own.name, "destination": None}, "destination"),
+        (app.resume, [], {"tenant": own.name, "handler": None}, "handler"),
+        (app.cancel, [], {"tenant": own.name, "state": []}, "state"),
         (app.pause, [own.waiting], {"tenant": None}, "tenant"),
         (app.cancel, [[]], {"tenant": own.name}, "ids"),
         (app.cancel, [], {"tenant": own.name, "handler": ""}, "handler"),
@@ -160,6 +165,13 @@ def test_mistakes_change_nothing_and_name_the_keyword(world):
     with pytest.raises(TypeError, match="eror"):
         app.cancel(tenant=own.name, eror="KeyError", reason="testing")
     assert world.snapshot(own) == before
+
+
+def test_pause_accepts_none_beside_another_scope(world):
+    app, own = world.app, world.own
+    scope = {"handler": None, "destination": own.destination, "tenant": own.name}
+    assert app.pause(**scope, replace=True, reason="incident").kind == "destination"
+    assert app.resume(**scope, reason="fixed").ended == "pause"
 
 
 def test_recover_refuses_a_missing_tenant_beside_an_id(world, backend):

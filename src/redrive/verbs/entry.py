@@ -110,7 +110,7 @@ class VerbsMixin(ReportsWrongTypes):
         destination: str | None = None,
         tenant: str | int = _OMITTED,
         event_type: str | None = None,
-        event_id: str | None = None,
+        event_id: str | None = _OMITTED,
         since: datetime | timedelta | str | None = None,
         until: datetime | timedelta | str | None = None,
         backfill: bool = False,
@@ -134,7 +134,7 @@ class VerbsMixin(ReportsWrongTypes):
             tenant: Only the events of this tenant. Another tenant's ID is not found.
             event_type: Only the events of this type.
             event_id: Only the event with this ID: the one that the publisher supplied, or ``evt_...``.
-            since: Only the events accepted at or after this time, or an age such as ``"3h"``.
+            since: Only the events delivered (in a backfill, accepted) since this time, or an age such as ``"3h"``.
             until: Only the events accepted before this time.
             backfill: Send the events that ``destination`` has not received, instead of the delivered ones.
             include_received: In a backfill, also send the events that the URL received through another destination.
@@ -149,10 +149,11 @@ class VerbsMixin(ReportsWrongTypes):
             The replay that sends the events, which is running or awaits approval. None if no event can be sent.
 
         Raises:
-            InvalidInput: There are both IDs and filters, or neither.
+            InvalidInput: There are both IDs and filters, or neither, or ``event_id`` is None without IDs.
             Forbidden: The resend exceeds the limits of the actor's role.
         """
         context, listed_ids, tenant_filter = self._select(ids, _optional(tenant, "tenant"), actor)
+        event_id = None if listed_ids and event_id is None else _optional(event_id, "event_id")
         keywords = {"destination": destination, "tenant": tenant_filter, "event_type": event_type, "event_id": event_id}
         options = selection.check_filters("resend", {**keywords, "since": since, "until": until})
         options.update(backfill=backfill, include_received=include_received, doubts_settled=allow_in_doubt)
@@ -206,8 +207,8 @@ class VerbsMixin(ReportsWrongTypes):
         /,
         *,
         reason: str,
-        handler: str | NamedTask | None = None,
-        destination: str | None = None,
+        handler: str | NamedTask | None = _OMITTED,
+        destination: str | None = _OMITTED,
         tenant: str | int = _OMITTED,
         credential: str | None = None,
         everything: bool = False,
@@ -234,8 +235,8 @@ class VerbsMixin(ReportsWrongTypes):
         /,
         *,
         reason: str,
-        handler: str | NamedTask | None = None,
-        destination: str | None = None,
+        handler: str | NamedTask | None = _OMITTED,
+        destination: str | None = _OMITTED,
         tenant: str | int = _OMITTED,
         credential: str | None = None,
         everything: bool = False,
@@ -299,8 +300,8 @@ class VerbsMixin(ReportsWrongTypes):
         /,
         *,
         reason: str,
-        handler: str | NamedTask | None = None,
-        destination: str | None = None,
+        handler: str | NamedTask | None = _OMITTED,
+        destination: str | None = _OMITTED,
         tenant: str | int = _OMITTED,
         credential: str | None = None,
         everything: bool = False,
@@ -415,11 +416,13 @@ def _handler_name(handler: str | NamedTask | None) -> str | None:
 
 
 def _optional(value: T, name: str) -> T | None:
-    """Return None for an omitted argument, and refuse an explicit None."""
+    """Return None for an omitted argument, and refuse an explicit None or an empty collection."""
     if value is None:
         raise InvalidInput(
             f"{name} must not be None", param=name, hint="check for a missing value, or omit the argument"
         )
+    if value in ([], (), set()):
+        raise InvalidInput(f"{name} must not be empty", param=name, hint="omit the argument to select any")
     return None if value is _OMITTED else value
 
 
@@ -431,5 +434,8 @@ def _scope_options(
     credential: str | None,
     as_is: bool,
 ) -> dict[str, Any]:
-    scope = {"handler": _handler_name(handler), "destination": destination, "tenant": tenant, "credential": credential}
-    return {"everything": everything, **scope, "as_is": as_is}
+    names = {"handler": _handler_name(handler), "destination": destination}
+    # None is refused only if the call would otherwise apply to the whole tenant.
+    is_whole_tenant = tenant is not None and all(value in (None, _OMITTED) for value in names.values())
+    scope = {name: _optional(value, name) if is_whole_tenant or value else value for name, value in names.items()}
+    return {"everything": everything, **scope, "tenant": tenant, "credential": credential, "as_is": as_is}
