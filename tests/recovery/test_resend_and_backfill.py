@@ -28,6 +28,7 @@ from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, DeliveryFilter
 from redrive.ledger.stats import replay_scan
 from redrive.ledger.tables.retention import RetentionRules
+from redrive.recovery import resend
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
 from redrive.recovery.resend import Resend
@@ -168,6 +169,46 @@ def test_purge_keeps_payloads_already_queued_for_resending_and_the_resend_skips_
     items, _ = scenario.app.plans.items(plan)
     assert [item.why or item.state for item in items] == ["delivered", "delivered", "payload_deleted"]
     assert scenario.app.operations.payload(items[0].delivery)[1] == b'{"n":1}'
+
+
+@pytest.mark.slow
+def test_resend_since_includes_earlier_events_that_were_delivered_late(
+    scenario: ConsoleRig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(resend, "_SCAN_SIZE", 2, raising=False)
+    (replayed,) = scenario.publish()
+    scenario.work(INVALID)
+    publish_and_deliver(scenario, 5)
+    (backlogged,) = scenario.publish()
+    scenario.desk.pass_time(HOUR)
+    since = scenario.desk.now
+    start_plan(scenario, Selection(deliveries=(replayed,)))
+    scenario.release()
+    (recent,) = publish_and_deliver(scenario, 1)
+    for selection in (Resend(destination="crm", since=since), Resend(tenant="acme", since=since), Resend(since=since)):
+        assert [copy.original for copy in scenario.app.plans.preview(selection).copies] == [
+            replayed,
+            backlogged,
+            recent,
+        ]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_cancelled", [False, True])
+def test_backfill_is_not_repeated_after_retention_deletes_its_delivery(
+    scenario: ConsoleRig, is_cancelled: bool
+) -> None:
+    scenario.publish()
+    scenario.work(INVALID)  # the dead letter keeps the event
+    new = scenario.destination("new")
+    scenario.app.releases.step(start_plan(scenario, BACKFILL))
+    if is_cancelled:
+        scenario.app.cancel(destination="new", tenant="acme", reason="not wanted")
+    scenario.release()
+    scenario.desk.pass_time(31 * 24 * HOUR)
+    scenario.app.operations.purge(RetentionRules.parse({"delivered": "30d", "cancelled": "30d"}), actor="ada")
+    assert states(scenario, destination=new) == []
+    assert scenario.app.plans.preview(BACKFILL).left_out == {"already_sent": 1}
 
 
 @pytest.mark.parametrize(

@@ -50,7 +50,7 @@ def time_range_params(since: int | None, until: int | None) -> dict[str, str | N
 
 def _filter_query(filters: DeadLetterFilter | DeliveryFilter) -> dict[str, Any]:
     """Encode the shared filter parameters. Reject fields that the API lacks, because omitting one would match more."""
-    for name in ("event_types", "hold", "due_at"):
+    for name in ("event_types", "hold", "due_at", "active_since"):
         if getattr(filters, name, None) is not None:
             raise InvalidInput(f"the API cannot filter by {name}", param=name, hint="use direct database access")
     return {

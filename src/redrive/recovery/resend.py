@@ -17,6 +17,7 @@ from redrive.domain.channels import listens_to
 from redrive.domain.delivery import Disposition
 from redrive.domain.effect import EffectVerdict
 from redrive.domain.handlers import WEBHOOK
+from redrive.domain.identity import from_text, webhook_delivery_id
 from redrive.domain.internal import delivery_handler
 from redrive.domain.recovery import ExclusionReason
 from redrive.domain.units import warn_of_unix_seconds
@@ -45,6 +46,8 @@ from redrive.recovery.preview import MAX_LISTED, MAX_PLAN_SIZE, PlanPreview, Pre
 FILTERS: Final = ("tenant", "destination", "event_type", "event_id", "since", "until")
 OVERRIDES: Final = ("include_received", "doubts_settled")
 _PAGE_SIZE: Final = 1000
+_SCAN_SIZE: Final = 20_000
+"""Deliveries examined per statement. Any old delivery may have been sent recently, so ``since`` bounds no index."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,7 +60,7 @@ class Resend:
         destination: Destination name or ID.
         event_type: Event type, such as ``order.paid``.
         event_id: The event ID that the publisher supplied, or the ``evt_`` ID.
-        since: Earliest time of acceptance, in microseconds UTC.
+        since: Earliest time of delivery, or in a backfill of acceptance, in microseconds UTC.
         until: Exclusive upper bound on the time of acceptance.
         backfill: Select the events that ``destination`` has not received, instead of the delivered ones.
         include_received: In a backfill, also send the events that the same URL received through another destination
@@ -279,7 +282,8 @@ def _matches(tx: Tx, now: int, selection: Resend, actor: str) -> Iterator[_Match
         event_type=selection.event_type,
         event_types=event_types_of(actor),
         event_key=selection.event_id,
-        since=selection.since,
+        since=selection.since if selection.backfill else None,
+        active_since=None if selection.backfill else selection.since,
         until=selection.until,
     )
     if selection.backfill and target is not None:
@@ -290,7 +294,7 @@ def _matches(tx: Tx, now: int, selection: Resend, actor: str) -> Iterator[_Match
         return
     after = None
     while True:
-        page = search.search_deliveries(tx, filters, after, _PAGE_SIZE)
+        page = search.search_deliveries_bounded(tx, filters, after, _PAGE_SIZE, _SCAN_SIZE)
         for view in page.items:
             if view.event_id is not None and can_access(actor, view.tenant, view.event_type):
                 yield _match_from_delivery(view)
@@ -384,7 +388,9 @@ def release(tx: Tx, now: int, view: RedriveView, items: Sequence[ReleaseCandidat
         if isinstance(result, ExclusionReason):
             tx.post(sql("resend_item_set"), (view.number, item.number, "skipped", result.value, at, 0))
             continue
-        seq = event_copies.insert(tx, now, view, result, targets.rows[item.destination], item.original)
+        # After ledger retention, a backfill recognizes a delivery only by the ID that publishing would have given it.
+        derived_id = webhook_delivery_id(result.tenant, from_text("evt", item.event), item.destination)
+        seq = event_copies.insert(tx, now, view, result, targets.rows[item.destination], item.original, derived_id)
         tx.post(sql("resend_item_set"), (view.number, item.number, "under_way", None, at, seq))
         created.append(seq)
     precede_newer(tx, now, created)

@@ -30,7 +30,7 @@ class ResendSelection(TenantFilter):
     event_id: Annotated[
         str | None, field_doc("Filter by event ID: the one that the publisher supplied, or `evt_...`.")
     ] = None
-    since: Annotated[Past, field_doc("Only events accepted at or after this timestamp, or an age such as `2h`.")] = None
+    since: Annotated[Past, field_doc("Only events delivered (in a backfill, accepted) since this time or age.")] = None
     until: Annotated[Past, field_doc("Only events accepted before this timestamp, or an age such as `2h`.")] = None
     backfill: Annotated[bool, field_doc("Select the events that `destination` has not received.")] = False
     include_received: Annotated[

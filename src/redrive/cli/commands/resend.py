@@ -24,7 +24,9 @@ _OPTIONS: Final = {
     "destination": filter_option(
         str | None, "--destination", "Destination name or ID", autocompletion=complete_destination
     ),
-    **{name: LIST_FILTERS[name] for name in ("tenant", "event_type", "event_key", "since", "until")},
+    **{name: LIST_FILTERS[name] for name in ("tenant", "event_type", "event_key")},
+    "since": filter_option(str | None, "--since", "Earliest delivery (backfill: acceptance) time or age", "TIME"),
+    "until": LIST_FILTERS["until"],
     **{name: PACING[name] for name in ("rate", "canary", "halt_percent", "attempts")},
 }
 

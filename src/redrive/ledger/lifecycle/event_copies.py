@@ -31,12 +31,18 @@ def insert(
     event: StoredEvent,
     destination: DestinationRow,
     original: str | None,
+    delivery_id: bytes | None = None,
 ) -> int:
-    """Create a delivery of a locked event, link it to the resend and to the original, and return its seq."""
+    """Create a delivery of a locked event, link it to the resend and to the original, and return its seq.
+
+    Without an original, its ID is ``delivery_id`` if that is unused. Otherwise it is random.
+    """
+    if original is not None or delivery_id is None or tx.rows(sql("identity_find"), (delivery_id,)):
+        delivery_id = secrets.token_bytes(16)
     policy = Policy.from_spec(json.dumps(json.loads(destination.settings)["policy"]))
     policy = type_policy(destination.service, event.event_type) or policy
     draft = NewDelivery(
-        delivery_id=secrets.token_bytes(16),
+        delivery_id=delivery_id,
         handler=delivery_handler(destination.tenant, event.event_type),
         tenant=event.tenant,
         destination=destination.destination_id,

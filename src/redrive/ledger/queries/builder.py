@@ -292,6 +292,9 @@ def _plan_search(
     accepted = intersect_ranges((filters.since, filters.until), (filters.accepted_since, filters.accepted_until))
     low, high = keys_between(tx, d.seq, d.first_queued_at, *accepted)
     deliveries += _delivery_clauses(tx, filters, access_path) + time_range_clauses(d.first_queued_at, *accepted)
+    if (since := filters.active_since) is not None:
+        was_attempted = exists(attempt, attempt.c.seq == d.seq, attempt.c.ended_at >= since)
+        deliveries.append((d.first_queued_at >= since) | was_attempted)
     high = min((bound for bound in (before, high) if bound is not None), default=None)
     return _SearchPlan(access_path, deliveries, states, events, filters, low, high)
 

@@ -119,6 +119,8 @@ class DeliveryFilter(_KeywordFilters):
     status: int | None = None
     """HTTP status of the last attempt."""
     generation: int | None = None
+    active_since: int | None = None
+    """Match only deliveries that were accepted, or completed an attempt, at or after this time."""
 
 
 @dataclass(frozen=True, slots=True)
