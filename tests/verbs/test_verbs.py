@@ -172,6 +172,7 @@ def test_pause_accepts_none_beside_another_scope(world):
     scope = {"handler": None, "destination": own.destination, "tenant": own.name}
     assert app.pause(**scope, replace=True, reason="incident").kind == "destination"
     assert app.resume(**scope, reason="fixed").ended == "pause"
+    assert app.pause(own.waiting, handler=None, tenant=own.name, reason="incident").id == own.waiting
 
 
 def test_recover_refuses_a_missing_tenant_beside_an_id(world, backend):

@@ -277,7 +277,7 @@ class VerbsMixin(ReportsWrongTypes):
         if age not in ("run", "stop"):
             raise InvalidInput('age must be "run" or "stop"', param="age")
         owner = _optional(tenant, "tenant")
-        scope = _scope_options(everything, handler, destination, owner, credential, as_is)
+        scope = _scope_options(subject, everything, handler, destination, owner, credential, as_is)
         context, _, _ = self._select(subject, owner, actor)
         backend, actor = context.backend, context.actor
         if subject is _OMITTED:
@@ -331,7 +331,7 @@ class VerbsMixin(ReportsWrongTypes):
             Conflict: The delivery is not held, or the replay is not halted.
         """
         owner = _optional(tenant, "tenant")
-        scope = _scope_options(everything, handler, destination, owner, credential, as_is)
+        scope = _scope_options(subject, everything, handler, destination, owner, credential, as_is)
         context, _, _ = self._select(subject, owner, actor)
         if subject is _OMITTED:
             return pauses.resume_scope(context, scope, reason, force=force)
@@ -427,6 +427,7 @@ def _optional(value: T, name: str) -> T | None:
 
 
 def _scope_options(
+    subject: str,
     everything: bool,
     handler: str | NamedTask | None,
     destination: str | None,
@@ -436,6 +437,6 @@ def _scope_options(
 ) -> dict[str, Any]:
     names = {"handler": _handler_name(handler), "destination": destination}
     # None is refused only if the call would otherwise apply to the whole tenant.
-    is_whole_tenant = tenant is not None and all(value in (None, _OMITTED) for value in names.values())
+    is_whole_tenant = tenant is not None and all(value in (None, _OMITTED) for value in (subject, *names.values()))
     scope = {name: _optional(value, name) if is_whole_tenant or value else value for name, value in names.items()}
     return {"everything": everything, **scope, "tenant": tenant, "credential": credential, "as_is": as_is}
