@@ -506,7 +506,9 @@ class _CrossedPlanter(Planter):
             rate, since = "1/4d", self._start + (DAY if work.volume == DAILY else HOUR)
         jobs = self._waiting_jobs(work, since - self._start + 3 * HOUR)
         if "*" in scope:  # the other tenants stay within the limit
-            recent = {job.tenant for job in self._jobs if job.subject == work.subject and job.at > self._start - MINUTE}
+            unlimited_at = self._start - 2 * MINUTE
+            self._steps.add(unlimited_at)
+            recent = {job.tenant for job in self._jobs if job.subject == work.subject and job.at > unlimited_at}
             first_jobs = {job.tenant: job for job in reversed(jobs) if job.tenant not in recent}
             jobs = [job for job in jobs if job.tenant == tenant or job is first_jobs.get(job.tenant)]
         self._hold(work, jobs, f"limit set {scope} --rate {rate}", tenant, tenant, since)

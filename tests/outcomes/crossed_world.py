@@ -107,6 +107,7 @@ class CrossedWorld(BusyWorld):
                 "secret": "env:SERVICE_SECRET",
                 "job_types": [f"{subject.group}.**"],
                 "max_age": "2d",  # as for tasks
+                "concurrency": 1000,  # the simulated worker polls a full limit only every 15 seconds
             }
             for subject in self.scenario.subjects.values()
             if subject.way == "service"
