@@ -127,18 +127,69 @@ def test_concurrent_schedulers_create_one_job_per_due_time(harness: ScheduleHarn
 
 
 @pytest.mark.promise("schedule-edit")
-def test_changing_a_schedules_timing_records_its_missed_runs_as_skipped_instead_of_running_them(
-    harness: ScheduleHarness,
-) -> None:
+def test_change_of_timing_catches_up_on_the_old_timing_only(harness: ScheduleHarness) -> None:
     harness.tick(HOURLY)
     harness.pass_time(2 * HOUR + MINUTE)
     frequent = build("report", every="10m", handler="job")
     harness.tick(frequent)
     harness.tick(frequent)
-    assert harness.rows() == ["09:00 edited", "10:00 edited"]
+    assert (harness.rows(), harness.work()) == (["09:00 superseded", "10:00 run"], 1)
     harness.pass_time(10 * MINUTE)
     harness.tick(frequent)
     assert harness.rows()[2:] == ["10:10 run"]
+
+
+@pytest.mark.promise("schedule-edit")
+@pytest.mark.parametrize(
+    ("options", "decisions"),
+    [
+        ({"catch_up": "all"}, "run run run"),
+        ({"catch_up": "all", "window": "2h"}, "outside_window run run"),
+        ({"catch_up": "skip"}, "outside_window outside_window outside_window"),
+        ({"handler": "other"}, "edited edited edited"),
+    ],
+    ids=["all", "window", "skip", "another handler"],
+)
+def test_missed_runs_follow_the_rules_after_a_change_of_time_zone(
+    harness: ScheduleHarness, options: dict[str, str], decisions: str
+) -> None:
+    harness.tick(HOURLY)
+    harness.pass_time(3 * HOUR + 20 * MINUTE)
+    changed = build("report", **{"cron": "0 * * * *", "timezone": "Europe/Berlin", "handler": "job", **options})
+    for _ in range(4):
+        harness.tick(changed)
+        assert harness.work() <= 1
+    assert [row.split()[1] for row in harness.rows()] == decisions.split()
+
+
+@pytest.mark.promise("schedule-edit", "schedule-pause")
+@pytest.mark.parametrize("cron", ["0 * * * *", "0 */1 * * *"], ids=["unchanged", "changed"])
+def test_resume_without_the_application_follows_the_declared_rules(harness: ScheduleHarness, cron: str) -> None:
+    rules = {"handler": "job", "catch_up": "all", "overlap": "allow", "window": "3h"}
+    schedules, deployed = Schedules(harness.ledger, {}), build("report", cron=cron, **rules)
+    harness.tick(build("report", cron="0 * * * *", **rules))
+    harness.pass_time(3 * HOUR + MINUTE)
+    schedules.pause("report", reason="audit")
+    harness.pass_time(HOUR)
+    for _ in range(2):
+        harness.tick(deployed)
+    assert harness.work() == 0
+    schedules.resume("report")
+    harness.tick(deployed)
+    assert harness.rows() == ["09:00 paused", "10:00 run", "11:00 run", "12:00 paused"]
+
+
+@pytest.mark.parametrize("has_started", [True, False])
+def test_backfill_refuses_a_period_with_a_run_of_another_timing(harness: ScheduleHarness, has_started: bool) -> None:
+    changed = build("report", cron="0 * * * *", timezone="Asia/Kolkata", handler="job")
+    schedules = Schedules(harness.ledger, {"report": changed})
+    harness.tick(HOURLY)
+    harness.pass_time(HOUR)
+    harness.tick(HOURLY if has_started else changed)
+    harness.pass_time(2 * HOUR)
+    with pytest.raises(InvalidInput, match="2027-01-15T09:00Z"):
+        schedules.backfill("report", at(9), at(11))
+    assert schedules.backfill("report", at(10), at(11)) == 1
 
 
 @pytest.mark.promise("schedule-catch-up")
@@ -753,7 +804,7 @@ def test_unparseable_stored_cron_expression_is_replaced_by_the_configured_one(
     harness.pass_time(2 * HOUR)
     harness.tick(HOURLY)
     assert harness.ask("SELECT timing FROM @job_schedule") == [("0 * * * *",)]
-    assert harness.rows() == ["09:00 edited"], "what else was due by it nobody can tell"
+    assert harness.rows() == ["09:00 requested"], "what else was due by it nobody can tell"
 
 
 @pytest.mark.promise("schedule-pause")

@@ -18,6 +18,7 @@ from tests.support.cli_rig import CliResult, ok, run
 from tests.support.raw_sql import dump
 
 from redrive import UNIQUE, Policy, Redrive
+from redrive.adoption.steps import stop_schedules
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
@@ -123,7 +124,7 @@ def test_catch_up_and_overlap_rules_apply(shop: Shop) -> None:
 
 
 @pytest.mark.slow
-def test_changes_are_audited_and_only_a_new_timing_or_pause_skips_due_times(shop: Shop) -> None:
+def test_changes_are_audited_and_only_a_pause_skips_due_times(shop: Shop) -> None:
     schedules = shop.app.tenant_schedules
     for _ in range(2):
         schedules.set("digest", "report", every="1h", overlap="allow", actor="ada")
@@ -136,8 +137,9 @@ def test_changes_are_audited_and_only_a_new_timing_or_pause_skips_due_times(shop
     schedules.pause("digest", reason="unpaid", actor="ada")
     assert not shop.tick(30 * MINUTE)
     schedules.resume("digest", actor="ada")
+    shop.tick()
     shop.tick(30 * MINUTE)
-    assert shop.decisions() == ["run", "edited", "paused", "run"]
+    assert shop.decisions() == ["run", "run", "paused", "run"]
     schedules.delete("digest", actor="ada")
     entries = [entry for entry in shop.app.audit.export() if entry.target == "schedule default/digest"]
     actions = [entry.action.removeprefix("schedule.") for entry in entries]
@@ -378,6 +380,73 @@ def test_manual_run_happens_once_and_leaves_the_timing_and_the_pause(shop: Shop)
     assert [(job.id, job.tenant) for job in shop.jobs()] == [(first.delivery, "acme")]
     view = schedules.get("digest", tenant="acme")
     assert (view.next_at, view.running, view.paused_why) == (next_at, True, "unpaid")
+
+
+@pytest.mark.promise("schedule-edit", "schedule-pause")
+@pytest.mark.parametrize("actions", ["change", "pause resume", "pause change resume"])
+@pytest.mark.parametrize(("catch_up", "decision"), [("all", "run"), ("latest", "superseded")])
+def test_waiting_runs_survive_a_change_of_timing_and_a_pause(
+    shop: Shop, actions: str, catch_up: str, decision: str
+) -> None:
+    schedules = shop.app.tenant_schedules
+    schedules.set("digest", "report", cron="0 * * * *", catch_up=catch_up)
+    shop.tick(HOUR)
+    shop.now += 2 * HOUR + MINUTE
+    if "pause" in actions:
+        schedules.pause("digest", reason="unpaid")
+        shop.now += HOUR
+    if "change" in actions:
+        schedules.set("digest", "report", cron="0 * * * *", timezone="Europe/Berlin", catch_up=catch_up)
+    if "resume" in actions:
+        schedules.resume("digest")
+    shop.tick()
+    assert len(shop.jobs()) == 1, "the first run is unfinished"
+    for _ in range(3):
+        shop.now += MINUTE
+        shop.app.run(burst=True)
+    assert shop.decisions() == ["run", decision, "run", *(["paused"] if "pause" in actions else [])]
+    assert len(shop.ran) == shop.decisions().count("run")
+    assert schedules.get("digest").next_at == shop.now - shop.now % HOUR + HOUR
+
+
+@pytest.mark.parametrize("overlap", ["allow", "skip"])
+def test_waiting_runs_are_processed_in_chunks_after_a_change_of_timing(shop: Shop, overlap: str) -> None:
+    schedules = shop.app.tenant_schedules
+    schedules.set("digest", "report", every="1m", overlap=overlap)
+    shop.now += 80 * MINUTE
+    schedules.set("digest", "report", every="1h", overlap=overlap)
+    shop.tick(HOUR)
+    assert shop.decisions() == ["superseded"] * 80 + ["run"]
+
+
+@pytest.mark.parametrize("is_paused", [True, False])
+def test_resume_in_an_adopted_ledger_starts_no_inherited_run(shop: Shop, is_paused: bool) -> None:
+    schedules = shop.app.tenant_schedules
+    schedules.set("digest", "report", every="1h")
+    shop.now += HOUR + MINUTE
+    if is_paused:
+        schedules.pause("digest", reason="unpaid")
+    adoption = SimpleNamespace(actor="ada", reason="staging", write=shop.app.ledger.transact_sync)
+    stop_schedules(adoption)
+    assert schedules.get("digest").paused_why == ("unpaid" if is_paused else "staging")
+    schedules.resume("digest")
+    shop.tick()
+    assert shop.jobs() == []
+    shop.tick(HOUR)
+    assert shop.decisions() == ["run"]
+
+
+def test_cli_refuses_to_backfill_a_period_with_a_run_of_another_timing(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    schedules = shop.app.tenant_schedules
+    schedules.set("digest", "report", tenant="acme", cron="0 9 * * *", overlap="allow")
+    period = ("--from", format_due_time(shop.now), "--to", format_due_time(shop.now + DAY))
+    shop.tick(DAY)
+    schedules.set("digest", "report", tenant="acme", cron="0 10 * * *", overlap="allow")
+    monkeypatch.setitem(sys.modules, "digest_shop", SimpleNamespace(app=shop.app))
+    result = run("schedule", "backfill", "digest", "--tenant", "acme", *period, "--app", "digest_shop:app")
+    assert (result.code, len(shop.jobs())) == (2, 1)
 
 
 @pytest.mark.promise("schedule-run-repeatable")

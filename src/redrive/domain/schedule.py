@@ -52,7 +52,7 @@ class DueDecision(enum.StrEnum):
     RUN = "run"
     """A delivery was enqueued."""
     REQUESTED = "requested"
-    """A run was requested manually and is waiting for a worker."""
+    """A run was requested manually, or was waiting at a resume or a change of timing, and has not started."""
     SUPERSEDED = "superseded"
     """Skipped in favour of a later due time."""
     OUTSIDE_WINDOW = "outside_window"

@@ -12,6 +12,7 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 from functools import lru_cache, partial
 from typing import Final
 
@@ -169,7 +170,7 @@ class Scheduler:
         is_overruled = self._is_overruled(schedule, state, declared)
         owns = not is_overruled and (state.worker == worker or self._should_take_over(state))
         label = f"{schedule.event_type or schedule.handler} ({timing})"
-        own = Declaration(self._digests[name], label, schedule.catch_up, owner=worker if owns else 0)
+        own = Declaration(self._digests[name], label, schedule.catch_up, schedule.window_us, worker if owns else 0)
         schedule_definitions.declare(tx, now, name, own, worker, is_burst=self._is_burst)
         if owns and state.timing == timing:  # otherwise, _switch_timing takes over
             schedules.save_progress(tx, state._replace(handler=schedule.handler, worker=worker))
@@ -271,7 +272,7 @@ class Scheduler:
         return [] if busy else schedules.requested_due_times(tx, schedule.name, 1)
 
     def _switch_timing(self, schedule: Schedule, state: ScheduleState, tx: Tx, now: int) -> bool:
-        """Switch to this worker's timing, and skip the unprocessed due times of the old timing."""
+        """Switch to this worker's timing, and request the old timing's missed runs that ``catch_up`` allows."""
         try:
             due_times, has_more = elapsed_due_times(read_timing(state.timing), state.decided_at, now, CHUNK_SIZE)
         except InvalidInput as exc:  # written by another release, or in a time zone unknown to this host
@@ -282,7 +283,12 @@ class Scheduler:
                     schedule.name,
                     exc.message,
                 )
-        schedules.record(tx, now, schedule.name, [(at, DueDecision.EDITED, None) for at in due_times])
+        rules = replace(schedule, overlap=Overlap.ALLOW)  # the overlap rule applies when a requested run starts
+        decisions = decide_due_times(rules, due_times, now, more=has_more, paused=state.paused_at is not None)
+        if state.handler != schedule.handler:  # the times may be those of another application's schedule
+            decisions = [(at, DueDecision.EDITED) for at in due_times]
+        rows = [(at, DueDecision.REQUESTED if choice is DueDecision.RUN else choice, None) for at, choice in decisions]
+        schedules.record(tx, now, schedule.name, rows)
         if has_more:
             state = state._replace(decided_at=due_times[-1])
         else:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from itertools import islice
@@ -17,6 +17,7 @@ from redrive.domain.identity import to_text
 from redrive.domain.schedule import (
     MAX_START_DELAY,
     MAX_WAIT,
+    CatchUp,
     DueDecision,
     Overlap,
     Schedule,
@@ -34,7 +35,7 @@ from redrive.ledger.records import Record
 from redrive.ledger.statements import ALL_ROWS
 from redrive.ledger.tables import schedules
 from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.tables.schedule_definitions import find_conflicts
+from redrive.ledger.tables.schedule_definitions import Declaration, find_conflicts, list_declarations
 from redrive.ledger.tables.schedule_timing import read_timing
 from redrive.ledger.tables.schedules import Occurrence, ScheduleState
 from redrive.ledger.tx import Tx
@@ -280,13 +281,14 @@ class Schedules:
             The number of runs requested.
 
         Raises:
-            InvalidInput: The range contains more than 1,000 due times.
+            InvalidInput: The range contains more than 1,000 due times, or a run that does not match the timing.
         """
         self._authorize(name, actor)
         begin, end, timing = utc_us(since, "since"), utc_us(until, "until"), self.timing(name)
 
         def write(tx: Tx, now: int) -> int:
-            return self._request_runs(tx, now, name, backfill_times(timing, begin, end, now), reason, actor)
+            due_times = backfill_times(timing, begin, end, now, schedules.handled_due_times(tx, name, [begin, end - 1]))
+            return self._request_runs(tx, now, name, due_times, reason, actor)
 
         return self._ledger.transact_sync(write)
 
@@ -387,7 +389,10 @@ class Schedules:
         paused_at = state.paused_at or 0
         occurrences = reversed(schedules.history(tx, state.name, paused_at, DueDecision.PAUSED, ALL_ROWS))
         due_times = [occurrence.due_at for occurrence in occurrences if occurrence.decided_at >= paused_at]
-        definition = self._definitions.get(state.name) or Schedule(state.name, read_timing(state.timing), state.handler)
+        declared = next(iter(list_declarations(tx)[state.name]), Declaration("", ""))
+        timing, catch_up = read_timing(state.timing), CatchUp(declared.catch_up or CatchUp.LATEST)
+        stored = Schedule(state.name, timing, state.handler, catch_up=catch_up, window_us=declared.window_us)
+        definition = self._definitions.get(state.name, stored)
         # The scheduler applies the overlap rule when it starts the runs.
         decisions = decide_due_times(replace(definition, overlap=Overlap.ALLOW), due_times, now)
         return [at for at, decision in decisions if decision is DueDecision.RUN]
@@ -435,12 +440,16 @@ class Schedules:
         return state
 
 
-def backfill_times(timing: Timing, since: int, until: int, now: int) -> list[int]:
-    """Return the past due times in the range ``[since, until)``. Raises :class:`InvalidInput` if there are too many."""
+def backfill_times(timing: Timing, since: int, until: int, now: int, runs: Iterable[int] = ()) -> list[int]:
+    """Return the past due times in ``[since, until)``, unless there are too many or they could repeat ``runs``."""
     due_times, has_more = elapsed_due_times(timing, since - 1, min(until - 1, now), MAX_DUE_TIMES)
     if has_more:
         hint = "split the backfill into shorter ranges"
         raise InvalidInput(f"the range contains more than {MAX_DUE_TIMES:,} due times", param="until", hint=hint)
+    if unmatched := {at for at in runs if since <= at <= now}.difference(due_times):
+        problem = f"the run for {format_due_time(max(unmatched))} was manual or had another timing"
+        hint = "backfill only a period without runs, or use: redrive schedule run NAME --at TIME"
+        raise InvalidInput(f"{problem}, so a backfill could repeat it", param="since", hint=hint)
     return due_times
 
 

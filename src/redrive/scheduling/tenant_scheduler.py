@@ -75,7 +75,7 @@ class TenantScheduler:
     def _process(self, rows: Sequence[TenantScheduleRow], now: int) -> None:
         """Process claimed schedules together. After a failure, split them, so that one cannot block the others."""
         try:
-            plans = [_plan(row, now) for row in rows]
+            plans = [_plan(row, self._requested_times(row), now) for row in rows]
             with self._prepare([run for plan in plans for run in plan.runs]) as insert:
                 self._ledger.transact_sync(partial(_commit, plans, insert), "enqueue")
             return
@@ -89,6 +89,11 @@ class TenantScheduler:
         self._process(rows[: len(rows) // 2], now)
         self._process(rows[len(rows) // 2 :], now)
 
+    def _requested_times(self, row: TenantScheduleRow) -> list[int]:
+        """Return the due times that were waiting at a resume or a change of timing. ``next_at`` is then the first."""
+        has_requests = row.next_at <= row.decided_at
+        return self._ledger.read_sync(partial(tenant_schedules.requested_due_times, row=row)) if has_requests else []
+
     def _record_failure(self, row: TenantScheduleRow, exc: Exception) -> None:
         """Keep the due time for a retry. The message of an application's exception may contain personal data."""
         error = exc.message if isinstance(exc, RedriveError) else f"enqueue middleware raised {type(exc).__name__}"
@@ -100,13 +105,14 @@ class TenantScheduler:
         )
 
 
-def _plan(row: TenantScheduleRow, now: int) -> _Plan:
+def _plan(row: TenantScheduleRow, requested: Sequence[int], now: int) -> _Plan:
     """Decide a schedule's elapsed due times by the same rules as for declared schedules."""
     schedule = row.definition()
-    due_times, has_more = elapsed_due_times(schedule.timing, row.decided_at, now, CHUNK_SIZE)
-    decisions = decide_due_times(schedule, due_times, now, more=has_more, busy=row.busy)
-    decided_at = decisions[-1][0] if decisions else row.decided_at
-    next_at = next(schedule.timing.after(decided_at))
+    pending = [*requested, *elapsed_due_times(schedule.timing, row.decided_at, now, CHUNK_SIZE + 1)[0]]
+    due_times = pending[:CHUNK_SIZE]
+    decisions = decide_due_times(schedule, due_times, now, more=len(pending) > CHUNK_SIZE, busy=row.busy)
+    decided_at = max(row.decided_at, decisions[-1][0]) if decisions else row.decided_at
+    next_at = pending[len(decisions)] if len(decisions) < len(pending) else next(schedule.timing.after(decided_at))
     check_at = next_at
     if len(decisions) < len(due_times):  # waiting for the previous run, which may have started just now
         has_started = any(decision is DueDecision.RUN for _, decision in decisions)

@@ -139,7 +139,7 @@ class TenantSchedules:
         """Create a tenant's schedule, or replace its definition.
 
         The call is idempotent. Omitted options get their defaults, and a paused schedule stays paused. If the timing
-        changes, unprocessed due times of the old timing are skipped.
+        changes, missed runs of the old timing still follow ``catch_up``.
 
         Args:
             name: The schedule's name, unique within the tenant.
@@ -223,7 +223,7 @@ class TenantSchedules:
             # Keep the progress, so that a change just after a due time does not skip its run.
             row = TenantScheduleRow._make((*definition, *old[len(definition) :]))._replace(error=None, **event)
             if timing != old.timing:
-                row = _skip_elapsed(tx, now, old, row, DueDecision.EDITED)
+                row = _carry_over(tx, now, old, row)
             tenant_schedules.update(tx, row._replace(check_at=row.next_at if row.paused_at is None else None))
             after = _audited(row) | {"payload_changed": row.payload != old.payload}
             append_audit(
@@ -417,7 +417,7 @@ class TenantSchedules:
     def resume(
         self, name: str, *, tenant: str = DEFAULT_TENANT, reason: str | None = None, actor: str = "library"
     ) -> TenantScheduleView:
-        """Resume a tenant's schedule at its next due time. Earlier due times are skipped.
+        """Resume a tenant's schedule. Due times during the pause are skipped, and earlier ones follow ``catch_up``.
 
         Args:
             name: The schedule's name.
@@ -433,7 +433,7 @@ class TenantSchedules:
             row = _resolve(tx, actor, tenant, name, lock=True)
             if row.paused_at is None:
                 raise NotFound(f"{name} is not paused", param="name")
-            row = _skip_elapsed(tx, now, row, row, DueDecision.PAUSED)
+            row = _carry_over(tx, now, row, row)
             row = row._replace(check_at=row.next_at, error=None, paused_at=None, paused_by=None, paused_why=None)
             tenant_schedules.update(tx, row)
             append_audit(tx, now, actor, "schedule.resumed", _target(row), reason, tenant=row.tenant)
@@ -490,17 +490,18 @@ def _find_run(tx: Tx, row: TenantScheduleRow, due_at: int) -> OccurrenceView | N
     return next((_occurrence_view(row.name, occurrence) for occurrence in latest if occurrence.due_at == due_at), None)
 
 
-def _skip_elapsed(
-    tx: Tx, now: int, old: TenantScheduleRow, new: TenantScheduleRow, decision: DueDecision
-) -> TenantScheduleRow:
-    """Record the first 1,000 unprocessed due times of ``old`` as skipped, and move ``new`` to its next due time."""
+def _carry_over(tx: Tx, now: int, old: TenantScheduleRow, new: TenantScheduleRow) -> TenantScheduleRow:
+    """Advance ``new`` to now. Request the first 1,000 unprocessed due times of ``old``, or skip those in its pause."""
     try:
         due_times, _ = elapsed_due_times(read_timing(old.timing), old.decided_at, now, MAX_DUE_TIMES)
     except InvalidInput:  # this host lacks the old time zone, which must not prevent a change to another one
         due_times = []
-    tenant_schedules.record(tx, now, [(old, at, decision, None) for at in due_times])
+    active_until = old.paused_at or now
+    decided = [(old, at, DueDecision.REQUESTED if at <= active_until else DueDecision.PAUSED, None) for at in due_times]
+    tenant_schedules.record(tx, now, decided)
     since = max(now, old.decided_at)  # a worker may have advanced the schedule during the lock wait
-    return new._replace(decided_at=since, next_at=next(read_timing(new.timing).after(since)))
+    next_at = old.next_at if old.next_at <= active_until else next(read_timing(new.timing).after(since))
+    return new._replace(decided_at=since, next_at=next_at)
 
 
 def _audited(row: TenantScheduleRow) -> dict[str, Any]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
+from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Annotated
 
@@ -213,9 +214,10 @@ def _backfill_tenant(
 ) -> int:
     """Enqueue the runs that a tenant's schedule missed, and return their number."""
     schedules = session.backend().tenant_schedules
-    due_times = backfill_times(read_timing(view.timing), utc_us(since), utc_us(until), session.now())
-    runs = schedules.history(view.name, decision="run", limit=MAX_DUE_TIMES, before=until)
-    missed = sorted(set(due_times) - {run.due_at for run in runs})
+    read_history = partial(schedules.history, view.name, limit=MAX_DUE_TIMES, before=until)
+    requested, runs = ({run.due_at for run in read_history(decision=word)} for word in ("requested", "run"))
+    due_times = backfill_times(read_timing(view.timing), utc_us(since), utc_us(until), session.now(), requested | runs)
+    missed = sorted(set(due_times) - runs)
     for index, due_at in enumerate(missed):
         try:
             schedules.run(view.name, datetime.fromtimestamp(due_at / 1e6, UTC), reason=reason, actor=session.actor)

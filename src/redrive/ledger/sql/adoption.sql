@@ -40,10 +40,11 @@ SELECT 'tokens', count(*) FROM {schema}.operator_token WHERE ended_at IS NULL
 UPDATE {schema}.operator_token SET ended_at = $1::bigint, ended_by = $2::text WHERE ended_at IS NULL
 
 -- name: adoption_pause_schedules
--- $1 now $2 actor $3 reason $4 new revision
+-- Also advance the schedules, so that a resume starts no inherited run. $1 now $2 actor $3 reason $4 new revision
 UPDATE {schema}.tenant_schedule
-SET paused_at = $1::bigint, paused_by = $2::text, paused_why = $3::text, revision = $4::bigint, check_at = NULL, error = NULL
-WHERE paused_at IS NULL
+SET paused_at = coalesce(paused_at, $1::bigint), paused_by = coalesce(paused_by, $2::text), paused_why = coalesce(paused_why, $3::text),
+    decided_at = greatest(decided_at, $1::bigint), next_at = greatest(next_at, $1::bigint + 1),
+    revision = $4::bigint, check_at = NULL, error = NULL
 
 -- name: adoption_withdraw_runs
 -- As occurrence_withdraw, for every schedule. $1 now

@@ -88,7 +88,12 @@ INSERT INTO {schema}.tenant_occurrence AS o (tenant, schedule, due_at, decision,
 VALUES ($1::text, $2::text, $3::bigint, $4::text, $5::bigint, $6::bigint)
 ON CONFLICT (tenant, schedule, due_at) DO UPDATE
 SET decision = excluded.decision, decided_at = excluded.decided_at, seq = excluded.seq
-WHERE o.decision <> 'run' AND excluded.decision = 'run'
+WHERE o.decision = 'requested' OR (o.decision <> 'run' AND excluded.decision = 'run')
+
+-- name: tenant_occurrence_requested
+-- Requested due times, oldest first. $1 tenant $2 schedule $3 earliest
+SELECT due_at FROM {schema}.tenant_occurrence
+WHERE tenant = $1::text AND schedule = $2::text AND due_at >= $3::bigint AND decision = 'requested' ORDER BY due_at
 
 -- name: tenant_occurrence_list
 -- A schedule's due times, latest first, as schedules.Occurrence.

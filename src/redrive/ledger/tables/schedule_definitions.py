@@ -33,6 +33,7 @@ class Declaration(NamedTuple):
     label: str
     """The handler or event type, and the timing."""
     catch_up: str = ""
+    window_us: int = DAY
     owner: int = 0
     """The latest worker that took over the schedule with this definition."""
     since_at: int = 0

@@ -150,6 +150,11 @@ def record(tx: Tx, now: int, decided: Iterable[tuple[TenantScheduleRow, int, Due
         tx.many(sql("tenant_occurrence_insert"), params)
 
 
+def requested_due_times(tx: Tx, row: TenantScheduleRow) -> list[int]:
+    """Return a schedule's requested due times from ``next_at`` onwards, oldest first."""
+    return [at for (at,) in tx.rows(sql("tenant_occurrence_requested"), (row.tenant, row.name, row.next_at))]
+
+
 def history(tx: Tx, tenant: str, name: str, before: int, decision: str | None, limit: int) -> list[Row]:
     """Return a schedule's occurrences, latest first, with the columns of ``schedules.Occurrence``."""
     return tx.rows(sql("tenant_occurrence_list"), (tenant, name, before, decision, limit))
