@@ -186,3 +186,19 @@ def test_restoring_tenantless_rows_that_are_related_to_a_tenants_rows_requires_a
         assert (report.restored, set(conflict_kinds(report).values())) == (0, {"other_tenant"})
         assert app.sweeps.restore(sweep, reason="checked", allow_cross_tenant=True).restored == 2
     assert contents(records) == before
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("hold", ["'zenith', 1", "'zenith', NULL", "'acme', 1"], ids=["owner", "tenant", "former"])
+def test_legal_hold_protects_archived_rows_whose_owner_has_moved_to_another_tenant(records, hold):
+    lines = {**POLICIES["lines"], "tenant": {"via": "note", "column": "tenant"}}
+    with records.app(lines=lines, notes=ARCHIVED) as app:
+        sweep = run_sweep(app, "lines")
+        records.do("UPDATE note SET tenant = 'zenith' WHERE id = 1", f"INSERT INTO hold VALUES (1, {hold}, NULL)")
+        end_undo_period(records)
+        upkeep(app)
+        assert sorted(row["row"]["id"] for row in app.sweeps.export(sweep)) == [10, 100]
+        records.do("DELETE FROM hold")
+        end_undo_period(records)
+        upkeep(app)
+        assert records.count("redrive_archive_part") == 0

@@ -25,7 +25,7 @@ from redrive.cleanup.catalog.archived_references import has_archived_referrer
 from redrive.cleanup.catalog.graph import Node, Protection
 from redrive.cleanup.catalog.joins import Test
 from redrive.cleanup.database.archive_tables import ARCHIVE, ARCHIVE_PART
-from redrive.cleanup.database.columns import any_row, split_name
+from redrive.cleanup.database.columns import any_row, read, split_name
 from redrive.cleanup.database.guard import NarrowedGuard, hold_version, share_guard, widen_guard, widened
 from redrive.cleanup.database.identifiers import referred_keys
 from redrive.cleanup.database.tables import ROWS_PER_FETCH
@@ -55,9 +55,9 @@ class ExpiringBatch:
 
     def __init__(self, db: Connection, header: sa.Row[Any], stored: StoredBatch, resolved: ArchiveGraph) -> None:
         self._db, self.header, self.stored, self._resolved = db, header, stored, resolved
-        self._graph = resolved.rows.graph
+        self._graph, self._conditions = resolved.rows.graph, resolved.rows.conditions
         self._parameters = resolved.rows.parameters(Scope(header.tenant, 0))
-        tenant = resolved.rows.conditions.tenant
+        tenant = self._conditions.tenant
         if header.tenant == NO_TENANT or not (isinstance(tenant.type, sa.String) or self._converts(tenant)):
             self._parameters["1tenant"] = None  # the tenant or its new ID is unknown, so every tenant's holds apply
         self._relations = [
@@ -112,12 +112,11 @@ class ExpiringBatch:
             return False
         return True
 
-    def _numbers(self, relation: _Relation, test: Test) -> set[int]:
+    def _records(self, relation: _Relation, test: Test, tenant: str | None = None) -> set[RecordKey]:
+        """Return the records of the rows that satisfy ``test``, optionally as if ``tenant`` had the batch."""
+        parameters = self._parameters if tenant is None else self._resolved.rows.parameters(Scope(tenant, 0))
         query = sa.select(relation.rows.c[ROW_NUMBER]).where(test).execution_options(yield_per=ROWS_PER_FETCH)
-        return set(self._db.scalars(query, self._parameters))
-
-    def _records(self, relation: _Relation, test: Test) -> set[RecordKey]:
-        return {self.stored.record_of(relation.part, number) for number in self._numbers(relation, test)}
+        return {self.stored.record_of(relation.part, number) for number in self._db.scalars(query, parameters)}
 
     def _values(self, relation: _Relation, columns: Sequence[str]) -> Iterator[tuple[RecordKey, tuple[Any, ...]]]:
         """Yield each row's record with each spelling of its values in some columns, unless one of them is NULL."""
@@ -135,29 +134,43 @@ class ExpiringBatch:
         guards = self._resolved.guards
         return list(dict.fromkeys(map(widened, guards))) if self._graph.is_postgres else guards
 
+    def _moved_records(self) -> dict[str, set[RecordKey]]:
+        """Return the records for which ``via`` now leads to another tenant, by that tenant."""
+        moved, path = defaultdict(set), self._graph.tenant
+        for relation in self._relations if path and path.links else ():
+            if relation.node is self._graph.root:
+                query = sa.select(relation.rows.c[ROW_NUMBER], read(self._conditions.tenant_of(relation.rows, path)))
+                for number, tenant in self._db.execute(query, self._parameters):
+                    if tenant is not None and str(tenant) != self.header.tenant:
+                        moved[str(tenant)].add(self.stored.record_of(relation.part, number))
+        return moved
+
     def lock_holds(self) -> None:
         """Wait for uncommitted holds on the batch's rows and on their live owners, and block new ones until commit."""
         share_guard(self._db, self.header.sweep, self.header.tenant)
         if any(isinstance(guard, NarrowedGuard) for guard in self._guards):
             widen_guard(self._db)
         for relation in self._relations if self._graph.is_postgres else ():
-            if relation.node.owners:
+            if relation.node.can_be_held:
                 for lock in self._resolved.rows.row_locks.for_ancestors(relation.node, relation.rows, sa.true()):
                     acquire_locks(self._db, lock, self._parameters)
+        for tenant in sorted(self._moved_records()):
+            share_guard(self._db, self.header.sweep, tenant)
 
     def held_records(self) -> set[RecordKey]:
         """Return the records with a row that is held, directly or through a live owner."""
         for guard in self._guards:
             hold_version(self._db, guard, self.header.tenant)  # raises an error if the guard is not installed
-        held: set[RecordKey] = set()
+        held, moved = set[RecordKey](), self._moved_records()
         for relation in self._relations:
             self._check_conditions(relation)
             columns, archived = set(relation.rows.c.keys()), set(relation.part.layout.columns)
             maybe_renamed = columns - archived if archived - columns else set()
             unknown = maybe_renamed | relation.unreadable
-            tests = self._resolved.rows.conditions.archived_row_tests(relation.node, relation.rows, unknown)
+            tests = self._conditions.archived_row_tests(relation.node, relation.rows, unknown)
             for test in (*tests, *self._unknown_owner_tests(relation)):
                 held |= self._records(relation, test)
+                held.update(*(records & self._records(relation, test, tenant) for tenant, records in moved.items()))
         return held
 
     def _check_conditions(self, relation: _Relation) -> None:
@@ -179,7 +192,7 @@ class ExpiringBatch:
 
     def _unknown_owner_tests(self, relation: _Relation) -> Iterator[Test]:
         """Yield a test for any hold on an owner's table, if an unreadable reference could lead to any of its rows."""
-        graph, conditions = self._graph, self._resolved.rows.conditions
+        graph, conditions = self._graph, self._conditions
         for owner in relation.node.owners:
             if any(relation.unreadable.intersection(link.columns) for link in owner.path[0].links):
                 for protection in owner.protections:
