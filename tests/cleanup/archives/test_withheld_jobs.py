@@ -473,3 +473,47 @@ def test_check_counts_the_repeated_values(swept: Swept) -> None:
     upload_again(swept, 1)
     with swept.app(notes=FILES) as app:
         assert any("in 1 of 3 sampled rows" in finding.what for finding in app.sweeps.check())
+
+
+@pytest.mark.parametrize("policy", [PLAIN, ARCHIVED], ids=["immediate", "archived"])
+@pytest.mark.parametrize(
+    ("option", "held"), [({"skip_if_in_use": True}, 0), ({"check_reuse": ["blob"]}, 1)], ids=["skipped", "chosen"]
+)
+def test_foreign_key_is_compared_on_request(swept: Swept, policy: Any, option: Any, held: int) -> None:
+    add_files(swept)
+    upload_again(swept, 1)
+    swept.do(
+        "CREATE TABLE blob (id TEXT PRIMARY KEY)",
+        "INSERT INTO blob VALUES ('f1'), ('f2')",
+        "ALTER TABLE note ADD blob TEXT REFERENCES blob (id)",
+        "UPDATE note SET blob = path",
+    )
+    with swept.app(notes={**policy, "after_delete": {"handler": "remove", "columns": ["blob"], **option}}) as app:
+        removed, _ = record_jobs(app), run_sweep(app)
+        expire(swept, app)
+        assert (removed, len(withheld(app))) == (["f2"], held)
+
+
+@pytest.mark.parametrize(
+    ("policy", "skips", "handler", "expected"),
+    [
+        (ARCHIVED, True, "remove", (["f2"], 0)),
+        (PLAIN, False, "remove", (["f2"], 1)),
+        (PLAIN, False, "other", (["f1", "f2"], 0)),
+    ],
+    ids=["skipped", "withheld", "other-handler"],
+)
+def test_file_stays_while_another_table_with_the_same_handler_uses_it(
+    swept: Swept, policy: Any, skips: bool, handler: str, expected: Any
+) -> None:
+    add_files(swept)
+    swept.do(
+        f"CREATE TABLE document (id INTEGER PRIMARY KEY, tenant TEXT, at {swept.time}, path TEXT)",
+        "INSERT INTO document VALUES (1, 'acme', '2999-01-01', 'f1')",
+    )
+    documents = {**POLICY, "table": "document", "holds": False, "after_delete": {**JOB, "handler": handler}}
+    with swept.app(notes={**policy, "after_delete": {**JOB, "skip_if_in_use": skips}}, documents=documents) as app:
+        removed, _ = record_jobs(app), record_jobs(app, "other")
+        run_sweep(app)
+        expire(swept, app)
+        assert (sorted(removed), len(withheld(app))) == expected

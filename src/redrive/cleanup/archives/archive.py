@@ -199,7 +199,8 @@ def reuse_lookups(catalog: SchemaCatalog, graph: Graph) -> Iterator[outbox.Reuse
     """Yield the lookups of a policy's jobs in columns other than keys, which may lack an index."""
     for job in resolve_jobs(catalog, graph):
         lookups = ReusePlanner.read(catalog, graph, job.table or graph.root.table).plan(job.columns)
-        yield from (lookup for lookup in select_lookups(catalog, lookups, job.check_reuse) if not lookup.is_key)
+        selected = select_lookups(catalog, lookups, job.check_reuse)
+        yield from (lookup for lookup in selected if lookup.table == job.table and not lookup.is_key)
 
 
 def row_key_of(catalog: SchemaCatalog, link: TableLink) -> tuple[str, ...]:

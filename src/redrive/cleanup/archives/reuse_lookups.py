@@ -15,7 +15,9 @@ from redrive.cleanup.archive_storage.archive_format import live_columns
 from redrive.cleanup.archive_storage.outbox import ReuseLookup
 from redrive.cleanup.catalog.graph import Graph, TableLink
 from redrive.cleanup.catalog.references import SchemaCatalog
+from redrive.cleanup.database.columns import split_name
 from redrive.cleanup.policies.naming import matching_names
+from redrive.cleanup.policies.policy import AfterDelete, RetentionPolicy
 
 _DESCRIPTIVE_TYPES: Final = (sa.Boolean, sa.Enum, sa.Date, sa.DateTime, sa.Time)
 _OWNER: Final = r"(account|org|organi[sz]ation|owner|project|team|tenant|user|workspace)_id"
@@ -46,6 +48,15 @@ def _may_identify(catalog: SchemaCatalog, lookup: ReuseLookup) -> bool:
     return not (isinstance(column_type, _DESCRIPTIVE_TYPES) or matching_names([name], _OWNER))
 
 
+def _jobs_in_schema(catalog: SchemaCatalog, policy: RetentionPolicy, table: str) -> Iterator[tuple[str, AfterDelete]]:
+    """Yield every policy's jobs on tables in the schema of ``table``. Another schema may be another tenant's."""
+    for source in (policy, *(peer for peer in policy.peers if peer.database == policy.database)):
+        for job in source.after_delete:
+            name = catalog.canonical_name(job.table or source.table)
+            if split_name(name)[0] == split_name(table)[0] and catalog.has_columns(name, job.columns):
+                yield name, job
+
+
 @dataclass(frozen=True)
 class ReusePlanner:
     """The roles of the columns of one table from which a policy deletes."""
@@ -57,6 +68,8 @@ class ReusePlanner:
     text_columns: frozenset[str]
     parents: tuple[TableLink, ...]
     """The links to the rows with which this table's rows are deleted."""
+    shared_columns: tuple[tuple[str, str], ...]
+    """The tables and columns from which other jobs pass the same field to a handler of this table's jobs."""
 
     @classmethod
     def read(cls, catalog: SchemaCatalog, graph: Graph, table: str) -> Self:
@@ -64,13 +77,25 @@ class ReusePlanner:
         parents = tuple(node.path[-1] for node in graph.nodes if node.path and node.table == table)
         links = [*parents, *graph.owner_links, *(graph.tenant.links if graph.tenant else ())]
         references = {name for link in links if link.table == table for name in link.columns}
+        references.update(*(foreign_key.columns for foreign_key in catalog.of(table)))
+        key = graph.policy.key_columns if table == graph.root.table else catalog.primary_key(table)
+        tenant = graph.tenant.column if graph.tenant and not graph.tenant.links else None
+        jobs = list(_jobs_in_schema(catalog, graph.policy, table))
+        handlers = {job.handler for source, job in jobs if source == table}
+        for job in (job for source, job in jobs if source == table):
+            default = job.columns if job.skip_if_in_use else ()
+            chosen = job.check_reuse if isinstance(job.check_reuse, tuple) else default
+            if set(chosen) <= {*references, *key, tenant}:  # only a reference can identify the file
+                references -= set(chosen)
+        shared = ((source, name) for source, job in jobs if job.handler in handlers for name in job.columns)
         return cls(
             table=table,
-            key=graph.policy.key_columns if table == graph.root.table else catalog.primary_key(table),
-            tenant=graph.tenant.column if graph.tenant and not graph.tenant.links else None,
-            references=frozenset(references.union(*(key.columns for key in catalog.of(table)))),
+            key=key,
+            tenant=tenant,
+            references=frozenset(references),
             text_columns=frozenset(name for name, kind in graph.types[table].items() if isinstance(kind, sa.String)),
             parents=parents,
+            shared_columns=tuple((source, name) for source, name in dict.fromkeys(shared) if source != table),
         )
 
     def plan(
@@ -92,6 +117,10 @@ class ReusePlanner:
                 lookups += self._key_lookup(parent.parent, parent.referred, parent.columns, fields)
         ignored = {*covered, *self.references, self.tenant}
         lookups += (ReuseLookup(self.table, (name,), (fields[name],), False) for name in fields if name not in ignored)
+        compared = {field for name, field in fields.items() if name not in ignored}
+        lookups += (
+            ReuseLookup(table, (name,), (name,), False) for table, name in self.shared_columns if name in compared
+        )
         return lookups
 
     def _key_lookup(
