@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.support.swept_support import POLICY, Swept
+from tests.support.swept_support import HOLDS, POLICY, Swept
 
 from redrive.cleanup.selection.survey import count_sweep_rows
 
@@ -235,3 +235,35 @@ def test_type_column_of_another_reference_does_not_make_a_child_polymorphic(
     )
     policy = {**POLICY, "table": "storage_entries", "holds": False, "children": [{"table": "totals", "column": column}]}
     assert any("owner_type" in finding for finding in swept.findings(notes=policy)) == is_refused
+
+
+@pytest.mark.parametrize(
+    ("table", "column", "is_refused"),
+    [("profile", "id", True), ("org", "number", True), ("profile", "org", False), ("org", "id", False)],
+)
+def test_periods_are_refused_if_their_column_is_not_the_tenant(
+    swept: Swept, table: str, column: str, is_refused: bool
+) -> None:
+    swept.do(
+        "CREATE TABLE org (id INTEGER PRIMARY KEY, number INTEGER, days INTEGER)",
+        "CREATE TABLE profile (id INTEGER PRIMARY KEY, org INTEGER UNIQUE REFERENCES org (id), days INTEGER)",
+        f"CREATE TABLE note (id INTEGER PRIMARY KEY, tenant INTEGER REFERENCES org (id), at {swept.time})",
+    )
+    periods = {"table": table, "column": column, "keep": "days", "unit": "d"}
+    findings = swept.findings(notes={**POLICY, "holds": False, "tenants": periods})
+    assert [f"{table}.{column}" in what for what in findings] == [True] * is_refused
+
+
+@pytest.mark.parametrize("tenant", ["tenant", {"via": "note", "column": "tenant"}, False], ids=["own", "via", "none"])
+def test_holds_with_other_tenant_identifiers_stop_the_policies_that_inherit_them(swept: Swept, tenant: object) -> None:
+    swept.make()
+    swept.do(
+        f"CREATE TABLE line (id INTEGER PRIMARY KEY, note INTEGER REFERENCES note (id), tenant TEXT, at {swept.time})",
+        "INSERT INTO note VALUES (1, 'acme', '2020-01-01')",
+        "INSERT INTO hold VALUES (1, 'Acme Ltd', 1, NULL)",
+    )
+    lines = {**POLICY, "table": "line", "tenant": tenant, "holds": False}
+    with swept.app(notes={**POLICY, "holds": HOLDS}, lines=lines) as app:
+        assert sum(finding.stops for finding in app.sweeps.check("lines")) == 1
+        swept.do("UPDATE hold SET tenant = 'acme'")
+        assert not any(finding.stops for finding in app.sweeps.check("lines"))

@@ -15,7 +15,7 @@ from sqlalchemy.types import NullType
 
 from redrive._compat import lazy_names
 from redrive.cleanup.catalog.graph import Graph, Node, Reference
-from redrive.cleanup.catalog.links import nullable_columns
+from redrive.cleanup.catalog.links import column_origins, nullable_columns
 from redrive.cleanup.catalog.periods import describe_invalid_periods, find_invalid_periods
 from redrive.cleanup.catalog.recorded_references import unrecorded_references, withdrawn_references
 from redrive.cleanup.catalog.references import SchemaCatalog
@@ -227,7 +227,18 @@ def _refuse_blob_keys(db: Connection, rows: Rows) -> None:
 
 
 def _period_problems(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
-    """Report the tenants whose own retention period is invalid."""
+    """Report periods that are looked up by the wrong column, and the tenants whose own period is invalid."""
+    if (periods := rows.policy.periods) and (path := rows.graph.tenant):
+        origins = column_origins(
+            catalog, (), path.links[-1].parent if path.links else rows.graph.root.table, path.column
+        )
+        table = catalog.canonical_name(periods.table)
+        matching = [name for name in catalog.columns(table) if origins & column_origins(catalog, (), table, name)]
+        if periods.column not in matching and (
+            unique := [name for name in matching if catalog.is_unique(table, [name])]
+        ):
+            message = f"{table}.{periods.column} does not identify the tenant: another tenant's period could apply"
+            yield True, message, f'in tenants, set column = "{unique[0]}"'
     if (periods := rows.policy.periods) and (tenants := find_invalid_periods(catalog.db, rows.graph)):
         hint = (
             f'set {periods.table}.{periods.keep} to a number in the unit "{periods.unit}", or to NULL for the default; '

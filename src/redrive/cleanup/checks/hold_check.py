@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection, and_, func, or_
 
-from redrive.cleanup.catalog.graph import Protection
+from redrive.cleanup.catalog.graph import Node, Owner, Protection, TenantPath
 from redrive.cleanup.database.columns import TEXT, any_row, columns_equal, read, split_name, table_clause
 from redrive.cleanup.legal_holds.holds import applies_to, open_holds, refers_to_row
 from redrive.cleanup.policies.policy import Holds, RetentionPolicy, as_tuple
@@ -68,8 +68,13 @@ def try_hold(db: Connection, rows: Rows, policy: RetentionPolicy, *, read_only: 
             problems = [
                 problem
                 for holds, protection in sources.items()
-                for problem in _unmatched_hold_problems(db, rows, holds, protection)
+                for problem in _unmatched_hold_problems(db, rows, rows.graph.root, holds, protection)
             ]
+            for owner in rows.graph.root.owners:  # the declaring policy reports the warnings
+                for source in owner.protections:
+                    if isinstance(source.holds, Holds) and source.holds.tenant:
+                        inherited = _unmatched_hold_problems(db, rows, owner, source.holds, source)
+                        problems += (problem for problem in inherited if problem[0] and problem not in problems)
     except sa.exc.DBAPIError as exc:
         if is_lock_conflict(exc):
             raise  # another transaction's lock is not the policy's fault
@@ -102,19 +107,23 @@ def _test_trial_hold(
     return [(False, f"could not insert a trial hold into {holds.table}: {reason}", hint)]
 
 
-def _unmatched_hold_problems(db: Connection, rows: Rows, holds: Holds, protection: Protection) -> list[Problem]:
+def _unmatched_hold_problems(
+    db: Connection, rows: Rows, holder: Node | Owner, holds: Holds, protection: Protection
+) -> list[Problem]:
     """Report open holds of which none matches a row, which suggests that the policy names the wrong columns."""
-    graph, swept_table, table = rows.graph, rows.conditions.table, rows.policy.table
+    graph, swept_table, table = rows.graph, rows.graph.table(holder.table), holder.table
+    path = graph.tenant and TenantPath(graph.tenant.links[len(holder.path) :], graph.tenant.column)
+    path = protection.tenant or (TenantPath((), protection.same_tenant) if protection.same_tenant else path)
     active_holds = open_holds(graph, holds, protection.unit)
     object_columns = [active_holds.c[name] for name in as_tuple(holds.object)]
     has_object = and_(sa.true(), *(column.is_not(None) for column in object_columns))
-    tenant_matches = applies_to(holds, active_holds, rows.conditions.tenant_of(swept_table, graph.tenant, fold=True))
+    tenant_matches = applies_to(holds, active_holds, rows.conditions.tenant_of(swept_table, path, fold=True))
 
     def exists(*tests: ColumnElement[bool]) -> bool:
         return bool(db.scalar(sa.select(sa.exists().where(*tests))))
 
     def has_matching_hold(test: ColumnElement[bool]) -> ColumnElement[bool]:
-        return or_(*refers_to_row(graph, graph.root, protection, swept_table, active_holds, test))
+        return or_(*refers_to_row(graph, holder, protection, swept_table, active_holds, test))
 
     def any_swept_row(*tests: ColumnElement[bool]) -> bool:
         return bool(db.scalar(sa.select(any_row(swept_table, *tests))))
@@ -130,7 +139,8 @@ def _unmatched_hold_problems(db: Connection, rows: Rows, holds: Holds, protectio
         return []
     # Holds on another table's rows may use the same IDs, but they would still name known tenants.
     message = f"every open hold in {holds.table} that matches a row of {table} has a different tenant from that row"
-    hint = f"check that {holds.table}.{holds.tenant} and {table}.{rows.policy.tenant} use the same identifiers"
+    row_tenant = f"the tenant of {table}" if holder.path else f"{table}.{rows.policy.tenant}"
+    hint = f"check that {holds.table}.{holds.tenant} and {row_tenant} use the same identifiers"
     return [(not any_swept_row(any_row(active_holds, has_object, tenant_matches)), message, hint)]
 
 
