@@ -12,7 +12,7 @@ from django.apps import AppConfig
 from django.conf import settings
 from django.core import checks
 from django.db.backends.signals import connection_created
-from django.db.models.signals import post_migrate, pre_migrate
+from django.db.models.signals import pre_migrate
 from django.urls import NoReverseMatch, reverse
 
 from redrive.contrib.django import test_database
@@ -45,8 +45,8 @@ class RedriveConfig(AppConfig):  # type: ignore[misc]
         checks.register(_check_retention, deploy=True)
         checks.register(_check_console_urls, checks.Tags.urls)
         connection_created.connect(_leave_checkpoints_to_redrive)
+        connection_created.connect(test_database.follow_flushes)
         pre_migrate.connect(_migrate_ledger, sender=self)  # first, so that data migrations can enqueue
-        post_migrate.connect(test_database.empty_after_flush, sender=self)
 
 
 def _migrate_ledger(using: str, verbosity: int, stdout: Any = None, **_: object) -> None:

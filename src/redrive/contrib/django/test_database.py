@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any
 
 from redrive.contrib.django.application import app
-from redrive.contrib.django.databases import temporary_database
+from redrive.contrib.django.databases import is_testing, temporary_database
 from redrive.ledger import opening
 
 
@@ -34,9 +34,23 @@ def _call_after_disconnect(method: Callable[..., object], *args: Any, **kwargs: 
     return method(*args, **kwargs)
 
 
+def follow_flushes(connection: Any, **_: object) -> None:
+    """Empty the ledger whenever a test flushes this connection's database.
+
+    With ``serialized_rollback`` or ``available_apps``, Django sends no signal, and may use its own ``flush``.
+    """
+    operations = connection.ops
+    if is_testing() and "execute_sql_flush" not in vars(operations):
+        operations.execute_sql_flush = partial(_flush_and_empty, operations.execute_sql_flush, connection.alias)
+
+
+def _flush_and_empty(flush_tables: Callable[[list[str]], None], alias: str, statements: list[str]) -> None:
+    flush_tables(statements)
+    empty_after_flush(alias)
+
+
 def empty_after_flush(using: str, plan: object = None, **_: object) -> None:
-    """Empty a test ledger that was used when ``TransactionTestCase`` flushes its database."""
-    # Django sends post_migrate after both migrate and flush, but only migrate passes a plan.
+    """Empty a test ledger that was used when ``TransactionTestCase`` flushes its database. A ``plan`` is no flush."""
     is_flush = using == app.config.database and plan is None
     if is_flush and app.has_test_database and app.was_used and not (app.is_sandboxed or app.current_transaction()):
         app.close()

@@ -57,6 +57,24 @@ class Committed(TransactionTestCase):
         assert {group.name for group in Group.objects.all()} == {"kept", "kept async", "autocommit", "autocommit async"}
 
 
+class WithSerializedRollback(TransactionTestCase):
+    serialized_rollback = True
+
+    def test_idempotency_keys_do_not_leak_without_a_post_migrate_signal(self):
+        assert create_group.using(key=3).enqueue("staff").created
+
+    test_again = test_idempotency_keys_do_not_leak_without_a_post_migrate_signal
+
+
+class WithAvailableApps(TransactionTestCase):
+    available_apps = ("django.contrib.auth", "django.contrib.contenttypes")
+
+    def test_idempotency_keys_do_not_leak_without_the_redrive_app(self):
+        assert create_group.using(key=4).enqueue("staff").created
+
+    test_again = test_idempotency_keys_do_not_leak_without_the_redrive_app
+
+
 class WithoutDatabase(SimpleTestCase):
     def test_job_can_be_enqueued_from_a_django_test(self):
         assert create_group.enqueue("from a test").created

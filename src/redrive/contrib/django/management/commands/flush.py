@@ -27,7 +27,7 @@ class Command(flush.Command):  # type: ignore[misc]
 
     def handle(self, **options: Any) -> None:
         self._verbosity = options["verbosity"]
-        if is_testing():  # see test_database.empty_after_flush
+        if is_testing():  # see test_database.follow_flushes
             super().handle(**options)
         elif not _contains_ledger(connections[options["database"]]):
             self._report(
