@@ -26,7 +26,7 @@ from redrive.domain.identity import to_text
 from redrive.domain.outcome import INTERRUPTED
 from redrive.domain.ports import LaneDemand, Unregistered
 from redrive.domain.results import JobProgress, encode_result
-from redrive.errors import Conflict, LedgerVersion
+from redrive.errors import Conflict, EnvironmentMismatch, LedgerVersion
 from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
 from redrive.recovery import bulk
 from redrive.recovery.preview import Selection
@@ -289,6 +289,40 @@ def test_worker_drops_its_cached_destination_after_a_database_restore(
 
         asyncio.run(main())
         assert [received.path for received in receiver.got] == ["/lost", "/new"]
+
+
+@pytest.mark.slow
+@pytest.mark.promise("ledger-environment")
+@pytest.mark.parametrize("kind", [*KINDS, "postgres"])
+def test_running_processes_refuse_a_restored_ledger_of_another_environment(
+    kind: str, request: pytest.FixtureRequest
+) -> None:
+    with rewindable(kind, request) as database:
+        with Redrive(database.url, environment="production") as production:
+            production.init()
+            job = production.enqueue("job", key="charge", policy=Policy(), allow_unknown=True)
+            database.mark()
+            production.operations.cancel(job.id, reason="test")
+        with Redrive(database.url, environment="staging", worker=WorkerSettings(lease_s=3)) as staging:
+            staging.rename_environment("production", reason="test")
+            runs: list[object] = []
+            staging.handler("job")(lambda context, payload: runs.append(payload))
+
+            async def main() -> None:
+                work = asyncio.create_task(staging.work())
+                await until_async(staging.operations.workers)
+                await asyncio.to_thread(database.rewind)
+                await until_async(lambda: work.done() or runs)
+                assert not runs
+                await work
+
+            with pytest.raises(EnvironmentMismatch):
+                asyncio.run(main())
+            with pytest.raises(EnvironmentMismatch):
+                staging.pause(everything=True, reason="test")
+            with pytest.raises(EnvironmentMismatch):
+                staging.enqueue("job", key="new", policy=Policy())
+            assert staging.operations.show(job.id).disposition == "waiting"
 
 
 @pytest.mark.slow

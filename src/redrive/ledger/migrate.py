@@ -137,11 +137,13 @@ def refuse_newer(breaking: int | None, version: int, where: str) -> None:
         )
 
 
-def check_running(tx: Tx, where: str) -> None:
-    """Raise :class:`LedgerVersion` if a newer release has applied a breaking migration.
+def check_running(tx: Tx, where: str, environment: str | None = None) -> None:
+    """Raise if the ledger no longer belongs to ``environment``, or a newer release has applied a breaking migration.
 
-    This reads one small table, so it is cheap enough to run on every heartbeat.
+    This reads two small tables, so it is cheap enough to run on every heartbeat.
     """
+    if environment is not None:
+        check_stored_environment(tx.rows(sql("environment")), environment, where)
     latest_version = load(f"redrive.ledger.{tx.dialect}")[-1].version
     breaking: int | None = tx.rows(sql("migration_breaking"), (latest_version,))[0][0]
     refuse_newer(breaking, breaking or latest_version, where)
@@ -166,6 +168,11 @@ def check_environment(found: str | None, environment: str, where: str) -> None:
         raise LedgerCorrupt(f"ledger {where} is missing its environment name", hint=hint)
     if found != environment:
         raise environment_mismatch(found, environment, where)
+
+
+def check_stored_environment(rows: Sequence[Sequence[Any]], environment: str, where: str) -> None:
+    """Check the first column of a query of the ``ledger`` table, which a restore can replace under open connections."""
+    check_environment(rows[0][0] if rows else None, environment, where)
 
 
 def environment_mismatch(stored: str, configured: str, where: str) -> EnvironmentMismatch:

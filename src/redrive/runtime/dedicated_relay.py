@@ -8,7 +8,7 @@ import secrets
 from functools import partial
 from typing import TYPE_CHECKING
 
-from redrive.errors import ConfigError, LedgerVersion, RedriveError
+from redrive.errors import ConfigError, LedgerError, RedriveError
 from redrive.ledger.migrate import check_running
 from redrive.ledger.stats.duties import DutyRole
 from redrive.process.threads import to_daemon_thread
@@ -89,9 +89,9 @@ async def _serve(
     The relay role belongs to one elected process, which wakes workers and runs maintenance for them.
     """
     ledger, lease_s, loop = app.ledger, app.worker_settings.lease_s, asyncio.get_running_loop()
-    version_errors: list[LedgerVersion] = []
+    version_errors: list[LedgerError] = []
 
-    def on_version_error(error: LedgerVersion) -> None:
+    def on_version_error(error: LedgerError) -> None:
         version_errors.append(error)
         loop.call_soon_threadsafe(stop.set)
 
@@ -99,7 +99,7 @@ async def _serve(
         partial(registration.extend, ledger.extend_sync, int(lease_s * 1e6)),
         list,  # returns the held leases, and a relay has none
         lease_s,
-        lambda: ledger.peek_sync(lambda tx: check_running(tx, ledger.where)),
+        lambda: ledger.peek_sync(lambda tx: check_running(tx, ledger.where, ledger.environment)),
         on_version_error,
         app.random,
         ledger_time=ledger.estimate,

@@ -172,6 +172,7 @@ async def work(
 
     Raises:
         LedgerVersion: A newer release applied a breaking migration. The worker drains first.
+        EnvironmentMismatch: Another environment's ledger was restored over this one.
     """
     import_deferred_modules()
     enable_logs()
@@ -304,7 +305,7 @@ def _create_worker(
         handlers.by_name,
         name=f"wrk_{secrets.token_hex(8)}" + (ISOLATED_SUFFIX if solo else ""),
         random=app.random,
-        sync_check=lambda: ledger.peek_sync(lambda tx: check_running(tx, ledger.where)),
+        sync_check=lambda: ledger.peek_sync(lambda tx: check_running(tx, ledger.where, ledger.environment)),
         grants=[job.grant for job in app.job_handlers.values()],
         solo=solo,
         held_s=longest_handler_s(app),

@@ -21,7 +21,7 @@ from redrive.domain.ports import (
     Unregistered,
     WorkLedger,
 )
-from redrive.errors import LedgerVersion, RedriveError
+from redrive.errors import LedgerError, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.process.threads import to_daemon_thread
 from redrive.worker.blocks import Account
@@ -75,7 +75,7 @@ class Worker:
         random: Returns a float in [0, 1) for retry jitter.
         sync_extend: Extends leases from the heartbeat thread.
         grants: The retry policy and envelope version for each handler's new jobs.
-        sync_check: Raises :class:`~redrive.errors.LedgerVersion` in the heartbeat thread if the schema is incompatible.
+        sync_check: Raises in the heartbeat thread if the ledger's schema or environment no longer fits this worker.
         solo: Run only deliveries that need isolation, recording each outcome before starting the next.
         on_solo: Called when a due delivery needs isolation. See :class:`ExclusiveAttempts`.
         account: Groups the leases that one 429 response applies to. Defaults to grouping by destination.
@@ -256,7 +256,7 @@ class Worker:
         loop = asyncio.get_running_loop()
         self.burst = Burst(self._ledger, self._routes, linger_s)
 
-        def on_version_error(exc: LedgerVersion) -> None:
+        def on_version_error(exc: LedgerError) -> None:
             with contextlib.suppress(RuntimeError):
                 loop.call_soon_threadsafe(self._on_schema_mismatch, exc)
 
@@ -357,8 +357,8 @@ class Worker:
         self._on_outcomes_recorded()
         self.wake()
 
-    def _on_schema_mismatch(self, exc: LedgerVersion) -> None:
-        """Stop the worker because the ledger was migrated to an incompatible schema."""
+    def _on_schema_mismatch(self, exc: LedgerError) -> None:
+        """Stop the worker because the ledger was migrated to an incompatible schema, or has another environment."""
         if self._stopping.is_set():
             return
         _log.warning("draining and stopping the worker: %s", exc)

@@ -17,7 +17,7 @@ from typing import Final, Protocol
 
 from redrive.domain.delivery import LeaseKey
 from redrive.domain.ports import MAX_HEARTBEAT_INTERVAL_S, RenewalResult, heartbeat_interval_s
-from redrive.errors import LedgerUnavailable, LedgerVersion
+from redrive.errors import EnvironmentMismatch, LedgerError, LedgerUnavailable, LedgerVersion
 from redrive.worker.failures import FailureStreak
 
 _log = logging.getLogger("redrive.worker")
@@ -54,7 +54,7 @@ class Heartbeat:
     is False. ``ledger_time()`` estimates ledger time in microseconds. A ``dormant()`` worker without leases beats only
     about every ``MAX_INTERVAL_S`` seconds.
 
-    After each heartbeat, ``check()`` may raise :class:`~redrive.errors.LedgerVersion` for an incompatible schema. The
+    After each heartbeat, ``check()`` may raise ``LedgerVersion`` or ``EnvironmentMismatch`` for an unusable ledger. The
     thread then calls ``refused(error)`` once and keeps extending leases while the worker drains.
     """
 
@@ -64,7 +64,7 @@ class Heartbeat:
         held: Callable[[], Sequence[HeldLease]],
         lease_s: float,
         check: Callable[[], None] | None = None,
-        refused: Callable[[LedgerVersion], None] | None = None,
+        refused: Callable[[LedgerError], None] | None = None,
         random: Callable[[], float] = lambda: 0.5,
         *,
         ledger_time: Callable[[], int] = lambda: 0,
@@ -201,7 +201,7 @@ class Heartbeat:
             return
         try:
             self._check()
-        except LedgerVersion as exc:
+        except (LedgerVersion, EnvironmentMismatch) as exc:
             self._check = None
             if self._on_version_error is not None:
                 self._on_version_error(exc)

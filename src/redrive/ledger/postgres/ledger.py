@@ -82,7 +82,7 @@ class PostgresLedger:
         self.url = PostgresUrl.parse(url)
         self.environment = environment
         self._closed = False
-        self._transactions = Transactions(self.url, clock)
+        self._transactions = Transactions(self.url, clock, environment)
         self._callers = CallerTransactions(self.url, clock)
         self._ledger_identity = self._identify()
         self._create_components()

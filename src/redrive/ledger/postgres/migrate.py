@@ -292,7 +292,7 @@ def check_environment(conn: psycopg.Connection[Any], url: PostgresUrl, environme
     """Raise :class:`EnvironmentMismatch` unless the ledger belongs to ``environment``."""
     with translate_errors(url.where):
         rows = _rows(conn, url, "environment")
-    migration_rules.check_environment(rows[0][0] if rows else None, environment, url.where)
+    migration_rules.check_stored_environment(rows, environment, url.where)
 
 
 def check_server(conn: psycopg.Connection[Any], url: PostgresUrl) -> ServerInfo:

@@ -9,6 +9,7 @@ from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from redrive.errors import InvalidInput, LedgerError, LedgerUnavailable
+from redrive.ledger.migrate import check_stored_environment
 from redrive.ledger.postgres.connect import PostgresUrl, is_connection_lost
 from redrive.ledger.postgres.connections import Connections
 from redrive.ledger.postgres.tx import PostgresTx, PsycopgTx
@@ -36,10 +37,15 @@ def backoff(failures: int) -> float:
 
 
 class Transactions:
-    """A transaction runner that also tracks ledger time. ``clock`` (UTC microseconds) is for tests."""
+    """A transaction runner that also tracks ledger time. ``clock`` (UTC microseconds) is for tests.
 
-    def __init__(self, url: PostgresUrl, clock: Callable[[], int] | None) -> None:
+    :meth:`write` refuses a ledger that does not belong to ``environment``. That includes a worker's registration,
+    without which it cannot claim.
+    """
+
+    def __init__(self, url: PostgresUrl, clock: Callable[[], int] | None, environment: str | None = None) -> None:
         self.url = url
+        self._environment = environment
         self._clock = clock
         self.reset_after_fork()
         self._last_observed = (0, time.monotonic_ns())
@@ -133,7 +139,10 @@ class Transactions:
         tx = PsycopgTx(conn, self.url.schema)
         with conn.transaction():
             self._apply_settings(tx)
-            now: int = tx.rows(sql("clock_read"))[0][0]
+            ledger_rows = tx.rows(sql("caller_begin"))
+            if self._environment is not None:
+                check_stored_environment(ledger_rows, self._environment, self.url.where)
+            now: int = ledger_rows[0][1]
             self.observe(now)
             results.append(operation(tx, now))
             (transaction,) = tx.rows(sql("transaction_id"))

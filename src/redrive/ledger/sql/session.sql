@@ -16,7 +16,7 @@ UPDATE clock SET now = ?1
 BEGIN TRANSACTION ISOLATION LEVEL REPEATABLE READ READ ONLY
 
 -- name: caller_begin (postgres)
--- Identify the ledger that the application's connection points to, and read ledger time.
+-- Identify the ledger that the connection points to, and read ledger time.
 SELECT environment, {schema}.clock_us(), created_at FROM {schema}.ledger
 
 -- name: session_settings (postgres)

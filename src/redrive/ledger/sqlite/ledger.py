@@ -110,7 +110,7 @@ class SqliteLedger:
         with FORK_LOCK, contextlib.closing(connect(self.path)) as conn:
             migrate.check(conn, self.path)
             migrate.check_environment(conn, self.path, environment)
-        self.writer = SqliteWriter(self.path, self.clock)
+        self.writer = SqliteWriter(self.path, self.clock, environment)
         self.turn_reviews = ReviewRequests()
         self._readers: list[sqlite3.Connection] = []
         self._pool: ThreadPoolExecutor | None = None

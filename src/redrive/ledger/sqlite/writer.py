@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import Any, Final, Generic, TypeVar
 
 from redrive.errors import LedgerError
+from redrive.ledger.migrate import check_stored_environment
 from redrive.ledger.sqlite import connect as connection_setup
 from redrive.ledger.sqlite.callers import LOCK_POLL_S
 from redrive.ledger.sqlite.checkpoint import checkpoint, has_wal_reached
@@ -78,8 +79,9 @@ def _deliver_all(jobs: list[_QueuedWrite[Any]]) -> None:
 class SqliteWriter:
     """A thread that commits operations in groups on its own connection. Safe to use from any thread or event loop."""
 
-    def __init__(self, path: Path, clock: LedgerClock) -> None:
+    def __init__(self, path: Path, clock: LedgerClock, environment: str | None = None) -> None:
         self._path = path
+        self._environment = environment
         self.file = FileIdentity(path)
         self._clock = clock
         self._queue: queue.SimpleQueue[_QueuedWrite[Any] | None] = queue.SimpleQueue()
@@ -268,6 +270,8 @@ class SqliteWriter:
     ) -> tuple[RawTx, list[_QueuedWrite[Any]]]:
         """Run the writes and add those queued meanwhile. Return the transaction and the writes that need a commit."""
         tx = RawTx(conn)
+        if self._environment is not None:
+            check_stored_environment(tx.rows(sql("environment")), self._environment, str(self._path))
         changed_jobs = self._run_each(conn, tx, jobs, is_alone=len(jobs) == 1)
         # A worker queues its next claim while its outcomes are being written, and both should share one fsync.
         first_count = len(jobs)
