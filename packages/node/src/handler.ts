@@ -1,10 +1,11 @@
 import { Webhook } from 'standardwebhooks'
-import { type HealthEvents, type Job, type JobFunctions, type JobRequest, senderChecks } from './job.js'
+import { awaitAll, type HealthEvents, type Job, type JobFunctions, type JobRequest, runningJobs } from './job.js'
 import { AlreadyRunningError, DelayedError, type Reply, replyToError, setupError, UnknownJobTypeError } from './outcome.js'
 import { type Chunks, type Handler, type Incoming, mount } from './servers.js'
 
 const DEFAULT_MAX_BODY_BYTES = 2 * 1024 * 1024 // Fits redrive's default payload limit, even in Base64.
 const MAX_TIMER_MS = 2 ** 31 - 1 // Node runs a longer timer at once.
+const ENDPOINT_NOTICES = ['redrive.endpoint.failing', 'redrive.endpoint.recovered', 'redrive.endpoint.disabled']
 const NO_SECRET = "secret is not set. Pass the service's whsec_ secret to createHandler"
 const BODY_TOO_LARGE = setupError(413, 'BodyTooLarge', "the request exceeds the handler's maxBodyBytes. Raise it")
 const BODY_ALREADY_READ = setupError(
@@ -29,9 +30,9 @@ export interface HandlerOptions<Jobs> {
 export function createHandler<Jobs = Record<string, unknown>>(options: HandlerOptions<Jobs>): Handler {
   const { maxBodyBytes = DEFAULT_MAX_BODY_BYTES, onError = logError } = options
   const verifiers = [options.secret].flat().flatMap((secret) => (secret ? [new Webhook(secret)] : []))
-  const jobs = { 'redrive.test': () => undefined, ...options.jobs }
-  const functions = new Map(Object.entries(jobs as JobFunctions<Record<string, unknown>>))
-  const running = new Set<string>()
+  const functions = new Map(Object.entries({ ...options.jobs } as JobFunctions<Record<string, unknown>>))
+  // An endpoint's notices arrive in order, so one without a function would block those that have one.
+  const optionalTypes = ['redrive.test', ...(ENDPOINT_NOTICES.some((type) => functions.has(type)) ? ENDPOINT_NOTICES : [])]
 
   async function handle({ chunks, headers, hasSenderLeft }: Incoming): Promise<Reply> {
     // This is not checked earlier, because a build imports the handler without its secret.
@@ -44,15 +45,14 @@ export function createHandler<Jobs = Record<string, unknown>>(options: HandlerOp
     if (!body) return BODY_TOO_LARGE
     const verified = verify(verifiers, body, headers)
     if (!verified) return { status: 401 }
-    if (running.has(verified.id)) return replyToError(new AlreadyRunningError())
+    if (runningJobs.has(verified.id)) return replyToError(new AlreadyRunningError())
     const { signal, timer } = startDeadline(headers['redrive-timeout'])
     const job = { ...verified, signal }
-    senderChecks.set(job, hasSenderLeft)
-    running.add(job.id)
+    runningJobs.set(job.id, { hasSenderLeft, usedTables: new Set() })
     try {
       return await runJob(job)
     } finally {
-      running.delete(job.id)
+      runningJobs.delete(job.id)
       clearTimeout(timer)
     }
   }
@@ -60,9 +60,10 @@ export function createHandler<Jobs = Record<string, unknown>>(options: HandlerOp
   async function runJob(job: Job): Promise<Reply> {
     try {
       const run = functions.get(job.type)
+      if (!run && optionalTypes.includes(job.type)) return { status: 204 }
       // This error is retried, because a newer instance may know the type during a rolling deploy.
       if (!run) throw new UnknownJobTypeError(`unknown job type ${job.type}. Add it to the jobs of createHandler`)
-      await run(job)
+      await awaitAll([await run(job)])
       return { status: 204 }
     } catch (error) {
       try {

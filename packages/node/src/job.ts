@@ -19,8 +19,16 @@ export interface Job<Data = unknown> {
   signal: AbortSignal
 }
 
-/** For each received job, a function that returns whether its request's connection has closed. */
-export const senderChecks = new WeakMap<Job, () => boolean>()
+/** The request of a job that this process is running. */
+interface RunningJob {
+  hasSenderLeft: () => boolean
+  /** The tables in which `once` has found or stored the job's ID during this request. */
+  usedTables: Set<string>
+}
+
+// A bundler can load several copies of this module.
+const globals = globalThis as Record<symbol, Map<string, RunningJob> | undefined>
+export const runningJobs = (globals[Symbol.for('@redrive/node.runningJobs')] ??= new Map<string, RunningJob>())
 
 /** A function for each type in `Jobs`, which maps job types to payloads. */
 export type JobFunctions<Jobs> = { [Type in keyof Jobs]: (job: Job<Jobs[Type]>) => unknown }
@@ -75,4 +83,18 @@ export interface HealthEvents {
   'redrive.endpoint.disabled': EndpointHealth<'disabled'>
   'redrive.destination.disabled': DestinationDisabled
   'redrive.job.dead': DeadJob
+}
+
+/** Await queries, which starts those of postgres.js, Prisma and Drizzle. Even if one fails, none may outlive the job. */
+export async function awaitAll(queries: unknown[]): Promise<void> {
+  for (const result of await Promise.allSettled(queries.flat(Infinity))) {
+    if (result.status === 'rejected') throw result.reason
+    if (isQueryBuilder(result.value)) throw new TypeError('the job returned a query that has not run. Call its execute()')
+  }
+}
+
+/** Recognize the queries of Kysely and TypeORM, which do not run when they are awaited. */
+function isQueryBuilder(value: unknown): boolean {
+  const members = Object(value) as Record<string, unknown>
+  return typeof members.execute === 'function' && ('compile' in members || 'getQuery' in members)
 }

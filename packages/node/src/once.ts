@@ -1,12 +1,15 @@
 import { neededAdapter } from './adapters.js'
 import { type Connection, type Pool, queryRow, quoteIdentifier, transactionsOf } from './database.js'
-import { type Job, senderChecks } from './job.js'
+import { awaitAll, type Job, runningJobs } from './job.js'
 import { AlreadyRunningError, PermanentError } from './outcome.js'
 import { withinShare } from './pool-share.js'
 
 // The lock and the setting end with the transaction, so both are safe behind a transaction pooler.
-const LOCK = `SELECT set_config('redrive.job_id', $1::text, true)
-  WHERE pg_try_advisory_xact_lock(hashtextextended($2::text, 0))`
+// The result identifies the table, whichever pool reaches it.
+const LOCK = `SELECT set_config('redrive.job_id', $1::text, true),
+    extract(epoch FROM pg_postmaster_start_time()), current_database(), $2::text::regclass::oid
+  WHERE pg_try_advisory_xact_lock(hashtextextended($3::text, 0))`
+const HAS_ENDED = `SELECT true WHERE current_setting('redrive.job_id', true) IS DISTINCT FROM $1::text`
 
 export interface OnceOptions {
   /** The table of finished jobs' IDs, as `table` or `schema.table` (default `redrive_handled`). */
@@ -35,37 +38,43 @@ export function once<Data, Db extends object>(
 
   async function runAndRecord(job: Job<Data>, tx: Db, db: Connection): Promise<void> {
     const { id } = job
-    if (!(await queryRow(db, LOCK, [id, id]))) throw new AlreadyRunningError()
-    if (await queryRow(db, find, [id])) return
-    await awaitAll([await run(job, tx)])
-    // Record the ID last. If the job caught an SQL error, this fails, whereas COMMIT would silently roll back.
-    if (!(await queryRow(db, record, [id, id]))) {
+    const lock = await queryRow(db, LOCK, [id, table, id])
+    if (!lock) throw new AlreadyRunningError()
+    const tableId = JSON.stringify(lock)
+    const usedTables = runningJobs.get(id)?.usedTables
+    if (!(await queryRow(db, find, [id]))) {
+      try {
+        await awaitAll([await run(job, tx)])
+      } catch (error) {
+        throw (await hasEndedTransaction(job, db)) ? endedTransactionError(job, { cause: error }) : error
+      }
+      // Record the ID last. If the job caught an SQL error, this fails, whereas COMMIT would silently roll back.
+      if (!(await queryRow(db, record, [id, id]))) throw endedTransactionError(job)
+    } else if (usedTables?.has(tableId)) {
       throw new PermanentError(
-        `${job.type} ended the transaction that once() began, so its changes may have committed. ` +
-          'Replace its COMMIT or ROLLBACK with a savepoint',
+        `${job.type} called once() again with the same ID, which would skip that call. ` +
+          'Give each later call its own ID, as in { ...job, id: `${job.id}:2` }',
       )
     }
+    usedTables?.add(tableId)
   }
 
   return async (job) => {
     const { transaction, ...sizedPool } = transactionsOf(pool)
-    const hasSenderLeft = senderChecks.get(job) ?? (() => false)
+    const hasSenderLeft = runningJobs.get(job.id)?.hasSenderLeft ?? (() => false)
     await withinShare(sizedPool, job.type, hasSenderLeft, async () => {
       await transaction((tx, db) => runAndRecord(job, tx, db))
     })
   }
 }
 
-/** Await queries, which starts those of postgres.js, Prisma and Drizzle. Even if one fails, none may outlive the transaction. */
-async function awaitAll(queries: unknown[]): Promise<void> {
-  for (const result of await Promise.allSettled(queries.flat(Infinity))) {
-    if (result.status === 'rejected') throw result.reason
-    if (isQueryBuilder(result.value)) throw new TypeError('the job returned a query that has not run. Call its execute()')
-  }
+/** Return whether a failed job ran COMMIT or ROLLBACK. The query fails in an aborted transaction, which commits nothing. */
+async function hasEndedTransaction(job: Job, db: Connection): Promise<boolean> {
+  await new Promise((resolve) => setImmediate(resolve)) // Let postgres.js 3 report a lost connection first.
+  return queryRow(db, HAS_ENDED, [job.id]).then(Boolean, () => false)
 }
 
-/** Recognize the queries of Kysely and TypeORM, which do not run when they are awaited. */
-function isQueryBuilder(value: unknown): boolean {
-  const members = Object(value) as Record<string, unknown>
-  return typeof members.execute === 'function' && ('compile' in members || 'getQuery' in members)
+function endedTransactionError({ type }: Job, options?: ErrorOptions): PermanentError {
+  const problem = `${type} ended the transaction that once() began, so its changes may have committed`
+  return new PermanentError(`${problem}. Replace its COMMIT or ROLLBACK with a savepoint`, options)
 }

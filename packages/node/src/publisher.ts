@@ -39,7 +39,7 @@ export interface PublishOptions {
   channels?: readonly string[] | undefined
   scope?: string | undefined
   occurredAt?: Date | undefined
-  /** The content type of a `Uint8Array` payload (default `application/json`). */
+  /** The payload's content type (default `application/json`). With a type other than JSON, a string is sent as UTF-8. */
   contentType?: string | undefined
 }
 
@@ -90,6 +90,8 @@ export class PublishError extends Error {
 }
 
 type PublishRow = (Publication | { decided: PublishError['code'] }) & { roomIn: number | null }
+
+const JSON_TYPE = /^\s*(application\/json|[^;]*\+json)\s*(;|$)/i
 
 /** The types of the SQL arguments that are not text. */
 const SQL_TYPES: Record<string, string> = {
@@ -151,10 +153,11 @@ export class Publisher<Events = Record<string, unknown>> {
     } = options
     const [unknownOption] = Object.keys(others)
     if (unknownOption) throw new TypeError(`publish has no option "${unknownOption}"`)
+    const content = typeof data === 'string' && contentType && !JSON_TYPE.test(contentType) ? Buffer.from(data) : data
     return {
       event_type: type,
-      body: data instanceof Uint8Array ? data : undefined,
-      payload: data instanceof Uint8Array ? undefined : (data ?? null),
+      body: content instanceof Uint8Array ? content : undefined,
+      payload: content instanceof Uint8Array ? undefined : (content ?? null),
       tenant: requireTenant(tenant),
       event_id: requireKey(key),
       delay: encodeInterval('delay', delay),

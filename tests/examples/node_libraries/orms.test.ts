@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { after, describe, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type Adapter, createHandler, DelayedError, type Job, once } from '@redrive/node'
+import { type Adapter, createHandler, DelayedError, type Job, once, PermanentError } from '@redrive/node'
 import { fromDrizzle, fromKysely, fromPrisma, fromTypeOrm } from '@redrive/node'
 import { sql as drizzleSql } from 'drizzle-orm'
 import { drizzle as drizzlePg } from 'drizzle-orm/node-postgres'
@@ -37,8 +37,9 @@ const untilNotDelayed = (attempt: () => Promise<void>): Promise<void> =>
 /** Return the name under which the handler reports a job's error. */
 async function reportedName(job: () => PromiseLike<unknown>) {
   const [secret, body, at] = [`whsec_${'a'.repeat(32)}`, JSON.stringify({ type: 'job', tenant: 'acme', data: null }), new Date()]
-  const signature = new Webhook(secret).sign('id', at, body)
-  const headers = { 'webhook-id': 'id', 'webhook-timestamp': String(Math.floor(+at / 1000)), 'webhook-signature': signature }
+  const id = randomUUID()
+  const signature = new Webhook(secret).sign(id, at, body)
+  const headers = { 'webhook-id': id, 'webhook-timestamp': String(Math.floor(+at / 1000)), 'webhook-signature': signature }
   const handler = createHandler({ secret, jobs: { job: async () => void (await job()) }, onError() {} })
   const response = await handler.fetch(new Request('http://127.0.0.1/', { method: 'POST', headers, body }))
   return JSON.parse(await response.text()).error.name as string
@@ -112,7 +113,8 @@ function testLibrary<Tx extends object>(
     test('a lost connection fails the attempt, and the retry runs', async () => {
       const job = newJob()
       const disconnect = (tx: Tx) => adapt(tx).query('SELECT pg_terminate_backend(pg_backend_pid())', [])
-      await assert.rejects(once(pool(), (_, tx) => insert(tx, job.data).then(() => disconnect(tx)))(job))
+      const isRetried = (error: unknown) => !(error instanceof PermanentError)
+      await assert.rejects(once(pool(), (_, tx) => insert(tx, job.data).then(() => disconnect(tx)))(job), isRetried)
       await untilNotDelayed(() => once(pool(), (_, tx) => insert(tx, job.data))(job))
       assert.equal(await count(job.data), 1)
     })

@@ -14,6 +14,7 @@ import { Webhook } from 'standardwebhooks'
 const { DATABASE_URL = '', POOLER_URL = '' } = process.env
 const admin = new pg.Pool({ connectionString: DATABASE_URL, allowExitOnIdle: true })
 await admin.query('CREATE TABLE redrive_handled (id text PRIMARY KEY); CREATE TABLE effects (id text)')
+await admin.query('CREATE TABLE other_handled (id text PRIMARY KEY)')
 const jobs = new Publisher({ schema: 'queue', destination: 'jobs' })
 const pools = {
   pg: new pg.Pool({ connectionString: DATABASE_URL, max: 4 }),
@@ -126,6 +127,30 @@ for (const [name, pool] of Object.entries(pools)) {
       })
       for (const attempt of [run, run, otherInstance]) await attempt(job)
       assert.equal(await effects(job), 1)
+    })
+
+    test("a job's second call with the same ID and table is refused, also on a retry", async () => {
+      const step = deduplicated(write)
+      const secondSteps: [(job: Job) => unknown, number][] = [
+        [deduplicated(write), 422],
+        [(job) => step({ ...job, data: 2 }), 422],
+        [once<unknown, Connection>(admin, write, { table: 'public.redrive_handled' }), 422],
+        [once<unknown, Connection>(pool, write, { table: 'other_handled' }), 204],
+        [(job) => deduplicated((_, db) => write(job, db))({ ...job, id: `${job.id}:2` }), 204],
+      ]
+      for (const [second, status] of secondSteps) {
+        const job = newJob()
+        const { fetch } = createHandler({ secret, jobs: { job: (received) => step(received).then(() => second(received)) }, onError() {} })
+        const send = async () => (await fetch(signed('http://127.0.0.1/', job.id, null))).status
+        assert.deepEqual([await send(), await send(), await effects(job)], [status, status, status === 204 ? 2 : 1])
+      }
+    })
+
+    test('a job that fails after its own COMMIT is not retried', async () => {
+      for (const cause of [new Error('no mail server'), new DelayedError(1000)]) {
+        const attempt = deduplicated((job, db) => write(job, db).then(() => execute(db, 'COMMIT')).then(() => Promise.reject(cause)))
+        await assert.rejects(attempt(newJob()), { name: 'PermanentError', cause })
+      }
     })
 
     test('returned queries run in the transaction', async () => {
@@ -366,6 +391,17 @@ for (const [name, publish] of Object.entries(publishers)) {
       const [second, third] = [await publish(1, options), await publish(1, options)]
       assert.deepEqual([second?.decided, third?.decided, third?.deliveries], ['created', 'duplicate', second?.deliveries])
       assert.notDeepEqual(second?.deliveries, first?.deliveries)
+    }
+  })
+
+  test(`${name} encodes a string as JSON only for a JSON content type`, async () => {
+    const text = 'a,"é"\n1,2'
+    const json = JSON.stringify(text)
+    const bodies = { 'text/csv': text, 'application/x-ndjson': text, 'Application/JSON; charset=utf-8': json, 'application/ld+json': json }
+    for (const [contentType, body] of Object.entries(bodies)) {
+      await publish(text, { ...newKey(), contentType })
+      const { rows } = await admin.query('SELECT payload FROM queue.event ORDER BY event_seq DESC LIMIT 1')
+      assert.equal(String(rows[0].payload), body)
     }
   })
 

@@ -112,6 +112,24 @@ describe('handler', () => {
     }
   })
 
+  test('a handler with a function for one endpoint notice accepts the others', async () => {
+    const { fetch } = createHandler({ secret: secret('a'), jobs: { 'redrive.endpoint.disabled': () => assert.fail() }, onError() {} })
+    const statuses = { 'endpoint.failing': 204, 'endpoint.recovered': 204, 'endpoint.disabled': 500, 'job.dead': 500 }
+    for (const [type, status] of Object.entries(statuses)) {
+      assert.equal((await fetch(signed('fetch', { type: `redrive.${type}` }))).status, status)
+    }
+    assert.equal((await send('fetch', { type: 'redrive.endpoint.failing' })).error.name, 'UnknownJobTypeError')
+  })
+
+  test('a job succeeds only if the queries that it returns have run', async () => {
+    let runs = 0
+    const lazyQuery = { then: (resolve: (rows: number) => void) => resolve(++runs) }
+    run = async () => [lazyQuery, [lazyQuery]]
+    assert.deepEqual([await send('fetch'), runs], [{ status: 204 }, 2])
+    run = () => ({ execute() {}, compile() {} })
+    assert.match((await send('fetch')).error.message, /execute/)
+  })
+
   test('an error without a name of its own is named after its class', async () => {
     class MailError extends Error {
       code = 'EPIPE'
