@@ -14,18 +14,24 @@ from typing import Any
 import pytest
 import redis
 from botocore.client import BaseClient
+from tests.alerts.rig import survey_after
 from tests.support.cli_rig import call, ok, run, spawn, wait_for_exit
 from tests.support.console_rig import console_rig
+from tests.support.duties import hurry_duties
+from tests.support.engine_support import ManualClock
 from tests.support.exposition import read
 from tests.support.services.brokers import RedisServer
 from tests.support.source_rig import FIXTURES, Source, captured_log, running_worker
 from tests.support.waiting import until
 
 from redrive import Redrive, Retry
+from redrive.bridge.letters import background
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import LedgerUnavailable
+from redrive.ledger.statements import sql
 from redrive.runtime.consuming import Consumers
+from redrive.worker import failures
 
 pytestmark = pytest.mark.slow
 
@@ -132,13 +138,16 @@ def test_broker_messages_with_the_same_body_are_deduplicated_only_if_they_have_t
     source: Source, app: Redrive
 ) -> None:
     app.add_queues(source.create())
-    source.publish([1, 1], {"redrive-id": "dlv_1"})
     source.publish([2, 2])
+    source.publish([4, 4, 5], {"redrive-id": "dlv_2"})  # new messages that have inherited the header
+    producer = source.client.Producer()
     for _ in range(2):
-        source.client.Producer().publish("3", source.queue)
+        producer.publish("1", source.queue, headers={"redrive-id": "dlv_1"}, message_id="dlv_1")
+        producer.publish("3", source.queue)
+        producer.publish("6", source.queue, headers={"redrive-id": "dlv_3"}, message_id="chosen by the sender")
     attempts = record(app)
     app.run(until_idle=True)
-    assert sorted(payload for _, payload in attempts) == [1, 2, 2, 3, 3]
+    assert sorted(payload for _, payload in attempts) == [1, 2, 2, 3, 3, 4, 4, 5, 6]
 
 
 @pytest.mark.full_except("redis")
@@ -411,3 +420,37 @@ def test_invalid_queue_names_options_and_handlers_are_reported(source: Source) -
     Path("shipping.py").write_text(APP)
     checks = call("check", "--app", "shipping:app", "-o", "json", cwd=Path.cwd()).json["checks"]
     assert [finding["state"] for finding in checks if finding["check"] == "queue orders handler"] == ["warning"]
+
+
+@pytest.mark.parametrize(
+    ("source", "problem"),
+    [("redis-stream", "consume"), ("redis-stream", "poison"), ("sqs", "consume"), ("sqs", "import")],
+    indirect=["source"],
+)
+def test_queue_problem_that_leaves_no_delivery_opens_an_alert(
+    source: Source, problem: str, url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(failures, "backoff", lambda *_: 0.01)
+    monkeypatch.setattr(background, "TAKEOVER_S", 0.0)
+    hurry_duties(monkeypatch)
+    if problem == "poison":
+        queues = source.create(tenant="tenant_id")
+        source.publish([{"tenantId": "acme"}])
+    else:  # on SQS, the queues do not exist
+        queues = source.configure(**({"import": True} if problem == "import" else {}))
+        if source.kind == "redis-stream":
+            source.client.set(source.queue, "not a stream")
+    clock, notices = ManualClock(), []
+    with Redrive(url, clock=clock, queues=queues) as worker:
+        worker.init()
+        if problem != "import":
+            record(worker)
+        with running_worker(worker):
+            until(lambda: worker.ledger.read_sync(lambda tx: tx.rows(sql("maintenance_jobs"), ("queue problem %",))))
+    with Redrive(url, clock=clock, alerts="notify") as other_application:
+        other_application.handler("notify")(lambda ctx, notice: notices.append(notice))
+        survey_after(other_application, clock, 30, 40)
+        assert [(notice["status"], notice["code"]) for notice in notices] == [("opened", "not_consumed")]
+        assert [blocker["name"] for blocker in notices[0]["blockers"]] == ["queue.orders"]
+        survey_after(other_application, clock, 3600, 60)
+        assert [notice["status"] for notice in notices] == ["opened", "resolved"]

@@ -168,3 +168,34 @@ def test_killed_workers_lose_no_message(request: pytest.FixtureRequest, create: 
     assert copies.keys() == {job.delivery_id for job in jobs}
     assert all(count <= app.operations.show(name).attempt for name, count in copies.items() if count > 1)
     assert app.operations.verify().ok
+
+
+def test_fifo_queue_accepts_different_messages_with_one_key_from_two_ledgers(
+    request: pytest.FixtureRequest, create: Factory, tmp_path: Path
+) -> None:
+    table = new_queue(request, "sqs.fifo")
+    with connect(table) as client:
+        client.setup()
+        for service in ("orders", "billing"):
+            app = create(table, f"sqlite:///{tmp_path}/{service}.db")
+            app.send("orders", service, key=1)
+            app.send("orders", "same body", key=2, headers={"from": service})
+            app.run(burst=True)
+        assert client.depth().ready == 4
+
+
+def test_bullmq_job_whose_id_belongs_to_a_different_job_is_a_dead_letter(
+    request: pytest.FixtureRequest, create: Factory, tmp_path: Path
+) -> None:
+    table, states = new_queue(request, "bullmq"), {}
+    for service in ("orders", "billing"):
+        app = create(table, f"sqlite:///{tmp_path}/{service}.db")
+        jobs = [
+            app.send("orders", {"from": service}, key=1),
+            app.send("orders", {}, key=2, headers={"name": service}),
+            app.send("orders", {"from": service}, key=service),
+            *(app.send("orders", body, key=str(body)) for body in ({"é": 1.5}, [], 0, None)),  # true duplicates
+        ]
+        app.run(burst=True)
+        states[service] = [app.operations.show(job.delivery_id).disposition for job in jobs]
+    assert states == {"orders": ["delivered"] * 7, "billing": ["dead"] * 2 + ["delivered"] * 5}

@@ -104,3 +104,24 @@ def test_printed_setup_commands_use_the_configured_start_position(stream: Source
 def test_invalid_stream_start_position_is_rejected(stream: Source, app: Redrive, start: object) -> None:
     with pytest.raises(ConfigError, match="start"):
         app.add_queues(stream.configure(start=start))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("remedy", ["another group", "renamed handler"])
+def test_second_handler_cannot_take_entries_from_the_first_handlers_group(
+    request: pytest.FixtureRequest, app: Redrive, remedy: str
+) -> None:
+    source = Source("redis-stream", request)
+    with connect(source.create(consume="pay")["orders"]) as payments:
+        payments.receive(1, 0)
+    source.publish(range(3))
+    assert consume(app, source.configure()) == []
+    assert source.remaining() == 3
+    assert not app.queue_status()[0].is_up
+    hint = run("queue", "setup", "orders", "-o", "json").error["hint"]
+    if remedy == "another group":
+        app.add_queues(source.configure(group="shipping"))
+    else:
+        source.client.execute_command(*shlex.split(hint[hint.index("XGROUP") :]))
+    app.run(burst=True)
+    assert app.operations.status().accepted.count == 3

@@ -13,6 +13,7 @@ from redrive.bridge.backpressure import backpressure
 from redrive.bridge.broker import Broker, ReceivedMessage
 from redrive.bridge.letters.formats import parse_delivery_id
 from redrive.bridge.message import ID_HEADER
+from redrive.bridge.problems import record_problem
 from redrive.bridge.settings import QueueSettings
 from redrive.bridge.sns import adopt_first_envelopes, is_envelope_job
 from redrive.domain.delivery import AcceptResult, NewDelivery
@@ -33,6 +34,7 @@ _RECHECK_S: Final = 0.25
 """Seconds between checks of whether backpressure has ended."""
 _DISCONNECT_S: Final = 5.0
 """Seconds of backpressure after which prefetched messages are returned to the broker."""
+_FAILURES_BEFORE_ALERT: Final = 10
 _log = logging.getLogger("redrive.worker")
 
 
@@ -96,6 +98,8 @@ class Consumer:
             while self._uncommitted:
                 await self._commit()
         except Exception as exc:
+            if self._failures.count >= _FAILURES_BEFORE_ALERT:
+                await record_problem(self._ledger, self._queue.name, "consume")
             return self._failures.record_failure(exc)
         self._failures.record_success()
         return 0.0
@@ -186,3 +190,5 @@ class Consumer:
             _log.warning("queue %s: moving a message (ID %r) to %s: %s", queue.name, received.id, queue.dead, reason)
         if poison:
             await self._broker.reject([received for received, _ in poison])
+            if not queue.auto_import:  # imported messages raise their own alert
+                await record_problem(self._ledger, queue.name, "poison")

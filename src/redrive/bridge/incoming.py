@@ -103,6 +103,9 @@ class MessageReader:
         if queue.key is not None:
             fallback = "deduplicated only by message ID" if message_id else "not deduplicated"
             self._warn(f"have no header or JSON field {queue.key!r}, so they are {fallback}; check key")
+        if queue.kind == "rabbitmq" and broker_id and broker_id != message_id:
+            # A service can copy the ID header to several new messages, which only their own IDs tell apart.
+            message_id = f"{message_id} {broker_id}"
         # Two queues with the same handler can use the same ID for different messages.
         return (queue.name, message_id) if message_id else UNIQUE
 

@@ -36,6 +36,7 @@ _SKEW_MS: Final = 60_000
 """The failed set is ordered by the workers' clocks, so a job can appear this far behind the newest one."""
 _FAILURE_FIELDS: Final = ("failedReason", "stacktrace")
 _JOB_REMOVED: Final = Outcome(OutcomeKind.PERMANENT, Category.GONE)
+_ID_TAKEN: Final = Outcome(OutcomeKind.PERMANENT, Category.REJECTED, error="JobIdTaken")
 _UNFINISHED_CHILDREN: Final = ("dependencies", "unsuccessful")
 """The keys that list a parent's pending children, and those that failed with ``failParentOnFailure``."""
 _FINISHED_CHILDREN: Final = ("processed", "failed")
@@ -98,17 +99,32 @@ class BullMqAdapter:
     async def publish(self, batch: Sequence[OutgoingMessage]) -> list[Outcome]:
         """Add new jobs in bulk, and retry the failed jobs that were imported from BullMQ (those with an ``origin``)."""
         jobs = [BrokerJob.of(item.message.origin) for item in batch if item.message.origin is not None]
+        new_jobs = [item for item in batch if item.message.origin is None]
         try:
+            taken_ids = await self._find_taken_ids(new_jobs)
             statuses = dict(zip(jobs, await self.job_statuses(jobs), strict=True))  # also checks the connection
         except BrokerError as error:
             return [self._failures.outcome(error)] * len(batch)
-        add_outcome = await self._add_jobs([item for item in batch if item.message.origin is None])
+        add_outcome = await self._add_jobs([item for item in new_jobs if item.id not in taken_ids])
         return [
-            add_outcome
+            (_ID_TAKEN if delivery_id in taken_ids else add_outcome)
             if message.origin is None
             else await self._retry_job(message, statuses[BrokerJob.of(message.origin)])
-            for message, _, _ in batch
+            for message, delivery_id, _ in batch
         ]
+
+    async def _find_taken_ids(self, batch: Sequence[OutgoingMessage]) -> set[str]:
+        """Return the IDs that a different job has, as from another ledger. BullMQ would silently ignore these jobs."""
+        pipeline, queue_name = self._client.pipeline(), self._settings.name
+        for item in batch:
+            pipeline.hmget(self._key(item.id), ["name", "data"])
+        with translate_errors(self._failures):
+            stored_jobs = await pipeline.execute()
+        return {
+            delivery_id
+            for (message, delivery_id, _), (name, data) in zip(batch, stored_jobs, strict=True)
+            if data and (name, json.loads(data)) != (message.headers.get("name", queue_name), json.loads(message.body))
+        }
 
     def _run_wrapped(self, script: Any, keys: Sequence[str], **options: Any) -> Any:
         return script(keys=[*keys, *map(self._key, ("meta", "wait", "paused"))], **options)

@@ -7,6 +7,7 @@ import contextlib
 import json
 import logging
 import secrets
+import shlex
 import time
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
@@ -15,7 +16,7 @@ from redis.exceptions import RedisError, ResponseError
 
 from redrive.bridge.adapters.failures import BrokerErrorFactory
 from redrive.bridge.adapters.redis_connection import create_client, persistence_hazards, translate, translate_errors
-from redrive.bridge.adapters.redis_scripts import COUNT_TRIMMED, DELETE_CONSUMERS
+from redrive.bridge.adapters.redis_scripts import COUNT_TRIMMED, DELETE_CONSUMERS, FIND_OWNER
 from redrive.bridge.broker import BrokerError, Hazard, OutgoingMessage, QueueDepth, ReceivedMessage, StartUndecided
 from redrive.bridge.limits import STREAM_BODY
 from redrive.bridge.message import ID_HEADER, ORIGIN_HEADER, QueueMessage
@@ -81,6 +82,8 @@ class RedisStreamAdapter:
     async def _read_entries(self, stream: str, limit: int, wait_s: float) -> list[ReceivedMessage]:
         """Take over entries that a consumer left unacknowledged, or else read new ones."""
         settings, start = self._settings, self._reclaim_from.get(stream, b"0-0")
+        if time.monotonic() >= self._prune_at.get(stream, 0.0):
+            await self._check_owner(stream, claim=True)
         self._reclaim_from[stream], abandoned_entries, *deleted = await self._client.xautoclaim(
             stream, settings.group, self._consumer, int(settings.reclaim * 1000), start, limit
         )
@@ -101,6 +104,17 @@ class RedisStreamAdapter:
         reply = await self._client.xreadgroup(settings.group, self._consumer, {stream: ">"}, limit, block_ms)
         self._last_read.update((stream, entries[-1][0]) for _, entries in reply if entries)
         return [_to_received(stream, entry_id, fields, False) for _, entries in reply for entry_id, fields in entries]
+
+    async def _check_owner(self, stream: str, *, claim: bool) -> None:
+        """Refuse another handler's group, in which each entry would reach only one of the two handlers."""
+        name, group, handler = self._settings.name, self._settings.group, self._settings.consume
+        owner = handler and await self._run_script(FIND_OWNER, stream, handler if claim else "")
+        if owner and (owner := owner.decode()) != handler:
+            raise BrokerError(
+                f"queue {name}: group {group} of stream {stream} belongs to the handler {owner}, not {handler}",
+                hint=f"set another group in [queues.{name}]; if {handler} replaces {owner}, stop the old workers and "
+                f"run in Redis: XGROUP DELCONSUMER {shlex.join([stream, group, f'redrive-handler:{owner}'])}",
+            )
 
     async def _count_trimmed(self, stream: str, *, reset: bool) -> int:
         """Count the entries that were deleted before the group read them. ``reset`` restarts the count."""
@@ -141,6 +155,7 @@ class RedisStreamAdapter:
         """Count the entries unread by our group, or by the slowest one. Without a known lag, count all entries."""
         settings = self._settings
         with translate_errors(self._failures):
+            await self._check_owner(settings.queue, claim=False)
             length = await self._client.xlen(settings.queue)
             groups = await self._list_groups(settings.queue)
             dead_count = await self._client.xlen(settings.dead) if settings.dead else None
@@ -168,6 +183,7 @@ class RedisStreamAdapter:
         settings = self._settings
         with translate_errors(self._failures):
             await self._client.ping()
+            await self._check_owner(settings.queue, claim=False)
             if settings.consume and await self._create_group(settings.queue):
                 return [f"consumer group {settings.group} on stream {settings.queue}"]
         return []

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import json
 import math
 import re
@@ -27,7 +28,7 @@ from redrive.bridge.broker import (
     ReceivedMessage,
 )
 from redrive.bridge.limits import SQS_ATTRIBUTES, SQS_BYTES, max_bytes, sqs_attribute, sqs_size
-from redrive.bridge.message import ID_HEADER, ORIGIN_HEADER, QueueMessage, TypedHeader
+from redrive.bridge.message import ID_HEADER, ORIGIN_HEADER, QueueMessage, TypedHeader, encode
 from redrive.bridge.settings import SQS_REGION, QueueSettings
 from redrive.domain.outcome import DELIVERED, Category, Outcome
 from redrive.domain.watch import QueueActivity
@@ -87,7 +88,9 @@ class SqsAdapter:
             attributes[name] = {"DataType": kind, "BinaryValue" if isinstance(value, bytes) else "StringValue": value}
         fields: dict[str, Any] = {"MessageBody": message.body.decode(), "MessageAttributes": attributes}
         if self._settings.is_fifo:
-            fields["MessageDeduplicationId"] = fields["MessageGroupId"] = deduplication_id
+            # Another ledger derives the same delivery ID from the same key, for what may be a different message.
+            fields["MessageDeduplicationId"] = hashlib.sha256(deduplication_id.encode() + encode(message)).hexdigest()
+            fields["MessageGroupId"] = deduplication_id
         if message.group is not None:
             fields["MessageGroupId"] = message.group
         if trace := (message.origin or {}).get("trace_header"):
