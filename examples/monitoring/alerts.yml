@@ -105,6 +105,15 @@ groups:
           action: redrive replay list
           runbook: docs/reference/metrics.md#redrivereleasehalted
 
+      - alert: RedriveQueueNotConsumed
+        expr: last_over_time(redrive_blockers{code="not_consumed", severity="incident"}[5m]) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: Workers do not consume or import a broker's queue, or have rejected its messages.
+          action: redrive status
+          runbook: docs/reference/metrics.md#redrivequeuenotconsumed
+
       - alert: RedriveLeasesExpiring
         expr: increase(redrive_leases_expired_total[15m]) > 5
         for: 5m

@@ -255,6 +255,22 @@ tests:
               action: redrive replay list
               runbook: docs/reference/metrics.md#redrivereleasehalted
 
+  - name: a queue that is paused, and later cannot be consumed
+    interval: 1m
+    input_series:
+      - {series: 'redrive_blockers{code="not_consumed", severity="warning", scope="handler"}', values: "1x20 stale"}
+      - {series: 'redrive_blockers{code="not_consumed", severity="incident", scope="handler"}', values: "_x25 1x15"}
+    alert_rule_test:
+      - {alertname: RedriveQueueNotConsumed, eval_time: 20m, exp_alerts: []}
+      - alertname: RedriveQueueNotConsumed
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: page, code: not_consumed, scope: handler}
+            exp_annotations:
+              summary: Workers do not consume or import a broker's queue, or have rejected its messages.
+              action: redrive status
+              runbook: docs/reference/metrics.md#redrivequeuenotconsumed
+
   - name: workers that die
     interval: 1m
     input_series:

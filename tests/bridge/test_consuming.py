@@ -29,8 +29,9 @@ from redrive.bridge.letters import background
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import LedgerUnavailable
-from redrive.ledger.statements import sql
+from redrive.ledger.maintenance.queue_stops import read_stops
 from redrive.runtime.consuming import Consumers
+from redrive.testing import Clock
 from redrive.worker import failures
 
 pytestmark = pytest.mark.slow
@@ -351,6 +352,81 @@ def test_queues_page_is_shown_only_to_users_with_access_to_all_tenants(source: S
         assert rig.browser("tenant", Role.VIEWER, ["acme"]).get("/queues").status_code == 403
 
 
+class AlertedApp:
+    """An application with the source's queue, whose alerts are collected on a manual clock."""
+
+    def __init__(self, app: Redrive, clock: Clock) -> None:
+        self.app, self.clock, self.notices = app, clock, []
+        app.init()
+        self.attempts = record(app)
+        app.handler("notify")(lambda ctx, notice: self.notices.append(notice))
+
+    def notices_after(self, *delays: str) -> list[tuple[str, str]]:
+        """Run a burst after each delay, and return the status and first blocker's code of each new notice."""
+        self.notices.clear()
+        for delay in delays:
+            self.clock.advance(delay)
+            self.app.run(burst=True)
+        return [(notice["status"], notice["blockers"][0]["code"]) for notice in self.notices]
+
+
+@pytest.fixture
+def alerted(url: str) -> Iterator[AlertedApp]:
+    clock = Clock()
+    with Redrive(url, clock=clock, alerts="notify") as app:
+        yield AlertedApp(app, clock)
+
+
+OPENED, RESOLVED = [("opened", "not_consumed")], [("resolved", "not_consumed")]
+
+
+@only("redis-stream")
+def test_a_queue_that_workers_cannot_consume_raises_an_alert(source: Source, alerted: AlertedApp) -> None:
+    alerted.app.add_queues(source.configure(url=source.url.replace("://", f"://{source.queue}:rotated@")))
+    assert alerted.notices_after("0s", "1m", "1m") == []
+    assert alerted.notices_after("2m", "1m", "1m") == OPENED
+    assert not alerted.app.insight.health(tenant="acme").blockers
+    source.client.execute_command("ACL", "SETUSER", source.queue, "on", ">rotated", "~*", "+@all")
+    source.create()
+    assert alerted.notices_after("1m", "1m", "1m") == RESOLVED
+    source.client.execute_command("ACL", "DELUSER", source.queue)
+
+
+@only("redis-stream")
+def test_a_failing_import_raises_an_alert(source: Source, alerted: AlertedApp) -> None:
+    source.client.set(f"bull:{source.queue}:failed", "not a sorted set")
+    alerted.app.add_queues({"orders": {"kind": "bullmq", "url": source.url, "queue": source.queue, "import": True}})
+    assert alerted.notices_after("0s", "4m", "1m", "1m") == OPENED
+    source.client.delete(f"bull:{source.queue}:failed")
+    assert alerted.notices_after("1m", "1m", "1m") == RESOLVED
+
+
+@only("redis-stream")
+def test_delayed_jobs_that_fill_max_backlog_raise_an_alert(source: Source, alerted: AlertedApp) -> None:
+    alerted.app.add_queues(source.create(max_backlog=1))
+    alerted.app.enqueue("ship", 0, key=0, delay="7d")
+    source.publish([1])
+    assert alerted.notices_after("0s", "20m", "1m") == []
+    assert (alerted.notices_after("10m", "1m", "1m"), alerted.attempts) == (OPENED, [])
+
+
+@only("redis-stream")
+def test_a_forgotten_pause_of_a_consumed_handler_is_in_the_digest(source: Source, alerted: AlertedApp) -> None:
+    alerted.app.add_queues(source.create())
+    alerted.app.pause(everything=True, reason="deploy")
+    source.publish([1])
+    assert alerted.notices_after("0s", "11h", "1m") == []
+    assert (alerted.notices_after("2h", "1m"), alerted.notices[0]["code"]) == (OPENED, "digest")
+
+
+@only("redis-stream")
+def test_poison_messages_raise_an_alert_until_they_stop(source: Source, alerted: AlertedApp) -> None:
+    alerted.app.add_queues(source.create())
+    source.publish(["not JSON", 1])
+    assert alerted.notices_after("0s", "1m", "1m") == OPENED
+    assert alerted.notices_after("61m", "1m") == RESOLVED
+
+
 @pytest.mark.full_except("rabbitmq")
 def test_an_unresponsive_broker_is_reported_and_stops_no_other_job(source: Source, app: Redrive) -> None:
     start = {"rabbitmq": "amqp://user:hunter2@", "redis-stream": "redis://:hunter2@", "sqs": "http://"}[source.kind]
@@ -446,7 +522,9 @@ def test_queue_problem_that_leaves_no_delivery_opens_an_alert(
         if problem != "import":
             record(worker)
         with running_worker(worker):
-            until(lambda: worker.ledger.read_sync(lambda tx: tx.rows(sql("maintenance_jobs"), ("queue problem %",))))
+            until(lambda: worker.ledger.read_sync(read_stops))
+            clock.advance(240)
+            until(lambda: any(blocker.code == "not_consumed" for blocker in worker.insight.health().blockers))
     with Redrive(url, clock=clock, alerts="notify") as other_application:
         other_application.handler("notify")(lambda ctx, notice: notices.append(notice))
         survey_after(other_application, clock, 30, 40)

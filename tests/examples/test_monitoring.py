@@ -19,7 +19,7 @@ from redrive import Policy, Redrive
 from redrive.domain.outcome import Category, OutcomeKind
 from redrive.domain.units import HOUR
 from redrive.insight.failures.records import FailureKind, FailureState
-from redrive.insight.health.records import BlockerSeverity
+from redrive.insight.health.records import BlockerCode, BlockerSeverity
 from redrive.ledger.tables import stuck
 
 pytestmark = pytest.mark.real_migrations
@@ -94,6 +94,7 @@ def label_values(page: Page, metrics: set[str]) -> dict[str, set[str]]:
         "why": {"paused", "disabled"},
         "kind": set(FailureKind),
         "state": set(FailureState),
+        "code": set(BlockerCode),
         "severity": set(BlockerSeverity),
         "scope": {"destination"},
     }

@@ -5,13 +5,11 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import Callable
-from dataclasses import replace
 from typing import Final
 
 from redrive.alerts import store
 from redrive.alerts.details import NoticeSettings
 from redrive.alerts.sending import NoticeSender
-from redrive.bridge.problems import find_incidents
 from redrive.config.alert_target import AlertWebhook
 from redrive.domain.handlers import ALERT
 from redrive.domain.units import SECOND
@@ -40,9 +38,8 @@ _SHUTDOWN_GRACE_S: Final = 2.0
 
 
 def survey_for_alerts(tx: Tx, now: int) -> HealthReport:
-    """Survey all work except the notices themselves, and the broker queues that workers read."""
-    report = survey_health(tx, now, limit=sys.maxsize, incidents_only=True, ignored_handlers=(ALERT,), for_alerts=True)
-    return replace(report, blockers=(*report.blockers, *find_incidents(tx, now)))
+    """Survey all work except the notices themselves."""
+    return survey_health(tx, now, limit=sys.maxsize, incidents_only=True, ignored_handlers=(ALERT,), for_alerts=True)
 
 
 class AlertDuty(Duty):

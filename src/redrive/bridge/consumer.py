@@ -13,7 +13,6 @@ from redrive.bridge.backpressure import backpressure
 from redrive.bridge.broker import Broker, ReceivedMessage
 from redrive.bridge.letters.formats import parse_delivery_id
 from redrive.bridge.message import ID_HEADER
-from redrive.bridge.problems import record_problem
 from redrive.bridge.settings import QueueSettings
 from redrive.bridge.sns import adopt_first_envelopes, is_envelope_job
 from redrive.domain.delivery import AcceptResult, NewDelivery
@@ -22,6 +21,7 @@ from redrive.domain.ports import Handler
 from redrive.errors import InvalidInput
 from redrive.ledger.base import EnqueueRequest, Ledger
 from redrive.ledger.limits.admission import ENGINES_PATH
+from redrive.ledger.maintenance.queue_stops import StopRecorder
 from redrive.ledger.tables.message_tombstones import find_erased
 from redrive.worker.failures import FailureStreak
 from redrive.worker.registration import run_unless_stopped
@@ -34,7 +34,6 @@ _RECHECK_S: Final = 0.25
 """Seconds between checks of whether backpressure has ended."""
 _DISCONNECT_S: Final = 5.0
 """Seconds of backpressure after which prefetched messages are returned to the broker."""
-_FAILURES_BEFORE_ALERT: Final = 10
 _log = logging.getLogger("redrive.worker")
 
 
@@ -68,6 +67,8 @@ class Consumer:
         self._stopping = stopping
         self._wait_s = wait_s
         self._failures = FailureStreak(f"consuming queue {queue.name}", random)
+        self._stops = StopRecorder(ledger, queue.name, "consuming")
+        self._rejections = StopRecorder(ledger, queue.name, "reading")
         self._uncommitted: list[tuple[ReceivedMessage, NewDelivery]] = []
         """Messages not yet enqueued. Kept after a ledger failure, as returning them would use up redeliveries."""
         self._unblocked_at = time.monotonic()
@@ -98,9 +99,10 @@ class Consumer:
             while self._uncommitted:
                 await self._commit()
         except Exception as exc:
-            if self._failures.count >= _FAILURES_BEFORE_ALERT:
-                await record_problem(self._ledger, self._queue.name, "consume")
+            await self._stops.record("failing")
             return self._failures.record_failure(exc)
+        if not self._stopping.is_set():  # an interrupted receive is no success
+            await self._stops.record(None)
         self._failures.record_success()
         return 0.0
 
@@ -115,6 +117,8 @@ class Consumer:
             self._unblocked_at = time.monotonic()
         elif time.monotonic() > self._unblocked_at + _DISCONNECT_S:
             await self._broker.close()
+        if reason is not None:
+            await self._stops.record(reason)
         return reason is not None or self._stopping.is_set()
 
     async def _receive(self) -> None:
@@ -191,4 +195,4 @@ class Consumer:
         if poison:
             await self._broker.reject([received for received, _ in poison])
             if not queue.auto_import:  # imported messages raise their own alert
-                await record_problem(self._ledger, queue.name, "poison")
+                await self._rejections.record("poison")

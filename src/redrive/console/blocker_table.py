@@ -25,7 +25,7 @@ _TITLES: Final = {
     BlockerCode.SWEEP_REFUSED: "{} has been unable to sweep",
     BlockerCode.PAUSED: "{} has been paused",
     BlockerCode.ERASURE_OVERDUE: "{} has had data overdue for erasure",
-    BlockerCode.NOT_CONSUMED: "{} has had replayed messages waiting for a consumer",
+    BlockerCode.NOT_CONSUMED: "{} has had messages left in a broker",
     BlockerCode.OVERLOAD: "{} has been overloaded",
     BlockerCode.CONCURRENCY: "{} has been at its concurrency limit",
     BlockerCode.RATE: "{} has been at its rate limit",

@@ -15,11 +15,11 @@ from redrive.bridge.letters.report_importer import ReportImporter
 from redrive.bridge.letters.silent_tasks import reopen_silent_tasks
 from redrive.bridge.letters.source import DeadLetterSource, is_importable
 from redrive.bridge.letters.watch import ReplayWatch
-from redrive.bridge.problems import record_problem
 from redrive.bridge.settings import QueueSettings
 from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.election import release_turn, try_acquire_turn
+from redrive.ledger.maintenance.queue_stops import StopRecorder
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.stats.duties import DutyKind
 from redrive.ledger.tables import foreign_letters
@@ -33,7 +33,6 @@ CHECK_INTERVAL_S: Final = 2.0
 TAKEOVER_S: Final = 15.0
 """Seconds after which another worker replaces an importer that has stopped."""
 _WATCH_INTERVAL_S: Final = 5.0
-_FAILURES_BEFORE_ALERT: Final = 3
 _RENEW_S: Final = 3.0
 _REGISTER_S: Final = 30.0
 _IDLE_WAIT_S: Final = 5.0
@@ -85,7 +84,7 @@ class _Import(Duty):
         self._ledger, self._queues, self._name, self._idle_wait_s = ledger, queues, name, idle_wait_s
         self._importer: Importer | None = None
         """The connection to the broker, while this worker has the importer role."""
-        self._consecutive_failures = 0
+        self._stops = StopRecorder(ledger, name, "importing the dead letters of")
         self._register_at = 0.0
         """Monotonic time at which to record the dead-letter queue's settings in the ledger again."""
 
@@ -102,12 +101,10 @@ class _Import(Duty):
         try:
             result = await self._import(self._importer, final)
         except Exception:
+            await self._stops.record("failing")
             await self._disconnect()  # the role expires, which spaces out the attempts
-            self._consecutive_failures += 1
-            if self._consecutive_failures >= _FAILURES_BEFORE_ALERT:
-                await record_problem(self._ledger, self._name, "import")
             raise
-        self._consecutive_failures = 0
+        await self._stops.record(None)
         return result
 
     async def _import(self, importer: Importer, final: bool) -> DutyResult:

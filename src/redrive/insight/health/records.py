@@ -40,8 +40,7 @@ class BlockerCode(enum.StrEnum):
     ERASURE_OVERDUE = "erasure_overdue"
     """Archived records have outlived their undo period, as during a pause, or ``after_delete`` jobs are late."""
     NOT_CONSUMED = "not_consumed"
-    """Replayed messages wait in a broker's queue that is paused, has no consumer or has a backlog. In a notice,
-    workers cannot read a queue or turn its messages into jobs."""
+    """Workers do not consume or import a broker's messages, or replayed messages wait there for their consumer."""
     OVERLOAD = "overload"
     """Work arrives faster than the workers or a limit allow it to run."""
     CONCURRENCY = "concurrency"

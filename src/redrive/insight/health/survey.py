@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Final
 
 from redrive.domain.failure_cause import FailureCause
 from redrive.domain.gates import Gate, GateKind
-from redrive.domain.handlers import HTTP_JOB_PREFIX, WEBHOOK
+from redrive.domain.handlers import HTTP_JOB_PREFIX, QUEUE_PREFIX, WEBHOOK
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.outcome import Category
 from redrive.domain.units import HOUR
@@ -43,6 +43,7 @@ from redrive.insight.health.causes import (
 from redrive.insight.health.dead_work import NEW_AGAIN_US, add_dead_letters, find_unacknowledged
 from redrive.insight.health.halted_replays import find_halted_replays, find_stall
 from redrive.insight.health.overdue_schedules import find_overdue_schedules
+from redrive.insight.health.progress import STALLED_US
 from redrive.insight.health.ranking import BlockerList
 from redrive.insight.health.records import BlockerCode, HealthReport
 from redrive.insight.health.remaining_rows import find_remaining_rows
@@ -50,6 +51,7 @@ from redrive.ledger.lifecycle import unreachable
 from redrive.ledger.lifecycle.expected_causes import ExpectedCause, list_marks
 from redrive.ledger.limits.inheritance import scope_of
 from redrive.ledger.maintenance.overdue_erasures import list_overdue
+from redrive.ledger.maintenance.queue_stops import read_stops
 from redrive.ledger.records import NONE, Count
 from redrive.ledger.statements import ALL_ROWS, prefer_index_scans
 from redrive.ledger.stats import backlog, duties, load, replays, throttled, unsent
@@ -65,6 +67,7 @@ _MAX_FAILURE_GROUPS: Final = 200
 _MAX_LOOKUPS: Final = 500
 """Number of unusable destinations, and of tenants, that are looked up beside the sample of a large backlog."""
 _MAX_PER_TENANT: Final = 100
+_MIN_QUEUE_STOP_US: Final = {"failing": STALLED_US, "backlog": LONG_WAIT_US, "paused": LASTING_US, "poison": 0}
 _EVERYTHING: Final = Gate(GateKind.ALL)
 
 
@@ -118,6 +121,7 @@ def survey_health(
             survey.add_unsent_jobs()
         if sources.has_halted_replays:
             survey.add_halted_replays()
+        survey.add_stopped_queues()
         survey.add_remaining_rows()
         survey.add_overdue_erasures()
         survey.add_unreachable_batches()
@@ -259,7 +263,7 @@ class _Survey:
         marks = list_marks(self._tx, self._tenant) if report.groups or self._within == _EVERYTHING else []
         if for_alerts:  # alerts report each surge themselves
             marks = [replace(mark, surging_since_at=None) for mark in marks]
-        expected = _find_expected(groups, marks)
+        expected = find_expected(groups, marks)
         if self._within == _EVERYTHING:
             handlers = add_dead_letters(
                 self.blockers, self._tx, self._now, self._tenant, groups, marks, is_exhaustive=for_alerts
@@ -411,6 +415,17 @@ class _Survey:
             cause = Cause(BlockerCode.UNSENT, severity, scope, jobs.since_at, partial(wording.unsent_jobs, jobs))
             self.blockers.add(cause, Count(jobs.size, jobs.size >= unsent.MAX_READ))
 
+    def add_stopped_queues(self) -> None:
+        """Add the queues whose messages do not reach the ledger, until an hour after a worker last saw that."""
+        for stop in read_stops(self._tx).values() if self._tenant is None else ():
+            if stop.seen_at > self._now - HOUR and stop.seen_at - stop.since_at >= _MIN_QUEUE_STOP_US[stop.reason]:
+                scope, describe = CauseScope("handler", QUEUE_PREFIX + stop.queue), partial(wording.queue_stopped, stop)
+                since_at = stop.seen_at if stop.reason == "poison" else stop.since_at
+                detail = f"{stop.activity} {stop.reason}"
+                cause = Cause(BlockerCode.NOT_CONSUMED, INCIDENT, scope, since_at, describe, detail=detail)
+                is_paused = stop.reason == "paused"
+                self.blockers.add(cause._replace(severity=WARNING, is_lasting=True) if is_paused else cause, NONE)
+
     def add_remaining_rows(self) -> None:
         for cause, delivery in find_remaining_rows(self._tx, self._now) if self._tenant is None else ():
             self.blockers.add(cause, NONE, delivery)
@@ -452,7 +467,7 @@ class _Survey:
             self.blockers.add(cause, overload.waiting)
 
 
-def _find_expected(groups: list[FailureGroup], marks: list[ExpectedCause]) -> set[str]:
+def find_expected(groups: Sequence[FailureGroup], marks: list[ExpectedCause]) -> set[str]:
     """Return the IDs of the failing groups, and of the destinations, whose failures are expected for every tenant."""
     covered = {(mark.cause, mark.tenant) for mark in marks if not mark.surging_since_at}
     expected, unexpected = set[str](), set[str]()

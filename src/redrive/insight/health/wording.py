@@ -22,6 +22,7 @@ from redrive.ledger.limits.gates import GateView
 from redrive.ledger.limits.inheritance import inherited_gate
 from redrive.ledger.limits.pauses import is_erasure_pause
 from redrive.ledger.maintenance.overdue_erasures import OverdueErasure
+from redrive.ledger.maintenance.queue_stops import QueueStop
 from redrive.ledger.records import PauseView, format_whole_seconds
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.backlog import BacklogGroup, KeyQueue, UnusableDestination
@@ -242,6 +243,16 @@ def not_consumed(stall: QueueStall) -> Wording:
     }[StallReason(stall.reason)]
     summary = f"replayed messages wait for the broker's queue {stall.broker_queue}, which {state}"
     return Wording(summary, f"{remedy}, and the replay continues by itself; check again", "redrive status")
+
+
+def queue_stopped(stop: QueueStop) -> Wording:
+    state, remedy = {
+        "failing": ("keeps failing", "fix the cause in the workers' logs, such as the broker's URL or credentials"),
+        "paused": ("has stopped, because its handler is paused", "end the pause before the broker's messages expire"),
+        "backlog": ("has stopped, because its handler has too many waiting jobs", "raise max_backlog"),
+        "poison": ("has found poison messages", "fix their producer; the workers' logs give the reasons"),
+    }[stop.reason]
+    return Wording(f"{stop.activity} queue {stop.queue} {state}", f"{remedy}; see the queue's state", "redrive status")
 
 
 def ageing(describe: Callable[[], Wording]) -> Wording:

@@ -36,9 +36,10 @@ FROM {schema}.worker w
 SELECT ran_at FROM {schema}.maintenance WHERE job = $1::text
 
 -- name: maintenance_health
--- The rows of sweep_outcomes.py, and the totals of overdue_erasures.py, for a health survey.
+-- The rows of sweep_outcomes.py and queue_stops.py, and the totals of overdue_erasures.py, for a health survey.
 SELECT job, ran_at FROM {schema}.maintenance
-WHERE job LIKE 'sweep outcome %' OR job LIKE 'sweep problem %' OR job LIKE 'overdue erasure total %' ORDER BY job
+WHERE job LIKE 'sweep outcome %' OR job LIKE 'sweep problem %' OR job LIKE 'overdue erasure total %'
+   OR job LIKE 'queue stop %' ORDER BY job
 
 -- name: maintenance_jobs
 -- $1 pattern

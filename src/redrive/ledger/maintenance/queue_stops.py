@@ -1,0 +1,59 @@
+"""The workers' records that messages stay in a broker, which a health survey cannot see itself."""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from typing import Final, Literal, NamedTuple
+
+from redrive.domain.units import SECOND
+from redrive.errors import RedriveError
+from redrive.ledger.base import Ledger
+from redrive.ledger.statements import sql
+from redrive.ledger.tx import Tx
+
+StopReason = Literal["failing", "paused", "backlog", "poison"]
+_PREFIX: Final = "queue stop "
+_RENEW_US: Final = 10 * SECOND
+
+
+class QueueStop(NamedTuple):
+    """A period in which no worker succeeded at an ``activity``, such as ``consuming``, on a queue."""
+
+    queue: str
+    activity: str
+    reason: StopReason
+    since_at: int
+    seen_at: int
+
+
+def read_stops(tx: Tx) -> dict[str, QueueStop]:
+    """Return the stops by the key of their ``maintenance`` row."""
+    rows = [(job, seen_at) for job, seen_at in tx.rows(sql("maintenance_health")) if job.startswith(_PREFIX)]
+    return {job: QueueStop._make([*json.loads(job.removeprefix(_PREFIX)), seen_at]) for job, seen_at in rows}
+
+
+class StopRecorder:
+    """Records one worker's state of an activity. The success of any worker ends the stop for all."""
+
+    def __init__(self, ledger: Ledger, queue: str, activity: str) -> None:
+        self._ledger, self._subject = ledger, (queue, activity)
+        self._reason: StopReason | None = None
+        self._recorded_at = 0
+
+    async def record(self, reason: StopReason | None) -> None:
+        """Record a recovery (None) at once, and any other state at intervals. A ledger failure is ignored."""
+        now = self._ledger.estimate()
+        if (self._reason and not reason) or not 0 <= now - self._recorded_at < _RENEW_US:
+            self._reason, self._recorded_at = reason, now
+            with suppress(RedriveError):
+                await self._ledger.transact(self._write, "maintenance")
+
+    def _write(self, tx: Tx, now: int) -> None:
+        stops = {job: stop for job, stop in read_stops(tx).items() if (stop.queue, stop.activity) == self._subject}
+        for job in stops:
+            tx.run(sql("maintenance_forget"), (job,))
+        if self._reason:
+            since_at = min([now, *(stop.since_at for stop in stops.values() if stop.reason == self._reason)])
+            job = _PREFIX + json.dumps([*self._subject, self._reason, since_at])
+            tx.run(sql("maintenance_set"), (job, now))
