@@ -13,6 +13,7 @@ from tests.alerts.rig import survey_after
 from tests.support.cli_rig import ok, run
 from tests.support.duties import run_duties
 from tests.support.engine_support import running_worker
+from tests.support.exposition import read
 from tests.support.reads_support import REFUSED
 from tests.support.waiting import NEVER_S, until_async
 
@@ -20,6 +21,7 @@ from redrive import DestinationSettings, Permanent, Policy, Redrive, WorkerSetti
 from redrive.domain.delivery import AttemptCompletion
 from redrive.domain.units import SECOND
 from redrive.insight.health import dead_work
+from redrive.insight.metrics import render_metrics
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.duties import DutyKind
@@ -274,6 +276,17 @@ def test_cause_pages_again_after_three_days_without_it_but_not_every_night(shop,
     assert first_notices(shop).count("dead_letters") == 2
     shop.acknowledge()
     assert shop.news() == [SETTLED] * 2
+
+
+def test_metrics_do_not_call_an_expected_cause_failing(shop):
+    def states():
+        return read(render_metrics(shop.app.ledger)).all("redrive_failure_deliveries", "state")
+
+    shop.run(6)
+    assert states() == {("failing",): 6}
+    shop.app.dead_letters.acknowledge(Selection(), reason="routine", expected=True)
+    shop.run(1)
+    assert states() == {("expected",): 7}
 
 
 @sqlite_only

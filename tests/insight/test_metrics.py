@@ -160,6 +160,20 @@ def test_destinations_beyond_the_label_limit_are_counted_as_other(
 
 
 @pytest.mark.promise("metrics-bounded")
+def test_new_handlers_keep_their_names_after_destinations_have_used_all_labels(
+    harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(counters, "MAX_DESTINATIONS", 1)
+    monkeypatch.setattr(counters, "_MAX_HANDLERS", 3, raising=False)
+    for handler, destination in (("first", "crm"), ("second", ""), ("third", "smtp"), ("fourth", "")):
+        lease, counts = harness.attempt(BUSY, harness.enqueue(handler).seq), AttemptCounters()
+        counts.record_attempt(lease._replace(handler=handler, destination=destination), BUSY, SECOND)
+        send_report(harness, counts)
+    labels = scrape(harness).all("redrive_attempts_total", "handler", "destination")
+    assert set(labels) == {("first", "crm"), ("second", "other"), ("third", "other"), ("other", "other")}
+
+
+@pytest.mark.promise("metrics-bounded")
 def test_destination_idle_for_a_week_frees_its_metric_label(
     harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:

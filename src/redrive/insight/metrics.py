@@ -32,9 +32,10 @@ from redrive.insight.failures.records import DeadLetterTotal, FailureGroup, Fail
 from redrive.insight.failures.snapshot import CurrentFailures
 from redrive.insight.failures.survey import MAX_GROUPS
 from redrive.insight.health.records import HealthReport
-from redrive.insight.health.survey import survey_health
+from redrive.insight.health.survey import find_expected, survey_health
 from redrive.insight.storage import measure_storage
 from redrive.ledger.base import Ledger
+from redrive.ledger.lifecycle.expected_causes import ExpectedCause, list_marks
 from redrive.ledger.lifecycle.unreachable import WakeupKind
 from redrive.ledger.stats import gauges
 from redrive.ledger.stats.cached_reads import with_cached_reads
@@ -84,7 +85,7 @@ def render_metrics(
         failures = CurrentFailures(tx, snapshot.now_at, with_advice=False)
         _add_delivery_metrics(page, snapshot)
         _add_blocker_metrics(page, survey_health(tx, snapshot.now_at, limit=0, failures=failures))
-        _add_failure_metrics(page, failures.report(MAX_GROUPS))
+        _add_failure_metrics(page, failures.report(MAX_GROUPS), list_marks(tx, None))
         _add_dead_letter_metrics(page, snapshot.now_at, *failures.dead_letters())
         _add_pause_metrics(page, snapshot)
         _add_replay_metrics(page, snapshot)
@@ -231,7 +232,7 @@ def _add_blocker_metrics(page: _ExpositionBuilder, report: HealthReport) -> None
     )
 
 
-def _add_failure_metrics(page: _ExpositionBuilder, report: FailureReport) -> None:
+def _add_failure_metrics(page: _ExpositionBuilder, report: FailureReport, marks: list[ExpectedCause]) -> None:
     def age_us(group: FailureGroup) -> int:
         return max(report.as_of_at, group.last_seen_at) - group.first_seen_at  # a snapshot does not age by itself
 
@@ -246,9 +247,11 @@ def _add_failure_metrics(page: _ExpositionBuilder, report: FailureReport) -> Non
         ],
     )
     subjects: dict[FailureKind, dict[tuple[str, ...], list[FailureGroup]]] = {kind: {} for kind in FailureKind}
+    expected = find_expected(report.groups, marks)
     for group in report.groups:
         if group.state is not FailureState.RETRYING:
-            state = "paused" if group.paused and group.state is FailureState.FAILING else group.state
+            state: str = "paused" if group.paused and group.state is FailureState.FAILING else group.state
+            state = "expected" if group.id in expected and not group.blocked else state
             destination = group.name if group.kind is FailureKind.DESTINATION else ""
             label_values = (group.kind, state, group.handler or "", group.tenant or "", destination)
             subjects[group.kind].setdefault(label_values, []).append(group)

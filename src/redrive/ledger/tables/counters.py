@@ -29,6 +29,8 @@ from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tx import Tx
 
 MAX_DESTINATIONS: Final = 100
+_MAX_HANDLERS: Final = 500
+"""Number of handlers that keep their names, even if their destinations are counted as ``other``."""
 OTHER: Final = "other"
 RETENTION_US: Final = 8 * DAY
 """Idle time after which a pair's counters are deleted. Long enough to keep those of weekly jobs."""
@@ -120,7 +122,7 @@ def _assign_labels(tx: Tx, pairs: Iterable[tuple[str, str]]) -> Mapping[tuple[st
     for pair in sorted(pairs):
         label = pair
         if pair not in known_labels and len(used_labels) >= MAX_DESTINATIONS:
-            label = (pair[0] if pair[0] in handlers else OTHER, OTHER)
+            label = (pair[0] if pair[0] in handlers or len(handlers) < _MAX_HANDLERS else OTHER, OTHER)
         labels_by_pair[pair] = (*label, label not in known_labels)
         known_labels.add(label)
         used_labels.add(label)
