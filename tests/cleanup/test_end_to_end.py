@@ -20,9 +20,9 @@ pytestmark = pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_sweep_deletes_expired_rows_except_those_under_legal_hold(shop: Shop) -> None:
     old, young = shop.add("acme", 200, 5), shop.add("acme", 100, 5)
-    other_notes, held_notes = shop.add("other", 200, 3), shop.add("held", 300, 4)
+    shop.add("other", 200, 3)
+    held_notes = shop.add("held", 300, 4)
     first, second = shop.place("acme", old[0]), shop.place("acme", old[0])
-    shop.place("acme", other_notes[0])  # another tenant's case
     shop.place("held", None)
     shop.release(first)
     assert "nothing was deleted" in ok("sweep", "plan", "notes", "--at", AT).out

@@ -119,7 +119,7 @@ def test_legal_hold_twelve_cascade_levels_down_protects_the_root_row(swept: Swep
     for level in range(12):
         columns = f"{ID}, up INTEGER REFERENCES {f'level{level - 1}' if level else 'note'} {CASCADE}, at TIMESTAMP"
         table(swept, f"level{level}", columns, (1, 1, OLD), (2, 2, OLD), indexes=("up",))
-    table(swept, "hold", "leaf TEXT, tenant TEXT", ("1", "acme"), ("2", "zoe"), indexes=("leaf",))
+    table(swept, "hold", "leaf TEXT, tenant TEXT", ("1", "acme"), (None, "zoe"), indexes=("leaf",))
     holds = {"table": "hold", "object": "leaf", "tenant": "tenant"}
     leaves = {**NOTES, "table": "level11", "tenant": {"via": ["up"] * 12, "column": "tenant"}, "holds": holds}
     with swept.app(notes=NOTES, leaves=leaves) as app:

@@ -12,7 +12,8 @@ import sqlalchemy as sa
 from tests.cleanup.archive_support import AT, end_undo_period, run_sweep, upkeep
 from tests.cleanup.model_tables import CASCADE, ID, NOTES, OLD, table
 from tests.support.cli_rig import run
-from tests.support.swept_support import Swept
+from tests.support.swept_support import HOLDS as NOTE_HOLDS
+from tests.support.swept_support import POLICY, Swept
 from tests.support.waiting import until
 
 from redrive import Context, Permanent, Redrive
@@ -324,3 +325,36 @@ def test_jobs_keep_their_tenant_while_an_older_worker_runs(swept: Swept) -> None
         app.run(burst=True)
         assert removed == [("7", "secret")]
         assert {job.tenant for job in app.operations.search(DeliveryFilter()).items} == {"7"}
+
+
+@pytest.mark.critical
+@pytest.mark.promise("sweep-keeps-what-is-held")
+@pytest.mark.parametrize("policy", ["notes", "lines"])
+def test_hold_follows_its_row_to_another_tenant(swept: Swept, policy: str) -> None:
+    swept.make()
+    swept.do(
+        f"CREATE TABLE line (id INTEGER PRIMARY KEY, note INTEGER REFERENCES note {CASCADE}, tenant VARCHAR(40),"
+        f" at {swept.time})",
+        "INSERT INTO note VALUES (1, 'acme', '2020-01-01'), (2, 'zenith', '2020-01-01'), (3, 'zenith', '2020-01-01')",
+        "INSERT INTO line SELECT id, id, tenant, at FROM note",
+        "INSERT INTO hold (id, tenant, note) VALUES (1, 'acme', 1), (2, 'acme', 2)",  # note 2 was acme's
+    )
+    lines = {**POLICY, "table": "line", "holds": False, "allow_scans": True}
+    with swept.app(notes={**POLICY, "holds": NOTE_HOLDS, "allow_scans": True}, lines=lines) as app:
+        sweep = app.sweeps.show(run_sweep(app, policy))
+        assert (sweep.deleted, sweep.held, sweep.held_without_hold, swept.notes("line")) == (1, 2, 1, [1, 2])
+        swept.do("UPDATE hold SET tenant = 'zenith' WHERE note = 2")
+        sweep_id = app.sweeps.run(policy, AT + timedelta(minutes=1)).id
+        app.run(burst=True)
+        assert (app.sweeps.show(sweep_id).held, app.sweeps.show(sweep_id).held_without_hold) == (2, 0)
+
+
+def test_hold_on_a_key_that_each_tenant_numbers_protects_only_its_tenants_row(swept: Swept) -> None:
+    swept.make(note="unused")
+    swept.do(
+        f"CREATE TABLE note (id INTEGER, tenant VARCHAR(40), at {swept.time}, PRIMARY KEY (tenant, id))",
+        "INSERT INTO note VALUES (1, 'acme', '2020-01-01'), (1, 'zenith', '2020-01-01')",
+        "INSERT INTO hold (id, tenant, note) VALUES (1, 'acme', 1)",
+    )
+    notes = {**POLICY, "key": ["tenant", "id"], "holds": NOTE_HOLDS, "allow_scans": True}
+    assert swept.sweep(notes=notes) == {"acme": "held", "zenith": "done"}

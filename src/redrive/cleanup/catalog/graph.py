@@ -103,6 +103,8 @@ class Protection:
 
     It is at the end of ``tenant`` if that is set, and on the row itself otherwise.
     """
+    follows_row: bool = False
+    """Whether ``names`` identify a row among all tenants', so that its holds still apply after it changes tenant."""
 
 
 @dataclass(frozen=True, slots=True)

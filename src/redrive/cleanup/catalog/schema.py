@@ -468,7 +468,8 @@ class _Builder:
             names = as_tuple(holds.names) or default_hold_columns(holds, key, policy)
             validation.check_hold_table(catalog, table, holds, names, policy.unit)
             tenant = self._declared_tenant(declaration)
-            protection = Protection(holds, names, policy.unit, tenant if holds.tenant else None)
+            follows_row = bool(holds.tenant and names) and catalog.is_unique(table, names)
+            protection = Protection(holds, names, policy.unit, tenant if holds.tenant else None, None, follows_row)
         return self._resolved.setdefault(options, protection)
 
     def _declared_tenant(self, declaration: HoldDeclaration) -> TenantPath | None:

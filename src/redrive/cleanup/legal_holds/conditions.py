@@ -116,18 +116,19 @@ class Conditions:
     def under_open_hold(self) -> Test | None:
         """The test that an open hold protects a row, or None if that is true of every row that counts as held.
 
-        A related row of another tenant, or a released hold's foreign key, also keeps a row. Use this only for counting.
+        Another tenant's hold or row, or a released hold's foreign key, also keeps a row. Use this only for counting.
         """
         nodes = self._graph.affected_nodes
         holders: list[Node | Owner] = [*nodes, *(owner for node in nodes for owner in node.owners)]
-        compares_tenants = any(protection.same_tenant for holder in holders for protection in holder.protections)
+        sources = [protection for holder in holders for protection in holder.protections]
+        compares_tenants = any(source.same_tenant or source.follows_row for source in sources)
         if not (compares_tenants or any(reference.is_hold for node in nodes for reference in node.references)):
             return None
 
         def has_open_hold(holder: Node | Owner, protection: Protection, row: FromClause) -> Test:
             if column := protection.same_tenant:
                 protection = replace(protection, tenant=protection.tenant or TenantPath((), column), same_tenant=None)
-            return or_(*self._held(holder, protection, row))
+            return or_(*self._held(holder, replace(protection, follows_row=False), row))
 
         tests = []
         for node in nodes:

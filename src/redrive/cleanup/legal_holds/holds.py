@@ -38,7 +38,8 @@ def held(
     if holds.object is None:
         return [any_row(active_holds, tenant_matches)]
     pairs = list(zip(as_tuple(holds.object), protection.names, strict=True))
-    tests = refers_to_row(graph, node, protection, rows, active_holds, tenant_matches)
+    applies = sa.true() if protection.follows_row else tenant_matches
+    tests = refers_to_row(graph, node, protection, rows, active_holds, applies)
     # A NULL or a blank in the object matches any value, so a hold without an object covers its whole tenant.
     for size in range(len(pairs)):
         for non_null_pairs in combinations(pairs, size):

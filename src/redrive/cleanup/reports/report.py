@@ -345,8 +345,8 @@ def _describe_problem(db: Connection, sweep: SweepView) -> str | None:
         problems.append(f"rows whose age cannot be read: {sweep.unreadable:,}; convert them to the other rows' format")
     if sweep.held_without_hold:
         problems.append(
-            f"expired rows held without an open hold: {sweep.held_without_hold:,}; correct the related rows that "
-            "belong to another tenant, or delete the released holds whose foreign key refers to them"
+            f"expired rows held without an open hold: {sweep.held_without_hold:,}; correct the holds or related "
+            "rows that belong to another tenant, or delete the released holds whose foreign key refers to them"
         )
     if sweep.invalid_periods:
         tenants = sa.select(PARTITION.c.tenant).where(PARTITION.c.sweep == sweep.id, _HAS_INVALID_PERIOD)
