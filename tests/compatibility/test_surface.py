@@ -44,7 +44,7 @@ _OMITTED_TENANT = dict.fromkeys(
 _SCOPE_ARGUMENTS = ("pause handler", "pause destination", "resume handler", "resume destination")
 _OMITTED_NAMES = dict.fromkeys(
     (f"{owner}.{argument}" for owner in ("Redrive", "Client") for argument in ("resend event_id", *_SCOPE_ARGUMENTS)),
-    "the default is a sentinel, so that an explicit None cannot select every event or a whole tenant",
+    "the default is a sentinel, so that an explicit None that selects every event or a whole tenant is noticed",
 )
 _ANY_SUBJECT = dict.fromkeys(
     ("Redrive.show", "Client.show"), "returns the same values, annotated Any because the ID's value selects the class"

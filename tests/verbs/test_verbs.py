@@ -142,8 +142,6 @@ def test_mistakes_change_nothing_and_name_the_keyword(world):
         (app.resend, [], {"event_type": "order.paid", "tenant": None}, "tenant"),
         (app.resend, [], {"tenant": own.name, "event_id": None}, "event_id"),
         (app.resend, [], {"destination": own.destination, "event_id": None}, "event_id"),
-        (app.pause, [], {"tenant": own.name, "destination": None}, "destination"),
-        (app.resume, [], {"tenant": own.name, "handler": None}, "handler"),
         (app.cancel, [], {"tenant": own.name, "state": []}, "state"),
         (app.pause, [own.waiting], {"tenant": None}, "tenant"),
         (app.cancel, [[]], {"tenant": own.name}, "ids"),
@@ -173,6 +171,15 @@ def test_pause_accepts_none_beside_another_scope(world):
     assert app.pause(**scope, replace=True, reason="incident").kind == "destination"
     assert app.resume(**scope, reason="fixed").ended == "pause"
     assert app.pause(own.waiting, handler=None, tenant=own.name, reason="incident").id == own.waiting
+
+
+def test_pause_and_resume_warn_that_none_selects_the_whole_tenant(world):
+    app, own = world.app, world.own
+    with pytest.warns(RuntimeWarning) as caught:
+        assert app.pause(tenant=own.name, destination=None, replace=True, reason="incident").kind == "tenant"
+    assert caught[0].filename == __file__
+    with pytest.warns(RuntimeWarning):
+        assert app.resume(tenant=own.name, handler=None, reason="fixed").ended == "pause"
 
 
 def test_recover_refuses_a_missing_tenant_beside_an_id(world, backend):

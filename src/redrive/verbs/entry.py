@@ -149,11 +149,11 @@ class VerbsMixin(ReportsWrongTypes):
             The replay that sends the events, which is running or awaits approval. None if no event can be sent.
 
         Raises:
-            InvalidInput: There are both IDs and filters, or neither, or ``event_id`` is None without IDs.
+            InvalidInput: There are both IDs and filters, or neither, or ``event_id`` is None without IDs or ``since``.
             Forbidden: The resend exceeds the limits of the actor's role.
         """
         context, listed_ids, tenant_filter = self._select(ids, _optional(tenant, "tenant"), actor)
-        event_id = None if listed_ids and event_id is None else _optional(event_id, "event_id")
+        event_id = None if event_id is None and (listed_ids or since) else _optional(event_id, "event_id")
         keywords = {"destination": destination, "tenant": tenant_filter, "event_type": event_type, "event_id": event_id}
         options = selection.check_filters("resend", {**keywords, "since": since, "until": until})
         options.update(backfill=backfill, include_received=include_received, doubts_settled=allow_in_doubt)
@@ -436,7 +436,9 @@ def _scope_options(
     as_is: bool,
 ) -> dict[str, Any]:
     names = {"handler": _handler_name(handler), "destination": destination}
-    # None is refused only if the call would otherwise apply to the whole tenant.
     is_whole_tenant = tenant is not None and all(value in (None, _OMITTED) for value in (subject, *names.values()))
-    scope = {name: _optional(value, name) if is_whole_tenant or value else value for name, value in names.items()}
+    if is_whole_tenant and None in names.values():  # released programs rely on this form
+        advice = "check for a missing value, or omit the argument"
+        warnings.warn(f"None selects all of the tenant's work: {advice}", RuntimeWarning, stacklevel=4)
+    scope = {name: None if value is _OMITTED else value for name, value in names.items()}
     return {"everything": everything, **scope, "tenant": tenant, "credential": credential, "as_is": as_is}
