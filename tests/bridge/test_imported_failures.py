@@ -50,8 +50,9 @@ ORDERS = Selection(DeadLetterFilter(destination="orders"))
 
 
 def message(number: int, at: int = START - DAY, line: int = 42, group: str | None = None, **headers: str) -> Any:
+    method = "charge" if line == 42 else "refund"
     headers |= {
-        "x-exception-stacktrace": f"shop.CardError: x\n\tat shop.Billing.charge(Billing.java:{line})",
+        "x-exception-stacktrace": f"shop.CardError: x\n\tat shop.Billing.{method}(Billing.java:{line})",
         "x-exception-message": "token=hunter2 was refused",
     }
     attributes = {"SentTimestamp": at // 1000, "DeadLetterQueueSourceArn": "arn"}
@@ -152,7 +153,7 @@ def test_imported_failures_form_groups_that_filters_and_recoveries_select(rig: F
     rig.store(message(1), message(2), message(3, line=7), message(4, line=7), message(5, line=7))
     groups = rig.app.failures.list().groups
     assert [(group.error, group.location, group.dead, group.last_seen_at) for group in groups] == [
-        ("shop.CardError", "shop/Billing.java:7 in Billing.charge", 3, START - DAY),
+        ("shop.CardError", "shop/Billing.java:7 in Billing.refund", 3, START - DAY),
         ("shop.CardError", "shop/Billing.java:42 in Billing.charge", 2, START - DAY),
     ]
     assert rig.keys(**groups[1].filters) == rig.keys(location="shop/Billing.java:42") == ["id-1", "id-2"]

@@ -513,6 +513,8 @@ FILTERS: list[tuple[dict[str, Any], str]] = [
     ({"due_at": START + HOUR}, "f"),
     ({"accepted_until": START + SECOND, "until": START + HOUR}, "ba"),
     ({"accepted_since": START + SECOND, "since": START}, "hgfedc"),
+    ({"active_since": START + SECOND}, "hgfedc"),
+    ({"active_since": START + HOUR}, ""),
     ({"dead_since": START + SECOND}, "c"),
     ({"dead_until": START + SECOND}, "b"),
     ({"dead_since": START, "dispositions": [Disposition.WAITING]}, ""),

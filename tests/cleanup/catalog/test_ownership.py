@@ -27,7 +27,7 @@ def create_tickets(swept: Swept) -> None:
     """Create unexpired tickets: 1 is held by its flag, 2 by the hold table, and 3 is not held."""
     rows = ((number, "acme", FUTURE, number == 1) for number in (1, 2, 3))
     table(swept, "ticket", f"{ID}, tenant TEXT, at TIMESTAMP, held BOOLEAN", *rows, indexes=("tenant, at",))
-    table(swept, "hold", "tenant TEXT, ticket INTEGER", ("acme", 2), ("zoe", 3), indexes=("ticket",))
+    table(swept, "hold", "tenant TEXT, ticket INTEGER", ("acme", 2), ("zoe", 99), indexes=("ticket",))
 
 
 @pytest.mark.parametrize("action", ["NO ACTION", "RESTRICT", "CASCADE", "SET NULL"])
