@@ -188,3 +188,15 @@ def test_search_paths_that_share_an_installation_do_not_mix_their_archives(swept
         other_path = app.cleanup_policies.target("zenith")
         with pytest.raises(ConfigError), other_path.write_transaction() as db:
             Eraser(app.cleanup_policies.known, other_path).erase(db, db.execute(sa.select(ARCHIVE)).one())
+
+
+@pytest.mark.parametrize("is_qualified", [False, True], ids=["search path", "qualified"])
+def test_shared_hold_table_keeps_no_row_of_another_tenants_schema(swept_postgres: Swept, is_qualified: bool) -> None:
+    swept = swept_postgres
+    swept.make(note="unused")
+    add_schema(swept, "acme", "DROP TABLE hold")
+    swept.do("INSERT INTO hold VALUES (1, 'acme', 1, NULL), (2, 'zenith', 2, NULL)")
+    policy = {**ARCHIVED, "table": "acme.note"} if is_qualified else by_search_path(swept, "acme")
+    with swept.app(notes=policy) as app:
+        sweep = app.sweeps.show(run_sweep(app))
+    assert (sweep.deleted, sweep.held, sweep.held_without_hold) == (2, 1, 0)

@@ -32,6 +32,7 @@ from redrive.cleanup.catalog.table_resolution import check_resolved_tables, disp
 from redrive.cleanup.catalog.unlinked_reads import with_unlinked_reads
 from redrive.cleanup.catalog.zone_dependence import zone_independent_sql
 from redrive.cleanup.database import identifiers
+from redrive.cleanup.database.columns import split_name
 from redrive.cleanup.policies.policy import Child, Holds, RetentionPolicy, RowHold, Via, as_tuple
 from redrive.errors import ConfigError
 
@@ -468,7 +469,9 @@ class _Builder:
             names = as_tuple(holds.names) or default_hold_columns(holds, key, policy)
             validation.check_hold_table(catalog, table, holds, names, policy.unit)
             tenant = self._declared_tenant(declaration)
-            follows_row = bool(holds.tenant and names) and catalog.is_unique(table, names)
+            # A hold table in another schema may serve a copy of this table in each tenant's schema.
+            schemas = {split_name(catalog.qualified_names.get(name, name))[0] for name in (table, holds.table)}
+            follows_row = bool(holds.tenant and names) and len(schemas) == 1 and catalog.is_unique(table, names)
             protection = Protection(holds, names, policy.unit, tenant if holds.tenant else None, None, follows_row)
         return self._resolved.setdefault(options, protection)
 
