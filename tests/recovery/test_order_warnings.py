@@ -36,7 +36,7 @@ def cli(rig, command):
 def test_cancel_by_sequence_withdraws_replayed_work(rig):
     rig.dead(range(3), sequence="acct 1")
     rig.replay()
-    cli(rig, "delivery cancel --sequence 'acct 1' --reason test --yes")
+    rig.app.cancel(sequence="acct 1", reason="test")  # on PostgreSQL, the CLI does not see the rig's clock
     assert rig.drain() == []
 
 
