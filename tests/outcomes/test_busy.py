@@ -6,6 +6,13 @@ together. To save CPU time:
 - The clock moves in steps of up to three hours, and of one minute around the faults. Jobs arrive at the next step.
 - A large volume applies only from five minutes before the faults until ten minutes after their start. The rest of the
   run has at most about two jobs a minute, with the same shares of failures.
+
+The faults are a new error, outages, a surge and a stopped schedule. Seeds vary the volume from ten jobs a day to ten a
+second, and the endpoints from 2 to 500. Nobody acknowledges anything. The test requires:
+
+- After the first day, the background causes at most three notices a day, including digests and resolutions.
+- Each fault has a notice within ten minutes or 20 failed jobs, whichever is later.
+- No alert resolves early, and healthy work starts within two minutes.
 """
 
 import pytest

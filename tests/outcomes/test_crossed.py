@@ -2,6 +2,12 @@
 
 Each seed plants three or four cells of ``cells.py`` in the background of ``test_busy.py``, and moves the clock in the
 same steps. A cell's full volume applies only for the first three minutes of its harm.
+
+Seeds 0 to 95 reach every combination, for tasks, services, schedules and brokers' failures. Brokers are stand-ins.
+
+- A notice names each harm within its documented delay, plus up to ten minutes for work that has stopped.
+- The notice's command, run in the real CLI, selects all of the failed work, or releases the stopped work.
+- The digest lists a pause or limit that has held work for 12 hours, and importing a backlog is no surge.
 """
 
 import pytest

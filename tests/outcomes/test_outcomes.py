@@ -1,4 +1,14 @@
-"""Random faults at default settings: nothing fails silently, and no tenant's failure stops another."""
+"""Random faults at default settings: nothing fails silently, and no tenant's failure stops another.
+
+Each seed runs a real worker on simulated time, with tasks, Django tasks, HTTP jobs, declared services, customers'
+webhooks or sweeps. It chooses a fault, its victims, its duration and the operator's response. ``judge.py`` requires:
+
+- Work that died or stopped has a notice within five minutes, or within an hour if all customers' endpoints fail. One
+  customer's endpoint is in the next daily digest.
+- No alert resolves while its harm remains unacknowledged, unless another open alert names the same work.
+- Other tenants' healthy work starts within two minutes.
+- A healthy day, a burst, a pause and a brief fault send nothing, and no hour has more than ten notices.
+"""
 
 import math
 

@@ -1,4 +1,8 @@
-"""Every accepted call is followed by a run, as seen from outside the ledger."""
+"""Every accepted call is followed by a run, as seen from outside the ledger.
+
+Real handlers run instead of a model, and only their effects count. The receiver deduplicates by delivery ID, attempts
+commit and then time out, and deploys stop jobs at random checkpoints.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Random histories that combine locks, sequences, unique jobs, batches and replays, checked against a model."""
+"""Random histories that combine locks, sequences, unique jobs, batches and replays, checked against a model.
+
+Each seed is a history of enqueues, attempts, lost workers, batches, replays and operator actions on jobs. After each
+step, the ledger must match ``model.py``. A real worker must then finish the remaining work.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,18 @@
-"""Accepted work starts as soon as nothing is in its way, whichever obstacles it has met."""
+"""Accepted work starts as soon as nothing is in its way, whichever obstacles it has met.
+
+Histories add webhooks, pools, priorities, payload versions, limits, Retry-After and circuit breakers, with three
+stepped workers that serve different routes. Each continues until it has met an open breaker and, on PostgreSQL,
+parking.
+
+- A due delivery without an obstacle must start within a second of ledger time. A worker claims only if its poll
+  reports due work.
+- After the obstacles are lifted, everything must finish, without 20 idle seconds in a row.
+- ``verify`` and the repair duty must find nothing. A second test deletes every wake-up record at random steps, and
+  relies on that duty.
+
+The ceiling test mixes inherited and named limits, pauses, new tenants and killed workers. ``ceiling_judge.py`` predicts
+every limit from the jobs' starts and ends, and fails if a job starts too early or waits without a reason.
+"""
 
 from __future__ import annotations
 

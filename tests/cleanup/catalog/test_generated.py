@@ -1,6 +1,8 @@
 """Sweeps of generated schemas, with related policies and legal holds at any level, agree with a reference model.
 
-Each schema runs with foreign keys, with declared references instead, and with the quirks of real schemas.
+Each schema runs with foreign keys, with declared references instead, and with the quirks of real schemas. The
+first two forms must give the same deletions, holds and restores as ``sweep_model.py``. The third adds blanks,
+unvalidated keys and keys stored as text, and its restores must return every value.
 ``TEST_SEEDS=0-199`` chooses other seeds.
 """
 
