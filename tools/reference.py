@@ -16,6 +16,7 @@ import json
 import re
 import subprocess
 import sys
+from collections import Counter
 from collections.abc import Container, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -123,6 +124,8 @@ TABLE_OF_CLASS = {
     "EndpointTemplate": "endpoint_template",
     "SignatureFormat": "signature_formats",
 }
+MIN_SHARED_USES = 4
+"""Number of commands with the same option from which the CLI reference describes it only once."""
 MICROSECONDS = {"d": 86_400_000_000, "h": 3_600_000_000, "m": 60_000_000, "s": 1_000_000}
 
 
@@ -275,8 +278,8 @@ def cli() -> Any:
     return typer.main.get_command(application())
 
 
-def parameters(params: Iterable[Any]) -> str:
-    """Format a command's arguments and options."""
+def parameter_rows(params: Iterable[Any]) -> list[tuple[str, str]]:
+    """Return the names and description of each argument and option."""
     rows = []
     for parameter in params:
         value = parameter.metavar or parameter.name.upper()
@@ -296,12 +299,44 @@ def parameters(params: Iterable[Any]) -> str:
             notes.append(f"Default: `{parameter.default}`")
         if not parameter.hidden:
             rows.append((", ".join(f"`{name}`" for name in names), ". ".join(notes) + "."))
-    return table(("Argument or option", "Description"), rows)
+    return rows
+
+
+def own_rows(item: Any) -> list[tuple[str, str]]:
+    """Return a command's rows, without the global options."""
+    global_flags = {
+        tuple(parameter.opts)
+        for parameter in cli().params
+        if parameter.name in (*COMMON_SETTINGS, *GLOBAL_OPTIONS, "help_all")
+    }
+    params = getattr(item, "default_command", item).params
+    return parameter_rows(parameter for parameter in params if tuple(parameter.opts) not in global_flags)
+
+
+@functools.cache
+def shared_rows() -> dict[str, tuple[str, str]]:
+    """Return the row of each option that many commands share, by flag. Its other meanings stay with their commands."""
+    uses: Counter[tuple[str, str]] = Counter()
+    pending = [cli().get_command(None, name) for name in cli().list_commands(None)]
+    while pending:
+        item = pending.pop()
+        uses.update(own_rows(item))
+        pending += [child for child in getattr(item, "commands", {}).values() if not child.hidden]
+    rows: dict[str, tuple[str, str]] = {}
+    for (names, text), count in uses.most_common():
+        if count >= MIN_SHARED_USES and names.startswith("`--") and not text.endswith("Required."):
+            rows.setdefault(re.split("[ `]", names)[1], (names, text))
+    return rows
+
+
+def shared_options() -> Iterator[str]:
+    """List the options that many commands share."""
+    yield table(("Option", "Description"), sorted(shared_rows().values()))
 
 
 def global_options() -> Iterator[str]:
     """List the options of the root command."""
-    yield parameters(cli().params)
+    yield table(("Argument or option", "Description"), parameter_rows(cli().params))
 
 
 def commands() -> Iterator[str]:
@@ -323,13 +358,12 @@ def command(path: str, item: Any) -> Iterator[str]:
     for paragraph in (item.help or MISSING).split("\n\n"):
         example = paragraph.removeprefix("Example: ")
         yield prose(paragraph) if example == paragraph else f"```sh\n{example}\n```"
-    shared = {
-        tuple(parameter.opts)
-        for parameter in cli().params
-        if parameter.name in (*COMMON_SETTINGS, *GLOBAL_OPTIONS, "help_all")
-    }
-    own_parameters = getattr(item, "default_command", item).params
-    yield parameters(parameter for parameter in own_parameters if tuple(parameter.opts) not in shared)
+    rows = own_rows(item)
+    shared = [row for row in rows if row in shared_rows().values()]
+    rows = [row for row in rows if row not in shared]
+    if shared:
+        rows.append(("; ".join(names for names, _ in shared), "See [shared options](#shared-options)."))
+    yield table(("Argument or option", "Description"), rows)
     for name, child in getattr(item, "commands", {}).items():
         if not child.hidden:
             yield from command(f"{path} {name}", child)
