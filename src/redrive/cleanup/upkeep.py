@@ -129,8 +129,14 @@ class SweepMaintenance:
         return ArchiveExpiry(eraser_for(target), target, policy, partial(self._read_pauses, policy)).run(stop)
 
     def _read_pauses(self, policy: RetentionPolicy) -> ExpiryPauses:
+        """Read a policy's pauses. A removed policy may have been renamed, so it obeys those of its table's policies."""
+        names, configured = [policy.name], self._known.configured
+        if policy.name not in configured:
+            table = self._known.policy(policy.name).table
+            names += (name for name, successor in configured.items() if successor.table == table)
         now, schedules = self._ledger().estimate(), self._scheduled_policies()
-        return self._ledger().peek_sync(lambda tx: read_expiry_pauses(tx, now, policy.name, schedules))
+        pauses = self._ledger().peek_sync(lambda tx: [read_expiry_pauses(tx, now, name, schedules) for name in names])
+        return max(pauses, key=lambda candidate: candidate.of_policy is not None)
 
     def _report_overdue(self, target: SweptDatabase, policy: RetentionPolicy) -> bool:
         """Record the policy's overdue work for health reports, and return whether it has any."""

@@ -109,6 +109,16 @@ def test_paused_schedule_stops_expiry_even_in_a_worker_that_lacks_it(app: Redriv
     assert remaining(app) == 0
 
 
+def test_pause_of_a_renamed_policy_covers_the_archives_of_its_former_name(app: Redrive, swept: Swept) -> None:
+    with swept.app(memos=ARCHIVED) as renamed:
+        renamed.pause(destination="memos", reason="review")
+        upkeep(renamed)
+        assert (remaining(app), blocked(renamed, "erasure_overdue")) == (20, [20])
+        renamed.resume(destination="memos", reason="checked")
+        upkeep(renamed)
+    assert remaining(app) == 0
+
+
 def test_pause_applies_from_the_next_batch(app: Redrive, monkeypatch: Any) -> None:
     erase = expiry.ArchiveExpiry._erase
 
