@@ -202,3 +202,53 @@ def test_legal_hold_protects_archived_rows_whose_owner_has_moved_to_another_tena
         end_undo_period(records)
         upkeep(app)
         assert records.count("redrive_archive_part") == 0
+
+
+TENANT_HOLDS = {"table": "hold", "tenant": "tenant"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("owner", "holds", "hold"),
+    [
+        ("org", {"column": "frozen"}, "UPDATE org SET frozen = true WHERE name = 'acme'"),
+        ("org", TENANT_HOLDS, "INSERT INTO hold VALUES ('acme', NULL)"),
+        ("org", {"table": "hold", "object": "tenant"}, "INSERT INTO hold VALUES ('acme', NULL)"),
+        ("folder", {"column": "frozen"}, "UPDATE folder SET frozen = true WHERE id = 1"),
+        ("folder", {**TENANT_HOLDS, "object": "object"}, "INSERT INTO hold VALUES ('acme', NULL)"),
+        ("folder", {**TENANT_HOLDS, "object": "object"}, "INSERT INTO hold VALUES ('acme', 1)"),
+        ("folder", {"table": "hold", "object": "object"}, "INSERT INTO hold VALUES (NULL, 1)"),
+        ("feed", TENANT_HOLDS, "INSERT INTO hold VALUES ('acme', NULL)"),
+    ],
+    ids=["org flag", "org tenant", "org object", "flag", "whole tenant", "tenant and object", "object", "parent"],
+)
+def test_hold_keeps_only_its_tenants_archived_rows_after_the_application_deletes_their_parent(
+    swept, owner, holds, hold
+):
+    flag, tenant = "frozen BOOLEAN DEFAULT false", "tenant TEXT REFERENCES org (name)"
+    swept.do(
+        "CREATE TABLE hold (tenant TEXT, object INTEGER)",
+        f"CREATE TABLE org (name TEXT PRIMARY KEY, at {swept.time}, {flag})",
+        f"CREATE TABLE folder (id INTEGER PRIMARY KEY, {tenant}, at {swept.time}, {flag})",
+        f"CREATE TABLE feed (id INTEGER PRIMARY KEY, {tenant}, folder INTEGER REFERENCES folder, at {swept.time})",
+        f"CREATE TABLE entry (id INTEGER PRIMARY KEY, feed INTEGER REFERENCES feed, at {swept.time})",
+        "INSERT INTO org (name) VALUES ('acme'), ('globex')",
+        "INSERT INTO folder (id, tenant) VALUES (1, 'acme'), (2, 'globex')",
+        "INSERT INTO feed (id, tenant, folder) VALUES (10, 'acme', 1), (20, 'globex', 2)",
+        "INSERT INTO entry VALUES (100, 10, '2020-01-01'), (200, 20, '2020-01-01')",
+    )
+    entries = {**CHILD, "table": "entry", "tenant": {"via": "feed", "column": "tenant"}}
+    owners = {**CHILD, "table": owner, "tenant": "tenant", "holds": holds, "enabled": False}
+    owners |= {"key": "name", "tenant": "name"} if owner == "org" else {}
+    with swept.app(entries=entries, owners=owners) as app:
+        sweep = run_sweep(app, "entries")
+        swept.do(hold, "DELETE FROM feed")
+        if owner == "org" and "table" in holds:  # such a hold also outlives the tenant's row
+            swept.do("DELETE FROM folder", "DELETE FROM org")
+        end_undo_period(swept)
+        upkeep(app)
+        assert [row["row"]["id"] for row in app.sweeps.export(sweep)] == [100]
+        swept.do("DELETE FROM hold", "UPDATE org SET frozen = false", "UPDATE folder SET frozen = false")
+        end_undo_period(swept)
+        upkeep(app)
+    assert swept.count("redrive_archive_part") == 0

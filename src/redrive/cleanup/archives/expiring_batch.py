@@ -23,9 +23,9 @@ from redrive.cleanup.archive_storage.outbox import ReuseLookup
 from redrive.cleanup.archives.archive_graphs import ArchiveGraph, mentions_column, reference_columns
 from redrive.cleanup.catalog.archived_references import has_archived_referrer
 from redrive.cleanup.catalog.graph import Node, Protection
-from redrive.cleanup.catalog.joins import Test
+from redrive.cleanup.catalog.joins import Test, join_condition
 from redrive.cleanup.database.archive_tables import ARCHIVE, ARCHIVE_PART
-from redrive.cleanup.database.columns import any_row, read, split_name
+from redrive.cleanup.database.columns import any_row, evaluate_on_row, is_blank, read, split_name
 from redrive.cleanup.database.guard import NarrowedGuard, hold_version, share_guard, widen_guard, widened
 from redrive.cleanup.database.identifiers import referred_keys
 from redrive.cleanup.database.tables import ROWS_PER_FETCH
@@ -168,7 +168,7 @@ class ExpiringBatch:
             maybe_renamed = columns - archived if archived - columns else set()
             unknown = maybe_renamed | relation.unreadable
             tests = self._conditions.archived_row_tests(relation.node, relation.rows, unknown)
-            for test in (*tests, *self._unknown_owner_tests(relation)):
+            for test in (*tests, *self._unknown_owner_tests(relation), *self._lost_owner_tests(relation)):
                 held |= self._records(relation, test)
                 held.update(*(records & self._records(relation, test, tenant) for tenant, records in moved.items()))
         return held
@@ -203,6 +203,27 @@ class ExpiringBatch:
                     may_be_other_tenant = protection.tenant and not protection.same_tenant
                     source = replace(source, object=None, tenant=None if may_be_other_tenant else source.tenant)
                     yield conditions.is_held(owner, Protection(source, (), protection.unit, None), rows)
+
+    def _lost_owner_tests(self, relation: _Relation) -> Iterator[Test]:
+        """Yield tests for the holds that may have reached a row through a parent which the application has deleted."""
+        graph, row = self._graph, relation.rows
+        for owner in relation.node.owners if relation.part.layout.deleted else ():
+            for link in owner.path[0].links:
+                # A parent's flag ends with it, and holds on its key are matched by the reference itself.
+                is_parent = len(owner.path) == 1 and not owner.path[0].recursive
+                holds = [
+                    self._conditions.any_owner_held(owner, source)
+                    for source in owner.protections
+                    if not is_parent or (isinstance(source.holds, Holds) and not source.is_matched_by(link))
+                ]
+                parent, key = graph.table(link.parent).alias(), {name: row.c[own] for own, name in link.pairs}
+                is_lost = sa.and_(
+                    evaluate_on_row(graph.link_where(link, "OR"), row),
+                    *(~is_blank(value) for value in key.values()),
+                    ~any_row(parent, join_condition(link, row, parent)),
+                )
+                is_archived = self._resolved.archives[link.parent].any_row(graph.table(link.parent, key), key)
+                yield from (sa.case((sa.and_(hold, is_lost), ~is_archived), else_=sa.false()) for hold in holds)
 
     def archived_owners(self) -> list[tuple[RecordKey, RowLocation]]:
         """Pair each record with the rows that pass holds on to it, and that were archived with it or after it."""

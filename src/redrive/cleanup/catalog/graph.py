@@ -106,6 +106,10 @@ class Protection:
     follows_row: bool = False
     """Whether ``names`` identify a row among all tenants', so that its holds still apply after it changes tenant."""
 
+    def is_matched_by(self, link: TableLink) -> bool:
+        """Return whether a reference to a protected row contains all the values by which holds name that row."""
+        return bool(self.names) and set(self.names) <= set(link.referred)
+
 
 @dataclass(frozen=True, slots=True)
 class OwnerStep:
@@ -264,7 +268,7 @@ class Node:
             for link in owner.path[0].links if len(owner.path) == 1 else ():
                 own_columns = {referred: column for column, referred in link.pairs}
                 for protection in owner.protections:
-                    if protection.names and set(protection.names) <= set(own_columns):
+                    if protection.is_matched_by(link):
                         names = tuple(own_columns[name] for name in protection.names)
                         yield replace(protection, names=names, tenant=None, same_tenant=None), link
 
@@ -339,6 +343,20 @@ class Graph:
             for step in owner.path
             for link in step.links
         )
+
+    def tenant_path_of(self, owner: Owner, protection: Protection) -> TenantPath | None:
+        """Return the path from an owner to a tenant of the policy's kind, or None if the schema shows none."""
+        tenant, link = self.tenant, owner.path[-1].links[0]
+        if tenant is None:
+            return None
+        if protection.same_tenant:
+            return protection.tenant or TenantPath((), protection.same_tenant)
+        if link in tenant.links:
+            return TenantPath(tenant.links[tenant.links.index(link) + 1 :], tenant.column)
+        if link.columns == (tenant.column,):
+            return TenantPath((), link.referred[0])
+        has_column = tenant.column in self.types[owner.table] and link.referred != (tenant.column,)
+        return TenantPath((), tenant.column) if has_column else None
 
     def nullable_key(self, not_null_columns: set[str]) -> list[str]:
         """Return the key columns that can be NULL, except the tenant and the age, without which no row is selected."""

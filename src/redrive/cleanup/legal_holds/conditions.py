@@ -40,7 +40,7 @@ from redrive.cleanup.database.columns import (
 from redrive.cleanup.database.identifiers import normalized_id_sql
 from redrive.cleanup.database.times import EARLIEST, is_at_or_after, is_not_true
 from redrive.cleanup.legal_holds import holds
-from redrive.cleanup.policies.policy import Holds, RetentionPolicy, RowHold, Tenants, last_name
+from redrive.cleanup.policies.policy import Holds, RetentionPolicy, RowHold, Tenants, as_tuple, last_name
 from redrive.process.shared_objects import create_dicts
 
 __all__ = ["AS_OF", "Conditions", "Test", "among"]
@@ -247,6 +247,18 @@ class Conditions:
         ``row`` is in the table of ``owner``, whose legal holds also protect the rows that it owns.
         """
         return or_(*self._held(owner, protection, row))
+
+    def any_owner_held(self, owner: Owner, protection: Protection) -> Test:
+        """Test whether a source holds any row of an owner's table that may belong to the batch's tenant."""
+        rows, path = self._graph.table(owner.table).alias(), self._graph.tenant_path_of(owner, protection)
+        source = protection.holds
+        if isinstance(source, Holds) and path and not path.links and protection.names == (path.column,):
+            source = replace(source, tenant=source.tenant or as_tuple(source.object)[0])  # the object is a tenant
+        if isinstance(source, Holds) and source.tenant and protection.tenant in (None, path):  # outlives the owner
+            return self.is_held(owner, Protection(replace(source, object=None), (), protection.unit, None), rows)
+        has_other_tenant = self.tenant_of(rows, path, fold=True) != normalized_id_sql(self.tenant)
+        is_held = self.is_held(owner, replace(protection, same_tenant=None), rows)
+        return any_row(rows, is_not_true(has_other_tenant), is_held)
 
     def _is_retained(self, node: Node, row: FromClause) -> Test:
         """Build the SQL condition that a child row must be kept under its own table's retention policies.
