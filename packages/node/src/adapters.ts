@@ -55,6 +55,8 @@ type Tag<Query> = (strings: TemplateStringsArray, ...values: string[]) => Query
 // Prisma's defaults would fail a job that runs for 5 seconds, or waits 2 seconds for a connection.
 const PRISMA_LIMITS = { timeout: 24 * 86_400_000, maxWait: 60_000 } // Node's timers end at 24.8 days.
 
+const PRISMA_8 = "fromPrisma8(db), the manual's recipe"
+
 interface Prisma<Tx = never> {
   $queryRawUnsafe(text: string, ...values: string[]): PromiseLike<unknown>
   $transaction?(run: Run<Tx>, limits?: { timeout?: number; maxWait?: number }): PromiseLike<unknown>
@@ -62,6 +64,7 @@ interface Prisma<Tx = never> {
 
 /** Adapt a Prisma client or interactive transaction. `once` needs `poolSize`. */
 export function fromPrisma<Tx extends Pick<Prisma, '$queryRawUnsafe'>>(prisma: Prisma<Tx>, options: AdapterOptions = {}): Adapter<Tx> {
+  if (neededAdapter(prisma) === PRISMA_8) throw new TypeError(`For Prisma 8, use ${PRISMA_8}. See docs/reference/node.md#prisma-8`)
   const transaction = prisma.$transaction?.bind(prisma)
   return adapt<Prisma<Tx>, Tx>(prisma, {
     query: (db, text, values) => db.$queryRawUnsafe(text, ...values) as PromiseLike<Rows>,
@@ -141,6 +144,7 @@ export function fromTypeOrm<Tx extends TypeOrmQueries>(source: TypeOrm<Tx>, opti
 
 const ADAPTER_BY_MEMBER = {
   $queryRawUnsafe: 'fromPrisma(db)',
+  nativeEnums: PRISMA_8,
   selectDistinctOn: 'fromDrizzle(db, sql)',
   selectFrom: 'fromKysely(db, sql)',
   createQueryBuilder: 'fromTypeOrm(db)',

@@ -58,7 +58,7 @@ async function checkConnection(db: Connection): Promise<void> {
   const members = Object(db) as Record<string, unknown>
   const isKnown = ['adapted', 'unsafe', 'escapeLiteral', 'totalCount'].some((name) => name in members) // The last two are pg's.
   if (isKnown || checked.has(db)) return
-  const result: unknown = typeof members.query === 'function' && (await members.query.call(db, 'SELECT 1', []))
+  const result: unknown = !neededAdapter(db) && typeof members.query === 'function' && (await members.query.call(db, 'SELECT 1', []))
   if (!Array.isArray((Object(result) as { rows?: unknown }).rows)) throw unsuitable(db, 'a pg client or a postgres.js transaction')
   checked.add(db)
 }

@@ -247,6 +247,14 @@ describe('ORMs', { timeout: 300_000 }, () => {
   })
 })
 
+// Prisma 8 needs Node.js 22, so this object has only the members by which its clients and transactions are recognised.
+test('Prisma 8 is referred to its recipe', async () => {
+  const db = { nativeEnums: {}, query: () => assert.fail('query() takes a plan, not text') } as never
+  assert.throws(() => fromPrisma(db), /fromPrisma8/)
+  assert.throws(() => once(db, () => {}), /fromPrisma8/)
+  await assert.rejects(jobs.publish(db, 'job', null, newKey()), /fromPrisma8/)
+})
+
 // Compiled, but never run.
 export function mistakes() {
   // @ts-expect-error no adapter
