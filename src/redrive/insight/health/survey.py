@@ -102,7 +102,9 @@ def survey_health(
     prefer_index_scans(tx)
     survey = _Survey(tx, now, tenant, within, ignored_handlers)
     survey.add_backlog()
-    survey.add_running_replays()
+    sources = unsent.find_sources(tx, now)
+    if sources.has_running_replays:
+        survey.add_running_replays()
     survey.add_closed_scopes()
     survey.add_hangs()
     survey.add_stalls()
@@ -112,7 +114,6 @@ def survey_health(
         if not for_alerts:
             survey.add_slowed_tenants()
         survey.add_background_work()
-        sources = unsent.find_sources(tx, now)
         if sources.has_schedules:
             survey.add_overdue_schedules()
         if sources.has_unsent_events:

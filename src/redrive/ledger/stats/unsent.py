@@ -49,6 +49,7 @@ class UnsentSources(NamedTuple):
     has_unsent_events: bool
     has_unsent_jobs: bool
     has_halted_replays: bool
+    has_running_replays: bool = False
 
 
 def find_sources(tx: Tx, now: int) -> UnsentSources:
