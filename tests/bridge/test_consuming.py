@@ -8,6 +8,7 @@ import shlex
 import signal
 import socket
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -199,12 +200,14 @@ def test_killed_workers_lose_and_duplicate_no_job(source: Source, app: Redrive, 
     source.publish([messages])  # so that the last worker has started before it is stopped
     messages += 1
     worker = spawn(*command, cwd=Path.cwd())
-    try:
-        until(lambda: app.operations.status().dispositions["delivered"].count >= messages, 60 + share)
-        until(lambda: not source.remaining())
-    finally:
-        worker.terminate()
-    assert wait_for_exit(worker).code == 0
+    with ThreadPoolExecutor() as pool:  # the warnings about lost leases can fill the worker's pipe
+        result = pool.submit(wait_for_exit, worker, 2 * (60 + share))
+        try:
+            until(lambda: app.operations.status().dispositions["delivered"].count >= messages, 60 + share)
+            until(lambda: not source.remaining())
+        finally:
+            worker.terminate()
+    assert result.result().code == 0
     jobs = set(Path("shipped").read_text().splitlines())
     assert sorted(int(job.split()[0]) for job in jobs) == list(range(messages))
     assert (accepted(app), source.dead_bodies()) == (messages, [])

@@ -22,7 +22,9 @@ from redrive.domain.pools import PRIORITIES
 from redrive.domain.ports import LaneDemand
 from redrive.domain.units import SECOND
 from redrive.ledger.limits.gates import CONFIGURATION, GateView
+from redrive.ledger.statements import ALL_ROWS
 from redrive.ledger.stats.duties import DutyKind
+from redrive.ledger.tables.failing_work import list_slowed
 from redrive.process.shared_loop import run_in_shared_loop
 from redrive.testing import Sandbox
 from redrive.webhooks.settings import DestinationSettings
@@ -188,7 +190,7 @@ class LivenessMachine(Machine):
             self._advance_turns()
             for member in self.random.sample(self.worker.members, len(self.worker.members)):
                 self._poll(member, LaneDemand(6, 1, 1))
-            ready = self.model.ready_jobs(self._read_throttled())
+            ready = self._without_slowed(self.model.ready_jobs(self._read_throttled()))
             if not ready:
                 return
             if len(self.leases) == running_count:
@@ -198,6 +200,11 @@ class LivenessMachine(Machine):
 
     def _wait_for_overdue(self) -> None:
         self._advance(1)
+
+    def _without_slowed(self, jobs: list[Job]) -> list[Job]:
+        """Omit the jobs that are spaced out after their tenant's failures. They must still finish in the end."""
+        slowed = self.app.ledger.read_sync(lambda tx: list_slowed(tx, None, ALL_ROWS)) if jobs else {}
+        return [job for job in jobs if (job.request.destination, job.request.tenant, job.request.handler) not in slowed]
 
     def repair(self) -> None:
         assert not run_duties(self.app, DutyKind.REPAIRS), "the duty repaired a wake-up, but none was deleted"
