@@ -4,13 +4,16 @@ name: Publish
 
 on:
   push:
-    tags: ["v[0-9]+.[0-9]+.[0-9]+"]
+    tags: ["v[0-9]+.[0-9]+.[0-9]+", "v[0-9]+.[0-9]+.[0-9]+rc[0-9]+"]
 
 permissions:
   contents: read
 
 concurrency:
   group: publish
+
+env:
+  CHANNEL: ${{ contains(github.ref_name, 'rc') && 'next' || 'latest' }} # the tag of the npm package and the image
 
 jobs:
   tests:
@@ -40,7 +43,7 @@ jobs:
             fi
           }
           check pyproject.toml "$(python -c 'import tomllib; print(tomllib.load(open("pyproject.toml", "rb"))["project"]["version"])')"
-          check packages/node/package.json "$(node -p 'require("./packages/node/package.json").version')"
+          check packages/node/package.json "$(node -p 'require("./packages/node/package.json").version.replace("-rc.", "rc")')"
       - name: Check that the tag is on main or its release branch, and is the newest release
         id: branch
         run: |
@@ -50,8 +53,10 @@ jobs:
             echo "::error::the tagged commit is on neither main nor $branch; push its branch first"
             exit 1
           fi
-          releases=$(git show origin/main:releases.toml | sed -n 's/^version = "\([0-9.]*\)"$/\1/p')
-          newest=$(printf '%s\n' "$releases" "$version" | sort -V | tail -n 1)
+          releases=$(git show origin/main:releases.toml | sed -n 's/^version = "\([0-9.rc]*\)"$/\1/p')
+          # A candidate sorts before its release, and does not keep an earlier release from being patched.
+          case $version in *rc*) ;; *) releases=$(echo "$releases" | sed /rc/d) ;; esac
+          newest=$(printf '%s\n' "$releases" "$version" | sed 's/rc/~rc/' | sort -V | tail -n 1 | tr -d '~')
           if [ "$newest" != "$version" ]; then
             echo "::error::$version would replace $newest as the latest image, npm package and manual; patch $newest instead"
             exit 1
@@ -131,7 +136,7 @@ jobs:
       - uses: actions/download-artifact@v7
         with:
           name: npm
-      - run: npm publish ./*.tgz --access public --ignore-scripts
+      - run: npm publish ./*.tgz --access public --ignore-scripts --tag "$CHANNEL"
 
   image:
     needs: [tests, build, build-image]
@@ -151,7 +156,7 @@ jobs:
           password: ${{ github.token }}
       - name: Push the image
         run: |
-          for tag in "${GITHUB_REF_NAME#v}" latest; do
+          for tag in "${GITHUB_REF_NAME#v}" "$CHANNEL"; do
             skopeo copy --all oci-archive:image.tar "docker://ghcr.io/${GITHUB_REPOSITORY,,}:$tag"
           done
 

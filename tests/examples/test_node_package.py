@@ -27,7 +27,7 @@ def project(tmp_path: Path) -> Path:
 
 def test_package_has_the_version_and_licence_of_redrive_and_one_dependency() -> None:
     manifest = json.loads((PACKAGE / "package.json").read_text())
-    assert manifest["version"] == __version__.replace(".dev", "-dev.")
+    assert manifest["version"] == re.sub(r"\.?(rc|dev)", r"-\1.", __version__, count=1).replace(".dev", "-dev.")
     assert list(manifest["dependencies"]) == ["standardwebhooks"]
     assert (PACKAGE / "LICENSE").read_text() == (ROOT / "LICENSE").read_text()
     for folder, entry in ((PACKAGE, ""), (ROOT / "examples/node", "../../packages/node")):

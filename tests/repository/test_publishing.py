@@ -41,15 +41,24 @@ def test_every_publishing_job_waits_for_the_tests_and_builds() -> None:
 
 
 @pytest.mark.parametrize(
-    ("python", "npm", "status"), [("1.2.3", "1.2.3", 0), ("1.2.2", "1.2.3", 1), ("1.2.3", "1.2.2", 1)]
+    ("tag", "python", "npm", "status"),
+    [
+        ("v1.2.3", "1.2.3", "1.2.3", 0),
+        ("v1.2.3", "1.2.2", "1.2.3", 1),
+        ("v1.2.3", "1.2.3", "1.2.2", 1),
+        ("v1.2.0rc1", "1.2.0rc1", "1.2.0-rc.1", 0),
+        ("v1.2.0rc1", "1.2.0rc1", "1.2.0", 1),
+    ],
 )
-def test_tag_must_name_the_version_of_both_packages(tmp_path: Path, python: str, npm: str, status: int) -> None:
+def test_tag_must_name_the_version_of_both_packages(
+    tmp_path: Path, tag: str, python: str, npm: str, status: int
+) -> None:
     (tmp_path / "pyproject.toml").write_text(f'project.version = "{python}"')
     (tmp_path / "packages/node").mkdir(parents=True)
     (tmp_path / "packages/node/package.json").write_text(json.dumps({"version": npm}))
     (script,) = (step["run"] for step in JOBS["build"]["steps"] if step.get("id") == "versions")
     path = f"{Path(sys.executable).parent}:{required('Node.js').parent}:{os.defpath}"
-    environment = {"PATH": path, "GITHUB_REF_NAME": "v1.2.3"}
+    environment = {"PATH": path, "GITHUB_REF_NAME": tag}
     assert subprocess.run(["bash", "-ec", script], cwd=tmp_path, env=environment, check=False).returncode == status
 
 
@@ -62,13 +71,18 @@ def test_tag_must_name_the_version_of_both_packages(tmp_path: Path, python: str,
         ("v1.10.1", "release/1.9", 1),
         ("v1.10.1", "feature", 1),
         ("v1.9.1", "release/1.9", 1),
+        ("v1.11.0rc2", "main", 0),
+        ("v1.11.0rc10", "main", 0),
+        ("v1.11.0rc1", "main", 1),
+        ("v1.10.0rc1", "main", 1),
     ],
 )
 def test_tag_must_be_the_newest_release_on_main_or_its_release_branch(
     tmp_path: Path, tag: str, branch: str, status: int
 ) -> None:
     (tmp_path / "releases.toml").write_text(
-        '[[release]]\nversion = "1.10.0"\n[[baseline]]\nversion = "1.11.0.dev0+1234567"\n'
+        '[[release]]\nversion = "1.10.0"\n[[release]]\nversion = "1.11.0rc2"\n'
+        '[[baseline]]\nversion = "1.11.0.dev0+1234567"\n'
     )
     history = f"""
         git init -q; git config user.name Test; git config user.email test@example.com

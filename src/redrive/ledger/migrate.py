@@ -28,7 +28,7 @@ from redrive.ledger.tx import Tx
 
 FINISH_COMMAND: Final = "redrive ledger migrate --finish"
 _MAX_NAMED_WORKERS: Final = 5
-_RELEASE: Final = re.compile(r"v?(\d+(?:\.\d+)*)(?:[.\-_]?(a|b|rc|dev|post)(\d*))?(?:\+.*)?")
+_RELEASE: Final = re.compile(r"v?(\d+(?:\.\d+)*)(?:[.\-_]?(a|b|rc|dev|post)(\d*)(\.dev\d+)?)?(?:\+.*)?")
 _PHASES: Final = ("dev", "a", "b", "rc", None, "post")
 _RELEASED: Final = re.compile(r"^-- released with functions: sha256 ([0-9a-f]{64})$", re.MULTILINE)
 
@@ -221,14 +221,14 @@ def sort_versions(versions: Iterable[str]) -> list[str]:
     return sorted(versions, key=lambda version: (_version_key(version) or (), version))
 
 
-def _version_key(version: str) -> tuple[tuple[int, ...], int, int] | None:
+def _version_key(version: str) -> tuple[tuple[int, ...], int, int, float] | None:
     match = _RELEASE.fullmatch(version.strip().lower())
     if match is None:
         return None
     numbers = [int(number) for number in match[1].split(".")]
     while len(numbers) > 1 and numbers[-1] == 0:
         numbers.pop()
-    return tuple(numbers), _PHASES.index(match[2]), int(match[3] or 0)
+    return tuple(numbers), _PHASES.index(match[2]), int(match[3] or 0), float((match[4] or "inf").removeprefix(".dev"))
 
 
 def sql_literal(value: object) -> str:
