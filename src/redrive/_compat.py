@@ -4,7 +4,7 @@ An old name and its new name give the same object, so ``isinstance`` and old pic
 emitted, because applications may treat warnings as errors. ``hatch_build.py`` generates type stubs from both tables:
 ``MOVED`` for modules, and :data:`redrive._renamed.RENAMED` for the names in them.
 
-Both tables are closed. Never remove a row, and add none: released names and modules are no longer renamed or moved.
+Both tables are closed. Never remove a row, and add none: stable names and modules are no longer renamed or moved.
 """
 
 from __future__ import annotations

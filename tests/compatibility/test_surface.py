@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import ast
+import pkgutil
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -18,8 +20,8 @@ pytestmark = [pytest.mark.real_migrations, pytest.mark.critical]
 ALL_RECORDS = sorted(Path(__file__).parent.glob("*/library.pyi"))
 RECORDS = [path for path in ALL_RECORDS if Version(path.parent.name) <= record.LAST_WITH_INTERNALS]
 PUBLIC_RECORDS = [path for path in ALL_RECORDS if path not in RECORDS]
-LAST_WITH_PUBLIC_PATHS = record.commits()["0.8.0.dev0+13a9936"]
-"""Every module path up to this commit is public. Later modules are internal unless they are documented."""
+LAST_WITH_PUBLIC_PATHS = record.commits()["0.10.0"]
+"""Every module of this commit is stable, as docs/reference/stability.md promises. Later ones only if documented."""
 
 _NIGHT = "jobs were given up after half a minute, and outlive a night now"
 _WIDER_ARGUMENTS = (
@@ -155,8 +157,8 @@ def modules_of(commit: str) -> set[str]:
 
 def frozen_modules(commit: str) -> set[str]:
     """Return a build's module paths that must keep working. A path added later counts only if the manual names it."""
-    modules = modules_of(commit)
-    if git("merge-base", commit, LAST_WITH_PUBLIC_PATHS).strip() != LAST_WITH_PUBLIC_PATHS:  # an earlier build
+    modules, last_aliased = modules_of(commit), record.commits()["0.8.0.dev0+13a9936"]
+    if git("merge-base", commit, last_aliased).strip() == commit:  # 0.10.0 offers these, some of them as aliases
         return modules
     names = git("grep", "-ohE", "redrive(\\.[A-Za-z0-9_]+)+", commit, "--", "README.md", "docs/*.md").split()
     documented = {name.rsplit(".", depth)[0] for name in names for depth in range(name.count("."))}
@@ -167,8 +169,36 @@ def frozen_modules(commit: str) -> set[str]:
 def test_a_later_release_freezes_only_earlier_and_documented_module_paths() -> None:
     assert frozen_modules(LAST_WITH_PUBLIC_PATHS) == modules_of(LAST_WITH_PUBLIC_PATHS)
     frozen, internal = frozen_modules("HEAD"), modules_of("HEAD") - frozen_modules("HEAD")
-    assert {"redrive.cli.gates", "redrive.verbs.cancellation"} <= frozen
-    assert "redrive.verbs.scopes" in internal
+    assert {"redrive.cli.gates", "redrive.verbs.scopes"} <= frozen
+    assert "redrive.ledger.maintenance.queue_stops" in internal
+
+
+def public_definitions(source: Path) -> list[str]:
+    """Return ``MODULE:NAME`` for each function, class and method in a source tree that has no leading underscore."""
+
+    def names(scope: ast.Module | ast.ClassDef) -> Iterator[str]:
+        for node in scope.body:
+            if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef) and node.name[0] != "_":
+                yield node.name
+                if isinstance(node, ast.ClassDef):
+                    yield from (f"{node.name}.{member}" for member in names(node))
+
+    return [
+        f"{'.'.join(file.relative_to(source).with_suffix('').parts).removesuffix('.__init__')}:{name}"
+        for file in source.rglob("*.py")
+        for name in names(ast.parse(file.read_bytes()))
+    ]
+
+
+@pytest.mark.slow
+@pytest.mark.promise("earlier-names")
+def test_every_function_and_class_of_the_stable_modules_still_exists(tmp_path: Path) -> None:
+    record.extract(LAST_WITH_PUBLIC_PATHS, tmp_path)
+    definitions = public_definitions(tmp_path / "src")
+    assert "redrive.cli.pending_replays:all_replays" in definitions
+    moved = sorted(set(definitions) - set(public_definitions(SOURCE)))
+    for name in moved:
+        pkgutil.resolve_name(name)
 
 
 @pytest.mark.slow
