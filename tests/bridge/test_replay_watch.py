@@ -40,9 +40,10 @@ class Project:
     def __init__(self, url: str, stack: ExitStack) -> None:
         self.url, self.stack, self.clock = url, stack, Clock(datetime.now(UTC))
 
-    def open(self, table: dict[str, Any]) -> None:
-        queues = {"orders": {**table, "watch": "4s", "idempotent": True}}
-        self.source = DeadLetterSource.of(parse_queues(queues), "orders")
+    def open(self, table: dict[str, Any], name: str = "orders") -> None:
+        self.table = table
+        queues = {name: {**table, "watch": "4s", "idempotent": True}}
+        self.source = DeadLetterSource.of(parse_queues(queues), name)
         self.app = self.stack.enter_context(Redrive(self.url, clock=self.clock, queues=queues))
         self.app.init()
 
@@ -169,12 +170,43 @@ def test_job_that_completed_after_a_retry_in_bullmq_is_not_run_again(project, re
 
 @on_sqlite
 @pytest.mark.full
-def test_completion_of_another_job_with_the_same_id_closes_nothing(project, request):
+@pytest.mark.parametrize("is_trimmed", [False, True])
+def test_completion_of_another_job_with_the_same_id_closes_nothing(project, request, is_trimmed):
     node = open_bullmq(project, request)
     node("obliterate")
     node("add", "other", {}, {"removeOnComplete": True})
+    if is_trimmed:
+        node("trimEvents", 0)
     node("work", "succeed")
     assert project.import_letters() == 2
+    project.start(canary=2)
+    project.work(1)
+    assert "low" in node("work", "succeed")
+
+
+@pytest.mark.full
+def test_retry_of_a_newer_dead_letter_with_the_same_job_id_closes_only_that_one(project, request):
+    node = open_bullmq(project, request)
+    node("obliterate")
+    node("add", "other", {}, {"removeOnComplete": True})
+    node("work", "fail")
+    assert project.import_letters() == 3
+    node("retryJobs")
+    assert node("work", "succeed") == ["other"]
+    assert project.import_letters() == 2
+    project.start(canary=2)
+    project.work(1)
+    assert "low" in node("work", "succeed")
+
+
+@pytest.mark.full
+def test_failed_jobs_are_not_imported_again_after_their_table_is_renamed(project, request):
+    node = open_bullmq(project, request)
+    project.open(project.table, "renamed")
+    assert project.import_letters() == 2
+    node("add", "new", {})
+    node("work", "fail")
+    assert project.import_letters() == 3
 
 
 @pytest.fixture

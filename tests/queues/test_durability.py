@@ -88,3 +88,11 @@ def test_check_warns_about_redis_that_can_lose_messages(request: pytest.FixtureR
         assert states(table) == ["ok", "warning"]
         client.config_set("maxmemory-policy", "allkeys-lru")
         assert states(table) == ["ok", "warning", "warning"]
+
+
+def test_check_warns_about_a_bullmq_queue_with_the_wrong_prefix(request: pytest.FixtureRequest) -> None:
+    with RedisServer() as server, redis.Redis.from_url(server.url) as client:
+        table = new_queue(request, "bullmq", url=server.url)
+        client.hset(f"shop:{table['queue']}:meta", "version", "bullmq:6.9.0")
+        assert states(table) == ["ok", "warning"]
+        assert states(table | {"prefix": "shop"}) == ["ok"]

@@ -209,13 +209,13 @@ class BrokerJobStatus(NamedTuple):
     stacktrace: str | None = None
     is_stored: bool = False
     """Whether the result was read from the job itself, and not from the events."""
-    was_added: bool = False
-    """Whether the result is that of a job added under this ID. Unless a replay added it, it is another job."""
+    was_retried: bool = False
+    """Whether the events show a retry before the result. Without one, it can be the result of a newer job."""
 
     @property
     def has_recovered(self) -> bool:
         """Whether the failed job itself was retried and has completed."""
-        return self.state is BrokerJobState.COMPLETED and not self.was_added
+        return self.state is BrokerJobState.COMPLETED and (self.is_stored or self.was_retried)
 
 
 @runtime_checkable

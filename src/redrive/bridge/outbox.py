@@ -110,6 +110,8 @@ class Outbox:
             origin.update(queue=dead_letter.origin, routing_key=dead_letter.routing_key)
         elif self._settings.dead:
             origin["queue"], origin["routing_key"], _ = locate_origin(message, self._source().topology())
+        if self._ledger and self._settings.kind == "bullmq":
+            origin["is_id_reused"] = await self._ledger.read(lambda tx: foreign_letters.is_job_id_reused(tx, lease.seq))
         return origin
 
     def _outbox_of(self, origin: str) -> Outbox:

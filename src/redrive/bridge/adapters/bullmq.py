@@ -151,9 +151,9 @@ class BullMqAdapter:
 
     async def _retry_job(self, message: QueueMessage, status: BrokerJobStatus) -> Outcome:
         """Retry an imported job that is still failed, or add it again if it was removed without completing."""
-        if status.has_recovered or status.state is BrokerJobState.UNFINISHED:
-            return NO_OP
         origin = message.origin or {}
+        if (status.has_recovered and not origin.get("is_id_reused")) or status.state is BrokerJobState.UNFINISHED:
+            return NO_OP
         written = False  # whether the retry may have reached Redis before an error
         try:
             with translate_errors(self._failures):
@@ -228,7 +228,7 @@ class BullMqAdapter:
                     origin = {"queue": self._settings.queue, "job_id": job_id, **times}
                     message = QueueMessage((data or "{}").encode(), {"name": name}, origin=origin)
                     attributes = dict(zip(_FAILURE_FIELDS, failure, strict=True))
-                    batch.append(ReceivedMessage(message, job_id, attributes=attributes))
+                    batch.append(ReceivedMessage(message, job_id, redelivered=True, attributes=attributes))
         return await self._with_options(batch)
 
     async def _with_options(self, batch: Sequence[ReceivedMessage]) -> list[ReceivedMessage]:
@@ -283,7 +283,12 @@ class BullMqAdapter:
         return []
 
     async def hazards(self) -> list[Hazard]:
-        return await persistence_hazards(self._client, self._failures)
+        hazards, meta_key = await persistence_hazards(self._client, self._failures), self._key("meta")
+        with translate_errors(self._failures):
+            if not await self._client.exists(meta_key):
+                problem = f"Redis has no key {meta_key}, so BullMQ has not used this queue"
+                hazards.append(Hazard(problem, "unless the queue is new, correct queue, prefix or the URL's database"))
+        return hazards
 
     async def setup(self) -> list[str]:
         await self.depth()  # there is nothing to create, so only check the connection

@@ -63,8 +63,8 @@ async def _read_endings(client: Any, stream: str, job_ids: Collection[str]) -> d
                 )
             elif event == "added" or (event, fields.get("prev")) == ("waiting", "failed"):
                 unresolved.remove(job_id)
-                if event == "added" and job_id in endings:
-                    endings[job_id] = endings[job_id]._replace(was_added=True)
+                if event == "waiting" and job_id in endings:
+                    endings[job_id] = endings[job_id]._replace(was_retried=True)
         if len(events) < _EVENTS_PER_READ:
             break
         cursor = events[-1][0]

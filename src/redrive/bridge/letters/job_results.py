@@ -62,8 +62,12 @@ class JobResults:
 
         self._checked_to, jobs = await self._ledger.read(query)
         if seqs := [seq for seq, status in (await self._query(jobs)).items() if status.has_recovered]:
-            await self._ledger.transact(lambda tx, now: close_completed_jobs(tx, now, self._name, seqs), "enqueue")
+            await self._ledger.transact(partial(self._close, seqs=seqs), "enqueue")
         return bool(self._checked_to)
+
+    def _close(self, tx: Tx, now: int, seqs: Sequence[int]) -> None:
+        if own_seqs := [seq for seq in seqs if not foreign_letters.is_job_id_reused(tx, seq)]:
+            close_completed_jobs(tx, now, self._name, own_seqs)
 
     async def _query(self, jobs: Mapping[int, BrokerJob]) -> dict[int, BrokerJobStatus]:
         return dict(zip(jobs, await self._broker.job_statuses(list(jobs.values())), strict=True)) if jobs else {}

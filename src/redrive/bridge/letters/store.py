@@ -123,12 +123,13 @@ def _new_entries(tx: Tx, source: DeadLetterSource, dead_letters: Sequence[Broker
     """
     entries = []
     batch_counts = Counter[str]()
+    siblings = [name for name, queue in foreign_letters.queues(tx).items() if queue.source == source.key]
     for dead_letter in dead_letters:
         queue = source.owner(dead_letter.origin)
         stored_rows = tx.rows(sql("foreign_known"), (queue.name, dead_letter.foreign_id))
-        # If its origin is unknown, an interrupted import may have stored it under any queue that shares the source.
-        for sibling in source.origins if dead_letter.redelivered else ():
-            stored_rows = stored_rows or tx.rows(sql("foreign_known"), (sibling.name, dead_letter.foreign_id))
+        # An earlier import may have stored it under any name that the source has had, as before a table was renamed.
+        for sibling in siblings if dead_letter.redelivered else ():
+            stored_rows = stored_rows or tx.rows(sql("foreign_known"), (sibling, dead_letter.foreign_id))
         if dead_letter.unique and (stored_rows or batch_counts[dead_letter.foreign_id]):
             continue
         if (tenant := _find_sender_tenant(tx, queue, dead_letter)) == message_tombstones.ERASED:

@@ -194,6 +194,12 @@ SELECT x.dead_letter, x.seq FROM {schema}.dead_letter x
 WHERE x.state = 'open' AND x.destination = $1::text AND x.dead_letter > $2::bigint
 ORDER BY x.dead_letter LIMIT $3::bigint
 
+-- name: foreign_job_id_reused
+-- A row if the newest letter with this letter's BullMQ job ID is another job. $1 seq
+SELECT 1 FROM {schema}.foreign_letter f
+WHERE f.seq = $1::bigint AND f.job_id <> (SELECT n.job_id FROM {schema}.foreign_letter n
+                                         WHERE n.key = f.key AND n.queue = f.queue ORDER BY n.seq DESC LIMIT 1)
+
 -- name: foreign_watched
 -- Count a replay's imported messages that are published and have no result yet. Captured Celery tasks are left
 -- out, because they report successes as promptly as failures. $1 redrive $2 released since

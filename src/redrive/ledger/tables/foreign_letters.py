@@ -128,6 +128,11 @@ def read_messages(tx: Tx, seqs: Collection[int]) -> Iterator[tuple[int, QueueMes
         yield seq, message
 
 
+def is_job_id_reused(tx: Tx, seq: int) -> bool:
+    """Return whether a newer BullMQ job has failed under this letter's job ID, to which the ID's events now refer."""
+    return bool(tx.rows(sql("foreign_job_id_reused"), (seq,)))
+
+
 def has_any(tx: Tx) -> bool:
     """Return whether the ledger has imported messages."""
     return tx.rows(sql("foreign_any"))[0][0] is not None
