@@ -8,12 +8,12 @@ from dataclasses import dataclass
 from datetime import UTC, date, datetime, time
 from decimal import Decimal
 from typing import Any, NamedTuple
-from uuid import UUID
+from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo
 
 import pytest
 from django.utils.functional import lazystr
-from pydantic import BaseModel, ConfigDict
+from pydantic import BaseModel, ConfigDict, Field, TypeAdapter
 from tests.tasks.recorder import recorder
 
 from redrive import PayloadInvalid, Redrive
@@ -33,6 +33,14 @@ class Overrides:
 class Envelope(BaseModel):
     model_config = ConfigDict(frozen=True, extra="allow")
     data: dict[str, Any]
+
+
+class Patch(BaseModel):
+    model_config = ConfigDict(frozen=True)
+    name: str | None = None
+    note: Any = None
+    owner: UUID = Field(default_factory=uuid4)
+    children: list[Patch] = Field(default_factory=list)
 
 
 class Pair(NamedTuple):
@@ -70,6 +78,41 @@ def round_trip(annotation, value):
 def test_value_is_restored_with_its_type(annotation, value):
     restored = round_trip(annotation, value)
     assert (type(restored), restored) == (type(value), value)
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value"),
+    [
+        (Patch, Patch()),
+        (Patch, Patch(name=None)),
+        (Patch, Patch(note=ID)),
+        (Patch | None, Patch(children=[Patch(name="a")])),
+        (list[Patch], [Patch(name="a"), Patch(note=None)]),
+        (dict[int, Patch], {2: Patch(name="a"), 1: Patch(owner=ID)}),
+    ],
+)
+def test_partial_update_keeps_its_unset_fields_and_their_values(annotation, value):
+    restored, dump = round_trip(annotation, value), TypeAdapter(annotation).dump_python
+    assert dump(restored, exclude_unset=True) == dump(value, exclude_unset=True)
+    assert dump(restored) == dump(value)
+
+
+def test_dictionary_for_a_model_sets_only_its_own_fields():
+    assert round_trip(Patch, {"name": "a"}).model_fields_set == {"name"}
+
+
+def test_model_with_every_field_set_has_no_tags():
+    task, _ = recorder(Redrive(), Patch)
+    assert task.spec(Patch(name="a", note=1, owner=ID, children=[])).payload.keys() == {"value"}
+
+
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")
+def test_model_with_a_deprecated_field_is_restored():
+    class Profile(BaseModel):
+        name: str
+        nickname: str = Field("", deprecated=True)
+
+    assert round_trip(Profile, Profile(name="a")).model_fields_set == {"name"}
 
 
 def test_ambiguous_local_time_keeps_its_instant():
@@ -155,6 +198,7 @@ def test_annotation_added_after_the_enqueue_decides_the_type(annotation):
         (Any, {"a": "decimal"}),
         (Any, {"a": ["int"]}),
         (dict[str, str], {"b": "int"}),
+        (Patch, {"*unset": "name"}),
     ],
 )
 def test_invalid_tag_is_rejected_without_leaking_the_value(annotation, tags):

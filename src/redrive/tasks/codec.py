@@ -83,10 +83,9 @@ class Codec:
             problem = f"this {type(member).__name__} cannot be stored as JSON"
             raise self._invalid_error(problem, _ANNOTATE_HINT, location) from None
         restored, tags = self.load(stored), None
-        path = _first_difference(validated, restored)
-        if path is not None and may_tag and (tags := find_tags(validated, restored)) is not None:
-            path = _first_difference(validated, self.load(stored, tags))
-        if path is not None:
+        if may_tag and (tags := find_tags(validated, restored)) is not None:
+            restored = self.load(stored, tags)
+        if (path := _first_difference(validated, restored)) is not None:
             raise self._invalid_error("the value or its type would change when stored as JSON", _ANNOTATE_HINT, path)
         _sort_sets(validated, stored)
         return stored, tags

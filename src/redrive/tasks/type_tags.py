@@ -5,6 +5,8 @@ Tags are stored beside the data and never inside it, so no user value can be mis
 - for a string, the name of its original type, such as ``"uuid"``;
 - for a container, an object with the tags of its members, by key, index or field name;
 - for a dictionary member whose key was not a string, the pair ``[tag of the key, tags of the value or null]``.
+
+A pydantic model's tags also list its unset fields under ``*unset``, because the JSON form holds every field.
 """
 
 from __future__ import annotations
@@ -15,6 +17,7 @@ import dataclasses
 from collections.abc import Callable, Mapping
 from datetime import date, datetime, time
 from decimal import Decimal
+from types import NoneType
 from typing import Any, Final
 from uuid import UUID
 
@@ -31,10 +34,13 @@ _TYPES: Final[Mapping[str, tuple[type, Callable[[str], object]]]] = {
     "int": (int, int),
 }
 """The type and the parser of each tag. The names are stored, so they must not change."""
+_UNSET: Final = "*unset"
 
 
 def members_of(value: Any) -> Mapping[Any, Any] | None:
     """Return the items of a container or the fields of an object, or None for any other value."""
+    if type(value) in (int, str, float, bool, NoneType):  # the checks below are slow
+        return None
     if isinstance(value, list | tuple):
         return dict(enumerate(value))
     if isinstance(value, Mapping):
@@ -47,17 +53,18 @@ def members_of(value: Any) -> Mapping[Any, Any] | None:
 
 
 def find_tags(sent: Any, restored: Any) -> Any:
-    """Return the tags that turn the strings in ``restored`` back into the values in ``sent``, or None if none do."""
+    """Return the tags that give ``restored`` the types and unset fields of ``sent``, or None if none apply."""
     if isinstance(restored, str):
         return None if sent == restored else _tag_of(sent, restored)
-    before, after = members_of(sent), members_of(restored)
-    if before is None or after is None or len(before) != len(after):
+    if (before := members_of(sent)) is None or (after := members_of(restored)) is None or len(before) != len(after):
         return None
     tags = {}
     for (sent_key, sent_member), (key, member) in zip(before.items(), after.items(), strict=True):
         key_tag, member_tags = find_tags(sent_key, key), find_tags(sent_member, member)
         if key_tag or member_tags:
             tags[str(key)] = [key_tag, member_tags] if key_tag else member_tags
+    if isinstance(sent, BaseModel) and (unset := before.keys() - sent.model_fields_set):
+        tags[_UNSET] = sorted(unset)
     return tags or None
 
 
@@ -86,6 +93,10 @@ def apply_tags(value: Any, tags: Any) -> Any:
         raise ValueError("a type tag is unknown")
     if (members := members_of(value)) is None:
         return value
+    if isinstance(value, BaseModel):
+        if not isinstance(unset := tags.get(_UNSET, []), list):
+            raise ValueError(f"the tag {_UNSET!r} must be an array of field names")
+        value.model_fields_set.difference_update(map(str, unset))
     restored = {}
     for key, member in members.items():
         entry = tags.get(str(key))
@@ -102,11 +113,11 @@ def _with_members(container: Any, members: dict[Any, Any]) -> Any:
         container.update(members)
     elif isinstance(container, Mapping):
         return members
-    else:
-        extra = (container.model_extra if isinstance(container, BaseModel) else None) or {}
+    elif isinstance(container, BaseModel):
+        extra = container.model_extra or {}
         for name, member in members.items():
-            if name in extra:
-                extra[name] = member
-            else:
-                object.__setattr__(container, name, member)  # it may be frozen
+            (extra if name in extra else vars(container))[name] = member  # the field may be frozen or deprecated
+    else:
+        for name, member in members.items():
+            object.__setattr__(container, name, member)  # it may be frozen
     return container
