@@ -1,6 +1,7 @@
 """Fill a ledger with many tenants, then print one round's figures as JSON for each line of input.
 
-The arguments are an empty database's URL, the number of tenants, and ``idle``, ``busy`` or ``alerting``.
+The arguments are an empty database's URL, the number of tenants, and a mode: ``idle``, ``busy``, ``alerting``, or
+the number of throttled tenants beside which to measure ``status``.
 """
 
 from __future__ import annotations
@@ -9,27 +10,36 @@ import json
 import logging
 import os
 import signal
+import subprocess
 import sys
 import threading
 import time
 import timeit
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from statistics import median
 
 import psycopg
 
 import redrive
-from benchmarks.scenario import Figures
+from benchmarks.scenario import Figures, RunFailed
 from benchmarks.support.noop_jobs import application, drain_rate, enqueue_rate
 from redrive import UNIQUE, JobSpec, Permanent, Redrive
 from redrive.domain.gates import Gate, GateKind
 from redrive.insight.status_report import read_status
 
-THROTTLED = [f"throttled-{number}" for number in range(300)]
+THROTTLED = 300
 SETTLE_S, IDLE_S = 20, 60
 JOBS_PER_S, REJECTED_ONE_IN = 200, 51
+_WORKER = """
+import sys
+from benchmarks.support.noop_jobs import application
+app = application(sys.argv[1])
+app.handler("ready")(lambda context, payload: print(flush=True))
+app.run()
+"""
 
 
 class AlertReceiver(BaseHTTPRequestHandler):
@@ -59,23 +69,42 @@ def fill(app: Redrive, tenants: list[str]) -> None:
             connection.execute("VACUUM (ANALYZE)")
 
 
-def throttle(app: Redrive) -> None:
-    for tenant in THROTTLED:
+def throttle(app: Redrive, count: int) -> list[str]:
+    throttled = [f"throttled-{number}" for number in range(count)]
+    for tenant in throttled:
         app.limits.set(Gate(GateKind.TENANT, tenant), rate="1/h", burst=1)
-    enqueue(app, "noop", THROTTLED * 3)
+    enqueue(app, "noop", throttled * 3)
     app.run(burst=True)
+    return throttled
 
 
 def status_ms(app: Redrive) -> float:
     return median(timeit.repeat(lambda: read_status(app.ledger, 20), number=1, repeat=5)) * 1000
 
 
+def status_beside_worker(app: Redrive, tenants: list[str], throttled: list[str]) -> Figures:
+    """Measure ``status`` while tenants are overloaded, which it reports only if a worker is running."""
+    command = [sys.executable, "-c", _WORKER, app.url]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as worker:
+        try:
+            enqueue(app, "ready", ["default"])
+            worker.stdout.readline()
+            enqueue(app, "noop", throttled * 3)  # an overload lasts for a minute after its last jobs
+            figures = {"status": status_ms(app)}
+            if not any(total.code == "overload" for total in app.insight.health().totals):
+                raise RunFailed("no tenant is overloaded")
+            enqueue(app, "unserved", tenants)
+            figures["backlog_status"] = status_ms(app)
+        finally:
+            worker.terminate()
+    app.cancel(handler="unserved", reason="measured")
+    return figures
+
+
 def busy(app: Redrive, tenants: list[str]) -> Figures:
-    """Measure ``status`` and the drain rate beside throttled tenants."""
-    figures = {"status": status_ms(app)}
+    """Measure the drain rate beside throttled tenants."""
     enqueue(app, "noop", tenants)
-    figures["backlog_status"] = status_ms(app)
-    figures["drain"] = drain_rate(app, len(tenants))
+    figures = {"drain": drain_rate(app, len(tenants))}
     app.limits.set(Gate(GateKind.HANDLER, "noop"), concurrency=20)
     enqueue(app, "noop", tenants[::10])
     figures["limited_drain"] = drain_rate(app, len(tenants[::10]))
@@ -119,12 +148,17 @@ def main(url: str, count: int, mode: str) -> None:
     tenants = [f"tenant-{number}" for number in range(count)]
     with application(url) as app:
         fill(app, tenants)
-        if mode == "busy":
-            throttle(app)
+        if mode.isdigit():
+            for handler in ("ready", "unserved"):
+                app.handler(handler)(lambda context, payload: None)
+            measure = partial(status_beside_worker, app, tenants, throttle(app, int(mode)))
+        elif mode == "busy":
+            throttle(app, THROTTLED)
+            measure = partial(busy, app, tenants)
+        else:
+            measure = partial(worker_cpu, url, tenants, JOBS_PER_S if mode == "alerting" else 0)
         for _ in sys.stdin:
-            jobs_per_s = JOBS_PER_S if mode == "alerting" else 0
-            figures = busy(app, tenants) if mode == "busy" else worker_cpu(url, tenants, jobs_per_s)
-            print(json.dumps({"module": redrive.__file__, **figures}), flush=True)
+            print(json.dumps({"module": redrive.__file__, **measure()}), flush=True)
 
 
 if __name__ == "__main__":

@@ -10,18 +10,21 @@ from benchmarks.scenario import Row, Scenario
 
 MILLISECONDS = "{:,.0f} ms"
 busy_row = partial(Row, workload="busy_current", baseline="busy_release", baseline_title=RELEASE)
+status_row = partial(
+    Row, workload="300_current", format=MILLISECONDS, baseline="300_release", baseline_title=RELEASE, at_most=1.1
+)
+# `status` measures every limited tenant, so its time may grow in proportion to their number, but no faster.
+growth_row = partial(
+    Row, workload="3000_current", format=MILLISECONDS, baseline="300_current", baseline_title="300 tenants", at_most=10
+)
 idle_row = partial(Row, workload="idle_current", baseline="idle_release", baseline_title=RELEASE)
 
 SCENARIO = Scenario(
     rows=[
-        busy_row("status", "`status` with 300 throttled tenants", figure="status", format=MILLISECONDS, at_most=1.1),
-        busy_row(
-            "backlog_status",
-            "The same, with a job per tenant",
-            figure="backlog_status",
-            format=MILLISECONDS,
-            at_most=1.1,
-        ),
+        status_row("status", "`status` with 300 throttled tenants, beside a worker", figure="status"),
+        status_row("backlog_status", "The same, with a job per tenant", figure="backlog_status"),
+        growth_row("status_growth", "`status` with 3,000 throttled tenants, beside a worker", figure="status"),
+        growth_row("backlog_status_growth", "The same, with a job per tenant", figure="backlog_status"),
         busy_row("drain", "No-op jobs beside 300 throttled tenants", figure="drain", at_least=0.9),
         busy_row("limited_drain", "The same, under a full concurrency limit", figure="limited_drain", at_least=0.9),
         idle_row("idle", "An idle worker's CPU time per minute", figure="cpu_ms", format=MILLISECONDS, at_most=1.1),
@@ -38,7 +41,7 @@ SCENARIO = Scenario(
     ],
     workloads={
         f"{mode}_{version}": partial(Versions.measure, database="postgres", version=version, mode=mode)
-        for mode in ("busy", "idle", "alerting")
+        for mode in ("300", "3000", "busy", "idle", "alerting")
         for version in ("current", "release")
     },
     setup=partial(Versions, child="benchmarks.tenants.child", count=TENANTS),
