@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections import UserString, defaultdict
 from dataclasses import dataclass
@@ -16,8 +17,9 @@ from django.utils.functional import lazystr
 from pydantic import BaseModel, ConfigDict, Field, TypeAdapter
 from tests.tasks.recorder import recorder
 
-from redrive import PayloadInvalid, Redrive
+from redrive import Conflict, PayloadInvalid, Redrive
 from redrive.domain.payload import canonical_json
+from redrive.producer.large_batch import LARGE_BATCH
 from redrive.testing import Sandbox
 
 ID = UUID(int=7)
@@ -95,6 +97,28 @@ def test_partial_update_keeps_its_unset_fields_and_their_values(annotation, valu
     restored, dump = round_trip(annotation, value), TypeAdapter(annotation).dump_python
     assert dump(restored, exclude_unset=True) == dump(value, exclude_unset=True)
     assert dump(restored) == dump(value)
+
+
+@pytest.mark.parametrize("count", [1, pytest.param(LARGE_BATCH, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("options", [{}, {"sequence": "edits"}])
+def test_call_that_was_stored_without_its_unset_fields_is_a_duplicate(url, count, options):
+    with Redrive(url) as app:
+        app.init()
+        task, _ = recorder(app, dict[int, Patch])
+
+        def specs(patch, keys):
+            return [task.using(key=key, **options).spec({1: patch}) for key in keys]
+
+        complete = Patch(name="a", note=ID, owner=ID, children=[])  # has the payload that 0.10.0 gave the partial one
+        partial = Patch(name="a", note=ID, owner=ID)
+        app.enqueue_many(specs(complete, range(count)))
+        jobs = app.enqueue_many(specs(partial, range(count + 1)))
+        assert [job.created for job in jobs] == [False] * count + [True]
+        assert not asyncio.run(app.enqueue_many_async(specs(partial, [0])))[0].created
+        with pytest.raises(Conflict):
+            app.enqueue_many(specs(Patch(name="b", note=ID, owner=ID), [0]))
+        first = app.batch([task.spec({1: complete})], key="edits")
+        assert app.batch([task.spec({1: partial})], key="edits").id == first.id
 
 
 def test_dictionary_for_a_model_sets_only_its_own_fields():

@@ -46,6 +46,7 @@ from redrive.producer.batch_members import add_members
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB, Producer, webhook_targets
 from redrive.producer.results import created_jobs, to_jobs
+from redrive.producer.unset_fields import earlier_job, earlier_payload
 
 CHUNK_SIZE: Final = 1000
 _MAX_JOINED_MIB: Final = 2
@@ -169,7 +170,7 @@ class BatchDraft:
             request = self._producer._prepare_jobs(specs, self._allow_unknown, self._connection)
             self._webhook_targets |= webhook_targets(request.items)
             chain.result = created_jobs(request.items) if self._producer.hooks.registered.enqueue else []
-        self._digest.update(b"".join([item.handler.encode() + item.payload_hash for item in request.items]))
+        self._digest.update(b"".join([job.handler.encode() + earlier_job(job).payload_hash for job in request.items]))
         policies = {id(item.policy): item.policy for item in request.items}  # hashing a policy is slow
         self._policies.update((policy.version, policy) for policy in policies.values())
         return request
@@ -195,7 +196,7 @@ class BatchDraft:
         if self._adding_job is None or spec.key is not UNIQUE or spec.if_pending or spec.debounce is not None:
             return spec
         origin = (self.batch_id, self._adding_job.delivery_id, spec.handler, spec.destination, spec.scope)
-        content = identity.derive_id("member", *origin, canonical_json(spec.payload), *self._position)
+        content = identity.derive_id("member", *origin, canonical_json(earlier_payload(spec.payload)), *self._position)
         self._keyless_counts[content] += 1
         return replace(spec, key=(content.hex(), self._additions.counts[content] + self._keyless_counts[content]))
 

@@ -40,6 +40,7 @@ from redrive.producer.job_spec import EnqueueOptions, JobSpec, parent_tenant, pr
 from redrive.producer.large_batch import LARGE_BATCH, LargeBatch
 from redrive.producer.rejections import RejectionCounter
 from redrive.producer.results import Job, Publication, to_jobs, to_publications
+from redrive.producer.unset_fields import earlier_request
 from redrive.worker.middleware import Chain
 
 if TYPE_CHECKING:
@@ -485,7 +486,10 @@ class Producer(ReportsWrongTypes):
                 request = EnqueueRequest(self.path, self.producer, batch.items)
                 return to_jobs(request.items, _emit_spans(request, batch.results(), started_ns))
         request = self._job_request(specs, allow_unknown, connection)
-        return to_jobs(request.items, self._submit(request, connection))
+        results = self._submit(request, connection)
+        if earlier := earlier_request(request, results):
+            results = self._submit(earlier, connection)
+        return to_jobs(request.items, results)
 
     async def enqueue_async(
         self, handler: str, payload: Any = None, *, allow_unknown: bool = False, **arguments: Unpack[EnqueueOptions]
@@ -513,7 +517,10 @@ class Producer(ReportsWrongTypes):
 
     async def _enqueue_async(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> list[Job]:
         request = self._job_request(self._with_inherited_tenant(specs), allow_unknown, connection)
-        return to_jobs(request.items, await self._submit_async(request, connection))
+        results = await self._submit_async(request, connection)
+        if earlier := earlier_request(request, results):
+            results = await self._submit_async(earlier, connection)
+        return to_jobs(request.items, results)
 
     def _job_request(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> EnqueueRequest:
         request = self._prepare_jobs(specs, allow_unknown, connection)
