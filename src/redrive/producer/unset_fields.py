@@ -1,4 +1,4 @@
-"""Recognises a repeated call that a release up to 0.10.0 stored, whose type tags did not list a model's unset fields."""
+"""Recognises a repeated call that a release up to 0.10.0 stored, without the tags of a model's unset fields."""
 
 from __future__ import annotations
 
