@@ -1,5 +1,6 @@
 // Adapters for ORMs. The types are structural, so no ORM is a dependency.
 
+import { guardOrmClient } from './pg-guard.js'
 import { DEFAULT_POOL_SIZE } from './pool-share.js'
 
 type Rows = readonly object[] | { rows: readonly object[] }
@@ -75,6 +76,7 @@ export function fromPrisma<Tx extends Pick<Prisma, '$queryRawUnsafe'>>(prisma: P
 
 interface DrizzleQueries<Query> {
   execute(query: Query): PromiseLike<unknown>
+  _?: { session?: unknown }
 }
 
 interface Drizzle<Query, Tx> extends DrizzleQueries<Query> {
@@ -90,7 +92,7 @@ export function fromDrizzle<Query, Tx extends DrizzleQueries<Query>>(
 ): Adapter<Tx> {
   return adapt<Drizzle<Query, Tx>, Tx>(drizzle, {
     query: (db, text, values) => db.execute(callTag(sql, text, values)) as PromiseLike<Rows>,
-    transaction: (run) => drizzle.transaction(run),
+    transaction: (run) => drizzle.transaction((tx) => guardOrmClient(tx._?.session, 'client', drizzle._?.session, () => run(tx))),
     pool: options.pool ?? drizzle.$client,
     poolSize: options.poolSize,
   })
@@ -120,6 +122,7 @@ export function fromKysely<Tx extends KyselyQueries>(
 
 interface TypeOrmQueries {
   query(text: string, values: string[]): PromiseLike<unknown>
+  queryRunner?: unknown
 }
 
 // TypeScript infers `Tx` only if this interface lists the same overloads as TypeORM.
@@ -134,9 +137,11 @@ interface TypeOrm<Tx> extends TypeOrmQueries {
 /** Adapt a TypeORM data source, entity manager or query runner. `once` needs the data source. */
 export function fromTypeOrm<Tx extends TypeOrmQueries>(source: TypeOrm<Tx>, options: AdapterOptions = {}): Adapter<Tx> {
   const settings: { poolSize?: number; extra?: { max?: number } } | undefined = source.options
+  const transaction = source.transaction?.bind(source)
   return adapt<TypeOrm<Tx>, Tx>(source, {
     query: (db, text, values) => db.query(text, values) as PromiseLike<Rows>,
-    transaction: source.transaction?.bind(source),
+    transaction:
+      transaction && ((run) => transaction((tx) => guardOrmClient(tx.queryRunner, 'databaseConnection', source.queryRunner, () => run(tx)))),
     pool: options.pool,
     poolSize: options.poolSize ?? (settings && (settings.extra?.max ?? settings.poolSize ?? DEFAULT_POOL_SIZE)),
   })

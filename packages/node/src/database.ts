@@ -2,6 +2,7 @@
 
 import type { EventEmitter } from 'node:events'
 import { type Adapter, neededAdapter } from './adapters.js'
+import { withGuardedClient } from './pg-guard.js'
 import { DEFAULT_POOL_SIZE, type SizedPool } from './pool-share.js'
 
 /** A `pg` client or pool, a postgres.js instance or transaction, or an adapter. */
@@ -146,7 +147,7 @@ async function pgTransaction<Db>(pool: PgPool<Db>, run: (db: Db) => Promise<void
   client.on('error', markBroken) // Without a listener, a lost connection ends the process.
   try {
     await client.query('BEGIN')
-    await run(client)
+    await withGuardedClient(client, run)
     const { command } = (await client.query('COMMIT')) as { command?: string }
     if (command === 'ROLLBACK') throw new Error('a query failed after the job had returned. Await every query')
   } catch (error) {

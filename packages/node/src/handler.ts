@@ -48,7 +48,7 @@ export function createHandler<Jobs = Record<string, unknown>>(options: HandlerOp
     if (runningJobs.has(verified.id)) return replyToError(new AlreadyRunningError())
     const { signal, timer } = startDeadline(headers['redrive-timeout'])
     const job = { ...verified, signal }
-    runningJobs.set(job.id, { hasSenderLeft, usedTables: new Set() })
+    runningJobs.set(job.id, { hasSenderLeft, usedTables: new Set(), heldLocks: 0 })
     try {
       return await runJob(job)
     } finally {

@@ -24,6 +24,8 @@ interface RunningJob {
   hasSenderLeft: () => boolean
   /** The tables in which `once` has found or stored the job's ID during this request. */
   usedTables: Set<string>
+  /** The number of `once` calls that hold the job's lock. */
+  heldLocks: number
 }
 
 // A bundler can load several copies of this module.

@@ -39,31 +39,34 @@ export function once<Data, Db extends object>(
   async function runAndRecord(job: Job<Data>, tx: Db, db: Connection): Promise<void> {
     const { id } = job
     const lock = await queryRow(db, LOCK, [id, table, id])
-    if (!lock) throw new AlreadyRunningError()
+    const request = runningJobs.get(id)
+    if (!lock) throw request?.heldLocks ? repeatedCallError(job) : new AlreadyRunningError()
     const tableId = JSON.stringify(lock)
-    const usedTables = runningJobs.get(id)?.usedTables
     if (!(await queryRow(db, find, [id]))) {
+      if (request) request.heldLocks += 1
       try {
         await awaitAll([await run(job, tx)])
       } catch (error) {
         throw (await hasEndedTransaction(job, db)) ? endedTransactionError(job, { cause: error }) : error
+      } finally {
+        if (request) request.heldLocks -= 1
       }
       // Record the ID last. If the job caught an SQL error, this fails, whereas COMMIT would silently roll back.
       if (!(await queryRow(db, record, [id, id]))) throw endedTransactionError(job)
-    } else if (usedTables?.has(tableId)) {
-      throw new PermanentError(
-        `${job.type} called once() again with the same ID, which would skip that call. ` +
-          'Give each later call its own ID, as in { ...job, id: `${job.id}:2` }',
-      )
+    } else if (request?.usedTables.has(tableId)) {
+      throw repeatedCallError(job)
     }
-    usedTables?.add(tableId)
+    request?.usedTables.add(tableId)
   }
 
   return async (job) => {
     const { transaction, ...sizedPool } = transactionsOf(pool)
     const hasSenderLeft = runningJobs.get(job.id)?.hasSenderLeft ?? (() => false)
     await withinShare(sizedPool, job.type, hasSenderLeft, async () => {
-      await transaction((tx, db) => runAndRecord(job, tx, db))
+      let attempt: Promise<void> | undefined
+      await transaction((tx, db) => (attempt = runAndRecord(job, tx, db)))
+      // Knex reports success as soon as the job calls commit() or rollback().
+      await attempt?.catch((cause: unknown) => Promise.reject(endedTransactionError(job, { cause })))
     })
   }
 }
@@ -72,6 +75,11 @@ export function once<Data, Db extends object>(
 async function hasEndedTransaction(job: Job, db: Connection): Promise<boolean> {
   await new Promise((resolve) => setImmediate(resolve)) // Let postgres.js 3 report a lost connection first.
   return queryRow(db, HAS_ENDED, [job.id]).then(Boolean, () => false)
+}
+
+function repeatedCallError({ type }: Job): PermanentError {
+  const problem = `${type} called once() again with the same ID, so that call cannot run`
+  return new PermanentError(problem + '. Give each later call its own ID, as in { ...job, id: `${job.id}:2` }')
 }
 
 function endedTransactionError({ type }: Job, options?: ErrorOptions): PermanentError {

@@ -1,13 +1,14 @@
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { after, describe, test } from 'node:test'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
 import { type Adapter, createHandler, DelayedError, type Job, once, PermanentError } from '@redrive/node'
 import { fromDrizzle, fromKysely, fromPrisma, fromTypeOrm } from '@redrive/node'
 import { sql as drizzleSql } from 'drizzle-orm'
 import { drizzle as drizzlePg } from 'drizzle-orm/node-postgres'
 import { integer, pgTable } from 'drizzle-orm/pg-core'
 import { drizzle as drizzlePostgres } from 'drizzle-orm/postgres-js'
+import type { Knex } from 'knex'
 import { CamelCasePlugin, Kysely, ParseJSONResultsPlugin, PostgresDialect, sql as kyselySql } from 'kysely'
 import pg from 'pg'
 import postgres from 'postgres'
@@ -95,6 +96,24 @@ function testLibrary<Tx extends object>(
       await run(assert.fail)
       assert.equal(await count(job.data), 1)
       assert.equal((await jobs.publish(admin, 'job', null, next)).decided, 'duplicate')
+    })
+
+    test('a branch of Promise.all that outlives its failed job writes nothing', async () => {
+      // The job fails at different points between two writes.
+      for (let turns = 0; turns < 10; turns++) {
+        const job = newJob()
+        let writes: Promise<void> | undefined
+        async function keepWriting(tx: Tx) {
+          for (let written = 0; written < 200; written++) await insert(tx, job.data)
+        }
+        async function fail() {
+          for (let turn = 0; turn < turns; turn++) await nextTurn()
+          assert.fail('undo')
+        }
+        await assert.rejects(once(pool(), (_, tx) => Promise.all([(writes = keepWriting(tx)), fail()]))(job), /undo/)
+        await writes?.catch(() => {})
+        assert.equal(await count(job.data), 0)
+      }
     })
 
     test('a swallowed SQL error fails the job', async () => {
@@ -185,6 +204,36 @@ describe('ORMs', { timeout: 300_000 }, () => {
     begin: (run) => knex.transaction(run),
     adapt: (tx) => fromKnex(tx),
     insert: (tx, id) => tx('orders').insert({ id }),
+  })
+
+  test("a job that ends Knex's transaction is dead-lettered", async () => {
+    for (const end of ['commit', 'rollback'] as const) {
+      for (const finish of [() => {}, () => assert.fail('undo')]) {
+        await assert.rejects(once(fromKnex(knex, 4), async (_, tx) => (await (tx as Knex.Transaction)[end](), finish()))(newJob()), PermanentError)
+      }
+    }
+  })
+
+  test('a job that fails while TypeORM has a savepoint leaves no transaction open', async () => {
+    const job = newJob()
+    const attempt = once(fromTypeOrm(typeOrm), async (_, tx) => {
+      await tx.insert(Order, { id: job.data })
+      await tx.queryRunner!.startTransaction()
+      assert.fail('undo')
+    })
+    await assert.rejects(attempt(job), /undo/)
+    await once(fromTypeOrm(typeOrm), () => {})(newJob())
+    assert.equal(await count(job.data), 0)
+  })
+
+  test('a failed job leaves a connection that the application owns usable', async (t) => {
+    const [client, runner] = [await admin.connect(), typeOrm.createQueryRunner()]
+    t.after(() => (client.release(), runner.release()))
+    const pools: Adapter<object>[] = [fromDrizzle(drizzlePg(client), drizzleSql, { poolSize: 2 }), fromTypeOrm(runner.manager, { poolSize: 2 })]
+    for (const pool of pools) {
+      await assert.rejects(once(pool, () => assert.fail('undo'))(newJob()), /undo/)
+      await once(pool, () => {})(newJob())
+    }
   })
 
   test('connections that are lost as a transaction begins do not use up the pool', async () => {

@@ -146,6 +146,16 @@ for (const [name, pool] of Object.entries(pools)) {
       }
     })
 
+    test('a nested call needs its own ID', async () => {
+      for (const [suffix, expected] of [['', [422, 0]], [':2', [204, 1]]] as const) {
+        const job = newJob()
+        const inner = deduplicated((_, db) => write(job, db))
+        const outer = deduplicated((received) => inner({ ...received, id: received.id + suffix }))
+        const { fetch } = createHandler({ secret, jobs: { job: outer }, onError() {} })
+        assert.deepEqual([(await fetch(signed('http://127.0.0.1/', job.id, null))).status, await effects(job)], expected)
+      }
+    })
+
     test('a job that fails after its own COMMIT is not retried', async () => {
       for (const cause of [new Error('no mail server'), new DelayedError(1000)]) {
         const attempt = deduplicated((job, db) => write(job, db).then(() => execute(db, 'COMMIT')).then(() => Promise.reject(cause)))
@@ -180,6 +190,17 @@ for (const [name, pool] of Object.entries(pools)) {
       const attempt = deduplicated((_, db) => [Promise.reject(new Error('undo')), (writes = write(job, db).then(() => write(job, db)))])
       await assert.rejects(attempt(job), /undo/)
       await writes
+      assert.equal(await effects(job), 0)
+    })
+
+    test('a branch of Promise.all that outlives its failed job writes nothing', async () => {
+      const [job, failed] = [newJob(), deferred()]
+      let lateWrite: Promise<unknown> | undefined
+      const attempt = deduplicated((_, db) =>
+        Promise.all([Promise.reject(new Error('undo')), (lateWrite = failed.promise.then(() => write(job, db)))]),
+      )
+      await assert.rejects(attempt(job), /undo/)
+      await deduplicated(async () => (failed.resolve(), assert.rejects(lateWrite!)))(newJob())
       assert.equal(await effects(job), 0)
     })
 
@@ -328,6 +349,12 @@ test('a pool of one runs its jobs in turn, with a warning', async (t) => {
 test("an error in a pg callback's query fails the job, although COMMIT only rolls back", async () => {
   const attempt = once(admin, (_, db) => db.query('SELECT 1', () => db.query('SELECT 1 / 0', () => {})))
   await assert.rejects(attempt(newJob()), /Await/)
+})
+
+test("a failed job's late pg callback gets an error", async () => {
+  let client: pg.PoolClient | undefined
+  await assert.rejects(once(admin, (_, db) => ((client = db), assert.fail('undo')))(newJob()), /undo/)
+  assert.ok(await new Promise((resolve) => client!.query('SELECT 1', resolve)))
 })
 
 test('publishMany names the items that it did not publish', async () => {
