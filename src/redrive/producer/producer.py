@@ -31,6 +31,7 @@ from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.sqlite.clock import wall_us
 from redrive.process import fork
 from redrive.process.argument_types import ReportsWrongTypes
+from redrive.process.deferred_import import DeferredModule
 from redrive.process.dry_run import current_dry_run
 from redrive.process.greenlets import PatchSafeLock
 from redrive.process.running_job import running_job
@@ -39,16 +40,18 @@ from redrive.producer.hooks import Hooks
 from redrive.producer.job_spec import EnqueueOptions, JobSpec, parent_tenant, prepare_job
 from redrive.producer.large_batch import LARGE_BATCH, LargeBatch
 from redrive.producer.rejections import RejectionCounter
-from redrive.producer.results import Job, Publication, to_jobs, to_publications
-from redrive.producer.unset_fields import earlier_request
+from redrive.producer.results import Job, Publication, has_conflict, to_jobs, to_publications
 from redrive.worker.middleware import Chain
 
 if TYPE_CHECKING:
     from redrive.domain.delivery import NewDelivery, PublishResult
     from redrive.domain.policy import Policy
     from redrive.ledger.records import DeliveryView
+    from redrive.producer import unset_fields
     from redrive.webhooks.publish import Event
     from redrive.worker.jobs import JobHandler
+else:
+    unset_fields = DeferredModule("redrive.producer.unset_fields")
 
 T = TypeVar("T")
 MIB: Final = 1024 * 1024
@@ -487,7 +490,7 @@ class Producer(ReportsWrongTypes):
                 return to_jobs(request.items, _emit_spans(request, batch.results(), started_ns))
         request = self._job_request(specs, allow_unknown, connection)
         results = self._submit(request, connection)
-        if earlier := earlier_request(request, results):
+        if has_conflict(results) and (earlier := unset_fields.earlier_request(request, results)):
             results = self._submit(earlier, connection)
         return to_jobs(request.items, results)
 
@@ -518,7 +521,7 @@ class Producer(ReportsWrongTypes):
     async def _enqueue_async(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> list[Job]:
         request = self._job_request(self._with_inherited_tenant(specs), allow_unknown, connection)
         results = await self._submit_async(request, connection)
-        if earlier := earlier_request(request, results):
+        if has_conflict(results) and (earlier := unset_fields.earlier_request(request, results)):
             results = await self._submit_async(earlier, connection)
         return to_jobs(request.items, results)
 
