@@ -123,6 +123,40 @@ def test_resending_delivered_webhooks_halts_when_the_initial_trial_batch_fails(s
     assert len(scenario.app.operations.dead_letters(DeadLetterFilter(redrive=plan)).items) == 2
 
 
+@pytest.mark.slow
+def test_repeated_resend_leaves_its_dead_letters_to_a_recovery(scenario: ConsoleRig) -> None:
+    publish_and_deliver(scenario, 6)
+    failed_plan = start_plan(scenario, CRM)
+    scenario.release(INVALID)
+    scenario.app.releases.end(failed_plan, reason="the receiver was not ready")
+    preview = scenario.app.plans.preview(CRM)
+    assert (preview.selected, preview.left_out) == (4, {"not_delivered": 2})
+    start_plan(scenario, CRM)
+    scenario.release()
+    start_plan(scenario, Selection(DeadLetterFilter(redrive=failed_plan)))
+    scenario.release()
+    assert states(scenario) == ["delivered"] * 12
+
+
+@pytest.mark.slow
+def test_cancelling_a_failed_copy_allows_another_resend(scenario: ConsoleRig) -> None:
+    publish_and_deliver(scenario, 1)
+    start_plan(scenario, CRM)
+    scenario.release(INVALID)
+    scenario.app.cancel(destination="crm", dead=True, reason="resending instead")
+    assert scenario.app.plans.preview(CRM).selected == 1
+
+
+def test_resend_is_refused_if_another_was_planned_since_its_preview(scenario: ConsoleRig) -> None:
+    publish_and_deliver(scenario, 3)
+    preview = scenario.app.plans.preview(CRM)
+    start_plan(scenario, CRM)
+    with pytest.raises(Conflict):
+        scenario.app.plans.create(CRM, reason="restored", pacing=FAST, seen=preview, start=True)
+    scenario.release()
+    assert states(scenario) == ["delivered"] * 6
+
+
 def test_database_rejects_updates_that_would_skip_or_repeat_a_webhook_being_resent(scenario: ConsoleRig) -> None:
     publish_and_deliver(scenario, 3)
     scenario.app.releases.step(start_plan(scenario, CRM))

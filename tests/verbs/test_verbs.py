@@ -3,7 +3,7 @@
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from tests.support.console_rig import BUSY, OK
+from tests.support.console_rig import BUSY, INVALID, OK
 from tests.support.engine_support import drain, make_app
 from tests.support.world import world as open_world
 
@@ -45,6 +45,26 @@ def test_pause_by_name_stops_webhooks_until_resume(rig, backend):
     report = backend.resume(destination="crm", tenant="globex", reason="done")
     assert (report.ended, report.pause.reason, report.in_doubt.count) == ("pause", "maintenance", 0)
     assert rig.work() == 3
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "age"), [("run", "run", "run"), ("stop", "run", "stop"), ("run", "stop", "stop")]
+)
+def test_hint_to_replace_a_pause_never_restarts_expiry(backend, old, new, age):
+    backend.pause(everything=True, duration="2h", age=old, reason="maintenance")
+    with pytest.raises(Conflict) as error:
+        backend.pause(everything=True, duration="4h", age=new, reason="it takes longer")
+    assert f"--replace --age {age}" in error.value.hint
+
+
+def test_resolving_ids_reports_those_that_are_still_pending(rig, backend):
+    (dead,) = rig.publish(1, "globex")
+    rig.work(INVALID)
+    (pending,) = rig.publish(1, "globex")
+    with pytest.raises(Conflict):
+        backend.cancel([dead, pending], resolved="applied", reason="the receiver has both")
+    assert not backend.dead_letters.list(destination="crm", tenant="globex")
+    assert backend.cancel([dead, pending], reason="the receiver has both").cancelled == 1
 
 
 def test_pause_takes_an_unused_name_only_as_is(backend):

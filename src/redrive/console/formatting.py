@@ -76,7 +76,7 @@ EXCLUSION_LABELS: Final[Mapping[str, tuple[str, str]]] = {
     ExclusionReason.DESTINATION_REMOVED: ("Destination was removed", "Backfill another destination if needed"),
     ExclusionReason.BATCH_CANCELLED: ("Batch was cancelled", "Cancel the dead letters"),
     ExclusionReason.WAS_HELD: ("On hold when dead-lettered", "Check why, then recover each one from its own page"),
-    ExclusionReason.NOT_DELIVERED: ("Not delivered", "Recover the delivery instead"),
+    ExclusionReason.NOT_DELIVERED: ("Not delivered, or failed in an earlier resend", "Recover the delivery instead"),
     ExclusionReason.UNSUBSCRIBED: (
         "Destination does not subscribe to the event type",
         "Change its subscriptions if needed",

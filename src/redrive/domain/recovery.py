@@ -69,7 +69,7 @@ class ExclusionReason(enum.StrEnum):
     DESTINATION_REMOVED = "destination_removed"
     """The delivery's destination was removed."""
     NOT_DELIVERED = "not_delivered"
-    """The delivery requested for a resend has not been delivered."""
+    """The delivery requested for a resend has not been delivered, or an earlier resend of it is a dead letter."""
     UNSUBSCRIBED = "unsubscribed"
     """The destination of a resend, or a customer's endpoint, does not subscribe to the event type."""
     ALREADY_SENT = "already_sent"

@@ -20,8 +20,9 @@ from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.identity import to_text
 from redrive.domain.message import decode
 from redrive.domain.policy import Policy
-from redrive.domain.recovery import CHECKPOINT_DROPPED
+from redrive.domain.recovery import CHECKPOINT_DROPPED, ExclusionReason
 from redrive.domain.recovery_rules import RecoveryRules, is_same_person
+from redrive.domain.text import plural
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, NotFound
 from redrive.ledger.base import EnqueueRequest, Ledger, PublishRequest
@@ -215,7 +216,8 @@ class DeadLetters:
             The number of dead letters closed.
 
         Raises:
-            Conflict: The discard needs approval, and no other user has called :meth:`approve_discard`.
+            Conflict: The discard needs approval, and no other user has called :meth:`approve_discard`. With
+                ``applied``, also raised after closing the dead letters if a listed delivery is still pending.
         """
         check_reason(reason)
         check_label(actor, "actor")
@@ -226,7 +228,16 @@ class DeadLetters:
         def close(tx: Tx, now: int, numbers: Sequence[int]) -> int:
             return close_dead_letters(tx, numbers, (kind, now, None, str(actor), reason))
 
-        return self._change_audited(f"dead.{kind}", close, selection, current, seen, actor=actor, reason=reason)
+        count = self._change_audited(f"dead.{kind}", close, selection, current, seen, actor=actor, reason=reason)
+        if applied and self._ledger.read_sync(
+            lambda tx: ExclusionReason.UNDER_WAY in dict(non_dead_deliveries(tx, selection, ()))
+        ):
+            raise Conflict(
+                f"resolving closed {plural(count, 'dead letter')}, but other listed deliveries are still pending",
+                param="deliveries",
+                hint="to stop them, cancel the same IDs without --resolved",
+            )
+        return count
 
     @operation(Role.OPERATOR, "acknowledge dead letters", BY_EVENT_TYPE)
     def acknowledge(

@@ -9,6 +9,7 @@ import json
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
+from functools import cache
 from typing import Any, Final, NamedTuple
 
 from redrive.access import lookup
@@ -205,12 +206,18 @@ def build_preview(
     )
     already_planned = set(map(tuple, tx.rows(sql("resend_planned"), (now, besides))))
 
+    @cache
+    def dead_events(destination: str) -> set[bytes]:
+        return {bytes(event) for (event,) in tx.rows(sql("resend_dead_events"), (destination,)) if event}
+
     def exclusion(match: _Match) -> ExclusionReason | None:
         destination = match.copy.destination
         if reason := match.excluded or targets.exclusion_reason(match.copy, match.event_type, match.channels):
             return reason
         if (match.copy.event, destination) in already_planned:
             return ExclusionReason.ELSEWHERE
+        if from_text("evt", match.copy.event) in dead_events(destination):  # a recovery would send it a second time
+            return ExclusionReason.NOT_DELIVERED
         if not targets.rows[destination].enabled:
             return ExclusionReason.DESTINATION_DISABLED
         handler = delivery_handler(targets.rows[destination].tenant, match.event_type)

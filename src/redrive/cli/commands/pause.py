@@ -55,7 +55,7 @@ def pause(
         typer.Option("--age", help="Whether paused time counts towards a delivery's maximum age (run) or not (stop)"),
     ] = PauseAgeOption.RUN,
     replace: Annotated[
-        bool, typer.Option("--replace", help="Atomically replace the existing pause on this scope")
+        bool, typer.Option("--replace", help="Atomically replace this scope's pause, including its --age setting")
     ] = False,
     subject: Subject = None,
     wait: Annotated[

@@ -83,7 +83,7 @@ EXCLUSION_LABELS: Final[Mapping[str, str]] = {
     ),
     ExclusionReason.BATCH_CANCELLED: "belong to a cancelled batch: close them with redrive cancel ID --reason ...",
     ExclusionReason.WAS_HELD: "were on hold when they died: check why with redrive show ID, then recover them by ID",
-    ExclusionReason.NOT_DELIVERED: "have not been delivered: if they failed, use redrive recover ID --reason ...",
+    ExclusionReason.NOT_DELIVERED: "have not been delivered, or failed in an earlier resend: use redrive recover",
     ExclusionReason.UNSUBSCRIBED: "have an event type that the destination does not subscribe to",
     ExclusionReason.ALREADY_SENT: "already have a delivery to this destination",
     ExclusionReason.ALREADY_RECEIVED: (

@@ -162,12 +162,13 @@ def create_pause(
     if existing is not None and existing.in_force(now):
         if not replace:
             until = "resumed" if existing.until_at is None else format_iso(existing.until_at)
+            age = "stop" if stop_age else existing.age
             raise Conflict(
                 f"{gate_names.display_name(tx, gate)} is already paused by "
                 f"{existing.actor} since {format_iso(existing.paused_at)} "
                 f"until {until}: {existing.reason}",
                 param="gate",
-                hint="resume the scope first, or pass --replace (Python: replace=True) to replace the pause",
+                hint=f'to replace the pause, pass --replace --age {age} (Python: replace=True, age="{age}")',
             )
         end_pause(tx, now, existing, now, actor, f"replaced: {reason}"[:1000])
         old_json = _pause_json(existing, placed_by=existing.actor)

@@ -41,6 +41,12 @@ WHERE i.redrive = r.redrive AND i.event IS NOT NULL AND i.state IN ('to_go', 'un
   AND r.state IN ('planned', 'releasing', 'halted')
   AND (r.expires_at > $1::bigint OR r.state = 'releasing' OR (r.state = 'halted' AND r.second_person = 0))
 
+-- name: resend_dead_events
+-- The event_id of each of a destination's open dead letters. $1 destination
+SELECT (SELECT e.event_id FROM {schema}.event e
+        WHERE e.event_seq = (SELECT d.event_seq FROM {schema}.delivery d WHERE d.seq = x.seq))
+FROM {schema}.dead_letter x WHERE x.destination = $1::text AND x.state = 'open'
+
 -- name: resend_item_set
 -- $1 redrive $2 position $3 state $4 why $5 now $6 seq
 UPDATE {schema}.redrive_item SET state = $3::text, why = $4::text, at = $5::bigint, seq = $6::bigint

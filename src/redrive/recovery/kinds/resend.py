@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from redrive.domain.message_copy import ConfiguredQueue
+from redrive.errors import Conflict
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.replay_scan import ReleaseCandidate
@@ -36,6 +38,14 @@ class ResendKind(PlanKind[Resend, ResendPlanPreview]):
 
     def store(self, tx: Tx, now: int, *, number: int, preview: ResendPlanPreview, chunk: slice) -> None:
         resend.store_items(tx, now, number=number, copies=preview.copies[chunk], after=chunk.start)
+
+    def finish(self, tx: Tx, now: int, number: int, preview: ResendPlanPreview, target: ConfiguredQueue | None) -> None:
+        """Refuse events that another resend has planned since the preview. A backfill skips them when it runs."""
+        tx.rows(sql("audit_lock"))  # a concurrent plan holds this lock until it commits
+        planned = set(map(tuple, tx.rows(sql("resend_planned"), (now, number))))
+        if any(copy.original and (copy.event, copy.destination) in planned for copy in preview.copies):
+            hint = "to find the other resend, run: redrive replay list"
+            raise Conflict("some of the selected events are now in another resend", param="selection", hint=hint)
 
     def items(self, tx: Tx, view: RedriveView, anchor_id: str, offset: int, limit: int) -> ItemPage:
         rows, items = tx.rows(sql("resend_items"), (view.number, offset, limit)), []
