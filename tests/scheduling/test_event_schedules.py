@@ -98,6 +98,35 @@ def test_schedule_for_one_customers_broken_endpoint_appears_only_in_the_digest(s
 
 
 @pytest.mark.slow
+@pytest.mark.full_except("sqlite")
+def test_run_waits_only_for_a_previous_run_with_the_same_destination(saas):
+    schedules = saas.app.tenant_schedules
+    old, new = (saas.acme.create(saas.hooks.url(path)) for path in ("/old", "/new"))
+    schedules.set("report", **REPORT, destination=old.id)
+    saas.app.destinations.disable(old.id, tenant="acme", reason="replaced")
+    saas.work(after="1h")
+    schedules.set("report", **REPORT, destination=old.id, version=2)
+    saas.work(after="1h")
+    assert len(schedules.history("report", tenant="acme", decision="run")) == 1
+    schedules.set("report", **REPORT, destination=new.id)
+    saas.work(after="1s")
+    assert len(saas.received("/new")) == 1
+    assert stuck_schedules(saas.app) == []
+
+
+@pytest.mark.slow
+@pytest.mark.full_except("sqlite")
+def test_tenants_schedule_is_late_when_its_previous_run_has_blocked_it_for_a_day(saas):
+    endpoint = saas.acme.create(saas.hooks.url("/acme"))
+    saas.app.tenant_schedules.set("report", **REPORT, destination=endpoint.id)
+    saas.app.destinations.disable(endpoint.id, tenant="acme", reason="maintenance")
+    for wait, is_late in (("1h", False), ("23h", False), ("2h", True)):
+        saas.work(after=wait)
+        schedule = saas.app.tenant_schedules.get("report", tenant="acme")
+        assert (schedule.trouble(saas.clock()) is not None) == is_late
+
+
+@pytest.mark.slow
 @pytest.mark.promise("dropped-run-announced")
 @pytest.mark.full_except("sqlite")
 def test_dropped_run_for_a_working_endpoint_is_an_incident(saas):

@@ -986,3 +986,10 @@ def test_resume_catches_up_on_every_run_that_was_overdue_before_the_pause(
     schedules.resume("report")
     harness.tick(hourly)
     assert harness.rows() == ["09:00 run", "10:00 run", "11:00 run"]
+
+
+def test_zero_window_is_refused_unless_catch_up_ignores_it() -> None:
+    with pytest.raises(InvalidInput) as raised:
+        build("report", every="1h", window=0)
+    assert raised.value.param == "window"
+    assert build("report", every="1h", window=0, catch_up="skip").window_us == 0

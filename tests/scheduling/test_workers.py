@@ -116,6 +116,7 @@ def test_cli_can_list_and_trigger_schedules_and_show_their_history(
     assert ok("schedule", "history", "report").out.count("delivered") == 4
     typo_result = run("schedule", "run", "reprot")
     assert (typo_result.code, "there is no schedule 'reprot'" in typo_result.err) == (1, True)
+    assert "--tenant default" in typo_result.err, "the name may be that of a schedule created at run time"
 
 
 def test_test_sandbox_runs_a_schedule_only_when_triggered_explicitly(tmp_path: Path) -> None:

@@ -114,6 +114,8 @@ def _read_schedule(name: str, table: Mapping[str, Any]) -> Schedule:
         raise InvalidInput(
             "timezone cannot be combined with every", param="timezone", hint="use cron to run at a local time"
         )
+    if not values["window"] and values["catch_up"] is not CatchUp.SKIP:
+        raise InvalidInput("a window of 0 skips every run", param="window", hint='omit it, or use catch_up="skip"')
     timing = _read_cron(cron, timezone) if every is None else Every(every)
     if isinstance(timing, Cron):
         for warning in timing.warnings():

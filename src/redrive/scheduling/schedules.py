@@ -478,7 +478,8 @@ def _not_found_error(name: str) -> NotFound:
     return NotFound(
         f"there is no schedule {name!r}",
         param="name",
-        hint="check the name with redrive schedule list, or pass --app if no worker has registered the schedule yet",
+        hint="check the name with redrive schedule list; pass --app if no worker has registered the schedule yet, "
+        "or its tenant, as in --tenant default, if it was created at run time",
     )
 
 

@@ -81,7 +81,9 @@ class TenantScheduleView(Record):
         if self.error is not None:
             return f"cannot enqueue: {self.error}"
         if self.running:
-            return "late: the previous run is unfinished" if self.next_at < now - MAX_WAIT else None
+            # next_at alone understates the wait, because it advances whenever a waiting run is superseded.
+            since = min(self.next_at, self.last.decided_at) if self.last and self.next_at <= now else self.next_at
+            return "late: the previous run is unfinished" if since < now - MAX_WAIT else None
         if self.next_at < now - MAX_START_DELAY:
             return "late"
         return "the last run is a dead letter" if self.last is not None and self.last.disposition == "dead" else None
@@ -222,8 +224,7 @@ class TenantSchedules:
                 return _view(tx, old)
             # Keep the progress, so that a change just after a due time does not skip its run.
             row = TenantScheduleRow._make((*definition, *old[len(definition) :]))._replace(error=None, **event)
-            if timing != old.timing:
-                row = _carry_over(tx, now, old, row)
+            row = _adjust_progress(tx, now, old, row)
             tenant_schedules.update(tx, row._replace(check_at=row.next_at if row.paused_at is None else None))
             after = _audited(row) | {"payload_changed": row.payload != old.payload}
             append_audit(
@@ -488,6 +489,13 @@ def _resolve(tx: Tx, actor: str, tenant: str, name: str, *, lock: bool = False) 
 def _find_run(tx: Tx, row: TenantScheduleRow, due_at: int) -> OccurrenceView | None:
     latest = map(Occurrence._make, tenant_schedules.history(tx, row.tenant, row.name, due_at + 1, "run", 1))
     return next((_occurrence_view(row.name, occurrence) for occurrence in latest if occurrence.due_at == due_at), None)
+
+
+def _adjust_progress(tx: Tx, now: int, old: TenantScheduleRow, new: TenantScheduleRow) -> TenantScheduleRow:
+    """Adapt the progress that ``new`` inherits from ``old`` to a change of destination or timing."""
+    if new.destination != old.event_fields().get("destination"):
+        new = new._replace(run_seq=None, busy=False)  # the old destination may hold its run for days
+    return new if new.timing == old.timing else _carry_over(tx, now, old, new)
 
 
 def _carry_over(tx: Tx, now: int, old: TenantScheduleRow, new: TenantScheduleRow) -> TenantScheduleRow:
