@@ -114,6 +114,17 @@ groups:
           action: redrive status
           runbook: docs/reference/metrics.md#redrivequeuenotconsumed
 
+      # Other rules report the excluded codes.
+      - alert: RedriveIncident
+        expr: |
+          last_over_time(redrive_blocker_age_seconds{severity="incident", code!~"failing|dead_letters|not_consumed"}[3m]) > 300
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: An incident with the code {{ $labels.code }} has lasted for {{ $value | humanizeDuration }}.
+          action: redrive status
+          runbook: docs/reference/metrics.md#redriveincident
+
       - alert: RedriveLeasesExpiring
         expr: increase(redrive_leases_expired_total[15m]) > 5
         for: 5m

@@ -271,6 +271,31 @@ tests:
               action: redrive status
               runbook: docs/reference/metrics.md#redrivequeuenotconsumed
 
+  - name: incidents that leave no due or failed delivery
+    interval: 1m
+    input_series:
+      - {series: 'redrive_blocker_age_seconds{code="schedule_stuck", severity="incident", scope="schedule"}', values: "0+60x20"}
+      - {series: 'redrive_blocker_age_seconds{code="hanging", severity="incident", scope="handler"}', values: "0+60x14 stale 960+60x4"}
+      - {series: 'redrive_blocker_age_seconds{code="paused", severity="warning", scope="handler"}', values: "0+60x20"}
+      - {series: 'redrive_blocker_age_seconds{code="dead_letters", severity="incident", scope="handler"}', values: "0+60x20"}
+      # A fleet that scales to zero often has no worker for a few seconds.
+      - {series: 'redrive_blocker_age_seconds{code="no_worker", severity="incident", scope="all"}', values: "10x20"}
+    alert_rule_test:
+      - {alertname: RedriveIncident, eval_time: 10m, exp_alerts: []}
+      - alertname: RedriveIncident
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: page, code: schedule_stuck, scope: schedule}
+            exp_annotations:
+              summary: An incident with the code schedule_stuck has lasted for 20m 0s.
+              action: redrive status
+              runbook: docs/reference/metrics.md#redriveincident
+          - exp_labels: {severity: page, code: hanging, scope: handler}
+            exp_annotations:
+              summary: An incident with the code hanging has lasted for 20m 0s.
+              action: redrive status
+              runbook: docs/reference/metrics.md#redriveincident
+
   - name: workers that die
     interval: 1m
     input_series:
