@@ -518,7 +518,9 @@ def test_repair_clock_resets_ledger_time_that_is_in_the_future(folder: Path) -> 
     ahead.destinations.add("later", DestinationSettings("https://example.com/"))
     ahead.close()
     assert ok("status", "-o", "json").json["skew_us"] > 7_000_000_000
-    assert "ahead of this host's clock" in ok("status").err
+    warning = ok("status").err
+    assert "ahead of this host's clock" in warning
+    assert "SQLite" in warning  # a PostgreSQL ledger refuses the repair, and an API client cannot tell the database
     result = ok("verify", "--repair-clock", "--actor", "ann@desk")
     assert "ledger time was 2 h ahead" in result.err or "ledger time was 1 h 59 min" in result.err
     assert "ledger time was not ahead" in ok("verify", "--repair-clock").err

@@ -105,6 +105,7 @@ def test_clock_that_was_ahead_does_not_expire_rows_early(swept: Swept) -> None:
         with pytest.raises(ConfigError, match=r"ahead .*clock") as raised:
             app.sweeps.run("notes")
         assert "redrive ledger verify --repair-clock" in str(raised.value.hint)
+        assert "SQLite" in str(raised.value.hint)  # a PostgreSQL ledger refuses the repair
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")

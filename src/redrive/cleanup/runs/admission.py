@@ -164,7 +164,8 @@ def _record_sweep(
         raise ConfigError(
             f"{sweep} is for a time that is {format_span(ahead_us)} ahead of the swept database's clock",
             param="at",
-            hint="ledger time may have run ahead; if so, stop workers and run: redrive ledger verify --repair-clock",
+            hint="synchronize the clocks; if a SQLite ledger's time has run ahead, "
+            "stop workers and run: redrive ledger verify --repair-clock",
         )
     cutoff_at = due_at - policy.keep_us
     sweep_values = {

@@ -126,8 +126,8 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
     if view.skew_us > 1_000_000:
         output.warn(
             f"ledger time is {format_span(view.skew_us)} ahead of this host's clock. "
-            "If the host's clock is right, stop all "
-            "workers and run: redrive ledger verify --repair-clock"
+            "Synchronize the clocks. If the ledger is SQLite and its host's clock is right, "
+            "stop all workers and run: redrive ledger verify --repair-clock"
         )
     if view.wal_defect and output.verbosity > 0:
         output.note(f"note: {view.wal_defect}")
