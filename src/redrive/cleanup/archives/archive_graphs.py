@@ -19,7 +19,7 @@ from redrive.cleanup.catalog.archived_references import read_archive
 from redrive.cleanup.catalog.graph import Graph, Node, Owner, OwnerStep, Protection, TableLink, TenantPath
 from redrive.cleanup.catalog.policy_records import PolicyRecord, blank_policy
 from redrive.cleanup.catalog.references import SchemaCatalog
-from redrive.cleanup.catalog.schema import build_graph
+from redrive.cleanup.catalog.schema import build_graph, identifies_row
 from redrive.cleanup.catalog.table_resolution import check_search_path, follow_tables, map_holds
 from redrive.cleanup.database.archive_tables import ARCHIVE
 from redrive.cleanup.database.columns import TEXT, Types
@@ -240,7 +240,7 @@ class _DroppedTables:
                 continue
             protections = self._remaining([*node.protections, *(holds for holds, _ in node.parent_key_protections())])
             owners = [
-                replace(owner, protections=inherited)
+                replace(owner, protections=tuple(self._following(owner, protection) for protection in inherited))
                 for owner in node.owners
                 if self._is_reachable(owner)
                 if (inherited := self._remaining(owner.protections))
@@ -251,6 +251,13 @@ class _DroppedTables:
             for name, type_name in zip(layout.columns, layout.types, strict=True):
                 self._types[node.table][name] = known_types.get(type_name, sa.Enum if type_name else sa.Text)()
             yield Node(node.table, node.path, node.declared, protections=list(protections), owners=owners)
+
+    def _following(self, owner: Owner, protection: Protection) -> Protection:
+        """Let a hold on a live owner apply whichever tenant the owner now has."""
+        if isinstance(holds := protection.holds, RowHold) or not holds.tenant:
+            return protection
+        table, hold_table = self._names[owner.table], self._names[holds.table]
+        return replace(protection, follows_row=identifies_row(self._catalog, table, protection.names, hold_table))
 
     def _is_reachable(self, owner: Owner) -> bool:
         """Return whether a path's tables exist. Raises :class:`ConfigError` if its holds may have outlived them."""

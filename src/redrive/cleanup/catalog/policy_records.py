@@ -274,7 +274,8 @@ def write_record(ddl: Ddl, record: PolicyRecord | None, stored: PolicyRecord | N
 
 
 def _encode(instance: Any) -> dict[str, Any]:
-    values = ((option, getattr(instance, option.name)) for option in fields(instance))
+    # Earlier releases cannot read follows_row, so readers derive it again.
+    values = ((option, getattr(instance, option.name)) for option in fields(instance) if option.name != "follows_row")
     return {"type": _TAGS[type(instance)]} | {
         option.name: value for option, value in values if value not in (option.default, [])
     }

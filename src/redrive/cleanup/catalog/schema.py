@@ -469,9 +469,7 @@ class _Builder:
             names = as_tuple(holds.names) or default_hold_columns(holds, key, policy)
             validation.check_hold_table(catalog, table, holds, names, policy.unit)
             tenant = self._declared_tenant(declaration)
-            # A hold table in another schema may serve a copy of this table in each tenant's schema.
-            schemas = {split_name(catalog.qualified_names.get(name, name))[0] for name in (table, holds.table)}
-            follows_row = bool(holds.tenant and names) and len(schemas) == 1 and catalog.is_unique(table, names)
+            follows_row = bool(holds.tenant) and identifies_row(catalog, table, names, holds.table)
             protection = Protection(holds, names, policy.unit, tenant if holds.tenant else None, None, follows_row)
         return self._resolved.setdefault(options, protection)
 
@@ -571,3 +569,10 @@ def default_hold_columns(holds: Holds, key: tuple[str, ...], policy: RetentionPo
 
 
 __getattr__ = lazy_names(__name__, "redrive.cleanup.legacy", "Schema", "columns_of", "with_sources_here")
+
+
+def identifies_row(catalog: SchemaCatalog, table: str, columns: Sequence[str], hold_table: str) -> bool:
+    """Return whether the columns identify a row among all tenants' rows that the hold table can name."""
+    # A hold table in another schema may serve a copy of this table in each tenant's schema.
+    schemas = {split_name(catalog.qualified_names.get(name, name))[0] for name in (table, hold_table)}
+    return bool(columns) and len(schemas) == 1 and catalog.is_unique(table, columns)
