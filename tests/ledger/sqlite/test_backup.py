@@ -151,3 +151,15 @@ def test_the_documented_dump_of_a_postgres_ledger_can_be_restored(database: str,
         assert delivery_counts(restored) == (30, 30)
     finally:
         postgres.drop_database(name)
+
+
+def test_copy_without_a_write_ahead_log_is_usable() -> None:
+    ok("init")
+    with Redrive("sqlite:///redrive.db") as app:
+        enqueue(app, 2)
+    with closing(sqlite3.connect("redrive.db")) as conn:
+        conn.execute("VACUUM INTO 'copy.db'")
+
+    with Redrive("sqlite:///copy.db") as app:
+        enqueue(app, 3)
+    assert delivery_counts("sqlite:///copy.db") == (3, 0)

@@ -159,6 +159,7 @@ def connect_ledger(path: Path) -> sqlite3.Connection:
     conn = connect(path)
     try:
         with translate_errors(path):
+            use_wal(conn)  # a copy made with VACUUM INTO or .dump has lost this mode
             conn.create_function("filter_matches", 2, filter_matches, deterministic=True)
             conn.execute(sql("clock_read")).fetchone()
         check_inherited(path)
