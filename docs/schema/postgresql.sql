@@ -894,6 +894,9 @@ CREATE TABLE ledger (
   CONSTRAINT ledger_pkey PRIMARY KEY (one)
 );
 
+CREATE TRIGGER restore_sets_environment BEFORE INSERT ON ledger
+  FOR EACH ROW EXECUTE FUNCTION set_restored_environment();
+
 CREATE TABLE ledger_feature (
   feature text NOT NULL,
   writer bigint NOT NULL,

@@ -13,7 +13,7 @@ from tests.support.every_feature import POLICIES, create_application_tables, eve
 from tests.support.managed_database import READ_PUBLIC, ManagedDatabase, managed_database
 from tests.support.services.postgres import PostgresServer
 
-from redrive import Redrive
+from redrive import EnvironmentMismatch, Redrive
 from redrive.ledger import opening
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("backups-keep-working")]
@@ -191,3 +191,19 @@ def test_data_only_restore_is_named_by_the_check(
     assert "delivery_state" in back_up_and_restore(production, "owner", form, copy, tmp_path)
     results = opening.run_checks(production.url(), "development")
     assert any("--data-only" in result.value and "--section" in result.value for result in results)
+
+
+@pytest.mark.parametrize("form", [FORMS["custom"], FORMS["inserts"], Form(restores=("--data-only",))])
+def test_dump_that_is_merged_into_another_environments_ledger_must_be_adopted(
+    production: ManagedDatabase, copy: ManagedDatabase, tmp_path: Path, form: Form
+) -> None:
+    with Redrive(copy.url(), environment="staging") as staging:
+        staging.init()
+    assert back_up_and_restore(production, "owner", form, copy, tmp_path)
+    assert copy.run("SELECT count(*) FROM redrive.destination") != [(0,)]
+
+    with Redrive(copy.url(), environment="staging") as staging:
+        with pytest.raises(EnvironmentMismatch):
+            staging.publish("order.placed", {}, event_id=1)
+        staging.adopt_ledger("development", reason="refresh")
+        assert not staging.destinations.list()

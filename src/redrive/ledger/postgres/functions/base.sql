@@ -359,3 +359,12 @@ BEGIN
 END
 $$;
 GRANT EXECUTE ON FUNCTION {schema}.record_type_use, {schema}.is_private_type, {schema}.refuse_private_backfill TO PUBLIC;
+
+-- A restore into an existing ledger skips the tables whose keys conflict, but loads others, such as the destinations.
+-- Switch to the dump's environment, so that no other environment uses those rows before it has adopted them.
+CREATE OR REPLACE FUNCTION {schema}.set_restored_environment() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+  UPDATE {schema}.ledger SET environment = NEW.environment WHERE environment <> NEW.environment;
+  RETURN CASE WHEN NOT FOUND THEN NEW END;
+END
+$$;
