@@ -69,15 +69,57 @@ assert app.operations.verify().ok
 print(*(change.entry.action for change in app.audit.list().items))
 """
 
+RESET_SCRIPT = """
+from django.contrib.auth.models import Group
+from django.core.management import CommandError, call_command
+from django.db import connection
+from redrive import Policy
+from redrive.contrib.django import app
 
-def test_flush_deletes_jobs_only_together_with_the_tables_of_the_ledgers_database(url: str, tmp_path: Path) -> None:
+def migrate_and_enqueue():
+    call_command("migrate", verbosity=0)
+    return app.enqueue("greet", key=Group.objects.create(name="a").pk, allow_unknown=True, policy=Policy())
+
+def reset_and_assert_refused():
+    connection.cursor().execute("DROP SCHEMA public CASCADE; CREATE SCHEMA public")
+    try:
+        migrate_and_enqueue()
+    except CommandError:
+        assert not connection.introspection.table_names()
+    else:
+        raise AssertionError("the old job's ID was reused")
+
+migrate_and_enqueue()
+reset_and_assert_refused()
+call_command("flush", interactive=False, verbosity=0)
+assert migrate_and_enqueue().created
+
+reset_and_assert_refused()
+call_command("migrate", "redrive", verbosity=0)
+assert not migrate_and_enqueue().created
+"""
+
+
+@pytest.fixture
+def project(url: str, tmp_path: Path) -> Project:
     project = Project(shutil.copytree(ROOT / "tests/support/django_project", tmp_path / "project"))
     if url.startswith("postgres"):
         parts = conninfo_to_dict(url)
         project.database = {"ENGINE": "django.db.backends.postgresql", "NAME": parts.pop("dbname"), "OPTIONS": parts}
+    return project
+
+
+def test_flush_deletes_jobs_only_together_with_the_tables_of_the_ledgers_database(project: Project) -> None:
     with (project.folder / "shop/settings.py").open("a") as settings:
         settings.write('DATABASES["other"] = {**SQLITE, "NAME": Path(__file__).parents[1] / "other.db"}\n')
     assert project.shell(FLUSH_SCRIPT) == "ledger.flushed"
+
+
+@pytest.mark.critical
+def test_migrate_refuses_to_recreate_the_tables_beside_old_jobs(url: str, project: Project) -> None:
+    if not url.startswith("postgres"):
+        pytest.skip("a SQLite database is reset together with its ledger")
+    project.shell(RESET_SCRIPT)
 
 
 @pytest.fixture

@@ -11,6 +11,7 @@ from typing import Any
 from django.apps import AppConfig
 from django.conf import settings
 from django.core import checks
+from django.core.management import CommandError
 from django.db.backends.signals import connection_created
 from django.db.models.signals import pre_migrate
 from django.urls import NoReverseMatch, reverse
@@ -25,6 +26,7 @@ from redrive.hints import set_default_program
 from redrive.ledger import opening
 from redrive.ledger.migrate import environment_mismatch
 from redrive.ledger.sqlite.connect import wal_defect
+from redrive.ledger.statements import sql
 from redrive.ledger.tables.retention import RetentionRules
 
 
@@ -49,7 +51,7 @@ class RedriveConfig(AppConfig):  # type: ignore[misc]
         pre_migrate.connect(_migrate_ledger, sender=self)  # first, so that data migrations can enqueue
 
 
-def _migrate_ledger(using: str, verbosity: int, stdout: Any = None, **_: object) -> None:
+def _migrate_ledger(using: str, verbosity: int, stdout: Any = None, plan: Collection[Any] = (), **_: object) -> None:
     if using != app.config.database:
         return
     output = stdout or sys.stdout
@@ -62,6 +64,18 @@ def _migrate_ledger(using: str, verbosity: int, stdout: Any = None, **_: object)
     if migrations := app.init(progress=lambda line: report(f"redrive: {line}")):
         report(f"Migrated redrive's ledger to {migrations[-1]}.")
     test_database.disconnect_when_needed()
+    if app.connection.vendor == "postgresql" and any(migration.app_label != "redrive" for migration, _ in plan):
+        _refuse_leftover_jobs("" if using == "default" else f" --database {using}")
+
+
+def _refuse_leftover_jobs(database_option: str) -> None:
+    """Refuse to create Django's tables beside earlier jobs, which survive ``DROP SCHEMA public``."""
+    if not app.ledger.peek_sync(lambda tx: tx.rows(sql("migration_django_tables"))) and app.operations.search().items:
+        raise CommandError(
+            "This database has redrive's jobs but none of Django's tables, so the jobs could act on new rows that "
+            f"reuse old IDs. To keep the jobs, first run: manage.py migrate redrive{database_option}\n"
+            f"If you have reset the database, delete them instead: manage.py flush{database_option}"
+        )
 
 
 def _leave_checkpoints_to_redrive(connection: Any, **_: object) -> None:

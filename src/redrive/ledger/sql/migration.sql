@@ -199,3 +199,7 @@ DROP TABLE IF EXISTS failure_streak;
 
 -- name: schema_drop (postgres)
 DROP SCHEMA {schema} CASCADE
+
+-- name: migration_django_tables (postgres)
+-- Django's record of its migrations, in any schema, because each tenant can have its own.
+SELECT 1 FROM pg_tables WHERE tablename = 'django_migrations' LIMIT 1
