@@ -17,7 +17,7 @@ from redrive import Permanent, Redrive, Retry
 from redrive.cleanup.database.archive_tables import OUTBOX
 from redrive.cleanup.policies.options import parse_policies
 from redrive.domain.units import DAY, HOUR, MINUTE
-from redrive.errors import InvalidInput
+from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.recovery.preview import Selection
 
@@ -517,3 +517,12 @@ def test_file_stays_while_another_table_with_the_same_handler_uses_it(
         run_sweep(app)
         expire(swept, app)
         assert (sorted(removed), len(withheld(app))) == expected
+
+
+def test_job_with_an_array_needs_an_explicit_check_reuse(swept_postgres: Swept) -> None:
+    add_files(swept_postgres)
+    swept_postgres.do("ALTER TABLE note ALTER path TYPE text[] USING ARRAY[path, 'logo']")
+    with swept_postgres.app(notes=FILES) as app, pytest.raises(ConfigError, match=r"note\(path\)"):
+        app.sweeps.run("notes")
+    for setting in (False, ["path"]):
+        assert not swept_postgres.findings(notes={**FILES, "after_delete": {**JOB, "check_reuse": setting}})

@@ -267,3 +267,14 @@ def test_holds_with_other_tenant_identifiers_stop_the_policies_that_inherit_them
         assert sum(finding.stops for finding in app.sweeps.check("lines")) == 1
         swept.do("UPDATE hold SET tenant = 'acme'")
         assert not any(finding.stops for finding in app.sweeps.check("lines"))
+
+
+@pytest.mark.parametrize(
+    ("keys", "is_refused"),
+    [("UNIQUE (org, kind)", True), ("UNIQUE (org), UNIQUE (org, kind)", False), ("UNIQUE (org, id)", False)],
+)
+def test_period_table_with_a_row_per_tenant_and_kind_is_refused(swept: Swept, keys: str, is_refused: bool) -> None:
+    swept.make()
+    swept.do(f"CREATE TABLE period (id INTEGER PRIMARY KEY, org TEXT, kind TEXT, days INTEGER, {keys})")
+    tenants = {"table": "period", "column": "org", "keep": "days", "unit": "d"}
+    assert bool(swept.findings(notes={**POLICY, "holds": False, "tenants": tenants})) == is_refused

@@ -403,3 +403,16 @@ def test_restore_is_refused_if_a_trigger_deletes_rows_that_were_not_archived(swe
             undo.restore(triggers="skip")
         assert swept.notes() == []
         undo.assert_exact(allow_incomplete=True)
+
+
+@pytest.mark.filterwarnings("ignore:Did not recognize type")
+def test_xml_fragment_is_restored_although_the_database_expects_documents(swept_postgres: Swept) -> None:
+    swept_postgres.make()
+    add_notes(swept_postgres, 1)
+    swept_postgres.do(
+        "ALTER TABLE note ADD body xml DEFAULT 'a<b/>'",
+        f"ALTER DATABASE {swept_postgres.engine.url.database} SET xmloption = document",
+    )
+    with swept_postgres.app(notes=ARCHIVED) as app:
+        app.sweeps.restore(run_sweep(app), reason="mistake")
+    assert swept_postgres.notes() == [1]

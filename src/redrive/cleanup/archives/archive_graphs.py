@@ -17,12 +17,14 @@ from redrive.cleanup.archive_storage.archive_store import StoredPart
 from redrive.cleanup.archives.reuse_lookups import ReusePlanner
 from redrive.cleanup.catalog.archived_references import read_archive
 from redrive.cleanup.catalog.graph import Graph, Node, Owner, OwnerStep, Protection, TableLink, TenantPath
+from redrive.cleanup.catalog.joins import Test
+from redrive.cleanup.catalog.links import column_origins
 from redrive.cleanup.catalog.policy_records import PolicyRecord, blank_policy
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.schema import build_graph, identifies_row
 from redrive.cleanup.catalog.table_resolution import check_search_path, follow_tables, map_holds
 from redrive.cleanup.database.archive_tables import ARCHIVE
-from redrive.cleanup.database.columns import TEXT, Types
+from redrive.cleanup.database.columns import TEXT, Types, any_row, table_clause
 from redrive.cleanup.legal_holds.hold_history import with_earlier_links
 from redrive.cleanup.legal_holds.hold_sources import lost_links, refuse_lost_links
 from redrive.cleanup.policies.policy import Holds, RetentionPolicy, RowHold
@@ -44,6 +46,8 @@ class ArchiveGraph:
     """The key of each of the batch's tables that still exists."""
     planners: dict[str, ReusePlanner]
     """A planner for each of those tables."""
+    rename_tests: Sequence[Test] = ()
+    """Any of these is true if the batch's tenant may have another name by now."""
 
 
 def resolve_archive(
@@ -122,17 +126,34 @@ def _resolve_live(
     nodes = [(_deleted_nodes if part.layout.deleted else _reset_nodes)(graph, part) for part in parts]
     tables = {node.table for node in graph.affected_nodes} | {link.parent for link in graph.owner_links}
     tables |= {link.table for node in graph.nodes for link in node.incoming}
+    rows = Rows(policy, graph)
     resolved = ArchiveGraph(
-        rows=Rows(policy, graph),
+        rows=rows,
         nodes=nodes,
         guards=graph.guards,
         archives={table: read_archive(catalog, table) for table in tables},
         keys={node.table: catalog.primary_key(node.table) for node in graph.nodes[1:]} | {graph.root.table: graph.key},
         planners={node.table: ReusePlanner.read(catalog, graph, node.table) for node in graph.nodes},
+        rename_tests=list(_rename_tests(catalog, rows)),
     )
     for record in own_records if dropped else ():
         resolved = _combined(resolved, _DroppedTables(catalog, record).resolve(parts, only=dropped))
     return resolved
+
+
+def _rename_tests(catalog: SchemaCatalog, rows: Rows) -> Iterator[Test]:
+    """Yield the tests that a tenant's name is gone from a table whose updates cascade, but not into the archive."""
+    path, tenant = rows.graph.tenant, rows.conditions.tenant
+    if path is None:
+        return
+    tenant_table = path.links[-1].parent if path.links else rows.graph.root.table
+    for table, name in column_origins(catalog, (), tenant_table, path.column):
+        is_readable = not catalog.is_postgres or catalog.can_read_all_columns(table)
+        cascades = any(key.cascades_updates and key.referred == (name,) for key in catalog.to(table))
+        if cascades and is_readable and isinstance(catalog.columns(table)[name], sa.String):
+            tenants = table_clause(table, catalog.columns(table))
+            is_archived = read_archive(catalog, table).any_row(tenants, {name: tenant})
+            yield ~(any_row(tenants, tenants.c[name] == tenant) | is_archived)
 
 
 def _combined(live: ArchiveGraph, recorded: ArchiveGraph) -> ArchiveGraph:
@@ -151,6 +172,7 @@ def _combined(live: ArchiveGraph, recorded: ArchiveGraph) -> ArchiveGraph:
         archives=recorded.archives | live.archives,
         keys=live.keys,
         planners=live.planners,
+        rename_tests=live.rename_tests,
     )
 
 

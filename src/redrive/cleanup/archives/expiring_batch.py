@@ -58,7 +58,12 @@ class ExpiringBatch:
         self._graph, self._conditions = resolved.rows.graph, resolved.rows.conditions
         self._parameters = resolved.rows.parameters(Scope(header.tenant, 0))
         tenant = self._conditions.tenant
-        if header.tenant == NO_TENANT or not (isinstance(tenant.type, sa.String) or self._converts(tenant)):
+        is_renamed = any(db.scalar(sa.select(test), self._parameters) for test in resolved.rename_tests)
+        if (
+            is_renamed
+            or header.tenant == NO_TENANT
+            or not (isinstance(tenant.type, sa.String) or self._converts(tenant))
+        ):
             self._parameters["1tenant"] = None  # the tenant or its new ID is unknown, so every tenant's holds apply
         self._relations = [
             self._relation(part, node, renames)

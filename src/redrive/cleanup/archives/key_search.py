@@ -123,7 +123,8 @@ class KeySearch:
                 yield link, is_owned
 
     def _parts_of(self, table: str) -> list[StoredPart]:
-        names = self._catalog.parts(table) if live_columns(self._db, table) else [table]
+        is_live = bool(live_columns(self._db, table))
+        names = [*self._catalog.parts(table), *self._catalog.partition_of(table)] if is_live else [table]
         return [part for part in self._parts if _table_of(part) in names or part.layout.table == table]
 
     def _read(self, part: StoredPart, fields: Sequence[str]) -> dict[int, _Values]:

@@ -87,7 +87,8 @@ class ReusePlanner:
             chosen = job.check_reuse if isinstance(job.check_reuse, tuple) else default
             if set(chosen) <= {*references, *key, tenant}:  # only a reference can identify the file
                 references -= set(chosen)
-        shared = ((source, name) for source, job in jobs if job.handler in handlers for name in job.columns)
+        sources = ((catalog.whole_table(source), job) for source, job in jobs if job.handler in handlers)
+        shared = ((source, name) for source, job in sources for name in job.columns)
         return cls(
             table=table,
             key=key,

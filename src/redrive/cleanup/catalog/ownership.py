@@ -141,7 +141,12 @@ class Ownership:
         """Return the links from a table to its owners, and for each whether deleting the owner deletes the row."""
         if table not in self._links:
             links: dict[TableLink, bool] = {}
-            for key in self._catalog.of(table):
+            keys = self._catalog.of(table)
+            own_columns = {key.columns for key in keys}  # a partition may lack a key that the others have
+            keys += (
+                key for key in self._catalog.of(self._catalog.whole_table(table)) if key.columns not in own_columns
+            )
+            for key in keys:
                 if not self._catalog.resets(key):
                     links[TableLink(table, key.columns, key.to, key.referred)] = key.action == "CASCADE"
             for link in self._declared_links(table):

@@ -239,6 +239,11 @@ def _period_problems(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
         ):
             message = f"{table}.{periods.column} does not identify the tenant: another tenant's period could apply"
             yield True, message, f'in tenants, set column = "{unique[0]}"'
+        for key in () if catalog.is_partitioned(table) else catalog.unique_keys(table):
+            others = [name for name in key if name != periods.column]
+            if not (catalog.is_unique(table, others) or catalog.is_unique(table, [periods.column])):
+                message = f"{table} has a period per {' and '.join(key)}: a period for other data could apply"
+                yield True, message, f"store this policy's periods in a table in which {periods.column} is unique"
     if (periods := rows.policy.periods) and (tenants := find_invalid_periods(catalog.db, rows.graph)):
         hint = (
             f'set {periods.table}.{periods.keep} to a number in the unit "{periods.unit}", or to NULL for the default; '

@@ -49,19 +49,23 @@ def check_archive(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding
 
 
 def _reuse_warnings(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
-    """Warn of the columns that would withhold many jobs, or make the reuse check scan a large table."""
+    """Report the columns that the reuse check cannot compare, that would withhold many jobs, or that need a scan."""
     graph = rows.graph
     chosen = {
         name for job in graph.policy.after_delete if job.check_reuse is not True for name in job.check_reuse or ()
     }
-    chosen.update(name for job in graph.policy.after_delete if job.skip_if_in_use for name in job.columns)
+    shared = {name for job in graph.policy.after_delete if job.skip_if_in_use for name in job.columns}
     for lookup in dict.fromkeys(reuse_lookups(catalog, graph)):
         (column,) = graph.table(lookup.table, lookup.columns).c
         value = sa.func.nullif(sa.cast(column, TEXT), "").label("value")
         sample = sa.select(value).limit(_SMALL_TABLE_ROWS + 1).subquery().c.value
         counts = sa.select(sa.func.count(), sa.func.count(sample) - sa.func.count(sample.distinct()))
         row_count, repeat_count = catalog.db.execute(counts).one()
-        if column.name not in chosen and repeat_count > row_count * _MAX_REPEATED_SHARE:
+        if column.name not in chosen and isinstance(column.type, sa.ARRAY):
+            message = f"{lookup} is an array, so an after_delete job could remove a file that another row also lists"
+            hint = "if rows never share an element, name the column in check_reuse; the task receives text, as in {a,b}"
+            yield True, message, hint
+        elif column.name not in chosen | shared and repeat_count > row_count * _MAX_REPEATED_SHARE:
             message = (
                 f"{lookup} repeats another row's value in {repeat_count:,} of {row_count:,} sampled rows; "
                 "an after_delete job is withheld if another row still has its value"

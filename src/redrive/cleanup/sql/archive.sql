@@ -24,7 +24,7 @@ ORDER BY place
 -- name: exact_text (postgres)
 -- Make the text form of values exact, whatever the role's settings are.
 SELECT set_config('extra_float_digits', '3', true), set_config('intervalstyle', 'postgres', true),
-    set_config('bytea_output', 'hex', true)
+    set_config('bytea_output', 'hex', true), set_config('xmloption', 'content', true)
 
 -- name: archived_rows
 -- This statement and the following ones are templates.
