@@ -150,7 +150,8 @@ def _rename_tests(catalog: SchemaCatalog, rows: Rows) -> Iterator[Test]:
     for table, name in column_origins(catalog, (), tenant_table, path.column):
         is_readable = not catalog.is_postgres or catalog.can_read_all_columns(table)
         cascades = any(key.cascades_updates and key.referred == (name,) for key in catalog.to(table))
-        if cascades and is_readable and isinstance(catalog.columns(table)[name], sa.String):
+        # Some ORMs cascade every update. A missing `id` is a deleted tenant, whom other tenants' holds must not affect.
+        if cascades and name != "id" and is_readable and isinstance(catalog.columns(table)[name], sa.String):
             tenants = table_clause(table, catalog.columns(table))
             is_archived = read_archive(catalog, table).any_row(tenants, {name: tenant})
             yield ~(any_row(tenants, tenants.c[name] == tenant) | is_archived)
