@@ -91,6 +91,26 @@ def test_running_consumer_skips_no_entry_when_its_redis_consumer_group_is_delete
         assert client.take(1)[0].message.body == b"6"
 
 
+@pytest.mark.slow
+def test_worker_skips_no_entry_of_a_recreated_stream(stream: Source, app: Redrive) -> None:
+    queues = stream.create(start="end")
+    stream.client.delete(stream.queue)
+    stream.publish([5, 6])
+    assert consume(app, queues) == []
+    assert app.queue_status()[0].state == "missing"
+    app.add_queues(stream.configure(start="beginning"))
+    app.run(burst=True)
+    assert app.operations.status().accepted.count == 2
+
+
+def test_worker_creates_its_group_at_the_end_of_an_empty_stream(stream: Source) -> None:
+    stream.client.xtrim(stream.queue, 0, approximate=False)
+    with connect(stream.configure(start="end")["orders"]) as client:
+        assert not client.receive(1, 0)
+        stream.publish([5])
+        assert client.take(1)[0].message.body == b"5"
+
+
 def test_printed_setup_commands_use_the_configured_start_position(stream: Source) -> None:
     stream.configure(start="group:legacy")
     assert run("queue", "setup", "orders", "--definitions", "-o", "json").error["param"] == "definitions"

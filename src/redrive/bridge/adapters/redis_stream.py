@@ -160,7 +160,7 @@ class RedisStreamAdapter:
             groups = await self._list_groups(settings.queue)
             dead_count = await self._client.xlen(settings.dead) if settings.dead else None
         if settings.consume and settings.group not in groups:
-            self._start_id(settings.queue, groups)  # raises if the group cannot be created
+            await self._start_id(settings.queue, groups)  # raises if the group cannot be created
         counted_groups = [group for name, group in groups.items() if name == settings.group or not settings.consume]
         lags = [length if group.get("lag") is None else group["lag"] for group in counted_groups]
         return QueueDepth(min(max(lags, default=length), length), dead_count)
@@ -184,20 +184,19 @@ class RedisStreamAdapter:
         with translate_errors(self._failures):
             await self._client.ping()
             await self._check_owner(settings.queue, claim=False)
-            if settings.consume and await self._create_group(settings.queue):
+            if settings.consume and await self._create_group(settings.queue, is_setup=True):
                 return [f"consumer group {settings.group} on stream {settings.queue}"]
         return []
 
-    async def _create_group(self, stream: str) -> bool:
+    async def _create_group(self, stream: str, *, is_setup: bool = False) -> bool:
         groups = await self._list_groups(stream)
         if self._settings.group in groups:
             return False
         if current_dry_run() is not None:
             return True
+        start_id = b"$" if is_setup and self._settings.start == "end" else await self._start_id(stream, groups)
         try:
-            await self._client.xgroup_create(
-                stream, self._settings.group, self._start_id(stream, groups), mkstream=True
-            )
+            await self._client.xgroup_create(stream, self._settings.group, start_id, mkstream=True)
         except ResponseError as error:
             if "BUSYGROUP" not in str(error):
                 raise
@@ -210,7 +209,7 @@ class RedisStreamAdapter:
         groups = await self._client.xinfo_groups(stream) if await self._client.exists(stream) else []
         return {group["name"].decode(errors="replace"): group for group in groups}
 
-    def _start_id(self, stream: str, groups: Mapping[str, Any]) -> bytes:
+    async def _start_id(self, stream: str, groups: Mapping[str, Any]) -> bytes:
         """Return the entry ID after which a new group reads. Raises :class:`StartUndecided` instead of guessing."""
         name, start = self._settings.name, self._settings.start
         readers = sorted(reader for reader, group in groups.items() if group["last-delivered-id"] != b"0-0")
@@ -219,7 +218,12 @@ class RedisStreamAdapter:
         if stream in self._last_read:  # the group was lost, and applying start again would skip the newest entries
             return self._last_read[stream]
         if start == "end":
-            return b"$"
+            if not (length := await self._client.xlen(stream)):
+                return b"0"
+            raise StartUndecided(  # the stream may have been deleted with its group, so these entries may be new
+                f"queue {name}: the group is missing, and start would skip the entries of stream {stream} ({length:,})",
+                f'if they have been processed, run: redrive queue setup {name}; otherwise use start = "beginning"',
+            )
         if start is None:
             raise StartUndecided(
                 f"queue {name}: stream {stream} has already been read by group {', '.join(readers)},"
