@@ -396,6 +396,31 @@ def test_a_queue_that_workers_cannot_consume_raises_an_alert(source: Source, ale
 
 
 @only("redis-stream")
+def test_messages_for_a_handler_that_no_worker_has_raise_an_alert(source: Source, alerted: AlertedApp) -> None:
+    alerted.app.add_queues(source.create(consume="renamed"))
+    assert alerted.notices_after("0s", "4m", "1m", "1m") == []  # its workers may have scaled to zero
+    source.publish([1])
+    with captured_log() as log:
+        assert alerted.notices_after("0s", "4m", "1m", "1m") == OPENED
+    assert "renamed" in log.getvalue()
+    alerted.app.add_queues(source.configure())
+    assert (alerted.notices_after("1m", "1m", "1m"), alerted.attempts) == (RESOLVED, [("default", 1)])
+
+
+@only("redis-stream")
+def test_worker_without_the_handler_does_not_hide_another_workers_backlog(source: Source, app: Redrive) -> None:
+    queues = source.create(max_backlog=1)
+    app.add_queues(queues)
+    record(app)
+    app.enqueue("ship", 0, key=0, delay="7d")
+    source.publish([1])
+    with running_worker(app), Redrive(queues=queues) as other_application:
+        until(lambda: app.ledger.read_sync(read_stops) and app.operations.workers())
+        other_application.run(burst=True)
+        assert [stop.reason for stop in app.ledger.read_sync(read_stops).values()] == ["backlog"]
+
+
+@only("redis-stream")
 def test_a_failing_import_raises_an_alert(source: Source, alerted: AlertedApp) -> None:
     source.client.set(f"bull:{source.queue}:failed", "not a sorted set")
     alerted.app.add_queues({"orders": {"kind": "bullmq", "url": source.url, "queue": source.queue, "import": True}})

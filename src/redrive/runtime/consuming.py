@@ -4,13 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, Final
 
 from redrive.bridge.adapters import open_broker
 from redrive.bridge.consumer import Consumer
+from redrive.bridge.health import statuses
 from redrive.bridge.incoming import MessageReader
+from redrive.errors import RedriveError
+from redrive.ledger.maintenance.queue_stops import StopRecorder
+from redrive.process.threads import to_daemon_thread
 from redrive.producer.job_spec import JobSpec, prepare_job
+from redrive.worker.registration import run_unless_stopped
 
 if TYPE_CHECKING:
     from redrive.bridge.broker import ReceivedMessage
@@ -25,6 +31,9 @@ _BOUNDED_WAIT_S: Final = 1.0
 """The same for a worker that exits when idle. With a shorter poll, SQS can miss waiting messages."""
 _FINISH_S: Final = 2.0
 """Seconds allowed at shutdown to commit and acknowledge the batches in progress."""
+_WATCH_S: Final = 60.0
+"""Seconds between checks that another worker has the handler of a queue that this one does not consume."""
+_log = logging.getLogger("redrive.worker")
 
 
 class Consumers:
@@ -41,19 +50,18 @@ class Consumers:
         *,
         bounded: bool,
     ) -> None:
-        """Create a consumer for each broker queue whose handler this worker runs.
-
-        ``bounded`` means that the worker exits when idle, and ``more`` is its other check for work before it exits.
-        """
+        """Create a consumer for each broker queue whose handler this worker runs."""
+        self._ledger = app.ledger
         self._has_more_work = more
         self._stopping = asyncio.Event()
-        self._consumers = [
-            self._create_consumer(app, queue, app.job_handlers[queue.consume], _BOUNDED_WAIT_S if bounded else _WAIT_S)
-            for queue in queues
-            if queue.consume is not None
-            and queue.consume in app.job_handlers
-            and app.worker_settings.runs(queue.consume)
-        ]
+        self._consumers: list[Consumer] = []
+        self._other_queues: list[QueueSettings] = []
+        wait_s = _BOUNDED_WAIT_S if bounded else _WAIT_S
+        for queue in queues:
+            if queue.consume and queue.consume in app.job_handlers and app.worker_settings.runs(queue.consume):
+                self._consumers.append(self._create_consumer(app, queue, app.job_handlers[queue.consume], wait_s))
+            elif queue.consume:
+                self._other_queues.append(queue)
 
     def _create_consumer(self, app: Application, queue: QueueSettings, handler: JobHandler, wait_s: float) -> Consumer:
         ledger, max_bytes = app.ledger, app.max_payload_bytes
@@ -79,10 +87,11 @@ class Consumers:
     @contextlib.asynccontextmanager
     async def running(self, stop: asyncio.Event | None) -> AsyncIterator[None]:
         """Consume in the background until ``stop`` is set or the block ends. Then finish the batches in progress."""
-        if not self._consumers:
+        tasks = [asyncio.create_task(consumer.run()) for consumer in self._consumers]
+        tasks += [asyncio.create_task(self._watch(queue)) for queue in self._other_queues]
+        if not tasks:
             yield
             return
-        tasks = [asyncio.create_task(consumer.run()) for consumer in self._consumers]
         stopped = asyncio.create_task((stop or self._stopping).wait())
         stopped.add_done_callback(lambda _: self._stopping.set())
         try:
@@ -95,6 +104,16 @@ class Consumers:
                 for task in tasks:
                     task.cancel()
             await asyncio.wait(tasks, timeout=_FINISH_S)
+
+    async def _watch(self, queue: QueueSettings) -> None:
+        """Record a stop while the queue's messages wait and no worker has its handler. A consumer ends the stop."""
+        while not self._stopping.is_set():
+            with contextlib.suppress(RedriveError):
+                (status,) = await to_daemon_thread(statuses, self._ledger, [queue])
+                if status.state == "no_worker":
+                    _log.warning("queue %s: %s", queue.name, status.problem)
+                    await StopRecorder(self._ledger, queue.name, "consuming").record("no_worker")
+            await run_unless_stopped(self._stopping, asyncio.sleep(_WATCH_S))
 
     async def has_more(self) -> bool:
         """Return whether an idle worker should continue. If not, stop, so that no job is enqueued as it exits."""

@@ -67,7 +67,13 @@ _MAX_FAILURE_GROUPS: Final = 200
 _MAX_LOOKUPS: Final = 500
 """Number of unusable destinations, and of tenants, that are looked up beside the sample of a large backlog."""
 _MAX_PER_TENANT: Final = 100
-_MIN_QUEUE_STOP_US: Final = {"failing": STALLED_US, "backlog": LONG_WAIT_US, "paused": LASTING_US, "poison": 0}
+_MIN_QUEUE_STOP_US: Final = {
+    "failing": STALLED_US,
+    "no_worker": STALLED_US,
+    "backlog": LONG_WAIT_US,
+    "paused": LASTING_US,
+    "poison": 0,
+}
 _EVERYTHING: Final = Gate(GateKind.ALL)
 
 

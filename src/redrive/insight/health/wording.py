@@ -248,6 +248,7 @@ def not_consumed(stall: QueueStall) -> Wording:
 def queue_stopped(stop: QueueStop) -> Wording:
     state, remedy = {
         "failing": ("keeps failing", "fix the cause in the workers' logs, such as the broker's URL or credentials"),
+        "no_worker": ("has stopped, because no worker has its handler", "start a worker with it, or correct consume"),
         "paused": ("has stopped, because its handler is paused", "end the pause before the broker's messages expire"),
         "backlog": ("has stopped, because its handler has too many waiting jobs", "raise max_backlog"),
         "poison": ("has found poison messages", "fix their producer; the workers' logs give the reasons"),

@@ -12,7 +12,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
-StopReason = Literal["failing", "paused", "backlog", "poison"]
+StopReason = Literal["failing", "no_worker", "paused", "backlog", "poison"]
 _PREFIX: Final = "queue stop "
 _RENEW_US: Final = 10 * SECOND
 
