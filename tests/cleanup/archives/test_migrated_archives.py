@@ -212,14 +212,24 @@ def test_every_tenants_holds_apply_if_the_tenant_may_have_been_renamed(
         assert len(stored_rows(swept)) == kept
 
 
+def test_deleted_tenant_with_a_text_id_is_erased_despite_other_tenants_holds(swept: Swept) -> None:
+    swept.do("CREATE TABLE org (id TEXT PRIMARY KEY)", "INSERT INTO org VALUES ('acme'), ('zenith')")
+    swept.make(tenant="VARCHAR(40) REFERENCES org (id) ON UPDATE CASCADE")
+    add_notes(swept, 1)
+    with swept.app(notes=ARCHIVED) as app:
+        run_sweep(app)
+        swept.do("DELETE FROM org WHERE id = 'acme'", "INSERT INTO hold (id, tenant) VALUES (1, 'zenith')")
+        assert app.sweeps.erase("acme", reason="request").erased == 1
+
+
 def test_archived_tenant_does_not_count_as_renamed(swept: Swept) -> None:
     swept.do(
-        f"CREATE TABLE org (id TEXT PRIMARY KEY, at {swept.time} NOT NULL)",
+        f"CREATE TABLE org (slug TEXT PRIMARY KEY, at {swept.time} NOT NULL)",
         "INSERT INTO org VALUES ('acme', '2020-01-01'), ('zenith', '2020-01-01')",
-        "CREATE TABLE hold (id INTEGER PRIMARY KEY, tenant TEXT REFERENCES org (id) ON UPDATE CASCADE)",
+        "CREATE TABLE hold (id INTEGER PRIMARY KEY, tenant TEXT REFERENCES org (slug) ON UPDATE CASCADE)",
         "INSERT INTO hold VALUES (1, 'zenith')",
     )
-    orgs = {**ARCHIVED, "table": "org", "tenant": "id", "holds": {"table": "hold", "tenant": "tenant"}}
+    orgs = {**ARCHIVED, "table": "org", "key": "slug", "tenant": "slug", "holds": {"table": "hold", "tenant": "tenant"}}
     with swept.app(orgs=orgs) as app:
         run_sweep(app, "orgs")
         report = app.sweeps.erase("acme", reason="request")
