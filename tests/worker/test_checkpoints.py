@@ -516,3 +516,29 @@ def test_show_recover_and_console_mention_the_checkpoint_of_a_job_that_raised(ap
         browser.post("/sign-in", data={"token": app.tokens.create("ada", Role.ADMIN)[0]})
         texts += [browser.get(path).text for path in (f"/deliveries/{job}", f"/recover?delivery={job}")]
     assert ["from its checkpoint" in " ".join(text.split()) for text in texts] == [saves] * 4
+
+
+@pytest.mark.parametrize("how", ["except", "gather", "complete_in"])
+def test_job_that_catches_the_stop_continues_instead_of_succeeding(app, engine, how):
+    pages = []
+
+    def export(ctx: Context) -> str:
+        with contextlib.suppress(BaseException):
+            for page in range(ctx.saved or 0, 3):
+                pages.append(page)
+                ctx.checkpoint(page + 1)
+        if how == "complete_in":
+            with engine.begin() as connection:
+                connection.execute(sa.text("INSERT INTO step VALUES (:number)"), {"number": len(pages)})
+                ctx.complete_in(connection, result="done")
+        return "done"
+
+    async def export_async(ctx: Context) -> None:
+        await asyncio.gather(asyncio.to_thread(export, ctx), return_exceptions=True)
+
+    job = app.task(name="export", max_attempts=1)(export_async if how == "gather" else export).enqueue()
+    app._control.checkpoints.interrupts = True
+    drain(app)
+    assert pages == [0, 1, 2]
+    assert attempt_outcomes(app, job.delivery_id) == [FREE_STOP] * 3 + [DELIVERED]
+    assert written_steps(engine) == [3] * (how == "complete_in")

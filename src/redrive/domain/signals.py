@@ -112,3 +112,7 @@ class Unknown(Signal):
 
 class NoOp(Signal):
     """Raise from a handler if there was nothing to do. The delivery finishes successfully as ``no_op``."""
+
+
+class NoOpInCalledTask(NoOp):
+    """The ``NoOp`` of a task that a job called directly. If uncaught, it dead-letters the job, which is unfinished."""

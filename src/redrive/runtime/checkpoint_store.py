@@ -14,7 +14,7 @@ from redrive.ledger.stats.rollback import count_older_workers
 from redrive.ledger.tx import Tx
 from redrive.producer.producer import Producer
 from redrive.worker.commit_hooks import run_after_commit_hooks
-from redrive.worker.context import NO_CHECKPOINT, CheckpointWrite, StoppedAtCheckpoint
+from redrive.worker.context import NO_CHECKPOINT, CheckpointWrite, StoppedAtCheckpoint, current_context
 
 _WRITE_KIND: Final = "checkpoint"
 
@@ -65,6 +65,8 @@ class LedgerCheckpoints:
 
 
 def _stop_attempt() -> None:
+    if (context := current_context()) is not None:
+        context._stop()
     raise StoppedAtCheckpoint
 
 

@@ -10,14 +10,13 @@ from typing import TYPE_CHECKING, Any, Final, Generic, ParamSpec, Self, TypeVar,
 
 from redrive.domain.outcome import Category
 from redrive.errors import InvalidInput, PayloadInvalid
-from redrive.process.running_job import direct_call
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import Producer
 from redrive.producer.results import Job
 from redrive.tasks.arguments import Arguments
 from redrive.tasks.job import ReturnValue, TaskJob, task_job
 from redrive.tasks.options import EnqueueOptions, check_options
-from redrive.worker.context import Context, current_context
+from redrive.worker.context import Context, current_context, direct_call
 from redrive.worker.error_details import InvalidArguments
 from redrive.worker.jobs import Function, is_async
 

@@ -7,7 +7,7 @@ import json
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, NoReturn, Protocol
 
 from redrive.domain.delivery import CompletionStatus, Lease
 from redrive.domain.identity import attempt_id, to_text
@@ -17,8 +17,9 @@ from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.pools import DEFAULT_POOL
 from redrive.domain.ports import LeaseGuard
 from redrive.domain.results import EncodedResult, JobProgress, check_progress, encode_checkpoint
-from redrive.errors import Conflict, LedgerError
-from redrive.process.running_job import is_direct_call, running_job
+from redrive.domain.signals import NoOp, NoOpInCalledTask
+from redrive.errors import Conflict, InvalidInput, LedgerError
+from redrive.process.running_job import RUNNING_JOB, running_job
 
 CloseIn = Callable[[Any, Lease, Outcome], CompletionStatus]
 CloseInAsync = Callable[[Any, Lease, Outcome], Awaitable[CompletionStatus]]
@@ -26,6 +27,8 @@ CloseInAsync = Callable[[Any, Lease, Outcome], Awaitable[CompletionStatus]]
 
 HANDLER: Final[ContextVar[str]] = ContextVar("redrive_handler", default="")
 """The name of the running handler, also visible in its threads. It distinguishes automated actions from a person's."""
+_CALLING_JOB: Final[ContextVar[object]] = ContextVar("redrive_calling_job", default=None)
+"""The value of ``RUNNING_JOB`` when a job called a task directly. A job that starts inside that call has another."""
 
 
 NO_CHECKPOINT: Final = "null"
@@ -96,6 +99,7 @@ class Context:
         "_control",
         "_guard",
         "_has_progress",
+        "_has_stopped",
         "_lease",
         "_outcome",
         "_saved",
@@ -121,7 +125,7 @@ class Context:
         """The outcome recorded in that way, if any."""
         self._control = control
         """Encodes results, stores progress and checks for cancellation."""
-        self._has_progress = self._cancelled = False
+        self._has_progress = self._has_stopped = self._cancelled = False
         self._check_at = 0.0
         """The earliest monotonic time of the next query for a cancellation request."""
         self._saved: str | None = None
@@ -214,7 +218,7 @@ class Context:
             return None
         if self._control is not None and self._control.checkpoints.awaits_upgrade():
             self._awaits_upgrade = True
-            raise StoppedAtCheckpoint  # before the first step, which could not be saved
+            self._stop()  # before the first step, which could not be saved
         return json.loads(self._initial_checkpoint())
 
     def checkpoint(self, value: object, connection: Any = None) -> None:
@@ -286,8 +290,13 @@ class Context:
             if write.is_committed and store.stop_after_commit_hooks():
                 return
             if write.is_committed or self._stops_next:
-                raise StoppedAtCheckpoint
+                self._stop()
             self._stops_next = True
+
+    def _stop(self) -> NoReturn:
+        """End the attempt. If the job catches the exception, it still cannot succeed, because steps may remain."""
+        self._has_stopped = True
+        raise StoppedAtCheckpoint
 
     def holds_lease(self) -> bool:
         """Return True if this attempt certainly still holds its lease. Check before an irreversible action."""
@@ -379,8 +388,12 @@ class Context:
             success if result is None else Outcome(success.kind, success.category, flags=success.flags, result=result)
         )
 
-    @staticmethod
-    def _success_outcome(no_op: bool) -> Outcome:
+    def _success_outcome(self, no_op: bool) -> Outcome:
+        if self._has_stopped:
+            self._stop()
+        if is_direct_call():
+            hint = "roll back the transaction, and enqueue that task instead of calling it"
+            raise InvalidInput("complete_in in a directly called task would complete its caller's job", hint=hint)
         if no_op:
             return Outcome(OutcomeKind.NO_OP, Category.NOTHING_TO_DO, flags=Flag.CLOSED_IN_HANDLER)
         return Outcome(OutcomeKind.DELIVERED, Category.OK, flags=Flag.CLOSED_IN_HANDLER)
@@ -399,3 +412,22 @@ def current_context() -> Context | None:
     """Return the context of the running job, or None outside a job. Works in sync and async handlers and tasks."""
     context: Context | None = running_job()
     return context
+
+
+@contextlib.contextmanager
+def direct_call() -> Iterator[None]:
+    """Wrap a direct call of a task, which can neither use the checkpoint of the calling job nor complete that job."""
+    token = _CALLING_JOB.set(RUNNING_JOB.get())
+    try:
+        yield
+    except NoOp as exc:
+        if running_job() is None:
+            raise
+        raise NoOpInCalledTask("catch NoOp around the call, or enqueue the task instead of calling it") from exc
+    finally:
+        _CALLING_JOB.reset(token)
+
+
+def is_direct_call() -> bool:
+    """Return whether the running job has called the current code as a task."""
+    return (caller := _CALLING_JOB.get()) is not None and caller is RUNNING_JOB.get()

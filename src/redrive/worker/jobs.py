@@ -308,7 +308,7 @@ class JobHandler:
             return await self._outcome_of_error(context, exc)
         if children.pid != pid:
             children.exit_child()
-        if value is None and context._outcome is None:
+        if value is None and context._outcome is None and not context._has_stopped:
             return DELIVERED
         return await self._outcome_of_return(context, value)
 
@@ -409,6 +409,8 @@ class JobHandler:
             return await self._outcome_of_error(context, implied_error)
         recorded_outcome = context._outcome
         if recorded_outcome is None:
+            if context._has_stopped and self._control is not None:
+                return await checkpoints.outcome_of_stop(self._control.checkpoints, context)
             return DELIVERED if value is None else context._with_result(DELIVERED, value)
         if self.store_result and value is not None and recorded_outcome.result is None:
             self._log_failure(

@@ -19,7 +19,7 @@ from redrive.domain.outcome import (
     OutcomeKind,
     outcome_from_confirmation,
 )
-from redrive.domain.signals import NoOp, Permanent, Postponed, Retry, Snooze, Unknown
+from redrive.domain.signals import NoOp, NoOpInCalledTask, Permanent, Postponed, Retry, Snooze, Unknown
 from redrive.errors import ConfigError, RedriveError, TransactionTooLong
 
 HANDLER_FAILED: Final = Outcome(OutcomeKind.RETRYABLE, Category.HANDLER_ERROR)
@@ -119,14 +119,14 @@ def outcome_of(signal: BaseException) -> Outcome:
         )
     if isinstance(signal, Permanent):
         return Outcome(OutcomeKind.PERMANENT, signal.category)
+    if isinstance(signal, NoOpInCalledTask | TransactionTooLong):
+        return outcome_of(NOT_RETRIED)
     if isinstance(signal, NoOp):
         return NO_OP
     if isinstance(signal, Unknown):
         return _UNKNOWN
     if isinstance(signal, RedriveError) and signal.code == "payload_invalid":
         return Outcome(OutcomeKind.PERMANENT, Category.PAYLOAD_INVALID)
-    if isinstance(signal, TransactionTooLong):
-        return outcome_of(NOT_RETRIED)
     return HANDLER_FAILED
 
 

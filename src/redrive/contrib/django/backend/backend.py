@@ -29,7 +29,7 @@ from redrive.domain.values import MAX_NAME
 from redrive.errors import InvalidInput, NotFound, UnknownHandler
 from redrive.ledger.records import DeadLetterView
 from redrive.ledger.tx import Tx
-from redrive.process.running_job import direct_call
+from redrive.worker.context import direct_call
 
 _IS_LOGGED: Final = ContextVar("redrive_failure_is_logged", default=False)
 """Set while Django's receiver would log a failure again, and send a mail for each job."""
