@@ -120,10 +120,17 @@ class BatchRestore:
                 with suppress(RowsRejected), self._db.begin_nested():  # a column's new type may reject a value
                     orphans = self._statements.orphan_indexes(part, key)
                 parents = self._find_parents(part, TableLink(table, key.columns, key.to, key.referred), orphans)
-                lost_indexes = [i for i, _, batch in parents if batch is None and not _had_no_parent(part, key, i)]
+                lost_indexes = [i for i, _, batch in parents if batch is None and not self._had_no_parent(part, key, i)]
                 self.cleared += [(table, part.records[i]) for i in lost_indexes]
                 part = part.with_values(columns, dict.fromkeys(lost_indexes, [None] * len(columns)))
         return part
+
+    def _had_no_parent(self, part: Part, key: ForeignKey, index: int) -> bool:
+        """Return whether a reference is blank apart from its tenant, or its row ends with the mark of an orphan."""
+        layout, row, tenant = part.layout, part.rows[index], _comparable(self._header.tenant)
+        values = [str(row[layout.columns.index(name)]) for name in key.columns]
+        is_blank = not "".join([value for value in values if _comparable(value) != tenant] or values).strip(BLANK)
+        return not key.validated and (is_blank or any(row[max(len(layout.columns), layout.record[-1] + 1) :]))
 
     def _find_parents(
         self, part: Part, link: TableLink, indexes: Sequence[int]
@@ -280,7 +287,7 @@ class BatchRestore:
                     conflict = ConflictCause(part.layout.table, ConflictKind.PARENT_MISSING, detail)
                     if batch is None and key.enforced and (name := self._schema.not_valid_key(link.table, key.columns)):
                         conflict = not_valid_cause(conflict.table, conflict.kind, name)
-                    elif batch is None and _had_no_parent(part, key, index):
+                    elif batch is None and self._had_no_parent(part, key, index):
                         self._has_orphans |= key.enforced
                         continue
                     elif batch is None and not key.enforced:  # the parent may have been missing before the sweep
@@ -307,13 +314,6 @@ class BatchRestore:
             return resets
         reused = self._reused_keys(resets, TableLink(table, row_key, table, row_key))
         return replace(resets, rows=[row for index, row in enumerate(resets.rows) if index not in reused])
-
-
-def _had_no_parent(part: Part, key: ForeignKey, index: int) -> bool:
-    """Return whether a row's reference is blank, or its archived copy ends with the mark of an orphan."""
-    layout, row = part.layout, part.rows[index]
-    is_blank = any(not str(row[layout.columns.index(name)]).strip(BLANK) for name in key.columns)
-    return not key.validated and (is_blank or any(row[max(len(layout.columns), layout.record[-1] + 1) :]))
 
 
 def _comparable(tenant: Any) -> str:
