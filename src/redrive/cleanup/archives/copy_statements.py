@@ -204,7 +204,9 @@ class CopyStatements:
             values.append(self._rows.conditions.tenant_of(table, TenantPath(tuple(reversed(node.path)), name)))
         # A last value tells a restore that SQLite has not enforced one of the row's keys.
         keys = (key for key in self.plan.sqlite_keys if key.table == node.table and list(key.columns) != layout.link)
-        if layout.deleted and (tests := [_is_orphan(table, key) for key in keys]):
+        if layout.deleted and (
+            tests := [_is_orphan(table, key) for key in keys if set(key.columns) <= set(table.c.keys())]
+        ):
             values.append(sa.or_(*tests))
         return [sa.cast(value, TEXT).collate("C") for value in values] if self._graph.is_postgres else values
 
