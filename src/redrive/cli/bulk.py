@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
@@ -78,7 +79,10 @@ def confirm_and_apply(
         )
         result = apply(reason=reason)
         if output.is_table:
-            _print_totals(session, result, "rescheduled {}" if result.rate else "cancelled {}")
+            finished = replace(result, count=result.count - result.running)
+            _print_totals(session, finished, "rescheduled {}" if result.rate else "cancelled {}")
+            if result.running:
+                output.note(f"{result.running:,} running now will be cancelled only if the current attempt fails")
     elif preview.has_effect and output.is_table:
         output.note("preview only; pass --reason to apply it")
     if not output.is_table:
