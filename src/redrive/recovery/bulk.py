@@ -22,7 +22,7 @@ from redrive.domain.units import SECOND
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden
 from redrive.ledger.base import Ledger
-from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel
+from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel, followers_first
 from redrive.ledger.lifecycle.continuation import close_audited, find_continuations, find_open_dead_letters
 from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.limits import gate_names, gates, pauses
@@ -286,7 +286,8 @@ class _BulkRun:
     def _batches(self, as_of: int) -> Iterator[_Batch]:
         """Preview or apply the bulk action to the selection in batches, and then to its continuations."""
         followed = set[int]()
-        selected = iter(batches(self._ledger, self._deliveries, self._actor, as_of, with_dead=self._rate is None))
+        selected = batches(self._ledger, self._deliveries, self._actor, as_of, with_dead=self._rate is None)
+        selected = selected if self._rate else followers_first(self._ledger, selected, BATCH_SIZE)
         while seqs := next(selected, None) or sorted(self._continuations.keys() - followed)[:BATCH_SIZE]:
             for batch in self._run_batch(seqs):
                 followed |= batch.followed | (self._continuations.keys() & seqs)

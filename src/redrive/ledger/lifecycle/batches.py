@@ -10,7 +10,7 @@ from __future__ import annotations
 import enum
 import json
 import logging
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import count
@@ -19,7 +19,7 @@ from typing import Final
 from redrive.domain import identity
 from redrive.domain.delivery import AcceptResult, EnqueueResult, NewDelivery
 from redrive.ledger.base import EnqueueRequest, Ledger
-from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel
+from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel, followers_first
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables.batches import ON_COMPLETE, ON_SUCCESS, PREFIX, count_members, summarize
@@ -27,6 +27,7 @@ from redrive.ledger.tables.stored_request import load_request
 from redrive.ledger.tx import Row, Tx, int_array
 
 _CANCEL_CHUNK: Final = 500
+_ALL_POSITIONS: Final = (0, 2**63 - 1)
 _log = logging.getLogger("redrive.batches")
 
 
@@ -126,12 +127,15 @@ def _enqueue_new_job(
 
 def _cancel_members(ledger: Ledger, batch: int) -> bool:
     """Cancel the members of a cancelled batch in short transactions. Return False if some were locked."""
-    after: int | None = 0
-    while after is not None:
-        after = ledger.transact_sync(partial(_cancel_chunk, batch, after))
+    read_members = partial(_read, "batch_cancellable", (batch, *_ALL_POSITIONS))
+    positions = {seq: position for position, seq in ledger.read_sync(read_members)}
+    seqs = list(positions)
+    chunks = (seqs[first : first + _CANCEL_CHUNK] for first in range(0, len(seqs), _CANCEL_CHUNK))
+    for chunk in followers_first(ledger, chunks, _CANCEL_CHUNK):
+        ledger.transact_sync(partial(_cancel_chunk, batch, {seq: positions[seq] for seq in chunk}))
 
     def finish(tx: Tx, now: int) -> bool:
-        if _read("batch_cancellable", (batch, 0, 1), tx):
+        if read_members(tx):
             return False
         tx.run(sql("batch_watch_cancelled"), (batch,))
         return True
@@ -139,17 +143,14 @@ def _cancel_members(ledger: Ledger, batch: int) -> bool:
     return ledger.transact_sync(finish, "batch")
 
 
-def _cancel_chunk(batch: int, after: int, tx: Tx, now: int) -> int | None:
-    """Cancel the next members after a position. Return the last one's position, or None if there are no more."""
-    cancellation = tx.rows(sql("batch_cancellation"), (batch,))
-    members = _read("batch_cancellable", (batch, after, _CANCEL_CHUNK), tx) if cancellation else []
-    if not members:
-        return None
-    states = tx.rows(sql("batch_states_lock"), (int_array(tx, (seq for _, seq in members)),))
-    # Read again, because a producer may have merged its request into a member before the lock.
-    unneeded = {seq for _, seq in tx.rows(sql("batch_cancellable"), (batch, after, _CANCEL_CHUNK))}
-    cancel(tx, now, [job for job in map(LockedDelivery._make, states) if job.seq in unneeded], *cancellation[0])
-    return int(members[-1][0])
+def _cancel_chunk(batch: int, positions: Mapping[int, int], tx: Tx, now: int) -> None:
+    """Cancel members, given as their positions by seq."""
+    for actor, reason in _read("batch_cancellation", (batch,), tx):
+        states = tx.rows(sql("batch_states_lock"), (int_array(tx, positions),))
+        # Read again, because a producer may have merged its request into a member before the lock.
+        members = tx.rows(sql("batch_cancellable"), (batch, min(positions.values()), max(positions.values())))
+        unneeded = {seq for _, seq in members}
+        cancel(tx, now, [job for job in map(LockedDelivery._make, states) if job.seq in unneeded], actor, reason)
 
 
 def _read(statement: str, params: tuple[int, ...], tx: Tx) -> list[Row]:

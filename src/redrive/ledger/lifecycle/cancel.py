@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from redrive.domain.delivery import Disposition, ReasonCode
+from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.transitions import record_transitions
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx, int_array
@@ -26,6 +27,25 @@ def lock_deliveries(tx: Tx, seqs: Iterable[int]) -> list[LockedDelivery]:
     ordered_seqs = sorted(set(seqs))
     rows = tx.rows(sql("states_lock"), (int_array(tx, ordered_seqs),)) if ordered_seqs else []
     return [LockedDelivery._make(row) for row in rows]
+
+
+def followers_first(ledger: Ledger, chunks: Iterable[Sequence[int]], size: int) -> Iterator[Sequence[int]]:
+    """Regroup the seqs of a cancellation that takes several transactions into chunks of at most ``size``.
+
+    Cancelling a delivery lets the next one in its sequence start, so sequences are cancelled from their ends.
+    """
+    places: dict[int, int] = {}
+
+    def read_places(seqs: Sequence[int]) -> dict[int, int]:
+        rows = ledger.read_sync(lambda tx: tx.rows(sql("copy_sequence_places"), (int_array(tx, seqs),)))
+        return {seq: place for seq, _, place in rows}
+
+    for chunk in chunks:
+        places |= read_places(chunk)
+        if unordered := [seq for seq in chunk if seq not in places]:
+            yield unordered
+    ordered = sorted(places, key=lambda seq: (places[seq], seq), reverse=True)
+    yield from (ordered[first : first + size] for first in range(0, len(ordered), size))
 
 
 def cancel(

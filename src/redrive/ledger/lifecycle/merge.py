@@ -138,6 +138,9 @@ class _Merger:
                 if timing != current:
                     self._apply_timing(pending, current, timing, merge.mode, now)
                 return self.store(item._replace(delivery_id=bytes(pending.delivery_id)))[0]  # records the duplicate
+            if merge.mode is MergeMode.RESCHEDULE and pending.attempted and due_at > now:  # a recovery keeps this time
+                entry = ("rescheduled", None, merge.mode.value, timing.due_at, 0)
+                self.tx.run(sql("pending_job_note"), (result.seq, ledger_now(self.tx, now), *entry))
         else:
             result, first_at = self.store(item)[0], now
         earlier_seqs_json = json.dumps([job.seq for job in unfinished_jobs])

@@ -174,15 +174,15 @@ FROM {schema}.batch_member m WHERE m.batch = $1::bigint AND m.member > $2::bigin
 ORDER BY m.member LIMIT $3::bigint
 
 -- name: batch_cancellable
--- The position and seq of unfinished members that no other batch or caller needs. $2 after $3 limit
+-- The position and seq of unfinished members that no other batch or caller needs. $2 first position $3 last
 SELECT m.member, m.seq FROM {schema}.batch_member m
-WHERE m.batch = $1::bigint AND m.member > $2::bigint AND m.is_shared IS NULL
+WHERE m.batch = $1::bigint AND m.member BETWEEN $2::bigint AND $3::bigint AND m.is_shared IS NULL
   AND (SELECT s.disposition = 0 OR (s.disposition = 1 AND s.cancel_requested = 0)
        FROM {schema}.delivery_state s WHERE s.seq = m.seq)
   AND (SELECT count(*) FROM {schema}.batch_member o
        WHERE o.seq = m.seq
          AND (SELECT b.cancelled_at IS NULL AND b.closed_at IS NULL FROM {schema}.batch b WHERE b.batch = o.batch)) = 0
-ORDER BY m.member LIMIT $3::bigint
+ORDER BY m.member
 
 -- name: batch_states_lock (postgres)
 -- Skipping locked rows avoids a deadlock with a worker that records several outcomes. $1 seqs

@@ -15,7 +15,8 @@ SELECT s.seq, d.delivery_id, d.handler, d.destination, d.tenant,
        s.cancel_requested,
        s.lane = 1 OR s.deferrals > 0 OR (
          SELECT count(*) FROM {schema}.transition t WHERE t.seq = s.seq
-           AND ((t.kind = 'rescheduled' AND t.actor = 'redrive') OR (t.kind = 'replaces' AND t.category = 'attempted'))) > 0,
+           AND ((t.kind = 'rescheduled' AND t.actor = 'redrive') OR (t.kind = 'replaces' AND t.category = 'attempted'
+             AND (SELECT count(*) FROM {schema}.transition r WHERE r.seq = s.seq AND r.kind = 'rescheduled' AND r.reason = 'reschedule') = 0))) > 0,
        coalesce((SELECT a.ended_at + a.retry_after FROM {schema}.attempt a WHERE a.seq = s.seq AND a.fence = s.fence), 0),
        d.first_queued_at, (SELECT o.pool FROM {schema}.job_options o WHERE o.seq = s.seq)
 FROM unnest($1::text::bigint[]) AS j (seq)
@@ -29,7 +30,8 @@ SELECT s.seq, d.delivery_id, d.handler, d.destination, d.tenant,
        s.cancel_requested,
        s.lane = 1 OR s.deferrals > 0 OR (
          SELECT count(*) FROM transition t WHERE t.seq = s.seq
-           AND ((t.kind = 'rescheduled' AND t.actor = 'redrive') OR (t.kind = 'replaces' AND t.category = 'attempted'))) > 0,
+           AND ((t.kind = 'rescheduled' AND t.actor = 'redrive') OR (t.kind = 'replaces' AND t.category = 'attempted'
+             AND (SELECT count(*) FROM transition r WHERE r.seq = s.seq AND r.kind = 'rescheduled' AND r.reason = 'reschedule') = 0))) > 0,
        coalesce((SELECT a.ended_at + a.retry_after FROM attempt a WHERE a.seq = s.seq AND a.fence = s.fence), 0),
        d.first_queued_at, (SELECT o.pool FROM job_options o WHERE o.seq = s.seq)
 FROM json_each(?1) j CROSS JOIN delivery_state s ON s.seq = j.value CROSS JOIN delivery d ON d.seq = s.seq

@@ -121,6 +121,9 @@ BEGIN
     replaced_at := {schema}.clock_us();
     {statement pending_job_note(stored.seq, replaced_at, 'replaces', CASE WHEN job.attempted THEN 'attempted' END, old_id,
                                 new_end, 0)};
+    IF merge_mode = 'reschedule' AND job.attempted AND requested_at > now_us THEN
+      {statement pending_job_note(stored.seq, replaced_at, 'rescheduled', NULL, merge_mode, new_due, 0)};
+    END IF;
   END;
   {statement pending_key_set(of_key, stored.seq, to_jsonb(unfinished), key_row.first_at)};
   RETURN stored;
