@@ -80,6 +80,16 @@ def test_earlier_pause_cannot_be_resumed_during_an_erasure(rig):
 
 @pytest.mark.slow
 @pytest.mark.promise("erasure-stops-work")
+def test_erasure_pauses_a_tenant_that_has_only_a_schedule(rig):
+    rig.app.tenant_schedules.set("digest", "job", tenant="acme", every="1d")
+    rig.start("acme")
+    rig.app.tenant_schedules.run("digest", tenant="acme")
+    rig.app.run(burst=True)
+    assert rig.ran == []
+
+
+@pytest.mark.slow
+@pytest.mark.promise("erasure-stops-work")
 def test_first_transaction_ends_access_and_pauses_work(rig):
     tokens, tenant = rig.app.tokens, 'a%", "ü'
     own, _ = tokens.create("own", Role.ADMIN, tenants=[tenant])

@@ -33,6 +33,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.limits.pauses import ERASURE_REASON, create_pause
 from redrive.ledger.maintenance.purge import CHUNK_SIZE
 from redrive.ledger.statements import prefer_index_scans, sql
+from redrive.ledger.tables import tenant_schedules
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.audit_tenants import NO_TENANT
 from redrive.ledger.tx import Tx
@@ -85,7 +86,8 @@ class TenantEraser:
                 return _lock(tx, tenant).report()
             revoke_access(tx, now, erasure)
             _save(tx, erasure, now + TAKEOVER_US)
-            if tx.rows(sql("erase_deliveries_next"), (tenant, 0, 1)):
+            has_schedules = any(row.tenant == tenant for row in tenant_schedules.page(tx, tenant, "", 1))
+            if has_schedules or tx.rows(sql("erase_deliveries_next"), (tenant, 0, 1)):
                 with contextlib.suppress(Conflict):  # already paused
                     create_pause(tx, now, Gate(GateKind.TENANT, tenant), actor=actor, reason=ERASURE_REASON)
             append_audit(tx, now, actor, "tenant.erasure_started", f"tenant {tenant}", reason, tenant=NO_TENANT)
