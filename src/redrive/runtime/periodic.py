@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from redrive.config.alert_target import AlertTarget, AlertWebhook, resolve_alert_target
 from redrive.domain.handlers import CLEANUP, OWN_RETENTION, SWEEP, WEBHOOK
+from redrive.domain.options import errors_at
 from redrive.domain.units import DAY, SECOND
 from redrive.errors import ConfigError, RedriveError
 from redrive.ledger.maintenance.breaker_probes import review_breakers
@@ -27,7 +28,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.stats.duties import DutyKind, DutyRole
 from redrive.ledger.stats.load import has_cleanup_worker
 from redrive.process.threads import to_daemon_thread
-from redrive.producer.job_spec import prepare_scheduled_job
+from redrive.producer.job_spec import prepare_scheduled_job, scheduled_spec
 from redrive.runtime.batch_watcher import BatchWatcher
 from redrive.runtime.failure_counter import FailureCounter
 from redrive.runtime.turn_keeper import TurnKeeper
@@ -236,7 +237,7 @@ def schedules_retention(app: Application) -> bool:
 
 
 def check_schedules(app: Application) -> None:
-    """Raise :class:`ConfigError` if a schedule needs a handler or setting that the application lacks."""
+    """Raise :class:`ConfigError` if a schedule's handler or setting is missing, or its task rejects its payload."""
     for schedule in app.known_schedules.values():
         if schedule.event_type is None and schedule.handler not in app.job_handlers:
             raise ConfigError(
@@ -244,6 +245,9 @@ def check_schedules(app: Application) -> None:
                 param="schedules",
                 hint="register that handler, or correct the handler name in the schedule",
             )
+        if schedule.event_type is None and (check_arguments := app.job_handlers[schedule.handler].check_arguments):
+            with errors_at(f"the payload of schedule {schedule.name!r}", param="schedules", kind=ConfigError):
+                check_arguments(scheduled_spec(schedule, next(schedule.timing.after(0))).payload)
     if schedules_retention(app) and not _has_retention_period(app):
         raise ConfigError(
             "a schedule runs ledger retention, but no retention period is configured",

@@ -131,7 +131,7 @@ class TaskRegistry(HandlerRegistry):
                 return
             hint = "register it, or pass allow_unknown=True if another application runs it"
             raise UnknownHandler(f"this application has no handler {schedule.handler!r}", param="handler", hint=hint)
-        spec = scheduled_spec(schedule, 0)
+        spec = scheduled_spec(schedule, next(schedule.timing.after(0)))
         prepare_job(spec, handler, False, self.max_payload_bytes, lambda: 0)
         if handler.check_arguments is not None:
             handler.check_arguments(spec.payload)
