@@ -11,11 +11,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from redrive.adoption.entry import AdoptionMixin
+from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.identity import is_id
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.values import utc_us
 from redrive.erasure.entry import EraseTenantMixin
-from redrive.errors import LedgerVersion, NotFound
+from redrive.errors import InvalidInput, LedgerVersion, NotFound
 from redrive.ledger.base import PublishRequest
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.retention import RetentionRules, read_default_rules
@@ -528,7 +529,13 @@ class Redrive(
             self._require_message_permission(actor, schedule.handler, schedule.payload)
             self._check_scheduled_job(schedule, allow_unknown)
 
-        return TenantSchedules(self.ledger, check_job, self._require_no_transaction, self._prepare_runs)
+        def check_change(action: str, tenant: str) -> None:
+            self._require_no_transaction(action)
+            if tenant is DEFAULT_TENANT and (parent := self._inherited_tenant()):
+                hint = 'schedules do not inherit a tenant: pass tenant=ctx.tenant, or tenant="default"'
+                raise InvalidInput(f"a job of tenant {parent!r} needs tenant= to {action}", param="tenant", hint=hint)
+
+        return TenantSchedules(self.ledger, check_job, check_change, self._prepare_runs)
 
     @property
     def cleanup_policies(self) -> CleanupPolicies:

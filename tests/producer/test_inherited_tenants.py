@@ -194,3 +194,35 @@ def test_isolated_job_uses_its_workers_setting(tmp_path, monkeypatch, request, s
             ok("worker", "--until-idle", "--app", "family_shop:app")
         (child,) = app.operations.search(DeliveryFilter(handler="child")).items
     assert child.tenant == ("default" if source == "existing_project" else "acme")
+
+
+SCHEDULE_CALLS = {
+    "set": {"handler": "child", "every": "1h"},
+    "run": {},
+    "pause": {"reason": "unused"},
+    "resume": {},
+    "delete": {},
+}
+
+
+@pytest.mark.parametrize("method", SCHEDULE_CALLS)
+def test_tenants_job_cannot_change_a_schedule_without_naming_the_tenant(app, sandbox, method):
+    original = app.tenant_schedules.set("digest", "child", every="1d")
+
+    def change():
+        with pytest.raises(InvalidInput) as raised:
+            getattr(app.tenant_schedules, method)("digest", **SCHEDULE_CALLS[method])
+        return raised.value.param
+
+    params = []
+    run_parent(sandbox, lambda: params.append(change()))
+    assert (params, app.tenant_schedules.get("digest")) == (["tenant"], original)
+
+
+@pytest.mark.parametrize(
+    ("inherits", "options"), [(True, {"tenant": "acme"}), (True, {"tenant": "default"}), (False, {})]
+)
+def test_tenants_job_can_set_a_schedule_with_a_tenant_or_without_the_setting(app, sandbox, inherits, options):
+    app.inherit_tenant = inherits
+    run_parent(sandbox, lambda: app.tenant_schedules.set("digest", "child", every="1d", **options))
+    assert [view.tenant for view in app.tenant_schedules.list().items] == [options.get("tenant", "default")]

@@ -93,7 +93,7 @@ class TenantSchedules:
     """The schedules that are created at run time, available as ``app.tenant_schedules``.
 
     ``check_job(schedule, allow_unknown)`` raises if the application could not run the schedule's jobs.
-    ``check_change(action)`` raises if the caller is in a transaction that the change could not join.
+    ``check_change(action, tenant)`` raises if the caller is in a transaction, or must name the omitted tenant.
     ``prepare`` enqueues a manual run.
 
     All methods block. They raise :class:`~redrive.errors.NotFound` for an unknown schedule, and
@@ -104,7 +104,7 @@ class TenantSchedules:
         self,
         ledger: Ledger,
         check_job: Callable[[Schedule, bool, str], None],
-        check_change: Callable[[str], None],
+        check_change: Callable[[str, str], None],
         prepare: PrepareRuns | None = None,
     ) -> None:
         self._ledger = ledger
@@ -112,8 +112,8 @@ class TenantSchedules:
         self._check_change = check_change
         self._prepare = prepare
 
-    def _commit(self, write: Operation[TenantScheduleView]) -> TenantScheduleView:
-        self._check_change("change a schedule")
+    def _commit(self, tenant: str, write: Operation[TenantScheduleView]) -> TenantScheduleView:
+        self._check_change("change a schedule", tenant)
         return self._ledger.transact_sync(write)
 
     @operation(Role.OPERATOR, "manage schedules", BY_TENANT, post(_PATH, "set_tenant_schedule", None, "name"))
@@ -166,7 +166,7 @@ class TenantSchedules:
             InvalidInput: An option is invalid, the handler is unknown, or the payload does not match the task.
             NotFound: The tenant has no such ``destination``.
         """
-        tenant = _owner(actor, tenant)
+        owner = _owner(actor, tenant)
         if hasattr(handler, "name"):
             raise InvalidInput("handler must be a name", param="handler", hint="for a task, pass task.name")
         if handler is None and event_type is None:
@@ -180,7 +180,7 @@ class TenantSchedules:
         schedule = build(
             name,
             handler=handler,
-            tenant=tenant,
+            tenant=owner,
             cron=cron,
             every=every,
             timezone=timezone,
@@ -240,7 +240,7 @@ class TenantSchedules:
             )
             return _view(tx, row)
 
-        return self._commit(write)
+        return self._commit(tenant, write)
 
     @operation(Role.VIEWER, "view schedules", BY_TENANT, get(_PATH, "get_tenant_schedule"))
     def get(self, name: str, *, tenant: str = DEFAULT_TENANT, actor: str = "library") -> TenantScheduleView:
@@ -353,7 +353,7 @@ class TenantSchedules:
         """
         if self._prepare is None:
             raise InvalidInput("this object cannot enqueue runs", hint="use app.tenant_schedules")
-        self._check_change("run a schedule")
+        self._check_change("run a schedule", tenant)
         row, now = self._ledger.read_sync(
             lambda tx: (_resolve(tx, actor, tenant, name), ledger_now(tx, self._ledger.estimate()))
         )
@@ -412,7 +412,7 @@ class TenantSchedules:
             append_audit(tx, now, actor, "schedule.paused", _target(row), reason, tenant=row.tenant)
             return _view(tx, row)
 
-        return self._commit(write)
+        return self._commit(tenant, write)
 
     @operation(Role.OPERATOR, "manage schedules", BY_TENANT, post(f"{_PATH}/resume", "resume_tenant_schedule"))
     def resume(
@@ -440,7 +440,7 @@ class TenantSchedules:
             append_audit(tx, now, actor, "schedule.resumed", _target(row), reason, tenant=row.tenant)
             return _view(tx, row)
 
-        return self._commit(write)
+        return self._commit(tenant, write)
 
     @operation(Role.OPERATOR, "manage schedules", BY_TENANT, post(f"{_PATH}/delete", "delete_tenant_schedule"))
     def delete(
@@ -463,7 +463,7 @@ class TenantSchedules:
             )
             return _view(tx, row)
 
-        return self._commit(write)
+        return self._commit(tenant, write)
 
 
 def _owner(actor: str, tenant: str) -> str:
