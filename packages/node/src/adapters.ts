@@ -90,9 +90,11 @@ export function fromDrizzle<Query, Tx extends DrizzleQueries<Query>>(
   sql: Tag<Query>,
   options: AdapterOptions = {},
 ): Adapter<Tx> {
+  const { client } = Object(drizzle._?.session) as { client?: unknown }
+  const isOneConnection = 'rollback' in drizzle || 'escapeLiteral' in Object(client) // a transaction, or a pg client
   return adapt<Drizzle<Query, Tx>, Tx>(drizzle, {
     query: (db, text, values) => db.execute(callTag(sql, text, values)) as PromiseLike<Rows>,
-    transaction: (run) => drizzle.transaction((tx) => guardOrmClient(tx._?.session, 'client', drizzle._?.session, () => run(tx))),
+    transaction: isOneConnection ? undefined : (run) => drizzle.transaction((tx) => guardOrmClient(tx._?.session, 'client', () => run(tx))),
     pool: options.pool ?? drizzle.$client,
     poolSize: options.poolSize,
   })
@@ -137,11 +139,10 @@ interface TypeOrm<Tx> extends TypeOrmQueries {
 /** Adapt a TypeORM data source, entity manager or query runner. `once` needs the data source. */
 export function fromTypeOrm<Tx extends TypeOrmQueries>(source: TypeOrm<Tx>, options: AdapterOptions = {}): Adapter<Tx> {
   const settings: { poolSize?: number; extra?: { max?: number } } | undefined = source.options
-  const transaction = source.transaction?.bind(source)
+  const transaction = source.queryRunner ? undefined : source.transaction?.bind(source) // A query runner is one connection.
   return adapt<TypeOrm<Tx>, Tx>(source, {
     query: (db, text, values) => db.query(text, values) as PromiseLike<Rows>,
-    transaction:
-      transaction && ((run) => transaction((tx) => guardOrmClient(tx.queryRunner, 'databaseConnection', source.queryRunner, () => run(tx)))),
+    transaction: transaction && ((run) => transaction((tx) => guardOrmClient(tx.queryRunner, 'databaseConnection', () => run(tx)))),
     pool: options.pool,
     poolSize: options.poolSize ?? (settings && (settings.extra?.max ?? settings.poolSize ?? DEFAULT_POOL_SIZE)),
   })

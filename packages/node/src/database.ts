@@ -36,6 +36,10 @@ interface Transactions<Db> extends SizedPool {
   transaction: (run: (tx: Db, db: Connection) => Promise<void>) => PromiseLike<unknown>
 }
 
+const NO_TRANSACTION =
+  'once() cannot begin a transaction of its own for each job. Adapt an ORM client that uses a pool, not a single connection ' +
+  'or a transaction. If you call adapt(), give it a transaction function'
+
 const checked = new WeakSet()
 
 export function quoteIdentifier(name: string): string {
@@ -74,7 +78,7 @@ export function transactionsOf<Db extends object>(pool: Pool<Db>): Transactions<
   if (neededAdapter(pool) || Object(pool) !== pool || 'escapeLiteral' in pool) throw unsuitable(pool, 'a pg pool or a postgres.js instance')
   if ('adapted' in pool) {
     const { transaction, poolSize } = pool.adapted
-    if (!transaction) throw new TypeError("once() cannot begin a transaction. Adapt the ORM's client, or give adapt() a transaction function")
+    if (!transaction) throw new TypeError(NO_TRANSACTION)
     if (!poolSize) throw new TypeError("once() needs the size of the client's pool. Pass { pool } or { poolSize: 10 } to the adapter")
     listenForErrors(pool.adapted.pool)
     return { pool: pool.adapted.pool, poolSize, transaction }

@@ -91,12 +91,21 @@ export interface HealthEvents {
 export async function awaitAll(queries: unknown[]): Promise<void> {
   for (const result of await Promise.allSettled(queries.flat(Infinity))) {
     if (result.status === 'rejected') throw result.reason
-    if (isQueryBuilder(result.value)) throw new TypeError('the job returned a query that has not run. Call its execute()')
+    refuseUnstarted(result.value)
   }
 }
 
-/** Recognize the queries of Kysely and TypeORM, which do not run when they are awaited. */
-function isQueryBuilder(value: unknown): boolean {
-  const members = Object(value) as Record<string, unknown>
-  return typeof members.execute === 'function' && ('compile' in members || 'getQuery' in members)
+/** Marks the functions that `once` returns. */
+export const ONCE_FUNCTION = Symbol.for('@redrive/node.onceFunction')
+
+/** Throw if a job's result is work that does not run when it is awaited, such as a query of Kysely or TypeORM. */
+function refuseUnstarted(value: unknown): void {
+  const members = Object(value) as Record<string | symbol, unknown>
+  if (typeof members.execute === 'function' && ('compile' in members || 'getQuery' in members)) {
+    throw new TypeError('the job returned a query that has not run. Call its execute()')
+  }
+  if (ONCE_FUNCTION in members) throw new TypeError('the job returned the function from once() without calling it. Use once(...)(job)')
+  if (members[Symbol.toStringTag] === 'Generator' || members[Symbol.toStringTag] === 'AsyncGenerator') {
+    throw new TypeError('the job returned a generator, which redrive does not run. Iterate over it in an async function')
+  }
 }

@@ -1,6 +1,6 @@
 import { neededAdapter } from './adapters.js'
 import { type Connection, type Pool, queryRow, quoteIdentifier, transactionsOf } from './database.js'
-import { awaitAll, type Job, runningJobs } from './job.js'
+import { awaitAll, type Job, ONCE_FUNCTION, runningJobs } from './job.js'
 import { AlreadyRunningError, PermanentError } from './outcome.js'
 import { withinShare } from './pool-share.js'
 
@@ -59,7 +59,7 @@ export function once<Data, Db extends object>(
     request?.usedTables.add(tableId)
   }
 
-  return async (job) => {
+  async function runOnce(job: Job<Data>): Promise<void> {
     const { transaction, ...sizedPool } = transactionsOf(pool)
     const hasSenderLeft = runningJobs.get(job.id)?.hasSenderLeft ?? (() => false)
     await withinShare(sizedPool, job.type, hasSenderLeft, async () => {
@@ -69,6 +69,8 @@ export function once<Data, Db extends object>(
       await attempt?.catch((cause: unknown) => Promise.reject(endedTransactionError(job, { cause })))
     })
   }
+
+  return Object.assign(runOnce, { [ONCE_FUNCTION]: true })
 }
 
 /** Return whether a failed job ran COMMIT or ROLLBACK. The query fails in an aborted transaction, which commits nothing. */

@@ -26,10 +26,10 @@ export async function withGuardedClient<Client extends PgQueries>(client: Client
   }
 }
 
-/** Guard the pg client that an ORM keeps in `owner[member]`, unless the owner is the application's or has another driver. */
-export function guardOrmClient(owner: unknown, member: string, applicationOwner: unknown, run: () => Promise<void>): Promise<void> {
+/** Guard the pg client that an ORM keeps in `owner[member]`, unless the ORM uses another driver. */
+export function guardOrmClient(owner: unknown, member: string, run: () => Promise<void>): Promise<void> {
   const members = Object(owner) as Record<string, unknown>
-  if (owner === applicationOwner || !('escapeLiteral' in Object(members[member]))) return run()
+  if (!('escapeLiteral' in Object(members[member]))) return run()
   return withGuardedClient(members[member] as PgQueries, (client) => {
     members[member] = client
     return run()

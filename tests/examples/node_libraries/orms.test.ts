@@ -226,13 +226,18 @@ describe('ORMs', { timeout: 300_000 }, () => {
     assert.equal(await count(job.data), 0)
   })
 
-  test('a failed job leaves a connection that the application owns usable', async (t) => {
+  test("once refuses an ORM's single connection, which publish accepts", async (t) => {
     const [client, runner] = [await admin.connect(), typeOrm.createQueryRunner()]
     t.after(() => (client.release(), runner.release()))
-    const pools: Adapter<object>[] = [fromDrizzle(drizzlePg(client), drizzleSql, { poolSize: 2 }), fromTypeOrm(runner.manager, { poolSize: 2 })]
-    for (const pool of pools) {
-      await assert.rejects(once(pool, () => assert.fail('undo'))(newJob()), /undo/)
-      await once(pool, () => {})(newJob())
+    async function check(adapter: Adapter<object>) {
+      assert.throws(() => once(adapter, () => {}), /single connection/)
+      assert.equal((await jobs.publish(adapter, 'job', null, newKey())).decided, 'created')
+    }
+    for (const options of [{}, { poolSize: 10 }]) {
+      await check(fromDrizzle(drizzlePg(client), drizzleSql, options))
+      await check(fromTypeOrm(runner.manager, options))
+      await drizzle.transaction((tx) => check(fromDrizzle(tx, drizzleSql, options)))
+      await drizzleJs.transaction((tx) => check(fromDrizzle(tx, drizzleSql, options)))
     }
   })
 
@@ -285,13 +290,16 @@ describe('ORMs', { timeout: 300_000 }, () => {
     await assert.rejects(once(fromTypeOrm(typeOrm), (_, tx) => [tx.createQueryBuilder().delete().from(Order)])(newJob()), /execute/)
   })
 
+  test('a job that returns an uncalled once function or a generator fails', async () => {
+    const run = (result: unknown) => once(admin, () => result)(newJob())
+    await assert.rejects(run(once(admin, () => {})), /without calling/)
+    await assert.rejects(run((function* () {})()), /generator/)
+    await assert.rejects(run((async function* () {})()), /generator/)
+    await run(class Model {}) // A finished query can return a function.
+  })
+
   test('once does not guess the size of a pool', () => {
-    const pools: Adapter<object>[] = [
-      fromPrisma(prisma),
-      fromKysely(kysely, kyselySql),
-      fromTypeOrm(typeOrm.manager),
-      fromDrizzle(drizzlePg(new pg.Client()), drizzleSql),
-    ]
+    const pools: Adapter<object>[] = [fromPrisma(prisma), fromKysely(kysely, kyselySql), fromTypeOrm(typeOrm.manager)]
     for (const pool of pools) assert.throws(() => once(pool, () => {}), /poolSize/)
   })
 })
