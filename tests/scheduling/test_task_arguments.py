@@ -1,11 +1,11 @@
-"""A schedule whose runs could not call their task is refused before its first run."""
+"""A schedule whose runs could not call their task is reported before its first run."""
 
 from datetime import date
 
 import pytest
 
 from redrive import Redrive
-from redrive.errors import ConfigError, PayloadInvalid
+from redrive.errors import PayloadInvalid
 from redrive.testing import Sandbox
 
 
@@ -20,10 +20,10 @@ def configured_app(payload):
 
 
 @pytest.mark.parametrize("payload", [{}, {"days": "many"}, {"days": 3, "weeks": 1}])
-def test_worker_refuses_a_configured_payload_that_the_task_rejects(payload):
-    with Sandbox(configured_app(payload)) as sandbox, pytest.raises(ConfigError) as raised:
+def test_worker_starts_and_warns_of_a_configured_payload_that_the_task_rejects(payload, caplog):
+    with Sandbox(configured_app(payload)) as sandbox:
         sandbox.app.run(burst=True)
-    assert raised.value.param == "schedules"
+    assert any(record.levelname == "WARNING" and "report" in record.args for record in caplog.records)
 
 
 def test_configured_payload_that_matches_the_task_runs():

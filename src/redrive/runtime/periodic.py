@@ -14,9 +14,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from redrive.config.alert_target import AlertTarget, AlertWebhook, resolve_alert_target
 from redrive.domain.handlers import CLEANUP, OWN_RETENTION, SWEEP, WEBHOOK
-from redrive.domain.options import errors_at
 from redrive.domain.units import DAY, SECOND
-from redrive.errors import ConfigError, RedriveError
+from redrive.errors import ConfigError, InvalidInput, RedriveError
 from redrive.ledger.maintenance.breaker_probes import review_breakers
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.gate_cleaner import clean_up
@@ -237,7 +236,7 @@ def schedules_retention(app: Application) -> bool:
 
 
 def check_schedules(app: Application) -> None:
-    """Raise :class:`ConfigError` if a schedule's handler or setting is missing, or its task rejects its payload."""
+    """Raise :class:`ConfigError` if a schedule's handler or setting is missing, and warn of an invalid payload."""
     for schedule in app.known_schedules.values():
         if schedule.event_type is None and schedule.handler not in app.job_handlers:
             raise ConfigError(
@@ -246,8 +245,10 @@ def check_schedules(app: Application) -> None:
                 hint="register that handler, or correct the handler name in the schedule",
             )
         if schedule.event_type is None and (check_arguments := app.job_handlers[schedule.handler].check_arguments):
-            with errors_at(f"the payload of schedule {schedule.name!r}", param="schedules", kind=ConfigError):
+            try:
                 check_arguments(scheduled_spec(schedule, next(schedule.timing.after(0))).payload)
+            except (InvalidInput, ConfigError) as error:  # one schedule must not stop all other work
+                _log.warning("the runs of schedule %r will fail; correct its payload: %s", schedule.name, error.message)
     if schedules_retention(app) and not _has_retention_period(app):
         raise ConfigError(
             "a schedule runs ledger retention, but no retention period is configured",
