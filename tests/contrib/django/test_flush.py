@@ -29,6 +29,8 @@ from django.db import connection, transaction
 from redrive import LedgerBusy, Policy
 from redrive.contrib.django import app
 
+app.handler("greet")(lambda context, payload: None)
+
 def enqueue(name):
     return app.enqueue("greet", name, key=Group.objects.create(name=name).pk, allow_unknown=True, policy=Policy())
 
@@ -76,6 +78,8 @@ from django.db import connection
 from redrive import Policy
 from redrive.contrib.django import app
 
+app.handler("greet")(lambda context, payload: None)
+
 def migrate_and_enqueue():
     call_command("migrate", verbosity=0)
     return app.enqueue("greet", key=Group.objects.create(name="a").pk, allow_unknown=True, policy=Policy())
@@ -99,6 +103,26 @@ call_command("migrate", "redrive", verbosity=0)
 assert not migrate_and_enqueue().created
 """
 
+SHARED_LEDGER_SCRIPT = """
+from django.contrib.auth.models import Group
+from django.core.management import CommandError, call_command
+from redrive import Policy
+from redrive.contrib.django import app
+
+call_command("migrate", verbosity=0)
+Group.objects.create(name="a")
+job = app.enqueue("billing.charge", key=1, allow_unknown=True, policy=Policy())
+try:
+    call_command("flush", interactive=False, verbosity=0)
+except CommandError as error:
+    assert "billing.charge" in str(error)
+assert app.operations.show(job.id).disposition == "waiting" and Group.objects.exists()
+
+call_command("redrive", "cancel", "--handler", "billing.charge", "--reason", "reset", "--yes")
+call_command("flush", interactive=False, verbosity=0)
+assert not app.operations.search().items and not Group.objects.exists()
+"""
+
 
 @pytest.fixture
 def project(url: str, tmp_path: Path) -> Project:
@@ -113,6 +137,10 @@ def test_flush_deletes_jobs_only_together_with_the_tables_of_the_ledgers_databas
     with (project.folder / "shop/settings.py").open("a") as settings:
         settings.write('DATABASES["other"] = {**SQLITE, "NAME": Path(__file__).parents[1] / "other.db"}\n')
     assert project.shell(FLUSH_SCRIPT) == "ledger.flushed"
+
+
+def test_flush_refuses_to_delete_the_pending_jobs_of_another_application(project: Project) -> None:
+    project.shell(SHARED_LEDGER_SCRIPT)
 
 
 @pytest.mark.critical

@@ -12,11 +12,14 @@ from django.core.management.commands import flush
 from django.db import connections, transaction
 
 from redrive.config.settings import default_actor
-from redrive.contrib.django.application import app
+from redrive.contrib.django.application import MANAGE_COMMAND, app
 from redrive.contrib.django.databases import is_testing
+from redrive.contrib.django.discovery import discover_tasks
+from redrive.domain.handlers import is_http_job, is_tenant_job
 from redrive.erasure.flush import flush_ledger
-from redrive.errors import NotALedger, NotFound, RedriveError
+from redrive.errors import Conflict, NotALedger, NotFound, RedriveError
 from redrive.ledger import opening
+from redrive.ledger.statements import sql
 
 
 class Command(flush.Command):  # type: ignore[misc]
@@ -57,6 +60,8 @@ class Command(flush.Command):  # type: ignore[misc]
     def _execute(self, flush_tables: Callable[[Sequence[str]], None], statements: Sequence[str]) -> None:
         """Empty Django's tables and the ledger in one transaction."""
         ledger = app.ledger if _ledger_exists() else None
+        if ledger is not None:
+            _refuse_unknown_jobs()
         with transaction.atomic(using=app.config.database):
             flush_tables(statements)
             if ledger is None or (connection := app.current_transaction()) is None:
@@ -70,6 +75,17 @@ class Command(flush.Command):  # type: ignore[misc]
     def _report(self, message: str) -> None:
         if self._verbosity:
             self.stdout.write(message)
+
+
+def _refuse_unknown_jobs() -> None:
+    """Refuse to delete pending jobs that may belong to another application, whose tables Django does not flush."""
+    discover_tasks()
+    for handler, destination in app.ledger.read_sync(lambda tx: tx.rows(sql("flush_unfinished_handlers"))):
+        if is_tenant_job(handler, destination) and not is_http_job(handler) and handler not in app.job_handlers:
+            raise Conflict(
+                f"the ledger has pending jobs of {handler}, which is not a handler of this project",
+                hint=f"if nothing else needs them, run: {MANAGE_COMMAND} cancel --handler {handler} --reason flush",
+            )
 
 
 def _contains_ledger(connection: Any) -> bool:
