@@ -53,6 +53,52 @@ def print_visits():
             for row in cursor.fetchall():
                 print(schema, *row)
 """
+STRAY_TASKS = """
+from django.dispatch import receiver
+from django.tasks import task
+from django.tasks.signals import task_finished
+
+from redrive.contrib.django import app
+from shop.tasks.visits import visit
+
+@app.task
+def typed_visit(expected: str):
+    visit.func(expected)
+
+@app.task
+async def typed_without_queries():
+    print("async task ran")
+
+@task
+def fail(expected):
+    raise ValueError
+
+@receiver(task_finished)
+def record_failure(task_result, **kwargs):
+    if task_result.task.name == "fail":
+        visit.func(*task_result.args)
+"""
+ENQUEUE_STRAYS = """
+from django.db import connection
+from django_tenants.utils import schema_context
+from redrive.contrib.django import app
+from shop.tasks.strays import fail, typed_visit, typed_without_queries
+from shop.tasks.visits import SCHEMAS, visit, visit_async
+
+app.init()
+for schema in (*SCHEMAS, "deleted"):
+    connection.cursor().execute(f"CREATE SCHEMA IF NOT EXISTS {schema}; CREATE TABLE {schema}.visit (expected text)")
+    with schema_context(schema):
+        for task in (visit, visit_async, typed_visit, fail):
+            task.enqueue(schema)
+connection.cursor().execute("DROP SCHEMA deleted CASCADE")
+typed_without_queries.using(tenant="acme").enqueue()
+with schema_context("default"):
+    try:
+        visit.enqueue("default")
+    except ValueError:
+        pass
+"""
 FAMILY_TASKS = """
 from django.db import transaction
 from django.tasks import task
@@ -303,18 +349,32 @@ def test_django_guide_examples_work(tmp_path: Path, django6: str) -> None:
     assert "mail to customer@example.org" in project.manage("redrive", "worker", "--until-idle")
 
 
-@pytest.mark.promise("job-django-sessions")
-@pytest.mark.parametrize("url", ["postgres"], indirect=True)
-def test_schema_per_tenant_recipe_runs_each_task_in_its_own_schema(project: Project, django6: str) -> None:
+def use_schema_per_tenant(project: Project, django6: str) -> None:
     project.python = django6
     (recipe,) = examples("reference/django")
     (project.folder / "shop/tenancy.py").write_text(recipe)
     (project.folder / "shop/tasks/visits.py").write_text(TENANT_TASKS)
     project.database["ENGINE"] = "django_tenants.postgresql_backend"
+
+
+@pytest.mark.promise("job-django-sessions")
+@pytest.mark.parametrize("url", ["postgres"], indirect=True)
+def test_schema_per_tenant_recipe_runs_each_task_in_its_own_schema(project: Project, django6: str) -> None:
+    use_schema_per_tenant(project, django6)
     project.shell(ENQUEUE_FOR_TENANTS)
     project.manage("redrive", "worker", "--burst", "--slots", "40")
     visits = project.shell("from shop.tasks.visits import print_visits; print_visits()").splitlines()
     assert visits == [f"{schema} {schema} 24" for schema in ("acme", "globex", "public")]
+
+
+@pytest.mark.parametrize("url", ["postgres"], indirect=True)
+def test_schema_per_tenant_recipe_keeps_tenants_out_of_the_public_schema(project: Project, django6: str) -> None:
+    use_schema_per_tenant(project, django6)
+    (project.folder / "shop/tasks/strays.py").write_text(STRAY_TASKS)
+    project.shell(ENQUEUE_STRAYS)
+    assert "async task ran" in project.manage("redrive", "worker", "--burst")
+    visits = project.shell("from shop.tasks.visits import print_visits; print_visits()").splitlines()
+    assert visits == [f"{schema} {schema} 5" for schema in ("acme", "globex", "public")]
 
 
 def test_django_tasks_inherit_the_running_jobs_tenant(on_sqlite: Project, django6: str) -> None:
