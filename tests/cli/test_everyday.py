@@ -173,7 +173,8 @@ def test_why_and_status_commands_report_open_dead_letters(folder: Path) -> None:
     app.close()
     for arguments in (["billing"], ["--tenant", "acme"], ["--handler", "bill"], []):
         output = ok("why", *arguments).out
-        assert mentions(output, "3 deliveries", "permanently"), output
+        assert mentions(output, "3 deliveries"), output
+        assert mentions(output, "rejected"), output
         assert output.count("redrive recover") + output.count("redrive dead list") == 1, output
         explanation = ok("why", *arguments, "-o", "json").json
         assert (explanation["code"], [cause["code"] for cause in explanation["also"]]) == ("nothing", ["dead"]), (

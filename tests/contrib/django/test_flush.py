@@ -144,9 +144,8 @@ def test_flush_refuses_to_delete_the_pending_jobs_of_another_application(project
 
 
 @pytest.mark.critical
+@pytest.mark.parametrize("url", ["postgres"], indirect=True)  # a SQLite database is reset together with its ledger
 def test_migrate_refuses_to_recreate_the_tables_beside_old_jobs(url: str, project: Project) -> None:
-    if not url.startswith("postgres"):
-        pytest.skip("a SQLite database is reset together with its ledger")
     project.shell(RESET_SCRIPT)
 
 

@@ -54,7 +54,7 @@ def job(ctx, fails_once):
     if stalls.is_set():
         with contextlib.suppress(threading.BrokenBarrierError):
             all_slots.wait()
-    time.sleep(0.002)
+    time.sleep(0.008)  # shorter jobs make claims so large that most include unsafe work, and are refused
     if fails_once and ctx.attempt == 1:
         raise Retry()
 """
