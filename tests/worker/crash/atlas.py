@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import tempfile
 from collections.abc import Mapping
 from pathlib import Path
@@ -40,8 +41,8 @@ FAILPOINT_DESCRIPTIONS: Final = {
 
 _INTRO: Final = """# Crash atlas
 
-This page shows how a delivery recovers when its process is killed with SIGKILL. Each section records test runs that
-crashed at one *failpoint*, a named location in the code.
+This page shows how a delivery recovers when its process is killed with SIGKILL. The summary has the result of a
+crash at each *failpoint*, a named location in the code, and the later sections have each run's measurements.
 
 For example, suppose that a receiver processes a webhook and responds with 200, but the worker dies before it records
 the outcome ([close.before_commit](#close-before-commit)). The attempt is already in the ledger, which recorded it
@@ -55,12 +56,14 @@ category `worker_lost`. The webhook is sent again with the same delivery ID, so 
    when it first reaches the failpoint.
 3. Read the ledger and the logs of the receiver and handlers.
 4. Enqueue the rest of {events} events and {jobs} jobs, and run a new worker until all of them finish.
-5. Compare the logs with the ledger, and run `redrive ledger verify`. Both checks passed after every run.
+5. Compare the logs with the ledger, and run `redrive ledger verify`. Both checks passed after every run: no
+   delivery was lost, exceeded its budget, was attempted early or had an unexplained duplicate.
 
 When you read the results:
 
 - Every run includes two intentional dead letters (a 400 response and a rejected job) and one intentional unknown
-  outcome (a request that gets no response).
+  outcome (a request that gets no response). All other deliveries succeeded, including the one that crashed.
+- *All activity* is listed only if several attempts reached the receiver or handler.
 - A duplicate is *explained* if an earlier attempt was recorded as `unknown`.
 - Recovery time runs from the crash to the next attempt. It includes enqueueing the rest and starting the new worker.
 - Results are for SQLite unless labelled PostgreSQL. Every run was made on both.
@@ -82,7 +85,13 @@ def render(on_sqlite: Runs, on_postgres: Runs) -> str:
     scenario = Scenario(0, "")
     events, jobs = sum(scenario.events.values()), sum(scenario.jobs.values())
     parts = [_INTRO.format(lease=scenario.lease, events=events, jobs=jobs)]
-    parts += [f"{_row(on_sqlite[run], on_postgres[run])}\n" for run in RUNS]
+    rows: dict[str, dict[str, list[str]]] = {}  # runs with the same results share a row
+    for name, kind in RUNS:
+        cells = _cells(on_sqlite[name, kind], on_postgres[name, kind])
+        rows.setdefault(cells, {}).setdefault(name, []).append(kind)
+    for cells, failpoints in rows.items():
+        links = [f"[{name}](#{_anchor(name)}) ({', '.join(kinds)})" for name, kinds in failpoints.items()]
+        parts.append(f"| {', '.join(links)} | {cells} |\n")
     for name in NAMES:
         parts.append(
             f'\n<a id="{_anchor(name)}"></a>\n\n## {name}\n\nThe process died {FAILPOINT_DESCRIPTIONS[name]}.\n'
@@ -92,15 +101,8 @@ def render(on_sqlite: Runs, on_postgres: Runs) -> str:
     return "".join(parts)
 
 
-def _row(run: CrashRun, on_postgres: CrashRun) -> str:
-    cells = [
-        f"[{run.failpoint}](#{_anchor(run.failpoint)}) ({run.kind})",
-        _activity(run, run.at_kill),
-        _ledger(run),
-        _difference(run, on_postgres),
-        _recovery(run),
-    ]
-    return f"| {' | '.join(cells)} |"
+def _cells(run: CrashRun, on_postgres: CrashRun) -> str:
+    return " | ".join([_activity(run, run.at_kill), _ledger(run), _difference(run, on_postgres), _recovery(run)])
 
 
 def _anchor(name: str) -> str:
@@ -149,56 +151,41 @@ def _difference(run: CrashRun, other_run: CrashRun) -> str:
     return "same state" if first == second else second
 
 
-def _violations(run: CrashRun) -> str:
-    text = "{lost} lost, {unexplained} unexplained duplicates, {over_budget} over budget, {early} attempted early"
-    return text.format_map(run.summary)
-
-
-def _postgres(run: CrashRun, postgres_run: CrashRun) -> str:
-    parts = [_difference(run, postgres_run)]
-    if _recovery(postgres_run) != _recovery(run):
-        parts.append(f"then {_recovery(postgres_run)}")
-    if postgres_run.next_start_ms is not None:
-        parts.append(f"recovery time {postgres_run.next_start_ms} ms")
-    return "; ".join([*parts, _violations(postgres_run)])
+def _recovery_time(run: CrashRun, on_postgres: CrashRun) -> str | None:
+    if run.next_start_ms is None:
+        return None
+    return f"{run.next_start_ms} ms (PostgreSQL: {on_postgres.next_start_ms} ms)"
 
 
 def _section(run: CrashRun, on_postgres: CrashRun) -> str:
+    """Return the measurements of a run that the summary does not have."""
     totals = ", ".join(f"{count} {word}" for word, count in sorted(run.totals_at_kill.items())) or "none"
-    totals_template = (
-        "{deliveries} deliveries ({delivered} delivered, {dead} dead-lettered), {attempts} attempts "
-        "({unknown} unknown), {requests} requests. Recovered after an unknown outcome: {recovered}. "
-        "Explained duplicates: {duplicates_explained}"
-    )
+    totals_template = "{attempts} attempts ({unknown} unknown), {requests} requests"
+    if run.summary["duplicates_explained"]:
+        totals_template += ". Explained duplicates: {duplicates_explained}"
+    active_attempts = {attempt for attempt, _ in run.at_end.seen}
     facts = {
-        "Destination" if run.kind == WEBHOOK else "Handler": f"`{run.subject}`",
-        "Activity before the crash": _activity(run, run.at_kill),
-        "Ledger after the crash": f"{_ledger(run)}. All deliveries: {totals}",
-        "Recovery": f"{_recovery(run)}. Final state: {run.at_end.disposition}",
-        "Recovery time": None if run.next_start_ms is None else f"{run.next_start_ms} ms",
-        "All activity": _activity(run, run.at_end) + _duplicate(run),
+        "Deliveries after the crash": totals,
+        "Recovery time": _recovery_time(run, on_postgres),
+        "Recovery on PostgreSQL": None if _recovery(on_postgres) == _recovery(run) else _recovery(on_postgres),
+        "All activity": _activity(run, run.at_end) if len(active_attempts) > 1 else None,
         "Run totals": totals_template.format_map(run.summary),
-        "Violations": _violations(run),
-        "PostgreSQL": _postgres(run, on_postgres),
     }
     lines = "".join(f"- **{label}:** {text}.\n" for label, text in facts.items() if text)
     return f"\n### {run.failpoint}: {run.kind}\n\n{lines}"
 
 
-def _duplicate(run: CrashRun) -> str:
-    effects = sum(result == "effect" or result.startswith("2") for _, result in run.at_end.seen)
-    return f". This is an explained duplicate: {effects} successes with the same delivery ID" if effects > 1 else ""
-
-
 def structure(text: str) -> list[str]:
     """Return the headings and table columns that do not depend on timing."""
-    lines = []
+    lines, runs = [], []
     for line in text.splitlines():
         if line.startswith("| "):
-            lines.append("|".join(line.split("|")[:5]))
+            failpoints, *states = line.split("|")[1:5]
+            for name, kinds in re.findall(r"\[(\S+)\]\(\S+\) \((.+?)\)", failpoints):
+                runs += ["|".join([name, kind, *states]) for kind in kinds.split(", ")]
         elif line.startswith(("#", "The process died")):
             lines.append(line)
-    return lines
+    return lines + sorted(runs)
 
 
 def main() -> None:
