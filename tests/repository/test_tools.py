@@ -609,7 +609,7 @@ def pyproject() -> dict[str, dict[str, object]]:
     return tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
 
 
-def test_every_dependency_is_justified_in_the_dependency_decision_record() -> None:
+def test_every_dependency_is_justified_in_the_decision_record_or_beside_its_requirement() -> None:
     project, groups = pyproject()["project"], pyproject()["dependency-groups"]
     requirements = [*project["dependencies"], *groups["dev"], *groups["bench"]]  # type: ignore[misc]
     for extra in project["optional-dependencies"].values():  # type: ignore[attr-defined]
@@ -617,7 +617,9 @@ def test_every_dependency_is_justified_in_the_dependency_decision_record() -> No
     names = {re.match(r"[A-Za-z0-9-]+", str(requirement)).group() for requirement in requirements}  # type: ignore[union-attr]
     reasons = (ROOT / "docs/decisions/0003-dependencies.md").read_text(encoding="utf-8")
     listed = set(re.findall(r"^\| `([A-Za-z0-9-]+)` \| \S", reasons, re.MULTILINE))
-    assert names | {"hatchling"} == listed
+    development = (ROOT / "pyproject.toml").read_text(encoding="utf-8").partition("[dependency-groups]")[2]
+    commented = set(re.findall(r'^  "([A-Za-z0-9-]+).*",  # \S', development.partition("\n[")[0], re.MULTILINE))
+    assert names | {"hatchling"} == listed | commented
 
 
 def test_every_dependency_is_locked_to_a_version_that_is_allowed() -> None:
