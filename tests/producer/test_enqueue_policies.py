@@ -64,6 +64,32 @@ def test_per_job_retry_policy_overrides_the_handlers_policy(tmp_path: Path) -> N
         assert_verified(app)
 
 
+@pytest.mark.parametrize(
+    ("defaults", "options", "job_policy", "final_state"),
+    [
+        ({}, {"unknown": "hold"}, FAST, "dead"),
+        ({}, {"unknown": "confirm", "confirm": lambda context, payload: True}, FAST, "delivered"),
+        ({"policy": Policy(on_unknown="hold")}, {"policy": FAST}, None, "dead"),
+    ],
+    ids=["hold", "confirm", "default-policy"],
+)
+def test_overriding_a_policy_keeps_its_rule_for_unknown_outcomes(
+    tmp_path: Path, defaults: Any, options: Any, job_policy: Policy | None, final_state: str
+) -> None:
+    budgets_seen: list[int] = []
+    with make_app(tmp_path, task_defaults=defaults) as app:
+
+        @app.handler("pay", **options)
+        async def pay(context: Context, payload: Any) -> None:
+            budgets_seen.append(context.max_attempts)
+            raise Unknown
+
+        job = app.enqueue("pay", policy=job_policy)
+        drain(app)
+        assert budgets_seen == [FAST.max_attempts]
+        assert show_delivery(app, job.delivery_id).disposition == final_state
+
+
 @pytest.mark.slow
 @pytest.mark.promise("job-unknown-handler-enqueue")
 def test_enqueue_for_an_unregistered_handler_requires_a_retry_policy_which_the_worker_then_uses(tmp_path: Path) -> None:

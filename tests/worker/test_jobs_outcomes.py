@@ -324,6 +324,42 @@ def test_async_handler_is_cancelled_at_its_timeout_with_an_unknown_outcome(tmp_p
     assert cancelled == [1, 2, 3]
 
 
+@pytest.mark.parametrize(
+    ("cleanup_error", "expected"),
+    [
+        (ConnectionResetError(), ("unknown", "handler_timeout")),
+        (ExceptionGroup("tasks", [OSError()]), ("unknown", "handler_timeout")),
+        (Permanent(), ("permanent", "rejected")),
+    ],
+    ids=["exception", "group", "signal"],
+)
+def test_timed_out_async_job_is_not_retried_under_hold_if_its_cleanup_raises(
+    tmp_path: Path, cleanup_error: Exception, expected: tuple[str, str]
+) -> None:
+    async def pay(context: Context, payload: Any) -> None:
+        try:
+            await asyncio.Event().wait()
+        finally:
+            raise cleanup_error
+
+    assert outcome_of(tmp_path, pay, FAST, timeout=0.01, unknown="hold") == ("dead", [expected])
+
+
+def test_job_that_enqueues_an_invalid_payload_is_dead_lettered_as_partly_run(tmp_path: Path) -> None:
+    with make_app(tmp_path) as app:
+
+        @app.handler("pay", policy=FAST, unknown="hold")
+        def pay(context: Context, payload: Any) -> None:
+            app.enqueue("pay", {"receipt": object()})
+
+        job = app.enqueue("pay")
+        drain(app)
+        assert attempt_outcomes(app, job.delivery_id) == [("permanent", "handler_error")]
+        app.recover(handler="pay", reason="fixed")
+        drain(app)
+        assert len(attempt_outcomes(app, job.delivery_id)) == 1
+
+
 @pytest.mark.promise("worker-handler-timeout")
 def test_timeout_error_raised_by_a_handler_is_an_ordinary_failure_and_not_a_job_timeout(tmp_path: Path) -> None:
     async def times_out_internally(context: Context, payload: Any) -> None:

@@ -6,7 +6,7 @@ import secrets
 import time
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, TypedDict, get_args
@@ -301,4 +301,6 @@ def _resolve_policy(spec: JobSpec, handler: JobHandler | None) -> Policy:
         raise InvalidInput(
             f"unknown = confirm needs a confirm function, and handler {spec.handler!r} has none", param="policy"
         )
+    if handler is not None and policy.on_unknown is OnUnknown.RETRY and handler.policy.on_unknown != policy.on_unknown:
+        return replace(policy, on_unknown=handler.policy.on_unknown)  # retrying could repeat the job's effect
     return policy

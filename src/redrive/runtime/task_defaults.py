@@ -94,6 +94,8 @@ def with_task_defaults(handler: F) -> F:
         defaults = dict(self._task_defaults)
         if "policy" in options:
             defaults.pop("max_attempts", None)  # the handler's own policy has a number of attempts
+            if defaults.get("policy", JOBS).on_unknown is OnUnknown.HOLD:
+                defaults.setdefault("unknown", OnUnknown.HOLD)
         if getattr(options.get("policy"), "on_unknown", OnUnknown.RETRY) is not OnUnknown.RETRY:
             defaults.pop("unknown", None)  # the handler's own policy has chosen
         decorator = handler(self, *args, **{**defaults, **options})

@@ -321,9 +321,9 @@ class JobHandler:
             async with asyncio.timeout(seconds) as timeout:
                 scopes.exclude_waits(guard, timeout)
                 return await await_nested(await work)
-        except TimeoutError as exc:
-            if timeout.expired():
-                raise _TimedOut from exc.__context__
+        except Exception as exc:  # the cancelled job's cleanup can raise another exception
+            if timeout.expired() and not isinstance(exc, SIGNALS):
+                raise _TimedOut from exc.__context__ or exc
             raise
 
     async def _call_in_thread(self, context: Context, payload: Any, guard: LeaseGuard) -> Outcome | None:

@@ -20,7 +20,7 @@ from redrive.domain.outcome import (
     outcome_from_confirmation,
 )
 from redrive.domain.signals import NoOp, NoOpInCalledTask, Permanent, Postponed, Retry, Snooze, Unknown
-from redrive.errors import ConfigError, RedriveError, TransactionTooLong
+from redrive.errors import ConfigError, PayloadInvalid, TransactionTooLong
 
 HANDLER_FAILED: Final = Outcome(OutcomeKind.RETRYABLE, Category.HANDLER_ERROR)
 TIMED_OUT: Final = Outcome(OutcomeKind.UNKNOWN, Category.HANDLER_TIMEOUT)
@@ -119,14 +119,12 @@ def outcome_of(signal: BaseException) -> Outcome:
         )
     if isinstance(signal, Permanent):
         return Outcome(OutcomeKind.PERMANENT, signal.category)
-    if isinstance(signal, NoOpInCalledTask | TransactionTooLong):
+    if isinstance(signal, NoOpInCalledTask | PayloadInvalid | TransactionTooLong):
         return outcome_of(NOT_RETRIED)
     if isinstance(signal, NoOp):
         return NO_OP
     if isinstance(signal, Unknown):
         return _UNKNOWN
-    if isinstance(signal, RedriveError) and signal.code == "payload_invalid":
-        return Outcome(OutcomeKind.PERMANENT, Category.PAYLOAD_INVALID)
     return HANDLER_FAILED
 
 

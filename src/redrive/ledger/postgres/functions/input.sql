@@ -288,6 +288,7 @@ DECLARE
   envelope     integer := 1;
   max_attempts integer;
   max_age      bigint;
+  on_unknown   text;
   due          bigint;
   wait         bigint := 0;
 BEGIN
@@ -309,6 +310,10 @@ BEGIN
   INTO envelope, policy_version, max_attempts, max_age
   FROM {schema}.handler AS h WHERE h.handler = delivery_of.handler;
   IF policy IS NOT NULL AND json_typeof(policy) <> 'null' THEN
+    SELECT p.spec::json ->> 'on_unknown' INTO on_unknown FROM {schema}.policy AS p WHERE p.version = policy_version;
+    IF on_unknown <> 'retry' AND coalesce(policy ->> 'on_unknown', 'retry') = 'retry' THEN  -- keep the handler's rule
+      policy := policy::jsonb || jsonb_build_object('on_unknown', on_unknown);
+    END IF;
     SELECT p.spec, p.version, p.max_attempts, p.max_age INTO spec, policy_version, max_attempts, max_age
     FROM {schema}.policy_of(policy, place || 'policy') AS p;
   ELSIF policy_version IS NULL THEN
