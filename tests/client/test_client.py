@@ -240,3 +240,15 @@ def test_two_hundred_concurrent_clients_all_succeed(testbed: ConsoleRig, address
 
     with ThreadPoolExecutor(200) as pool:
         assert all(pool.map(publish, range(200)))
+
+
+@pytest.mark.parametrize(("options", "expected"), [({}, "hold"), ({"on_unknown": "retry"}, "retry")])
+def test_only_an_explicit_on_unknown_replaces_the_handlers_hold(
+    testbed: ConsoleRig, address: str, options: dict[str, str], expected: str
+) -> None:
+    app = testbed.app
+    app.handler("pay", policy=Policy(count_throttled=True), unknown="hold")(lambda context, payload: None)
+    with Client(address, testbed.token("ada")) as client:
+        for producer in (app, client):
+            job = producer.enqueue("pay", policy=Policy(max_attempts=2, **options))
+            assert app.operations.policy(job.delivery_id) == Policy(max_attempts=2, on_unknown=expected)

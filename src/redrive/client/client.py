@@ -12,7 +12,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Self
 
 from redrive.client.http import Http
-from redrive.client.policies import encode_policy
+from redrive.client.policies import encode_job_policy
 from redrive.domain.channels import read_channels
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn, UnsetPriority, check_options
@@ -473,7 +473,7 @@ def _encode_event(event: Event) -> dict[str, Any]:
 
 
 def _encode_job(spec: JobSpec) -> dict[str, Any]:
-    policy = None if spec.policy is None else encode_policy(spec.policy)
+    policy = None if spec.policy is None else encode_job_policy(spec.policy)
     timing = {"at": _encode_time(spec.at), "if_pending": spec.if_pending}
     for name in ("delay", "debounce", "max_wait", "timeout"):
         if (duration := getattr(spec, name)) is not None:

@@ -11,7 +11,7 @@ import json
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, fields, replace
 from datetime import timedelta
-from typing import Any, Final
+from typing import Any, Final, Self
 from warnings import warn
 
 from redrive.domain.units import DAY as DAY
@@ -49,8 +49,20 @@ class OnUnknown(enum.StrEnum):
     """Call a confirm function, and retry only if the earlier attempt did not take effect."""
 
 
+class _Arguments:
+    """Remembers whether the caller passed ``on_unknown``. That is not a field, so it is neither stored nor compared."""
+
+    __slots__ = ("_sets_on_unknown",)
+    _sets_on_unknown: bool
+
+    def __new__(cls, *args: Any, **kwargs: Any) -> Self:
+        policy = super().__new__(cls)
+        object.__setattr__(policy, "_sets_on_unknown", "on_unknown" in kwargs or len(args) > 8)  # it is the ninth
+        return policy
+
+
 @dataclass(frozen=True, slots=True, init=False)
-class Policy:
+class Policy(_Arguments):
     """A retry policy with exponential backoff. The defaults are those for jobs.
 
     The delay after attempt n is ``min(base * factor ** (n - 1), cap)``, with jitter, kept between ``floor`` and
@@ -70,7 +82,8 @@ class Policy:
         floor: Minimum backoff. Defaults to 0.
         jitter: ``equal``, ``full`` or ``none``. See :class:`Jitter`.
         retry_after_cap: Longest Retry-After to honour, which may exceed ``cap``. Defaults to 1 day.
-        on_unknown: ``retry``, ``hold`` or ``confirm``. See :class:`OnUnknown`.
+        on_unknown: ``retry``, ``hold`` or ``confirm``. See :class:`OnUnknown`. If the policy of a single job omits it,
+            the handler's applies.
         count_throttled: Count throttled requests against ``max_attempts``, which makes it a hard cap on requests.
 
     Raises:
@@ -211,6 +224,11 @@ class Policy:
             raise ConfigError("a stored policy is not valid JSON") from exc
         except TypeError as exc:
             raise ConfigError("a stored policy has fields that this version does not support") from exc
+
+
+def omits_on_unknown(policy: Policy) -> bool:
+    """Return whether ``policy`` leaves unknown outcomes to the handler. A copied or unpickled ``retry`` policy does."""
+    return policy.on_unknown is OnUnknown.RETRY and not policy._sets_on_unknown
 
 
 def _parse_duration(value: object, name: str) -> int:

@@ -21,7 +21,7 @@ from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn, UnsetPriority,
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.payload import canonical_json
 from redrive.domain.pending import IfPending, Merge, MergeMode
-from redrive.domain.policy import OnUnknown, Policy
+from redrive.domain.policy import OnUnknown, Policy, omits_on_unknown
 from redrive.domain.schedule import Schedule, format_due_time
 from redrive.domain.values import check_label, check_slug, due_time_us, duration_us, tenant_name
 from redrive.errors import InvalidInput, PayloadTooLarge, UnknownHandler
@@ -301,6 +301,6 @@ def _resolve_policy(spec: JobSpec, handler: JobHandler | None) -> Policy:
         raise InvalidInput(
             f"unknown = confirm needs a confirm function, and handler {spec.handler!r} has none", param="policy"
         )
-    if handler is not None and policy.on_unknown is OnUnknown.RETRY and handler.policy.on_unknown != policy.on_unknown:
+    if handler is not None and handler.policy.on_unknown is not OnUnknown.RETRY and omits_on_unknown(policy):
         return replace(policy, on_unknown=handler.policy.on_unknown)  # retrying could repeat the job's effect
     return policy

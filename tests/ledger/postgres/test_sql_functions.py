@@ -282,10 +282,12 @@ def test_sql_functions_work_when_their_schema_is_not_on_the_search_path(database
             ]
 
 
-def test_policy_of_a_sql_enqueue_keeps_the_handlers_rule_for_unknown_outcomes(ledger: Ledger) -> None:
+@pytest.mark.parametrize(("options", "expected"), [({}, "hold"), ({"on_unknown": "retry"}, "retry")])
+def test_only_an_explicit_on_unknown_replaces_the_handlers_hold(
+    ledger: Ledger, options: dict[str, str], expected: str
+) -> None:
     ledger.app.handler("pay", unknown="hold")(lambda context, payload: None)
     ledger.work()
     enqueue = "SELECT delivery_id FROM redrive.enqueue('pay', key => '1', policy => %s)"
-    (delivery,) = ledger.row(enqueue, json.dumps({"max_attempts": 5, "factor": 1.5}))
-    job = ledger.app.enqueue("pay", key=2, policy=Policy(max_attempts=5, factor=1.5, on_unknown="hold"))
-    assert ledger.facts(delivery) == ledger.facts(job.delivery_id)
+    (delivery,) = ledger.row(enqueue, json.dumps({"max_attempts": 5, "factor": 1.5, **options}))
+    assert ledger.app.operations.policy(delivery) == Policy(max_attempts=5, factor=1.5, on_unknown=expected)

@@ -311,7 +311,7 @@ BEGIN
   FROM {schema}.handler AS h WHERE h.handler = delivery_of.handler;
   IF policy IS NOT NULL AND json_typeof(policy) <> 'null' THEN
     SELECT p.spec::json ->> 'on_unknown' INTO on_unknown FROM {schema}.policy AS p WHERE p.version = policy_version;
-    IF on_unknown <> 'retry' AND coalesce(policy ->> 'on_unknown', 'retry') = 'retry' THEN  -- keep the handler's rule
+    IF on_unknown <> 'retry' AND policy ->> 'on_unknown' IS NULL THEN  -- keep the handler's rule
       policy := policy::jsonb || jsonb_build_object('on_unknown', on_unknown);
     END IF;
     SELECT p.spec, p.version, p.max_attempts, p.max_age INTO spec, policy_version, max_attempts, max_age
