@@ -208,6 +208,26 @@ def test_imported_message_that_fails_after_three_replays_is_excluded_from_furthe
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("has_replay_id", [True, False])
+def test_failures_of_a_message_that_keeps_its_id_count_towards_the_replay_limit(
+    imports: Imports, has_replay_id: bool
+) -> None:
+    original_id, other_id = ("dlv_" + digit * 26 for digit in "12")
+    imports.store(message(redrive_id=original_id))
+    for number in range(3):
+        replay_id, replay = imports.newest(), imports.start()
+        imports.advance(replay)
+        returned = message(redrive_id=original_id)
+        if has_replay_id:  # which also identifies a changed body
+            returned = message(number, redrive_id=original_id, redrive_replay_id=replay_id)
+        if number == 2:
+            assert imports.store(message(redrive_id=other_id)) == {"imported": 1}
+        assert imports.store(returned) == {"imported": 1, "failed_again": 1}
+        assert imports.advance(replay).failed == 1
+    assert imports.app.plans.preview(ORDERS).left_out == {"generations_spent": 1}
+
+
+@pytest.mark.slow
 def test_failed_trial_batch_halts_the_replay_and_a_worker_restart_is_not_taken_as_evidence_of_a_fix(
     imports: Imports,
 ) -> None:

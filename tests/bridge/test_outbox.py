@@ -68,6 +68,15 @@ def test_only_committed_messages_are_published(
         }
     view = app.operations.show(job.delivery_id)
     assert (view.disposition, view.destination, view.attempt) == ("delivered", "orders", 1)
+
+
+def test_id_of_an_earlier_replay_is_not_published(request: pytest.FixtureRequest, create: Factory) -> None:
+    table = new_queue(request, "redis-stream")
+    app = create(table)
+    sent = app.send("orders", "forwarded", headers={"redrive-replay-id": "dlv_1"})
+    asyncio.run(app.work(burst=True))
+    with connect(table) as client:
+        assert client.take(1)[0].message.headers == {ID_HEADER: sent.delivery_id}
     assert app.operations.verify().ok
 
 

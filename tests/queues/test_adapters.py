@@ -129,6 +129,23 @@ def test_rabbitmq_replay_returns_a_dead_letter_unchanged_to_its_source_queue_onl
     assert channel.basic_get(sibling)[0] is None
 
 
+@pytest.mark.parametrize("kind", ["rabbitmq", "sqs"])
+def test_replay_keeps_the_id_by_which_consumers_deduplicate_and_a_copy_gets_its_own(
+    request: pytest.FixtureRequest, kind: str
+) -> None:
+    table = new_queue(request, kind)
+    origin = {"queue": table["queue"]}
+    replay = QueueMessage(b"replay", {ID_HEADER: "original"}, origin=origin)
+    with connect(table) as client:
+        client.setup()
+        assert client.send(replay, replace(replay, body=b"copy", origin=origin | {"copy_of": "dlv_1"})) == [OK] * 2
+        headers = {item.message.body: item.message.headers for item in client.take(2)}
+    assert headers[b"replay"].keys() == {ID_HEADER, "redrive-replay-id"}
+    assert headers[b"replay"][ID_HEADER] == "original"
+    assert headers[b"copy"].keys() == {ID_HEADER}
+    assert headers[b"copy"][ID_HEADER] != "original"
+
+
 def test_rabbitmq_does_not_mistake_a_delay_queue_for_a_dead_letters_source_queue(
     request: pytest.FixtureRequest, channel: Any
 ) -> None:

@@ -12,11 +12,11 @@ from redrive import tracing
 from redrive.bridge.backpressure import backpressure
 from redrive.bridge.broker import Broker, ReceivedMessage
 from redrive.bridge.letters.formats import parse_delivery_id
-from redrive.bridge.message import ID_HEADER
 from redrive.bridge.settings import QueueSettings
 from redrive.bridge.sns import adopt_first_envelopes, is_envelope_job
 from redrive.domain.delivery import AcceptResult, NewDelivery
 from redrive.domain.identity import to_text
+from redrive.domain.message import published_id
 from redrive.domain.ports import Handler
 from redrive.errors import InvalidInput
 from redrive.ledger.base import EnqueueRequest, Ledger
@@ -169,7 +169,7 @@ class Consumer:
         messages = {
             index: (sent_as, received.message.body)
             for index, (received, _) in enumerate(self._uncommitted)
-            if (sent_as := parse_delivery_id(received.message.headers.get(ID_HEADER)))
+            if (sent_as := parse_delivery_id(published_id(received.message.headers)))
         }
         if messages and (erased := await self._ledger.read(lambda tx: find_erased(tx, [*messages.values()]))):
             indexes = [index for index, message in messages.items() if message in erased]

@@ -20,6 +20,7 @@ from redrive.bridge.settings import QueueSettings
 from redrive.domain.delivery import Lease
 from redrive.domain.envelope import Decoders, Undecodable
 from redrive.domain.identity import to_text
+from redrive.domain.message import REPLAY_HEADER
 from redrive.domain.message_copy import COPY_VERSION
 from redrive.domain.origin import locate_origin
 from redrive.domain.outcome import CONFIRM_FAILED, Category, Outcome, OutcomeKind
@@ -87,6 +88,9 @@ class Outbox:
                 return Outcome(OutcomeKind.PERMANENT, Category.POLICY)
         if guard.on_unknown is OnUnknown.CONFIRM:
             return CONFIRM_FAILED  # a broker cannot tell whether it received an earlier attempt
+        if REPLAY_HEADER in message.headers:  # it names an earlier replay, to which a failure would be attributed
+            headers = {name: value for name, value in message.headers.items() if name != REPLAY_HEADER}
+            message = replace(message, headers=headers)
         return await outbox._publish(OutgoingMessage(message, delivery_id, lease.generation), guard)
 
     async def _publish(self, outgoing: OutgoingMessage, guard: LeaseGuard) -> Outcome | None:

@@ -17,6 +17,8 @@ CONTENT_TYPE: Final = "application/vnd.redrive.message+json"
 """Content type of a delivery whose payload was written by :func:`encode`."""
 ID_HEADER: Final = "redrive-id"
 """The header, attribute or stream field that carries the delivery ID."""
+REPLAY_HEADER: Final = "redrive-replay-id"
+"""Carries the delivery ID of a replayed dead letter that keeps the ``redrive-id`` with which it was imported."""
 ORIGIN_HEADER: Final = "redrive-origin"
 """The attribute or stream field that names the queue from which redrive moved a poison message."""
 
@@ -72,6 +74,17 @@ class MessageMetadata:
     routing_key: str | None = None
     group: str | None = None
     truncated: bool = False
+
+
+def id_header_for(message: QueueMessage) -> str:
+    """Return the header in which to publish the delivery ID. Consumers deduplicate a replay by its existing ID."""
+    is_replay = message.origin is not None and "copy_of" not in message.origin
+    return REPLAY_HEADER if is_replay and ID_HEADER in message.headers else ID_HEADER
+
+
+def published_id(headers: Mapping[str, Any]) -> Any:
+    """Return the header value that names the delivery that last published a message, or None."""
+    return headers.get(REPLAY_HEADER, headers.get(ID_HEADER))
 
 
 def encode_metadata(fields: Mapping[str, Any]) -> str:

@@ -26,8 +26,9 @@ from redrive.bridge.broker import (
     ReceivedMessage,
     Unroutable,
 )
-from redrive.bridge.message import ID_HEADER, QueueMessage, TypedHeader
+from redrive.bridge.message import QueueMessage, TypedHeader
 from redrive.bridge.settings import QueueSettings
+from redrive.domain.message import id_header_for, published_id
 from redrive.domain.origin import RETURN_EXCHANGE, Topology, locate_origin
 from redrive.domain.outcome import DELIVERED, NO_OP, Outcome, OutcomeKind
 from redrive.domain.watch import QueueActivity
@@ -78,7 +79,7 @@ class RabbitMqAdapter:
             messages = {}
             for index, (message, delivery_id, _) in enumerate(batch):
                 if routes[index][0] == exchange:
-                    properties = _publish_properties(message, {ID_HEADER: delivery_id})
+                    properties = _publish_properties(message, {id_header_for(message): delivery_id})
                     if message.origin is None:
                         properties = {"message_id": delivery_id, **properties}
                         if "expiration" in message.properties:
@@ -140,9 +141,8 @@ class RabbitMqAdapter:
     def _stall(self, properties: Mapping[str, Any], confirm: asyncio.Future[Outcome]) -> Outcome:
         """Give up waiting for a message that the broker will read when its alarm ends, and remember its confirm."""
         self._publisher.failures.log(self._publisher.blocked_error())
-        headers = properties["headers"]
-        if ID_HEADER in headers and "x-first-death-queue" not in headers:  # a poison message's ID may not be unique
-            delivery_id = headers[ID_HEADER]
+        delivery_id = published_id(properties["headers"])
+        if delivery_id and "x-first-death-queue" not in properties["headers"]:  # a poison message may share its ID
             self._stalled[delivery_id] = confirm
             forget = partial(self._stalled.pop, delivery_id, None)
             confirm.add_done_callback(lambda _: confirm.get_loop().call_later(_LATE_CONFIRM_S, forget))
@@ -150,7 +150,7 @@ class RabbitMqAdapter:
 
     def _late_confirm(self, properties: Mapping[str, Any]) -> asyncio.Future[Outcome] | None:
         """Return the confirm of an earlier attempt that the broker accepted after an alarm, to avoid a duplicate."""
-        confirm = self._stalled.pop(properties["headers"].get(ID_HEADER), None)
+        confirm = self._stalled.pop(published_id(properties["headers"]), None)
         return confirm if confirm is not None and confirm.done() and confirm.result() == DELIVERED else None
 
     async def _get_channel(self, subject: str, *, publishing: bool = False) -> AmqpChannel:

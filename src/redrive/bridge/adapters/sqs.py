@@ -28,8 +28,9 @@ from redrive.bridge.broker import (
     ReceivedMessage,
 )
 from redrive.bridge.limits import SQS_ATTRIBUTES, SQS_BYTES, max_bytes, sqs_attribute, sqs_size
-from redrive.bridge.message import ID_HEADER, ORIGIN_HEADER, QueueMessage, TypedHeader, encode
+from redrive.bridge.message import ORIGIN_HEADER, QueueMessage, TypedHeader, encode
 from redrive.bridge.settings import SQS_REGION, QueueSettings
+from redrive.domain.message import id_header_for
 from redrive.domain.outcome import DELIVERED, Category, Outcome
 from redrive.domain.watch import QueueActivity
 from redrive.process.dry_run import current_dry_run
@@ -66,8 +67,8 @@ class SqsAdapter:
 
     async def publish(self, batch: Sequence[OutgoingMessage]) -> list[Outcome]:
         entries = [
-            self._build_entry(self._with_label(message, ID_HEADER, delivery_id), f"{delivery_id}-{generation}")
-            for message, delivery_id, generation in batch
+            self._build_entry(self._with_label(message, id_header_for(message), id_text), f"{id_text}-{generation}")
+            for message, id_text, generation in batch
         ]
         return await self._send(self._settings.queue, entries)
 

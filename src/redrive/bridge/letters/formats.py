@@ -10,8 +10,9 @@ from typing import Any, Final
 
 from redrive.bridge.broker import ReceivedMessage
 from redrive.bridge.letters.evidence import ConsumerFailure, parse_timestamp_us, read_evidence, to_label
-from redrive.bridge.message import ID_HEADER, QueueMessage, encode
+from redrive.bridge.message import QueueMessage, encode
 from redrive.domain.identity import from_text
+from redrive.domain.message import published_id
 from redrive.domain.origin import Topology, locate_origin
 from redrive.domain.outcome import Category
 from redrive.domain.task_identity import unwrap_celery_task
@@ -118,7 +119,7 @@ def read(kind: str, received: ReceivedMessage, topology: Topology | None = None)
         unique=kind != "rabbitmq",
         redelivered=received.redelivered,
         reason=reason,
-        sent_as=parse_delivery_id(message.headers.get(ID_HEADER)),
+        sent_as=parse_delivery_id(published_id(message.headers)),
         job_id=to_label(job.get("id")),
         task=to_label(job.get("task")),
         expires_at=parse_timestamp_us(job.get("expires")),

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from redrive.bridge.letters.formats import UNKNOWN_ORIGIN, BrokerDeadLetter, parse_delivery_id
 from redrive.bridge.letters.source import DeadLetterSource
 from redrive.bridge.letters.task_failures import TaskFailureBatch
-from redrive.bridge.message import CONTENT_TYPE, decode
+from redrive.bridge.message import CONTENT_TYPE, ID_HEADER, decode
 from redrive.bridge.settings import QueueSettings
 from redrive.domain import identity
 from redrive.domain.actor import DEFAULT_TENANT
@@ -195,8 +195,8 @@ def _group_ordering(tx: Tx, group: str, lineage: _Lineage) -> Ordering:
 def _find_lineage(tx: Tx, source: DeadLetterSource, entry: _PendingImport, tasks: TaskFailureBatch) -> _Lineage:
     """Find the earlier dead letter whose replay produced this message, and count the replays so far.
 
-    It is matched by the ID of the delivery that published the message, then by job ID. The body is compared only if the
-    message has neither.
+    It is matched by the ID of the delivery that published the message, then by job ID. The body alone is enough only if
+    the message has neither.
     """
     dead_letter = entry.letter
 
@@ -207,7 +207,11 @@ def _find_lineage(tx: Tx, source: DeadLetterSource, entry: _PendingImport, tasks
                 return _Lineage(seq, replays + 1)
         return None
 
-    lineage = find_parent("foreign_parent_by_id", dead_letter.sent_as) if dead_letter.sent_as else None
+    # A replay has only its original ID if SQS had no room for another attribute, or the consumer dropped that one.
+    queues = source.origins if dead_letter.sent_as and not dead_letter.job_id else ()
+    same_body = (find_parent("foreign_parent_by_body", queue.name, dead_letter.body_hash) for queue in queues)
+    lineage = next((match for match in same_body if match and _has_id(tx, match, dead_letter.sent_as)), None)
+    lineage = lineage or (find_parent("foreign_parent_by_id", dead_letter.sent_as) if dead_letter.sent_as else None)
     if lineage or source.key == foreign_letters.CAPTURED:  # a captured task keeps the header through its retries
         return lineage or _Lineage()
     if entry.task_key and (parent := tasks.infer_parent(entry.task_key, dead_letter)):
@@ -221,6 +225,12 @@ def _find_lineage(tx: Tx, source: DeadLetterSource, entry: _PendingImport, tasks
         elif not dead_letter.sent_as:
             lineage = lineage or find_parent("foreign_parent_by_body", queue.name, dead_letter.body_hash)
     return lineage or _Lineage()
+
+
+def _has_id(tx: Tx, lineage: _Lineage, sent_as: bytes | None) -> bool:
+    """Return whether a lineage's parent was imported with this ``redrive-id``."""
+    parents = foreign_letters.read_messages(tx, [lineage.parent or 0])
+    return any(parse_delivery_id(message.headers.get(ID_HEADER)) == sent_as for _, message in parents)
 
 
 def _record_dead_letter(tx: Tx, now: int, seq: int, entry: _PendingImport, lineage: _Lineage, actor: str) -> None:
