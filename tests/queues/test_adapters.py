@@ -86,6 +86,22 @@ def test_a_missing_queue_is_retryable(request: pytest.FixtureRequest, kind: str)
         assert client.take(1)[0].message.body == b"b"
 
 
+@pytest.mark.parametrize(("exchange_type", "depth"), [("headers", 1), ("fanout", 2), ("topic", 2)])
+def test_rabbitmq_setup_does_not_subscribe_an_existing_queue_to_all_of_a_headers_exchange(
+    request: pytest.FixtureRequest, channel: Any, exchange_type: str, depth: int
+) -> None:
+    table = new_queue(request, "rabbitmq")
+    name = table["queue"]
+    channel.exchange_declare(name, exchange_type, durable=True)
+    channel.queue_declare(name, durable=True)
+    if exchange_type == "headers":
+        channel.queue_bind(name, name, arguments={"region": "eu"})
+    with connect(table | {"exchange": name}) as client:
+        client.setup()
+        client.send(QueueMessage(b"a", {"region": "eu"}), QueueMessage(b"b", {"region": "us"}))
+        assert client.depth().ready == depth
+
+
 def test_rabbitmq_reports_an_outcome_for_each_message_of_a_batch(request: pytest.FixtureRequest, channel: Any) -> None:
     table = new_queue(request, "rabbitmq")
     channel.queue_declare(table["queue"], durable=True, arguments={"x-max-length": 1, "x-overflow": "reject-publish"})

@@ -286,9 +286,18 @@ class RabbitMqAdapter:
             *await self._declare_if_missing("exchange", exchange, exchange_type="topic"),
         ]
         if queue and exchange and current_dry_run() is None:
+            if f"queue {queue}" not in created and await self._is_headers_exchange(exchange):
+                return created  # a binding without arguments would send the queue every message of the exchange
             async with self._connection.temporary(exchange) as channel:
                 await channel.call("queue_bind", queue, exchange, self._settings.routing_key)
         return created
+
+    async def _is_headers_exchange(self, exchange: str) -> bool:
+        """Return whether an existing exchange routes by headers. AMQP reveals the type only in a refusal."""
+        async with self._connection.temporary(exchange) as channel:
+            with contextlib.suppress(BrokerError):
+                await channel.call("exchange_declare", exchange, "topic", durable=True)
+            return channel.refusal.endswith("'headers'")
 
     async def _declare_if_missing(self, kind: str, name: str | None, **options: Any) -> list[str]:
         if not name:

@@ -68,7 +68,7 @@ def setup(
     for part in created:
         output.line(f"created {part}")
     if not created:
-        output.line(f"queue {name} has no missing parts; nothing was changed")
+        output.line(f"queue {name} is set up")
     return 0
 
 
