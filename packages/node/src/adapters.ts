@@ -142,9 +142,18 @@ export function fromTypeOrm<Tx extends TypeOrmQueries>(source: TypeOrm<Tx>, opti
   const transaction = source.queryRunner ? undefined : source.transaction?.bind(source) // A query runner is one connection.
   return adapt<TypeOrm<Tx>, Tx>(source, {
     query: (db, text, values) => db.query(text, values) as PromiseLike<Rows>,
-    transaction: transaction && ((run) => transaction((tx) => guardOrmClient(tx.queryRunner, 'databaseConnection', () => run(tx)))),
+    transaction: transaction && ((run) => transaction((tx) => runInTypeOrm(tx, run))),
     pool: options.pool,
     poolSize: options.poolSize ?? (settings && (settings.extra?.max ?? settings.poolSize ?? DEFAULT_POOL_SIZE)),
+  })
+}
+
+// While a nested transaction is open, TypeORM's commit only releases a savepoint, and the connection is pooled uncommitted.
+function runInTypeOrm<Tx extends TypeOrmQueries>(tx: Tx, run: Run<Tx>): Promise<void> {
+  return guardOrmClient(tx.queryRunner, 'databaseConnection', async () => {
+    await run(tx)
+    const { transactionDepth = 1 } = Object(tx.queryRunner) as { transactionDepth?: number }
+    if (transactionDepth > 1) throw new Error('the job returned with a nested transaction open. Await its commit or rollback')
   })
 }
 

@@ -1,3 +1,5 @@
+import { PermanentError } from './outcome.js'
+
 /** The JSON body of redrive's request to a service. */
 export type JobRequest<Data = unknown> = { type: string; version: number | null; tenant: string } & (
   | { data: Data }
@@ -89,18 +91,24 @@ export interface HealthEvents {
 
 /** Await queries, which starts those of postgres.js, Prisma and Drizzle. Even if one fails, none may outlive the job. */
 export async function awaitAll(queries: unknown[]): Promise<void> {
-  for (const result of await Promise.allSettled(queries.flat(Infinity))) {
+  for (const result of await Promise.allSettled(queries.flat(Infinity).map(finishResult))) {
     if (result.status === 'rejected') throw result.reason
-    refuseUnstarted(result.value)
   }
 }
 
 /** Marks the functions that `once` returns. */
 export const ONCE_FUNCTION = Symbol.for('@redrive/node.onceFunction')
 
-/** Throw if a job's result is work that does not run when it is awaited, such as a query of Kysely or TypeORM. */
-function refuseUnstarted(value: unknown): void {
-  const members = Object(value) as Record<string | symbol, unknown>
+/** Wait for a job's result, which may be an RxJS Observable. Throw if it is other work that `await` does not finish. */
+async function finishResult(result: unknown): Promise<void> {
+  const members = Object(await result) as Record<string | symbol, unknown>
+  if (typeof members.subscribe === 'function' && typeof members.forEach === 'function' && 'pipe' in members) {
+    await members.forEach.call(members, () => undefined)
+  }
+  // pipe() listens to its target until that finishes. Its work has started, so a retry would repeat it.
+  if (typeof members.listenerCount === 'function' && members.listenerCount.call(members, 'unpipe')) {
+    throw new PermanentError("the job returned a stream that has not finished. Replace pipe() with pipeline() from 'node:stream/promises'")
+  }
   if (typeof members.execute === 'function' && ('compile' in members || 'getQuery' in members)) {
     throw new TypeError('the job returned a query that has not run. Call its execute()')
   }

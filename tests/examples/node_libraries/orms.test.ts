@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
+import { PassThrough } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
 import { after, describe, test } from 'node:test'
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
 import { type Adapter, createHandler, DelayedError, type Job, once, PermanentError } from '@redrive/node'
@@ -12,8 +14,9 @@ import type { Knex } from 'knex'
 import { CamelCasePlugin, Kysely, ParseJSONResultsPlugin, PostgresDialect, sql as kyselySql } from 'kysely'
 import pg from 'pg'
 import postgres from 'postgres'
+import { connectable, defer, Subject } from 'rxjs'
 import { Webhook } from 'standardwebhooks'
-import { DataSource, EntitySchema } from 'typeorm'
+import { DataSource, type EntityManager, EntitySchema } from 'typeorm'
 import { jobs, knex, prisma, url } from './app.js'
 import { fromKnex } from './with-knex.js'
 
@@ -226,6 +229,18 @@ describe('ORMs', { timeout: 300_000 }, () => {
     assert.equal(await count(job.data), 0)
   })
 
+  test("a job that returns with TypeORM's nested transaction open fails, and leaves no transaction open", async () => {
+    const job = newJob()
+    const run = (nest: (tx: EntityManager) => unknown) =>
+      once(fromTypeOrm(typeOrm), (_, tx) => tx.insert(Order, { id: job.data }).then(() => nest(tx)))(job)
+    await assert.rejects(run((tx) => tx.queryRunner!.startTransaction()), /nested transaction/)
+    await assert.rejects(run((tx) => void tx.transaction(() => new Promise(() => {}))), /nested transaction/)
+    await once(fromTypeOrm(typeOrm), () => {})(newJob())
+    assert.equal(await count(job.data), 0)
+    await run((tx) => tx.transaction(async () => {}))
+    assert.equal(await count(job.data), 1)
+  })
+
   test("once refuses an ORM's single connection, which publish accepts", async (t) => {
     const [client, runner] = [await admin.connect(), typeOrm.createQueryRunner()]
     t.after(() => (client.release(), runner.release()))
@@ -296,6 +311,32 @@ describe('ORMs', { timeout: 300_000 }, () => {
     await assert.rejects(run((function* () {})()), /generator/)
     await assert.rejects(run((async function* () {})()), /generator/)
     await run(class Model {}) // A finished query can return a function.
+  })
+
+  test('a returned Observable runs to its end, and its error fails the job', async () => {
+    const job = newJob()
+    const run = (last: () => unknown) =>
+      once(fromTypeOrm(typeOrm), (_, tx) => defer(() => tx.insert(Order, { id: job.data }).then(last)))(job)
+    await assert.rejects(run(() => assert.fail('undo')), /undo/)
+    await run(() => {})
+    assert.equal(await count(job.data), 1)
+  })
+
+  test("a returned Observable that has already started, like that of NestJS's emit(), runs once", async () => {
+    let runs = 0
+    const emitted = connectable(defer(async () => ++runs), { connector: () => new Subject(), resetOnDisconnect: false })
+    emitted.connect()
+    await once(admin, () => emitted)(newJob())
+    assert.equal(runs, 1)
+  })
+
+  test('a job that returns an unfinished pipe is dead-lettered', async () => {
+    const run = (result: unknown) => once(admin, () => result)(newJob())
+    await assert.rejects(run(new PassThrough().pipe(new PassThrough())), PermanentError)
+    const [logger, target] = [new PassThrough(), new PassThrough().resume()]
+    logger.pipe(new PassThrough())
+    await run(logger) // winston's methods return the logger, which is piped to its transports.
+    await run(pipeline(new PassThrough().end('text'), target).then(() => target))
   })
 
   test('once does not guess the size of a pool', () => {
