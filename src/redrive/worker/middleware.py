@@ -131,7 +131,7 @@ def _begin_in_thread(middleware: Sequence[Middleware], inner: Function, context:
     value = variables.run(_begin, middleware, inner, context, payload)
 
     async def finish() -> Any:
-        return await asyncio.create_task(value, context=variables)
+        return await asyncio.create_task(value, context=scopes.claim_locals(variables))
 
     return finish() if is_pending(value) else value
 
@@ -203,7 +203,7 @@ def _around_thread(middleware: Middleware, inner: Function, context: Context, pa
     try:
         if not context.holds_lease():
             raise TimeoutError(f"the job's timeout or lease ended before middleware {name_of(middleware)} yielded")
-        value = variables.run(children.call, inner, context, payload)
+        value = scopes.claim_locals(variables).run(children.call, inner, context, payload)
     except BaseException as exc:
         returned.set_result((None, exc))
     else:

@@ -17,6 +17,7 @@ import contextlib
 import decimal
 import sys
 from collections.abc import Callable, Iterator
+from contextvars import Context
 from typing import TYPE_CHECKING, Any
 
 from redrive.process.deferred_import import DeferredModule
@@ -36,7 +37,15 @@ close = django_reuse.close_idle_connections
 
 def worker_scope(flask_app: object) -> contextlib.AbstractContextManager[None]:
     """Return a context manager in which each new scope has a context of ``flask_app``, unless that is None."""
+    django.forget_cache_clients()
     return contextlib.nullcontext() if flask_app is None else flask.use_app(flask_app)
+
+
+def claim_locals(variables: Context) -> Context:
+    """Return ``variables``, after letting this thread read the asgiref ``Local`` values that another set in them."""
+    if restore := getattr(sys.modules.get("asgiref.sync"), "_restore_context", None):
+        variables.run(restore, variables)
+    return variables
 
 
 def copy_decimal_context() -> None:

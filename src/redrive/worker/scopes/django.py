@@ -94,6 +94,12 @@ def close_async_connections() -> None:
     close_idle_connections()
 
 
+def forget_cache_clients() -> None:
+    """Discard the cache clients from start-up, which all jobs would inherit. Memcached's are not thread-safe."""
+    if (caches := getattr(sys.modules.get("django.core.cache"), "caches", None)) is not None:
+        caches._connections = sys.modules["asgiref.local"].Local()
+
+
 class FreshLoopThreads(LoopThreads):
     """The event loop's default executor. All jobs share its threads, so each call has its own session."""
 
@@ -135,6 +141,9 @@ def _begin_session(permit: Permit | None = None) -> None:
             if not hasattr(connections, "_is_patched_by_redrive"):
                 connections.create_connection = partial(_create_wrapper, connections.create_connection)
                 connections._is_patched_by_redrive = True
+    set_prefix = getattr(sys.modules.get("django.urls"), "set_script_prefix", None)
+    if set_prefix and connections is not None and (prefix := sys.modules["django.conf"].settings.FORCE_SCRIPT_NAME):
+        set_prefix(prefix)  # django.setup() sets it only in its own thread
 
 
 def _create_wrapper(create: Callable[[str], Any], alias: str) -> Any:
