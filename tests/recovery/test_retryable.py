@@ -83,6 +83,26 @@ def test_only_exceptions_that_the_policy_retries_are_included(rig: ConsoleRig) -
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("cli")
+@pytest.mark.parametrize("remote", [True, False], ids=["api", "database"])
+def test_allow_in_doubt_alone_includes_retryable_jobs(
+    testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch, remote: bool
+) -> None:
+    jobs = Jobs(testbed)
+    jobs.enqueue("invoice", policy=TWICE)
+    exhaust_attempts(testbed)
+    jobs.error = None
+    if not remote:
+        monkeypatch.setenv("REDRIVE_LEDGER", testbed.desk.url)
+        monkeypatch.setenv("REDRIVE_ENVIRONMENT", "test")
+    for command in (["replay"], ["replay", "plan"]):
+        assert ok(*command, "--handler", "job", "--allow-in-doubt", "-o", "json").json["selected"] == 1
+    ok("recover", "--handler", "job", "--allow-in-doubt", *CONFIRM)
+    finish(testbed)
+    assert list(jobs.effects.elements()) == ["invoice"]
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("cli")
 @pytest.mark.parametrize("interface", ["cli", "console"])
 def test_printed_command_and_recover_button_restart_a_sequence(testbed: ConsoleRig, interface: str) -> None:
     jobs = Jobs(testbed)
