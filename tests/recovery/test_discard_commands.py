@@ -10,6 +10,7 @@ from tests.support.cli_rig import ok, run
 from tests.support.console_rig import INVALID, UNSURE, ConsoleRig
 
 from redrive.domain.actor import Role
+from redrive.ledger.times import format_iso
 
 __all__ = ["address", "cli", "testbed"]
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("cli")]
@@ -25,6 +26,18 @@ def test_discard_reads_a_csv_file_and_prints_json(testbed: ConsoleRig) -> None:
     assert (result.json["closed"], result.json["dry_run"], result.err) == (2, False, "")
     assert [letter.delivery for letter in testbed.app.operations.dead_letters().items] == dead[2:]
     assert ok("dead", "discard", "--status", "418", *CONFIRM, "-o", "json").json["closed"] == 0
+
+
+def test_cancel_since_does_not_discard_dead_letters_that_were_accepted_earlier(testbed: ConsoleRig) -> None:
+    older = testbed.publish(1)
+    testbed.desk.pass_time(10_000_000)
+    since = format_iso(testbed.desk.now)
+    testbed.publish(2)
+    testbed.work(INVALID)
+    error = run("cancel", "--dead", "--since", since, *CONFIRM, "-o", "json").error
+    assert (error["param"], "--accepted-since" in error["hint"]) == ("since", True)
+    assert ok("cancel", "--dead", "--accepted-since", since, *CONFIRM, "-o", "json").json["closed"] == 2
+    assert [letter.delivery for letter in testbed.app.operations.dead_letters().items] == older
 
 
 def test_dry_runs_need_no_reason_and_change_nothing(testbed: ConsoleRig) -> None:

@@ -21,7 +21,7 @@ Subjects = Annotated[
         metavar="[ID]...",
     ),
 ]
-Dead = Annotated[bool, typer.Option("--dead", help="Select only dead letters")]
+Dead = Annotated[bool, typer.Option("--dead", help="Select only dead letters; --until then means --dead-until")]
 
 
 def register(app: typer.Typer) -> None:
