@@ -10,7 +10,6 @@ from tests.support.world import world as open_world
 from redrive import Conflict, InvalidInput, NotFound, Permanent
 from redrive.domain.identity import attempt_id, from_text, to_text
 from redrive.ledger.queries.criteria import PARAMETERS
-from redrive.ledger.times import format_iso
 from redrive.verbs.filters import FilterOptions
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("python-verbs")]
@@ -66,24 +65,6 @@ def test_resolving_ids_reports_those_that_are_still_pending(rig, backend):
         backend.cancel([dead, pending], resolved="applied", reason="the receiver has both")
     assert not backend.dead_letters.list(destination="crm", tenant="globex")
     assert backend.cancel([dead, pending], reason="the receiver has both").cancelled == 1
-
-
-@pytest.mark.parametrize("options", [{"dead": True}, {"resolved": "applied"}])
-def test_cancel_since_does_not_close_dead_letters_that_were_accepted_earlier(rig, backend, options):
-    rig.publish(1, "globex")
-    rig.desk.pass_time(10_000_000)
-    since = format_iso(rig.desk.now)
-    rig.publish(2, "globex")
-    rig.work(INVALID)
-    assert backend.cancel(destination="crm", since=since, reason="bad import").skipped == {"dead": 2}
-    with pytest.raises(InvalidInput) as error:
-        backend.cancel(destination="crm", since=since, reason="bad import", **options)
-    assert error.value.param == "since"
-    assert backend.cancel(destination="crm", accepted_since=since, reason="bad import", **options).cancelled == 2
-    assert backend.cancel(destination="crm", dead_since=since, reason="outage", **options).cancelled == 1
-    rig.publish(1, "globex")
-    rig.work(INVALID)
-    assert backend.cancel(destination="crm", since=since, reason="bad import", **options).cancelled == 1
 
 
 def test_pause_takes_an_unused_name_only_as_is(backend):

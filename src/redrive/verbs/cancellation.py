@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from redrive.domain.delivery import Disposition
-from redrive.domain.text import plural
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter
 from redrive.verbs.context import VerbContext, sole_id
@@ -63,24 +62,7 @@ def find_target(
     elif not is_dead:
         return CancelTarget.DELIVERIES
     context.refuse_options("dead letters", {name: options[name] for name in STATE_FILTERS})
-    if options["since"] is not None and not ids:
-        _refuse_ambiguous_since(context, options)
     return CancelTarget.DEAD_LETTERS
-
-
-def _refuse_ambiguous_since(context: VerbContext, options: Mapping[str, Any]) -> None:
-    """Refuse to close dead letters that match ``since`` by their time of dead-lettering, but not of acceptance."""
-    from redrive.recovery.preview import Selection
-
-    filters = DeadLetterFilter(**filter_fields(context, options))
-    until = min(at for at in (filters.since, filters.accepted_until) if at is not None)
-    older = Selection(replace(filters, accepted_until=until))
-    if count := context.backend.dead_letters.preview(older, actor=context.actor).count:
-        raise InvalidInput(
-            f"{context.option('since')} would also cancel {plural(count, 'dead letter')} accepted before that time",
-            param="since",
-            hint=f"to keep them, use {context.option('accepted_since')}; otherwise use {context.option('dead_since')}",
-        )
 
 
 def _failure_group_error(context: VerbContext, failure_id: str) -> InvalidInput:

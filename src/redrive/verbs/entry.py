@@ -373,8 +373,7 @@ class VerbsMixin(ReportsWrongTypes):
             **filters: Other filters, such as ``event_type="order.paid"`` or ``until="1d"``.
 
         Raises:
-            InvalidInput: There are both IDs and filters, or neither, or a filter is None, or ``since`` would close a
-                dead letter that was accepted earlier.
+            InvalidInput: There are both IDs and filters, or neither, or a filter is None.
             Conflict: The single delivery has succeeded or been cancelled, or closing the dead letters needs approval.
         """
         context, listed_ids, tenant_filter = self._select(ids, _optional(tenant, "tenant"), actor)

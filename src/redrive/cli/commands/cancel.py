@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Annotated, Any
 
 import typer
@@ -12,7 +13,11 @@ from redrive.cli.commands import dead_resolve, delivery, release
 from redrive.cli.filters import LIST_FILTERS
 from redrive.cli.session import CliSession
 from redrive.cli.subjects import verb_context
+from redrive.domain.text import plural
+from redrive.errors import InvalidInput
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.verbs.cancellation import CancelTarget, find_target
+from redrive.verbs.selection import filter_fields
 
 Subjects = Annotated[
     list[str] | None,
@@ -60,5 +65,23 @@ def cancel(
         session.out.confirm(f"permanently cancel replay {replay.id}?", yes=yes)
         return release.end(session, replay.id, reason)
     if target is CancelTarget.DEAD_LETTERS:
+        if options["since"] is not None and not ids:
+            _refuse_ambiguous_since(session, options)
         return dead_resolve.discard(session, options, reason, deliveries, resolved, yes)
     return delivery.cancel_selection(session, options, reason, deliveries, yes)
+
+
+def _refuse_ambiguous_since(session: CliSession, options: dict[str, Any]) -> None:
+    """Refuse to close dead letters that match ``--since`` by their time of dead-lettering, but not of acceptance."""
+    from redrive.recovery.preview import Selection
+
+    context = verb_context(session)
+    filters = DeadLetterFilter(**filter_fields(context, options))
+    until = min(at for at in (filters.since, filters.accepted_until) if at is not None)
+    older = Selection(replace(filters, accepted_until=until))
+    if count := context.backend.dead_letters.preview(older, actor=context.actor).count:
+        raise InvalidInput(
+            f"--since would also cancel {plural(count, 'dead letter')} accepted before that time",
+            param="since",
+            hint="to keep them, use --accepted-since; otherwise use --dead-since",
+        )
