@@ -54,11 +54,14 @@ def print_visits():
                 print(schema, *row)
 """
 STRAY_TASKS = """
+from asgiref.sync import sync_to_async
 from django.dispatch import receiver
 from django.tasks import task
 from django.tasks.signals import task_finished
 
+from redrive import Context
 from redrive.contrib.django import app
+from shop.tenancy import SELECT_THEIR_OWN_SCHEMA, select_schema
 from shop.tasks.visits import visit
 
 @app.task
@@ -66,8 +69,15 @@ def typed_visit(expected: str):
     visit.func(expected)
 
 @app.task
-async def typed_without_queries():
-    print("async task ran")
+async def typed_visit_async(expected: str):
+    await sync_to_async(visit.func)(expected)
+
+@app.task(name="selecting")
+async def selecting_visit(ctx: Context, expected: str):
+    await sync_to_async(select_schema)(ctx.tenant)
+    await sync_to_async(visit.func)(expected)
+
+SELECT_THEIR_OWN_SCHEMA.add("selecting")
 
 @task
 def fail(expected):
@@ -82,17 +92,17 @@ ENQUEUE_STRAYS = """
 from django.db import connection
 from django_tenants.utils import schema_context
 from redrive.contrib.django import app
-from shop.tasks.strays import fail, typed_visit, typed_without_queries
+from shop.tasks.strays import fail, selecting_visit, typed_visit, typed_visit_async
 from shop.tasks.visits import SCHEMAS, visit, visit_async
 
 app.init()
 for schema in (*SCHEMAS, "deleted"):
     connection.cursor().execute(f"CREATE SCHEMA IF NOT EXISTS {schema}; CREATE TABLE {schema}.visit (expected text)")
     with schema_context(schema):
-        for task in (visit, visit_async, typed_visit, fail):
+        for task in (visit, visit_async, typed_visit, selecting_visit, fail):
             task.enqueue(schema)
 connection.cursor().execute("DROP SCHEMA deleted CASCADE")
-typed_without_queries.using(tenant="acme").enqueue()
+typed_visit_async.using(tenant="acme").enqueue("acme")
 with schema_context("default"):
     try:
         visit.enqueue("default")
@@ -372,9 +382,9 @@ def test_schema_per_tenant_recipe_keeps_tenants_out_of_the_public_schema(project
     use_schema_per_tenant(project, django6)
     (project.folder / "shop/tasks/strays.py").write_text(STRAY_TASKS)
     project.shell(ENQUEUE_STRAYS)
-    assert "async task ran" in project.manage("redrive", "worker", "--burst")
+    assert "SynchronousOnlyOperation" in project.manage("redrive", "worker", "--burst")
     visits = project.shell("from shop.tasks.visits import print_visits; print_visits()").splitlines()
-    assert visits == [f"{schema} {schema} 5" for schema in ("acme", "globex", "public")]
+    assert visits == [f"{schema} {schema} 6" for schema in ("acme", "globex", "public")]
 
 
 def test_django_tasks_inherit_the_running_jobs_tenant(on_sqlite: Project, django6: str) -> None:
