@@ -505,6 +505,26 @@ def test_cli_runs_and_backfills_a_tenants_skipped_times(
     assert sorted((tenant, payload["due"]) for tenant, payload in shop.ran) == [("acme", at) for at in times[:3]]
 
 
+@pytest.mark.parametrize(("handler", "payload"), [("export", {}), ("report", {"days": 7})], ids=["handler", "payload"])
+@pytest.mark.parametrize(
+    ("catch_up", "manual_hour", "due_times"),
+    [("all", 9, ["09:00Z", "10:00Z"]), ("all", 10, ["09:00Z", "10:00Z"]), ("latest", 10, ["10:00Z"])],
+)
+def test_time_that_ran_manually_does_not_run_again_after_a_change(
+    shop: Shop, handler: str, payload: dict, catch_up: str, manual_hour: int, due_times: list[str]
+) -> None:
+    shop.app.handler("export")(lambda ctx, payload: None)
+    schedules, options = shop.app.tenant_schedules, {"every": "1h", "catch_up": catch_up, "overlap": "allow"}
+    schedules.set("digest", "report", **options)
+    shop.now += 2 * HOUR + MINUTE
+    schedules.run("digest", datetime(2027, 3, 27, manual_hour, tzinfo=UTC))
+    schedules.set("digest", handler, payload=payload, **options)
+    shop.tick(handlers=(handler,))
+    assert sorted(job.key[-6:] for job in shop.jobs()) == due_times
+    view = schedules.get("digest")
+    assert (view.error, view.next_at) == (None, START + 3 * HOUR)
+
+
 def test_manual_run_needs_the_handler(shop: Shop) -> None:
     shop.app.tenant_schedules.set("digest", "elsewhere", every="1h", allow_unknown=True)
     with pytest.raises(UnknownHandler):

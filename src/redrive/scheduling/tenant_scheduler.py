@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Container, Sequence
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple
@@ -75,7 +75,7 @@ class TenantScheduler:
     def _process(self, rows: Sequence[TenantScheduleRow], now: int) -> None:
         """Process claimed schedules together. After a failure, split them, so that one cannot block the others."""
         try:
-            plans = [_plan(row, self._requested_times(row), now) for row in rows]
+            plans = [_plan(row, self._recorded_times(row), now) for row in rows]
             with self._prepare([run for plan in plans for run in plan.runs]) as insert:
                 self._ledger.transact_sync(partial(_commit, plans, insert), "enqueue")
             return
@@ -89,10 +89,10 @@ class TenantScheduler:
         self._process(rows[: len(rows) // 2], now)
         self._process(rows[len(rows) // 2 :], now)
 
-    def _requested_times(self, row: TenantScheduleRow) -> list[int]:
-        """Return the due times that were waiting at a resume or a change of timing. ``next_at`` is then the first."""
-        has_requests = row.next_at <= row.decided_at
-        return self._ledger.read_sync(partial(tenant_schedules.requested_due_times, row=row)) if has_requests else []
+    def _recorded_times(self, row: TenantScheduleRow) -> dict[int, str]:
+        """Return the decisions that a manual run, a resume or a change of timing recorded from ``next_at`` onwards."""
+        read = partial(tenant_schedules.recorded_times, row=row)
+        return self._ledger.read_sync(read) if row.has_recorded_times else {}
 
     def _record_failure(self, row: TenantScheduleRow, exc: Exception) -> None:
         """Keep the due time for a retry. The message of an application's exception may contain personal data."""
@@ -105,9 +105,10 @@ class TenantScheduler:
         )
 
 
-def _plan(row: TenantScheduleRow, requested: Sequence[int], now: int) -> _Plan:
+def _plan(row: TenantScheduleRow, recorded: Mapping[int, str], now: int) -> _Plan:
     """Decide a schedule's elapsed due times by the same rules as for declared schedules."""
     schedule = row.definition()
+    requested = [at for at, decision in recorded.items() if decision == DueDecision.REQUESTED and at <= row.decided_at]
     pending = [*requested, *elapsed_due_times(schedule.timing, row.decided_at, now, CHUNK_SIZE + 1)[0]]
     due_times = pending[:CHUNK_SIZE]
     decisions = decide_due_times(schedule, due_times, now, more=len(pending) > CHUNK_SIZE, busy=row.busy)
@@ -117,12 +118,14 @@ def _plan(row: TenantScheduleRow, requested: Sequence[int], now: int) -> _Plan:
     if len(decisions) < len(due_times):  # waiting for the previous run, which may have started just now
         has_started = any(decision is DueDecision.RUN for _, decision in decisions)
         check_at = _retry_at(now if has_started else due_times[-1], now)
+    # A manual run's key does not deduplicate its due time once the handler or payload has changed.
+    run_times = [at for at, decision in decisions if decision is DueDecision.RUN and recorded.get(at) != decision]
     keyed = with_tenant_keys(schedule)
     seeded = replace(schedule, name=f"{row.tenant}/{row.name}")  # jitter must differ between tenants
     return _Plan(
         row._replace(decided_at=decided_at, next_at=next_at, check_at=check_at),
         [(at, decision) for at, decision in decisions if decision is not DueDecision.RUN],
-        [ScheduledRun(keyed, at, starts_at(seeded, at)) for at, decision in decisions if decision is DueDecision.RUN],
+        [ScheduledRun(keyed, at, starts_at(seeded, at)) for at in run_times],
     )
 
 

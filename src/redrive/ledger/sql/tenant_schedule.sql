@@ -53,7 +53,9 @@ FROM handlers h WHERE h.handler IS NOT NULL
 SELECT s.tenant, s.name, s.handler, s.timing, s.payload, s.catch_up, s.window_us, s.overlap, s.jitter_us, s.revision,
        s.decided_at, s.next_at, s.check_at, s.run_seq, s.error, s.paused_at, s.paused_by, s.paused_why,
        coalesce((SELECT d.disposition FROM {schema}.delivery_state d WHERE d.seq = s.run_seq) <= 1, false),
-       s.event_type, s.destination, s.payload_version
+       s.event_type, s.destination, s.payload_version,
+       (SELECT o.due_at FROM {schema}.tenant_occurrence o
+        WHERE o.tenant = s.tenant AND o.schedule = s.name AND o.due_at >= s.next_at ORDER BY o.due_at LIMIT 1) IS NOT NULL
 FROM {schema}.tenant_schedule s
 WHERE s.handler = $1::text AND s.check_at <= $2::bigint
   AND s.revision = (SELECT v.revision FROM {schema}.tenant_schedule v WHERE v.tenant = s.tenant AND v.name = s.name)
@@ -90,10 +92,10 @@ ON CONFLICT (tenant, schedule, due_at) DO UPDATE
 SET decision = excluded.decision, decided_at = excluded.decided_at, seq = excluded.seq
 WHERE o.decision = 'requested' OR (o.decision <> 'run' AND excluded.decision = 'run')
 
--- name: tenant_occurrence_requested
--- Requested due times, oldest first. $1 tenant $2 schedule $3 earliest
-SELECT due_at FROM {schema}.tenant_occurrence
-WHERE tenant = $1::text AND schedule = $2::text AND due_at >= $3::bigint AND decision = 'requested' ORDER BY due_at
+-- name: tenant_occurrence_since
+-- Due times and their decisions, oldest first. $1 tenant $2 schedule $3 earliest
+SELECT due_at, decision FROM {schema}.tenant_occurrence
+WHERE tenant = $1::text AND schedule = $2::text AND due_at >= $3::bigint ORDER BY due_at
 
 -- name: tenant_occurrence_list
 -- A schedule's due times, latest first, as schedules.Occurrence.

@@ -44,6 +44,8 @@ class TenantScheduleRow(NamedTuple):
     event_type: str | None = None
     destination: str | None = None
     version: int | None = None
+    has_recorded_times: bool = False
+    """Whether the history has a due time from ``next_at`` onwards. Only :func:`claim` computes this."""
 
     def event_fields(self) -> dict[str, Any]:
         """Return the event's options, or nothing for a job. An older release leaves them set when it sets a handler."""
@@ -150,9 +152,9 @@ def record(tx: Tx, now: int, decided: Iterable[tuple[TenantScheduleRow, int, Due
         tx.many(sql("tenant_occurrence_insert"), params)
 
 
-def requested_due_times(tx: Tx, row: TenantScheduleRow) -> list[int]:
-    """Return a schedule's requested due times from ``next_at`` onwards, oldest first."""
-    return [at for (at,) in tx.rows(sql("tenant_occurrence_requested"), (row.tenant, row.name, row.next_at))]
+def recorded_times(tx: Tx, row: TenantScheduleRow) -> dict[int, str]:
+    """Map the due times in a schedule's history to their decisions, from ``next_at`` onwards and oldest first."""
+    return dict(tx.rows(sql("tenant_occurrence_since"), (row.tenant, row.name, row.next_at)))
 
 
 def history(tx: Tx, tenant: str, name: str, before: int, decision: str | None, limit: int) -> list[Row]:
