@@ -17,7 +17,7 @@ from django.utils.functional import lazystr
 from pydantic import BaseModel, ConfigDict, Field, TypeAdapter
 from tests.tasks.recorder import recorder
 
-from redrive import Conflict, PayloadInvalid, Redrive
+from redrive import Conflict, PayloadInvalid, Redrive, Retry
 from redrive.domain.payload import canonical_json
 from redrive.producer.large_batch import LARGE_BATCH
 from redrive.testing import Sandbox
@@ -119,6 +119,36 @@ def test_call_that_was_stored_without_its_unset_fields_is_a_duplicate(url, count
             app.enqueue_many(specs(Patch(name="b", note=ID, owner=ID), [0]))
         first = app.batch([task.spec({1: complete})], key="edits")
         assert app.batch([task.spec({1: partial})], key="edits").id == first.id
+
+
+@pytest.mark.parametrize("is_attempted", [False, True])
+def test_keep_matches_a_pending_job_that_was_stored_without_its_unset_fields(url, is_attempted):
+    with Redrive(url) as app:
+        app.init()
+        received = []
+
+        @app.task
+        def edit(patch: Patch) -> None:
+            received.append(patch.model_fields_set)
+            if is_attempted and len(received) == 1:
+                raise Retry("1h")
+
+        def run_due_jobs():
+            asyncio.run(app.work(burst=True))
+
+        unique = edit.using(key=1, if_pending="keep")
+        complete = Patch(name="a", note=ID, owner=ID, children=[])  # has the payload that 0.10.0 gave the partial one
+        partial = Patch(name="a", note=ID, owner=ID)
+        first = unique.enqueue(complete)
+        if is_attempted:
+            run_due_jobs()
+        for _ in range(2):
+            assert (unique.enqueue(partial).id == first.id) is not is_attempted
+        with pytest.raises(Conflict):
+            unique.enqueue(Patch(name="b", note=ID, owner=ID))
+        assert edit.using(key=2, if_pending="keep").enqueue(partial).created
+        run_due_jobs()
+        assert sorted(received, key=len) == [partial.model_fields_set, complete.model_fields_set]
 
 
 def test_dictionary_for_a_model_sets_only_its_own_fields():

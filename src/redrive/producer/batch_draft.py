@@ -35,6 +35,7 @@ from redrive.errors import Conflict, InvalidInput
 from redrive.ledger import opening
 from redrive.ledger.base import BatchRequest, BatchToInsert, BatchWriteResult, EnqueueRequest, MergingEnqueueRequest
 from redrive.ledger.lifecycle.batches import Awaits, callback_request, settle, watch
+from redrive.ledger.lifecycle.unset_fields import earlier_job, earlier_payload
 from redrive.ledger.limits.admission import queue_full_error
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import batches
@@ -46,7 +47,6 @@ from redrive.producer.batch_members import add_members
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB, Producer, webhook_targets
 from redrive.producer.results import created_jobs, to_jobs
-from redrive.producer.unset_fields import earlier_job, earlier_payload
 
 CHUNK_SIZE: Final = 1000
 _MAX_JOINED_MIB: Final = 2

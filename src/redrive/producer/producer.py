@@ -46,12 +46,12 @@ from redrive.worker.middleware import Chain
 if TYPE_CHECKING:
     from redrive.domain.delivery import NewDelivery, PublishResult
     from redrive.domain.policy import Policy
+    from redrive.ledger.lifecycle import unset_fields
     from redrive.ledger.records import DeliveryView
-    from redrive.producer import unset_fields
     from redrive.webhooks.publish import Event
     from redrive.worker.jobs import JobHandler
 else:
-    unset_fields = DeferredModule("redrive.producer.unset_fields")
+    unset_fields = DeferredModule("redrive.ledger.lifecycle.unset_fields")
 
 T = TypeVar("T")
 MIB: Final = 1024 * 1024

@@ -32,6 +32,7 @@ from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel
 from redrive.ledger.lifecycle.enrolment import enrol_deliveries, load_ordering
 from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.lifecycle.successor import Predecessor, Succession, create_successor
+from redrive.ledger.lifecycle.unset_fields import earlier_job
 from redrive.ledger.limits.admission import queue_full_error
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tables.policies import load_policy
@@ -123,6 +124,8 @@ class _Merger:
         if pending := self._lock_pending(unfinished_jobs, item, pauses, now):
             if not (isinstance(self.order, MergingEnqueueRequest) and self.order.is_for_batch):
                 self.tx.post(sql("batch_member_share"), (pending.seq,))
+            if merge.mode is MergeMode.KEEP and (earlier := earlier_job(item)).payload_hash == pending.payload_hash:
+                item = earlier
             timing = current = self._timing(pending, item, pauses, now)
             due_at = now + item.delay_us if item.available_at is None else item.available_at
             if merge.mode is MergeMode.DEBOUNCE:

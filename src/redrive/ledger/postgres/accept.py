@@ -12,7 +12,7 @@ from typing import Any, Final, TypeVar, cast
 from redrive.domain import identity
 from redrive.domain.channels import stored_channels
 from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, MatchedJob, NewDelivery, PublishResult
-from redrive.domain.pending import Merge, changed_payload_error, past_deadline_error
+from redrive.domain.pending import Merge, MergeMode, changed_payload_error, past_deadline_error
 from redrive.domain.policy import Policy
 from redrive.domain.pools import route_name
 from redrive.errors import RedriveError
@@ -104,9 +104,10 @@ def _accept_merging(tx: Tx, environment: str, request: MergingEnqueueRequest, mo
 
 def encode_parts(environment: str, request: EnqueueRequest, mode: int, payloads: bytearray) -> list[Part]:
     """Divide a request into a part for each job that may merge and one for the others, appending to ``payloads``."""
+    from redrive.ledger.lifecycle.unset_fields import earlier_job
 
-    def part_of(positions: list[int]) -> Part:
-        items = [request.items[position - 1] for position in positions]
+    def part_of(positions: list[int], *items: NewDelivery) -> Part:
+        items = items or tuple(request.items[position - 1] for position in positions)
         policies = _distinct_policies(items)
         params = _accept_params(environment, items, [1] * len(items), request.path, request.producer, mode, policies)
         return encode_part(params, items, positions, payloads) | {"must_succeed": bool(merges)}
@@ -119,6 +120,10 @@ def encode_parts(environment: str, request: EnqueueRequest, mode: int, payloads:
         part_of([position]) | {"merge": merge._asdict() | {"key_id": key_id.hex(), "is_for_batch": is_for_batch}}
         for key_id, position, merge in merges
     ]
+    for part, (_, position, merge) in zip(parts, merges, strict=True):
+        item = request.items[position - 1]
+        if merge.mode is MergeMode.KEEP and (earlier := earlier_job(item)) is not item:
+            part["earlier"] = part_of([position], earlier)
     if unmerged_positions := [position for position, item in numbered_items if item.merge is None]:
         parts.append(part_of(unmerged_positions))
     return parts

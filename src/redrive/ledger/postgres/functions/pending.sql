@@ -74,6 +74,9 @@ BEGIN
   IF part #> '{merge, is_for_batch}' = 'false' THEN
     PERFORM FROM ({statement batch_member_share(job.seq)}) shared;
   END IF;
+  IF job.payload_hash = decode(part #>> '{earlier, hashes}', 'hex') THEN
+    part := part || (part -> 'earlier');
+  END IF;
   credited_end := {schema}.credited_deadline_1(job, max_age_us, pauses::json, now_us);
   requested_at := coalesce(draft.due, now_us + draft.delay);
   new_due := job.due_at;

@@ -10,6 +10,7 @@
 --   options                     as in the statement accept_with_options, or null
 --   orderings                   each job's lock and sequence as in enrol_new_1, or null
 --   merge                       for a single job that may be merged, see merge_job_1
+--   earlier                     for such a job that keeps a pending one, its part as releases up to 0.10.0 stored it
 --   event                       for a single job of a service, its event's id and head. See http_jobs.sql
 --   must_succeed                whether a conflict or a full queue rejects the other parts too
 
