@@ -50,7 +50,9 @@ class Kill:
         leased = everything(app, DeliveryFilter(dispositions=[Disposition.LEASED]))
         open_attempts = {(view.id, f"{view.generation}.{view.attempt}") for view in leased}
         reached = [
-            request for request in received_requests if (request["delivery"], request["attempt"]) in open_attempts
+            request
+            for request in received_requests  # the retry of a 429 has the same attempt number
+            if (request["delivery"], request["attempt"]) in open_attempts and request["answer"] != 429
         ]
         ids = tuple(view.id for view in leased)
         return cls(pid, requests, ids, len(reached), sum(request["effect"] for request in reached))
