@@ -76,7 +76,7 @@ def allowed_changes(version: str) -> set[str]:
     changes = {
         "0.8.0": _SAME_AS_ENQUEUE,
         "0.9.0": _OMITTED_TENANT | _ANY_SUBJECT | _SIZE_OPTIONS,
-        "0.11.0": _OMITTED_NAMES,
+        "1.0.0rc1": _OMITTED_NAMES,
     }
     return {name for release, names in changes.items() if Version(version) < Version(release) for name in names}
 
