@@ -1,0 +1,113 @@
+"""The current code takes over the jobs, schedules, alert, holds and message tombstone that 1.0.0rc1 left."""
+
+from __future__ import annotations
+
+import json
+import runpy
+import time
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import psycopg
+import pytest
+from tests.compatibility import evidence, record, transcript
+from tests.compatibility.upgrades import migrate_and_copy, restore, soon_after
+from tests.support.raw_sql import execute
+
+from redrive import Redrive
+from redrive.alerts.details import read_open_alerts
+from redrive.domain.identity import from_text
+from redrive.ledger.tables import message_tombstones, schedule_definitions
+
+pytestmark = [pytest.mark.full, pytest.mark.real_migrations, pytest.mark.promise("deploy-earlier-ledger")]
+RECORDING = record.HERE / "1.0.0rc1"
+ANSWERS = {step.command: step.answer for step in transcript.read(RECORDING / "session.txt")}
+
+
+def check_upgrade(url: str, description: str, monkeypatch: pytest.MonkeyPatch, shop_url: str) -> None:
+    """Finish the work in the ledger at ``url``. The application's own tables are at ``shop_url``."""
+    before = json.loads(description)
+    monkeypatch.setenv("REDRIVE_LEDGER", url)
+    shop = runpy.run_path(str(RECORDING / "shop.py"), run_name="shop")
+    if shop_url != url:
+        shop["NOTES"]["database"] = shop_url
+    skipped_s = [0]
+    clock = soon_after(before, lambda: time.monotonic() + skipped_s[0])
+    app, reindex, update, *_ = shop["build"](index_is_up=True, clock=clock)
+    app.handler("report")(lambda ctx, payload: shop["calls"].append(["report", ctx.tenant]))
+    with app:
+        app.init()
+        assert list(transcript.missed("the ledger", before, evidence.read(app))) == []
+        check_tombstone(app, shop["MESSAGE"])
+        (alert,) = app.ledger.read_sync(lambda tx: read_open_alerts(tx, clock()))
+        assert not reindex.using(key=9, debounce="5s").enqueue(9).created
+        assert not update.using(key="patch-1").enqueue(shop["Patch"](note=None)).created
+        for _ in range(3):  # the tenant's second run waits for its first
+            skipped_s[0] += 300
+            app.run(burst=True)
+        check_jobs(app, shop["calls"])
+        declarations = app.ledger.read_sync(schedule_definitions.list_declarations)
+        assert len(declarations["close-books"]) == 1, "the unchanged schedule has another digest"
+
+        (dead_letter,) = app.operations.dead_letters().items  # the cancelled one stays closed
+        app.cancel(dead_letter.delivery, reason="no such customer")
+        for _ in range(3):
+            skipped_s[0] += 300
+            app.run(burst=True)
+        assert [(notice["id"], notice["status"]) for notice in shop["notices"]] == [(alert["id"], "resolved")]
+
+        check_holds(app, shop, shop_url)
+        assert app.operations.verify().problems == ()
+        assert app.audit.verify().ok
+
+
+def check_tombstone(app: Redrive, body: bytes) -> None:
+    """Check that an import would recognise the erased tenant's message."""
+    message_id = from_text("dlv", ANSWERS["python calls.py tombstone -o json"]["id"])
+    tenant = app.ledger.read_sync(lambda tx: message_tombstones.find_tenant(tx, message_id, body))
+    assert tenant == message_tombstones.ERASED
+
+
+def check_jobs(app: Redrive, calls: list[list[Any]]) -> None:
+    """Check that each pending job ran once, and that the cancelled correction did not run."""
+    mail = [address for task, address in calls if task == "mail"]
+    assert (sorted(mail[:-1]), mail[-1]) == (["page-0@example.com", "page-1@example.com"], "done@example.com")
+    assert sorted(call for call in calls if call[0] != "mail") == [
+        ["reindex", 9],
+        ["report", "acme"],
+        ["report", "acme"],
+        ["update", {"note": None}],
+    ]
+    (batch,) = app.batches.list().items
+    assert (batch.state, batch.succeeded) == ("succeeded", 3)
+
+
+def check_holds(app: Redrive, shop: dict[str, Any], shop_url: str) -> None:
+    """Check that the recorded hold source cannot be dropped, and that a held note keeps its reply."""
+    unprotected = Redrive(app.url, cleanup={"notes": shop["NOTES"] | {"holds": False, "database": shop_url}})
+    with unprotected:
+        assert any(finding.stops and "legal_hold" in finding.what for finding in unprotected.sweeps.check())
+    assert not [finding.what for finding in app.sweeps.check() if "upgrade" in finding.what], "reports missed holds"
+    app.sweeps.run("notes", datetime(2026, 1, 1, tzinfo=UTC))
+    app.run(burst=True)
+    assert execute(shop_url, "SELECT id, root FROM note ORDER BY id") == [(1, None), (2, 1)]
+
+
+def test_unfinished_work_of_1_0_0rc1_completes_on_sqlite(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    url, description = restore(RECORDING, tmp_path)
+    check_upgrade(url, description, monkeypatch, url)
+
+
+def test_unfinished_work_of_1_0_0rc1_completes_on_postgres(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    with psycopg.connect(database) as connection:
+        connection.execute((RECORDING / "postgresql.sql").read_bytes())
+    check_upgrade(database, (RECORDING / "postgresql.json").read_text(encoding="utf-8"), monkeypatch, database)
+
+
+def test_unfinished_work_of_1_0_0rc1_completes_after_a_ledger_copy(
+    database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url, description = restore(RECORDING, tmp_path)
+    migrate_and_copy(url, description, database)
+    check_upgrade(database, description, monkeypatch, url)
