@@ -55,8 +55,19 @@ _SIZE_OPTIONS = dict.fromkeys(
     ("redrive destination add --max-response-body", "redrive destination change --max-response-body"),
     "also takes a size with a unit",
 )
+_STILL_OFF = "the default was None and is False, so the flag is still off"
+_REPLAY_FLAGS = {
+    f"redrive {command} {flag}": _STILL_OFF
+    for command in ("recover", "replay", "plan create")
+    for flag in ("--include-retryable", "--doubts-settled/--allow-in-doubt")
+}
 ON_PURPOSE: dict[str, str] = {
     **_SIZE_OPTIONS,
+    **{
+        f"redrive {command} --doubts-settled{alias}": _STILL_OFF
+        for command in ("replay", "plan create")
+        for alias in ("", "/--allow-in-doubt")
+    },
     **_SAME_AS_ENQUEUE,
     **dict.fromkeys(_WIDER_ARGUMENTS, "annotated with an alias that includes the released type"),
     **dict.fromkeys(_WIDER_ATTRIBUTES, "has another type only if the policy uses an option added after 0.4.0"),
@@ -76,7 +87,7 @@ def allowed_changes(version: str) -> set[str]:
     changes = {
         "0.8.0": _SAME_AS_ENQUEUE,
         "0.9.0": _OMITTED_TENANT | _ANY_SUBJECT | _SIZE_OPTIONS,
-        "1.0.0rc1": _OMITTED_NAMES,
+        "1.0.0rc1": _OMITTED_NAMES | _REPLAY_FLAGS,
     }
     return {name for release, names in changes.items() if Version(version) < Version(release) for name in names}
 
