@@ -185,22 +185,23 @@ def test_killed_workers_lose_and_duplicate_no_job(source: Source, app: Redrive, 
     Path("shipping.py").write_text(APP)
     command = (*WORKER, "--lease", "1s", "--reap", "50ms")
     share = messages // kills
-    for turn in range(kills):
-        source.publish(range(turn * share, (turn + 1) * share))
-        if turn % 3 < 2:
-            point = ("enqueue.before_commit:1", "enqueue.after_commit:1")[turn % 3]
-            worker = spawn(*command, cwd=Path.cwd(), REDRIVE_FAILPOINT=point)
-        else:
-            worker = spawn(*command, cwd=Path.cwd())
-            try:
-                until(lambda turn=turn: accepted(app) > turn * share, 60 + share)
-            finally:
-                worker.kill()
-        assert wait_for_exit(worker).code == -signal.SIGKILL
-    source.publish([messages])  # so that the last worker has started before it is stopped
-    messages += 1
-    worker = spawn(*command, cwd=Path.cwd())
-    with ThreadPoolExecutor() as pool:  # the warnings about lost leases can fill the worker's pipe
+    with ThreadPoolExecutor() as pool:  # reads the workers' output, because warnings about lost leases can fill a pipe
+        for turn in range(kills):
+            source.publish(range(turn * share, (turn + 1) * share))
+            if turn % 3 < 2:
+                point = ("enqueue.before_commit:1", "enqueue.after_commit:1")[turn % 3]
+                result = pool.submit(wait_for_exit, spawn(*command, cwd=Path.cwd(), REDRIVE_FAILPOINT=point))
+            else:
+                worker = spawn(*command, cwd=Path.cwd())
+                result = pool.submit(wait_for_exit, worker, 2 * (60 + share))
+                try:
+                    until(lambda turn=turn: accepted(app) > turn * share, 60 + share)
+                finally:
+                    worker.kill()
+            assert result.result().code == -signal.SIGKILL
+        source.publish([messages])  # so that the last worker has started before it is stopped
+        messages += 1
+        worker = spawn(*command, cwd=Path.cwd())
         result = pool.submit(wait_for_exit, worker, 2 * (60 + share))
         try:
             until(lambda: app.operations.status().dispositions["delivered"].count >= messages, 60 + share)
