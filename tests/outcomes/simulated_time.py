@@ -87,6 +87,7 @@ class SimulatedTime(selectors.SelectSelector):
 
     def _replace_pools(self):
         """Run redrive's own calls in the caller's thread, and each job in a thread that the event loop waits for."""
+        from redrive.ledger.sqlite import ledger as sqlite_ledger
         from redrive.ledger.sqlite.writer import SqliteWriter
         from redrive.process.threads import DaemonExecutor
 
@@ -117,6 +118,7 @@ class SimulatedTime(selectors.SelectSelector):
             writer._deliver_results([job])
 
         DaemonExecutor._put, SqliteWriter._enqueue = put, write
+        sqlite_ledger.ThreadPoolExecutor = lambda count, thread_name_prefix: DaemonExecutor(count, thread_name_prefix)
         self.loop.set_default_executor(DaemonExecutor(1, "default"))
 
     def _replace_monitors(self):
