@@ -169,7 +169,7 @@ def test_schema_containing_unrelated_objects_is_refused_and_left_unchanged(
         before = dump(postgres, database)
         with pytest.raises(NotALedger, match="not empty") as caught:
             opening.create(database, ENVIRONMENT)
-        assert "nothing was changed" in str(caught.value.hint)
+        assert "?schema=" in str(caught.value.hint)
         for action in (assert_opens, opening.pending_migrations):
             with pytest.raises(NotALedger):
                 action(database)
