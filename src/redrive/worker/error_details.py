@@ -9,7 +9,7 @@ import itertools
 import os
 import re
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import PurePath
 from types import CodeType
 from typing import Any, Final
@@ -83,31 +83,35 @@ def application_path(filename: str, parent: str, package: str) -> str | None:
 
 def is_pool_timeout(exc: BaseException) -> bool:
     """Return whether an exception is, contains or was raised from the timeout of a SQLAlchemy pool."""
-    timeout_type = getattr(sys.modules.get("sqlalchemy.exc"), "TimeoutError", ())
-    return any(isinstance(error, timeout_type) for error in _with_causes(exc))
+    timeout_type = getattr(sys.modules.get("sqlalchemy.exc"), "TimeoutError", None)
+    return timeout_type is not None and any(isinstance(error, timeout_type) for error in _with_causes(exc))
 
 
-def _with_causes(exc: BaseException) -> Iterator[BaseException]:
-    """Yield an exception, its members and its causes, nearest first."""
+def _with_causes(exc: BaseException) -> list[BaseException]:
+    """Return an exception, its members and its causes, nearest first."""
     errors = [exc]
     for error in itertools.islice(errors, _MAX_CAUSES):  # causes can form a cycle
-        yield error
         if isinstance(error, BaseExceptionGroup):
             errors += error.exceptions
         if error.__cause__ is not None:
             errors.append(error.__cause__)
+    return errors[:_MAX_CAUSES]
 
 
 def with_code(class_name: str, exc: BaseException) -> str:
     """Add the code of the database error behind an exception, unless the driver has a class for that one code."""
     with contextlib.suppress(Exception):  # a broken attribute must not change the attempt's outcome
-        if isinstance(getattr(type(exc), "sqlstate", None), str) or type(exc).__module__ == "psycopg2.errors":
-            return class_name
-        for error, field in itertools.product(_with_causes(exc), _CODE_FIELDS):
-            code = getattr(getattr(error, "orig", error), field, None)  # unlike a cause, orig survives pickling
-            if isinstance(code, str) and _CODE.fullmatch(code):
-                return f"{class_name}.{code}"
+        for error in _with_causes(exc):
+            driver_error = getattr(error, "orig", error)  # unlike a cause, orig survives pickling
+            for field in _CODE_FIELDS:
+                code = getattr(driver_error, field, None)
+                if isinstance(code, str) and _CODE.fullmatch(code):
+                    return class_name if _is_class_of_one_code(type(exc)) else f"{class_name}.{code}"
     return class_name
+
+
+def _is_class_of_one_code(exc_type: type[BaseException]) -> bool:
+    return isinstance(getattr(exc_type, "sqlstate", None), str) or exc_type.__module__ == "psycopg2.errors"
 
 
 def without_code(error: str) -> str:

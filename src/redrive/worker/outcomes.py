@@ -28,6 +28,7 @@ _UNKNOWN: Final = Outcome(OutcomeKind.UNKNOWN, Category.HANDLER_ERROR)
 SIGNALS: Final = (Retry, Snooze, Permanent, NoOp, Unknown)
 NOT_RETRIED: Final = Permanent(Category.HANDLER_ERROR)
 """The signal for an exception that ``retry_on`` does not list. Its category leaves the job's effect in doubt."""
+_NEVER_RETRIED: Final = (NoOpInCalledTask, PayloadInvalid, TransactionTooLong)
 _LAZY_TYPES: Final = (GeneratorType, AsyncGeneratorType, map, filter)
 """Lazy iterators, which do no work unless consumed."""
 
@@ -75,7 +76,7 @@ def _declared_signal(
             return outcomes[exc_type]
         if retry_on and is_listed(exc_type, retry_on):
             return exc
-    return None if outcome_of(exc) is HANDLER_FAILED else exc
+    return exc if isinstance(exc, _NEVER_RETRIED) else None
 
 
 def _members(exc: BaseException) -> list[BaseException]:
@@ -119,7 +120,7 @@ def outcome_of(signal: BaseException) -> Outcome:
         )
     if isinstance(signal, Permanent):
         return Outcome(OutcomeKind.PERMANENT, signal.category)
-    if isinstance(signal, NoOpInCalledTask | PayloadInvalid | TransactionTooLong):
+    if isinstance(signal, _NEVER_RETRIED):
         return outcome_of(NOT_RETRIED)
     if isinstance(signal, NoOp):
         return NO_OP
