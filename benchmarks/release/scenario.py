@@ -41,16 +41,34 @@ class Versions:
         self._children: dict[tuple[str, str, str], subprocess.Popen[bytes]] = {}
 
     def measure(self, database: str, version: str, mode: str = "") -> Figures:
+        return self._read_round(self._begin_round(database, version, mode), version)
+
+    def measure_together(self, database: str, mode: str) -> Figures:
+        """Run a round of both versions at once, and prefix each figure with its version.
+
+        Use this for long rounds that leave the processor mostly idle. Its speed would drift if they took turns.
+        """
+        children = {version: self._begin_round(database, version, mode) for version in self._sources}
+        return {
+            f"{version}_{figure}": value
+            for version, child in children.items()
+            for figure, value in self._read_round(child, version).items()
+        }
+
+    def _begin_round(self, database: str, version: str, mode: str) -> subprocess.Popen[bytes]:
         if (database, version, mode) not in self._children:
             self._children[database, version, mode] = self._start(database, version, mode)
-        child, source = self._children[database, version, mode], self._sources[version]
+        child = self._children[database, version, mode]
         assert child.stdin is not None
-        assert child.stdout is not None
         child.stdin.write(b"\n")
+        return child
+
+    def _read_round(self, child: subprocess.Popen[bytes], version: str) -> Figures:
+        assert child.stdout is not None
         if not select.select([child.stdout], [], [], TIMEOUT_S)[0]:
             raise RunFailed(f"a round took over {TIMEOUT_S} s")
         figures = json.loads(child.stdout.readline())
-        source.check_imported(figures["module"])
+        self._sources[version].check_imported(figures["module"])
         return figures
 
     def _start(self, database: str, version: str, mode: str) -> subprocess.Popen[bytes]:

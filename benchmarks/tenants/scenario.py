@@ -17,7 +17,14 @@ status_row = partial(
 growth_row = partial(
     Row, workload="3000_current", format=MILLISECONDS, baseline="300_current", baseline_title="300 tenants", at_most=10
 )
-idle_row = partial(Row, workload="idle_current", baseline="idle_release", baseline_title=RELEASE)
+cpu_row = partial(
+    Row,
+    figure="current_cpu_ms",
+    format=MILLISECONDS,
+    baseline_title=RELEASE,
+    baseline_figure="release_cpu_ms",
+    at_most=1.1,
+)
 
 SCENARIO = Scenario(
     rows=[
@@ -27,23 +34,20 @@ SCENARIO = Scenario(
         growth_row("backlog_status_growth", "The same, with a job per tenant", figure="backlog_status"),
         busy_row("drain", "No-op jobs beside 300 throttled tenants", figure="drain", at_least=0.9),
         busy_row("limited_drain", "The same, under a full concurrency limit", figure="limited_drain", at_least=0.9),
-        idle_row("idle", "An idle worker's CPU time per minute", figure="cpu_ms", format=MILLISECONDS, at_most=1.1),
-        Row(
+        cpu_row("idle", "An idle worker's CPU time per minute", "idle", baseline="idle"),
+        cpu_row(
             "alerting",
             "A worker's CPU time per minute with alerts, at 200 jobs a second and 2% rejections",
-            "alerting_current",
-            "cpu_ms",
-            format=MILLISECONDS,
-            baseline="alerting_release",
-            baseline_title=RELEASE,
-            at_most=1.1,
+            "alerting",
+            baseline="alerting",
         ),
     ],
     workloads={
         f"{mode}_{version}": partial(Versions.measure, database="postgres", version=version, mode=mode)
-        for mode in ("300", "3000", "busy", "idle", "alerting")
+        for mode in ("300", "3000", "busy")
         for version in ("current", "release")
-    },
+    }
+    | {mode: partial(Versions.measure_together, database="postgres", mode=mode) for mode in ("idle", "alerting")},
     setup=partial(Versions, child="benchmarks.tenants.child", count=TENANTS),
     runs=5,
 )
