@@ -69,7 +69,7 @@ if TYPE_CHECKING:
     from redrive.worker.context import Context, LeaseLost, current_context
     from redrive.worker.settings import WorkerSettings
 
-__version__ = "1.0.0rc1"
+__version__ = "1.0.0rc2.dev0"
 """The installed version of redrive."""
 
 _EXPORTS_BY_MODULE = {
