@@ -8060,56 +8060,56 @@ INSERT INTO public.note VALUES (4, 'acme', '2020-01-01 00:00:00', 3);
 -- Data for Name: alert_group; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.alert_group VALUES ('alr_ea17151125e7945c', '{"name": "alr_ea17151125e7945c", "conditions": {}, "ended": {}, "alerts": {}, "bucket_full_at": 0}', '{"id": "alr_ea17151125e7945c", "status": "opened", "update": 0, "confirmed": true, "environment": "development", "at": "2027-01-05T00:14:34.309047Z", "code": "dead_letters", "summary": "1 open dead letter: handler mail of tenant acme rejected the delivery permanently at shop.py:50 in mail", "count": 1, "waiting": 1, "since_at": "2027-01-04T23:14:33.415250Z", "remedy": "acknowledge the dead letters (redrive dead acknowledge --handler mail --category rejected --error - --location ''shop.py in mail'' --tenant acme --reason known), with --expected if more are normal and without --tenant for all tenants, or fix the cause and recover them", "command": "redrive recover --handler mail --category rejected --error - --location ''shop.py in mail'' --include-retryable --tenant acme", "blockers": [{"id": "blk_82372d411d75faaf", "code": "dead_letters", "severity": "incident", "scope": "handler", "name": "mail", "tenant": "acme", "since_at": "2027-01-04T23:14:33.415250Z", "waiting": {"count": 1, "more": false}, "summary": "1 open dead letter: handler mail of tenant acme rejected the delivery permanently at shop.py:50 in mail", "remedy": "acknowledge the dead letters (redrive dead acknowledge --handler mail --category rejected --error - --location ''shop.py in mail'' --tenant acme --reason known), with --expected if more are normal and without --tenant for all tenants, or fix the cause and recover them", "command": "redrive recover --handler mail --category rejected --error - --location ''shop.py in mail'' --include-retryable --tenant acme", "delivery": "dlv_3wc4zyjw21sn9xn8t3mcpf7dcg", "last_died_at": "2027-01-04T23:14:33.415250Z"}], "muted_until": null}', 2, NULL);
-INSERT INTO redrive.alert_group VALUES ('tracker', '{"name": "tracker", "conditions": {}, "ended": {}, "alerts": {}, "bucket_full_at": 0}', NULL, NULL, '{"conditions": {"dead_letters own/blk_82372d411d75faaf": {"key": "dead_letters own/blk_82372d411d75faaf", "first_seen_at": 1799104473562378, "resolve_after_us": 30000000, "since_at": 1799104473415250, "missing_since": null, "harm_found_at": null, "alert_id": "alr_ea17151125e7945c", "has_returned": false, "victim": "895fd6ac92e0", "scopes": ["0d7c79c0074f"], "examples": ["dlv_3wc4zyjw21sn9xn8t3mcpf7dcg"], "example_scopes": ["0d7c79c0074f", "895fd6ac92e0", "d92c564c5475", "f068f63d042e", "1b06b1bf8a6e"], "last_died_at": 1799108075676891}, "schedule_stuck handler/blk_ddafd2d7d6efc7ab": {"key": "schedule_stuck handler/blk_ddafd2d7d6efc7ab", "first_seen_at": 1799108075791902, "resolve_after_us": 30000000, "since_at": 1799107200000000, "missing_since": null, "harm_found_at": null, "alert_id": null, "has_returned": false, "victim": "", "scopes": ["a3832d691984"], "examples": [], "example_scopes": [], "last_died_at": 0}}, "ended": {}, "alerts": {"alr_ea17151125e7945c": {"opened_at": 1799108074309047, "notified_at": 1799108074309047, "is_confirmed": true, "death_times": [], "dead_examples": []}}, "sent": [[1799108074309047, "alr_ea17151125e7945c"]]}');
+INSERT INTO redrive.alert_group VALUES ('alr_c26b098e0725e042', '{"name": "alr_c26b098e0725e042", "conditions": {}, "ended": {}, "alerts": {}, "bucket_full_at": 0}', '{"id": "alr_c26b098e0725e042", "status": "opened", "update": 0, "confirmed": true, "environment": "development", "at": "2027-01-05T09:36:23.810717Z", "code": "dead_letters", "summary": "1 open dead letter: handler mail of tenant acme rejected the delivery permanently at shop.py:50 in mail", "count": 1, "waiting": 1, "since_at": "2027-01-05T08:36:22.747829Z", "remedy": "acknowledge the dead letters (redrive dead acknowledge --handler mail --category rejected --error - --location ''shop.py in mail'' --tenant acme --reason known), with --expected if more are normal and without --tenant for all tenants, or fix the cause and recover them", "command": "redrive recover --handler mail --category rejected --error - --location ''shop.py in mail'' --include-retryable --tenant acme", "blockers": [{"id": "blk_82372d411d75faaf", "code": "dead_letters", "severity": "incident", "scope": "handler", "name": "mail", "tenant": "acme", "since_at": "2027-01-05T08:36:22.747829Z", "waiting": {"count": 1, "more": false}, "summary": "1 open dead letter: handler mail of tenant acme rejected the delivery permanently at shop.py:50 in mail", "remedy": "acknowledge the dead letters (redrive dead acknowledge --handler mail --category rejected --error - --location ''shop.py in mail'' --tenant acme --reason known), with --expected if more are normal and without --tenant for all tenants, or fix the cause and recover them", "command": "redrive recover --handler mail --category rejected --error - --location ''shop.py in mail'' --include-retryable --tenant acme", "delivery": "dlv_3wc4zyjw21sn9xn8t3mcpf7dcg", "last_died_at": "2027-01-05T08:36:22.747829Z"}], "muted_until": null}', 2, NULL);
+INSERT INTO redrive.alert_group VALUES ('tracker', '{"name": "tracker", "conditions": {}, "ended": {}, "alerts": {}, "bucket_full_at": 0}', NULL, NULL, '{"conditions": {"dead_letters own/blk_82372d411d75faaf": {"key": "dead_letters own/blk_82372d411d75faaf", "first_seen_at": 1799138183031928, "resolve_after_us": 30000000, "since_at": 1799138182747829, "missing_since": null, "harm_found_at": null, "alert_id": "alr_c26b098e0725e042", "has_returned": false, "victim": "895fd6ac92e0", "scopes": ["0d7c79c0074f"], "examples": ["dlv_3wc4zyjw21sn9xn8t3mcpf7dcg", "dlv_0wbw37b1awb68yg9fejtzht2z3"], "example_scopes": ["0d7c79c0074f", "895fd6ac92e0", "d92c564c5475", "f068f63d042e", "1b06b1bf8a6e"], "last_died_at": 1799141786001293}, "schedule_stuck handler/blk_ddafd2d7d6efc7ab": {"key": "schedule_stuck handler/blk_ddafd2d7d6efc7ab", "first_seen_at": 1799141786241986, "resolve_after_us": 30000000, "since_at": 1799139600000000, "missing_since": null, "harm_found_at": null, "alert_id": null, "has_returned": false, "victim": "", "scopes": ["a3832d691984"], "examples": [], "example_scopes": [], "last_died_at": 0}}, "ended": {}, "alerts": {"alr_c26b098e0725e042": {"opened_at": 1799141783810717, "notified_at": 1799141783810717, "is_confirmed": true, "death_times": [], "dead_examples": []}}, "sent": [[1799141783810717, "alr_c26b098e0725e042"]]}');
 
 
 --
 -- Data for Name: attempt; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.attempt VALUES (1, 1, 1799104473404513, 1799104473415250, 1294, NULL, NULL, 0, 1, 1, NULL, 0, 0, 'permanent', 'rejected', NULL, 'shop.py:50 in mail', NULL, 7964702417692679113);
-INSERT INTO redrive.attempt VALUES (2, 1, 1799108074356182, 1799108074365297, 4091, NULL, NULL, 0, 1, 0, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.attempt VALUES (4, 1, 1799108075660742, 1799108075676891, 1257, NULL, NULL, 0, 1, 3, NULL, 0, 0, 'permanent', 'rejected', NULL, 'shop.py:50 in mail', NULL, 7964702417692679113);
-INSERT INTO redrive.attempt VALUES (6, 1, 1799108076089207, 1799108076110688, 3626, NULL, 1799108676110688, 0, 1, 4, NULL, 0, 0, 'retryable', 'handler_error', 'ConnectionError', 'shop.py:40 in reindex', NULL, 8311948543955071984);
-INSERT INTO redrive.attempt VALUES (8, 1, 1799108076939092, 1799108076986602, 29791, 0, 1799108076986602, 0, 1, 5, NULL, 0, 192, 'retryable', 'shutdown', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (1, 1, 1799138182735016, 1799138182747829, 1879, NULL, NULL, 0, 1, 1, NULL, 0, 0, 'permanent', 'rejected', NULL, 'shop.py:50 in mail', NULL, 7964702417692679113);
+INSERT INTO redrive.attempt VALUES (2, 1, 1799141783895822, 1799141783905439, 719, NULL, NULL, 0, 1, 0, NULL, 0, 0, 'delivered', 'ok', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.attempt VALUES (4, 1, 1799141785972654, 1799141786001293, 6252, NULL, NULL, 0, 1, 3, NULL, 0, 0, 'permanent', 'rejected', NULL, 'shop.py:50 in mail', NULL, 7964702417692679113);
+INSERT INTO redrive.attempt VALUES (6, 1, 1799141786751711, 1799141786773081, 7800, NULL, 1799142386773081, 0, 1, 4, NULL, 0, 0, 'retryable', 'handler_error', 'ConnectionError', 'shop.py:40 in reindex', NULL, 8311948543955071984);
+INSERT INTO redrive.attempt VALUES (8, 1, 1799141787761589, 1799141787840217, 54140, 0, 1799141787840217, 0, 1, 5, NULL, 0, 192, 'retryable', 'shutdown', NULL, NULL, NULL, NULL);
 
 
 --
 -- Data for Name: audit; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.audit VALUES (1, 1799104473297371, 'library', 'schedule.created', 'schedule acme/report', NULL, NULL, '{"handler": "report", "timing": "every 1h", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}', '\xdd1ef0fbfc4249c44109937b14df353d865d082d4cc578e7ffd51ec34987bce2', NULL, NULL, 'acme', NULL);
-INSERT INTO redrive.audit VALUES (3, 1799108075410347, 'library', 'tenant.erasure_started', 'tenant hooli', 'account closed', NULL, NULL, '\xcb3cd2e9e3ce44baf9d1454eb6a8d38bcc9bb3677b6bc23a48c6c5da2e0fbcbe', NULL, NULL, '', NULL);
-INSERT INTO redrive.audit VALUES (2, 1799108075410347, '[erased]', 'gate.paused', '[erased]', NULL, NULL, NULL, '\x48ce10eb3a43e4957ab0a4aa6625813bfdb5da8b2946f13125618fa2abfe37ff', NULL, NULL, '', NULL);
-INSERT INTO redrive.audit VALUES (4, 1799108075494818, 'library', 'tenant.redacted', 'audit log', 'account closed', NULL, '{"tenant": "hooli", "seals": {"2": "23e9a99865b2d8fe593c2b5f7b4c1079dd7a477ddca9894e4dca90662bbcc66c"}}', '\xbe569d4276f5dd756bf3150977077e5ad623504b2316fbd67e9c63cb7a714f13', NULL, NULL, '', NULL);
-INSERT INTO redrive.audit VALUES (5, 1799108075494818, 'library', 'tenant.erased', 'tenant hooli', 'account closed', NULL, '{"deliveries": 1, "events": 0, "destinations": 0, "schedules": 0, "batches": 0, "replays": 0, "tokens": 0, "audit_entries": 1, "archived_records": 0}', '\x877c024423ebbb77dd344a72a15c5944f600ea588d5d3bd039776961222be012', NULL, NULL, '', NULL);
-INSERT INTO redrive.audit VALUES (6, 1799108075860598, 'library', 'dead.corrected', 'dlv_0wbw37b1awb68yg9fejtzht2z3', 'typo', NULL, '{"delivery": "dlv_49zdd0zdthsy7m428x0na1b9c8"}', '\xd6897d626e1be9766ab1219dac0edc6bb12462c3b34cef8cacff3bb114dda1ea', NULL, NULL, 'acme', NULL);
-INSERT INTO redrive.audit VALUES (7, 1799108075904984, 'library', 'delivery.cancelled', 'dlv_49zdd0zdthsy7m428x0na1b9c8', 'unsubscribed', 'waiting', 'cancelled', '\x34c6a2ca5cbc6897e2d83eff63b6e3dfa07ad6263daa35a8ebe77d3942195b0f', NULL, NULL, 'acme', NULL);
-INSERT INTO redrive.audit VALUES (8, 1799108077728869, 'library', 'schedule.changed', 'schedule acme/report', NULL, '{"handler": "report", "timing": "every 1h", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}', '{"handler": "report", "timing": "0 0 29 2 *", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0, "payload_changed": false}', '\x94e91615b0121605dfa62b1805d419c52a9dd5f2657ebcf35df41cd4d87dec7d', NULL, NULL, 'acme', NULL);
-INSERT INTO redrive.audit VALUES (9, 1799108077932574, 'ann', 'schedule.triggered', 'schedule acme/report', 'missed', NULL, NULL, '\xc90c237ba2b793a05cf9fd59968fc833b459e13beb98a79d10024bfeb7a45e38', 'admin', 'cli', 'acme', NULL);
+INSERT INTO redrive.audit VALUES (1, 1799138182599409, 'library', 'schedule.created', 'schedule acme/report', NULL, NULL, '{"handler": "report", "timing": "every 1h", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}', '\xec3e8f46b0f1e66dfb7ca3c01f784be1e6c83d5585ad3a673ea55f76bec9c198', NULL, NULL, 'acme', NULL);
+INSERT INTO redrive.audit VALUES (3, 1799141785499444, 'library', 'tenant.erasure_started', 'tenant hooli', 'account closed', NULL, NULL, '\x669508dd01f1f7ecbb328a565b7a2d11b761351f775380d2f59de6d28905dd03', NULL, NULL, '', NULL);
+INSERT INTO redrive.audit VALUES (2, 1799141785499444, '[erased]', 'gate.paused', '[erased]', NULL, NULL, NULL, '\x1aea49841f1337091ce6eb1062e3cc676e97c6b3c1aeeb1bae89c503d328c287', NULL, NULL, '', NULL);
+INSERT INTO redrive.audit VALUES (4, 1799141785700192, 'library', 'tenant.redacted', 'audit log', 'account closed', NULL, '{"tenant": "hooli", "seals": {"2": "a9f27e4d1212bc6e125f8a2a3ade8101ae3c3147eaf5f2ac26888362b03c9bd8"}}', '\xb885917d2c1df231ed9bfd2f9d6d973d685f7a0be826a9b910a0260af610ad8e', NULL, NULL, '', NULL);
+INSERT INTO redrive.audit VALUES (5, 1799141785700192, 'library', 'tenant.erased', 'tenant hooli', 'account closed', NULL, '{"deliveries": 1, "events": 0, "destinations": 0, "schedules": 0, "batches": 0, "replays": 0, "tokens": 0, "audit_entries": 1, "archived_records": 0}', '\xea6bb91a7b712e6feaddad8459368ab228a5af94fdf448e31eeb4907442e6aed', NULL, NULL, '', NULL);
+INSERT INTO redrive.audit VALUES (6, 1799141786351113, 'library', 'dead.corrected', 'dlv_0wbw37b1awb68yg9fejtzht2z3', 'typo', NULL, '{"delivery": "dlv_49zdd0zdthsy7m428x0na1b9c8"}', '\xa3625619894c89cdabd304b81b19f3a182e562524d2f7c5c297e8ccc02ed942f', NULL, NULL, 'acme', NULL);
+INSERT INTO redrive.audit VALUES (7, 1799141786413457, 'library', 'delivery.cancelled', 'dlv_49zdd0zdthsy7m428x0na1b9c8', 'unsubscribed', 'waiting', 'cancelled', '\x190c0114e4b194be7ebb6dc736f4c472b96674e77c4170c9db0897440262b30a', NULL, NULL, 'acme', NULL);
+INSERT INTO redrive.audit VALUES (8, 1799141788421369, 'library', 'schedule.changed', 'schedule acme/report', NULL, '{"handler": "report", "timing": "every 1h", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}', '{"handler": "report", "timing": "0 0 29 2 *", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0, "payload_changed": false}', '\x26bf7e5256bd23e8c4569a64da497e57a1641b527fdb54961b6c0ac173ea5f53', NULL, NULL, 'acme', NULL);
+INSERT INTO redrive.audit VALUES (9, 1799141788635877, 'ann', 'schedule.triggered', 'schedule acme/report', 'missed', NULL, NULL, '\x32428fc5118ec9c10d58250a7e5d813e89d69724c989f8f4ed2595bc44f0a7a4', 'admin', 'cli', 'acme', NULL);
 
 
 --
 -- Data for Name: batch; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.batch OVERRIDING SYSTEM VALUE VALUES (1, '\xef66dfd0a2b109ff06a5f24a57ceb49c', 'default', 'export-1', 'export', '\x3f13342b10045cd5269d44f168ca1fcbe030761c7cdcdfc49ae5e36ef14c5f98', 1799108076813110, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.batch OVERRIDING SYSTEM VALUE VALUES (1, '\xef66dfd0a2b109ff06a5f24a57ceb49c', 'default', 'export-1', 'export', '\x3f13342b10045cd5269d44f168ca1fcbe030761c7cdcdfc49ae5e36ef14c5f98', 1799141787577949, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
 
 
 --
 -- Data for Name: batch_callback; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.batch_callback VALUES (1, 'on_success', 'mail', '{"type":"EnqueueRequest","request":{"path":"engine","producer":"shop-host:23922","items":[{"delivery_id":"AaLjMqUDXgEV34VQ+pEjQw==","handler":"mail","tenant":"default","destination":"","policy":"{\"base\":1000000,\"cap\":10800000000,\"factor\":2.0,\"floor\":0,\"jitter\":\"equal\",\"max_age\":172800000000,\"max_attempts\":24,\"on_unknown\":\"retry\",\"retry_after_cap\":86400000000}","payload_hash":"IUg8acUloBaMEzZCPGkA5axuxsf72fwdw7pfKxGIe7o=","payload":"eyJhZGRyZXNzIjoiZG9uZUBleGFtcGxlLmNvbSJ9","key_text":"01a2e332a5035e0115df8550fa912343"}]}}', NULL, NULL, NULL);
+INSERT INTO redrive.batch_callback VALUES (1, 'on_success', 'mail', '{"type":"EnqueueRequest","request":{"path":"engine","producer":"shop-host:26601","items":[{"delivery_id":"AaLlNQelrFZITQsaCYie3w==","handler":"mail","tenant":"default","destination":"","policy":"{\"base\":1000000,\"cap\":10800000000,\"factor\":2.0,\"floor\":0,\"jitter\":\"equal\",\"max_age\":172800000000,\"max_attempts\":24,\"on_unknown\":\"retry\",\"retry_after_cap\":86400000000}","payload_hash":"IUg8acUloBaMEzZCPGkA5axuxsf72fwdw7pfKxGIe7o=","payload":"eyJhZGRyZXNzIjoiZG9uZUBleGFtcGxlLmNvbSJ9","key_text":"01a2e53507a5ac56484d0b1a09889edf"}]}}', NULL, NULL, NULL);
 
 
 --
 -- Data for Name: batch_member; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.batch_member OVERRIDING SYSTEM VALUE VALUES (1, 1, 8, '\x01a2e332a502d38473e9be8c0a186a4d', 'export', NULL, NULL, NULL, NULL);
-INSERT INTO redrive.batch_member OVERRIDING SYSTEM VALUE VALUES (1, 2, 9, '\x0329002d97a3416e78205f6efca9b69a', 'mail', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.batch_member OVERRIDING SYSTEM VALUE VALUES (1, 1, 8, '\x01a2e53507a46d6522b9450006727472', 'export', NULL, NULL, NULL, NULL);
+INSERT INTO redrive.batch_member OVERRIDING SYSTEM VALUE VALUES (1, 2, 9, '\x88ba7da7717cbb6abe5bd7cc0e1bc13f', 'mail', NULL, NULL, NULL, NULL);
 
 
 --
@@ -8129,40 +8129,40 @@ INSERT INTO redrive.batch_watch VALUES (1, 0, 8, NULL);
 -- Data for Name: dead_letter; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (1, 1, 0, 1, 1799104473404513, 1799104473415250, 7880047832668983803, 1799104473415250, 0, 'open', 'mail', 'acme', NULL, '', 'permanent', 'rejected', NULL, NULL);
-INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (2, 4, 0, 1, 1799108075660742, 1799108075676891, 7880047832668983803, 1799108075676891, 0, 'discarded', 'mail', 'acme', NULL, '', 'permanent', 'rejected', NULL, NULL);
+INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (1, 1, 0, 1, 1799138182735016, 1799138182747829, 7880047832668983803, 1799138182747829, 0, 'open', 'mail', 'acme', NULL, '', 'permanent', 'rejected', NULL, NULL);
+INSERT INTO redrive.dead_letter OVERRIDING SYSTEM VALUE VALUES (2, 4, 0, 1, 1799141785972654, 1799141786001293, 7880047832668983803, 1799141786001293, 0, 'discarded', 'mail', 'acme', NULL, '', 'permanent', 'rejected', NULL, NULL);
 
 
 --
 -- Data for Name: delivery; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.delivery VALUES (1, NULL, 7880047832668983803, 1799277273316221, 1799104473316221, 1799104473316221, 24, 1, 0, '\x7c613fe97041cd53daa343a32cf3b590', '\xa024db68d6d0df640089b6b318e1eaddf94cad574106331c0f7797fa5c51f2ea', 'mail', 'acme', NULL, '', 'unfixed', 'application/json', '\x7b2261646472657373223a226e6f626f6479227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (2, NULL, 5825019490208658373, 1799194474347852, 1799108074347852, 1799108074347852, 1000, 1, 0, '\x01a2e3329b699c4279586efbaa3d68fe', '\x4c084122cbdc421adecde6be672c1167e1e7a66960643da053702d732a488fc7', 'redrive.alert', 'redrive.alerts', NULL, '', '01a2e3329b699c4279586efbaa3d68fe', 'application/json', '\x7b22616c657274223a22616c725f65613137313531313235653739343563222c22737461747573223a226f70656e6564227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (4, NULL, 7880047832668983803, 1799280875586936, 1799108075586936, 1799108075586936, 24, 1, 0, '\x1c5f0675855c5991e825ee96bf1d0be3', '\x74eccda872a9c51ab291a0e333963646e735864827e990d0d43d3140a5d29686', 'mail', 'acme', NULL, '', 'typo', 'application/json', '\x7b2261646472657373223a22616461227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (5, NULL, 7880047832668983803, 1799280875879668, 1799108075879668, 1799108075879668, 24, 1, 0, '\x89fb5a0fb751cf8f42091d055415a588', '\x449018f2111ca89d9414e70ee6ef88a3459c1ccb24763c1d9d2aa3ac0f5def92', 'mail', 'acme', NULL, '', 'redrive/corrected/dlv_0wbw37b1awb68yg9fejtzht2z3', 'application/json', '\x7b2261646472657373223a22616461406578616d706c652e636f6d227d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (6, NULL, 6801109553773629507, 1799280876004994, 1799108076004994, 1799108076004994, 24, 1, 0, '\x76a806f777557a36d66d8236622f158d', '\xbd677b678afc0d83accf670764d687bf9038bbe95d5532f016c1a921dc7e30bc', 'reindex', 'default', NULL, '', '9', 'application/json', '\x7b2270726f64756374223a397d', NULL, 'replace');
-INSERT INTO redrive.delivery VALUES (7, NULL, 6801109553773629507, 1799280876004994, 1799108076382099, 1799108676110688, 23, 1, 0, '\x65405c9e232b4ee35fd05f433ac0cd67', '\xbd677b678afc0d83accf670764d687bf9038bbe95d5532f016c1a921dc7e30bc', 'reindex', 'default', NULL, '', '9', 'application/json', '\x7b2270726f64756374223a397d', NULL, 'debounce');
-INSERT INTO redrive.delivery VALUES (8, NULL, 8571161615956054111, 1799280876820142, 1799108076820142, 1799108076820142, 1, 1, 0, '\x01a2e332a502d38473e9be8c0a186a4d', '\xd298048ec8a4d35f4475bab1253f6c7a36831cbf1640a78e7ef9f71dfc4d0f1a', 'export', 'default', NULL, '', '01a2e332a502d38473e9be8c0a186a4d', 'application/json', '\x7b227061676573223a327d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (9, NULL, 7880047832668983803, 1799280876958441, 1799108076958441, 1799108076958441, 24, 1, 0, '\x0329002d97a3416e78205f6efca9b69a', '\x64859a7fd912c531ce9e8f2bce4932af8d40d745bede59fde115325754be99fd', 'mail', 'default', NULL, '', '719aad9715bb4fac9c98fbc0b13d8116/1', 'application/json', '\x7b2261646472657373223a22706167652d30406578616d706c652e636f6d227d', '\x01a2e332a502d38473e9be8c0a186a4d', NULL);
-INSERT INTO redrive.delivery VALUES (10, NULL, 7880047832668983803, 1799280877576703, 1799108077576703, 1799108077576703, 24, 1, 0, '\x3f42512646d2b139cfdafd4957a63806', '\xbc214d04399214b342495a268beee3ddda3d962e3bc94f5226efb05eb13b5907', 'update', 'default', NULL, '', 'patch-1', 'application/json', '\x7b222a2a223a5b227479706573222c7b227061746368223a7b222a756e736574223a5b226e616d65225d7d7d5d2c227061746368223a7b226e616d65223a22756e6e616d6564222c226e6f7465223a6e756c6c7d7d', NULL, NULL);
-INSERT INTO redrive.delivery VALUES (11, NULL, 7880047832668983803, 1799280877937540, 1799108077937540, 1709164800000000, 24, 1, 0, '\x275da8aa434fe033929a61cbc921ac45', '\x024d33921d22cef7c17ab06b1f278a40da8ed032744e4d45b21983b15e50fd1a', 'report', 'acme', NULL, '', 'schedule/report:2024-02-29T00:00Z', 'application/json', '\x7b22647565223a22323032342d30322d32395430303a30305a227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (1, NULL, 7880047832668983803, 1799310982624757, 1799138182624757, 1799138182624757, 24, 1, 0, '\x7c613fe97041cd53daa343a32cf3b590', '\xa024db68d6d0df640089b6b318e1eaddf94cad574106331c0f7797fa5c51f2ea', 'mail', 'acme', NULL, '', 'unfixed', 'application/json', '\x7b2261646472657373223a226e6f626f6479227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (2, NULL, 5825019490208658373, 1799228183879160, 1799141783879160, 1799141783879160, 1000, 1, 0, '\x01a2e534f945c80747db3a1b1435f9c7', '\x62be9a8126f4c5a24ac681d51f934018b8b3d70627a5aba848908dc973c5debd', 'redrive.alert', 'redrive.alerts', NULL, '', '01a2e534f945c80747db3a1b1435f9c7', 'application/json', '\x7b22616c657274223a22616c725f63323662303938653037323565303432222c22737461747573223a226f70656e6564227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (4, NULL, 7880047832668983803, 1799314585867053, 1799141785867053, 1799141785867053, 24, 1, 0, '\x1c5f0675855c5991e825ee96bf1d0be3', '\x74eccda872a9c51ab291a0e333963646e735864827e990d0d43d3140a5d29686', 'mail', 'acme', NULL, '', 'typo', 'application/json', '\x7b2261646472657373223a22616461227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (5, NULL, 7880047832668983803, 1799314586385306, 1799141786385306, 1799141786385306, 24, 1, 0, '\x89fb5a0fb751cf8f42091d055415a588', '\x449018f2111ca89d9414e70ee6ef88a3459c1ccb24763c1d9d2aa3ac0f5def92', 'mail', 'acme', NULL, '', 'redrive/corrected/dlv_0wbw37b1awb68yg9fejtzht2z3', 'application/json', '\x7b2261646472657373223a22616461406578616d706c652e636f6d227d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (6, NULL, 6801109553773629507, 1799314586635031, 1799141786635031, 1799141786635031, 24, 1, 0, '\x085b1d748fc5ccccd03bb846ac448779', '\xbd677b678afc0d83accf670764d687bf9038bbe95d5532f016c1a921dc7e30bc', 'reindex', 'default', NULL, '', '9', 'application/json', '\x7b2270726f64756374223a397d', NULL, 'replace');
+INSERT INTO redrive.delivery VALUES (7, NULL, 6801109553773629507, 1799314586635031, 1799141787019412, 1799142386773081, 23, 1, 0, '\xac5e6792f6f355b72e2fecb39c4eb8f4', '\xbd677b678afc0d83accf670764d687bf9038bbe95d5532f016c1a921dc7e30bc', 'reindex', 'default', NULL, '', '9', 'application/json', '\x7b2270726f64756374223a397d', NULL, 'debounce');
+INSERT INTO redrive.delivery VALUES (8, NULL, 8571161615956054111, 1799314587587798, 1799141787587798, 1799141787587798, 1, 1, 0, '\x01a2e53507a46d6522b9450006727472', '\xd298048ec8a4d35f4475bab1253f6c7a36831cbf1640a78e7ef9f71dfc4d0f1a', 'export', 'default', NULL, '', '01a2e53507a46d6522b9450006727472', 'application/json', '\x7b227061676573223a327d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (9, NULL, 7880047832668983803, 1799314587799105, 1799141787799105, 1799141787799105, 24, 1, 0, '\x88ba7da7717cbb6abe5bd7cc0e1bc13f', '\x64859a7fd912c531ce9e8f2bce4932af8d40d745bede59fde115325754be99fd', 'mail', 'default', NULL, '', 'a269319b7ce3efaf40d83e67d577ba36/1', 'application/json', '\x7b2261646472657373223a22706167652d30406578616d706c652e636f6d227d', '\x01a2e53507a46d6522b9450006727472', NULL);
+INSERT INTO redrive.delivery VALUES (10, NULL, 7880047832668983803, 1799314588245098, 1799141788245098, 1799141788245098, 24, 1, 0, '\x3f42512646d2b139cfdafd4957a63806', '\xbc214d04399214b342495a268beee3ddda3d962e3bc94f5226efb05eb13b5907', 'update', 'default', NULL, '', 'patch-1', 'application/json', '\x7b222a2a223a5b227479706573222c7b227061746368223a7b222a756e736574223a5b226e616d65225d7d7d5d2c227061746368223a7b226e616d65223a22756e6e616d6564222c226e6f7465223a6e756c6c7d7d', NULL, NULL);
+INSERT INTO redrive.delivery VALUES (11, NULL, 7880047832668983803, 1799314588641146, 1799141788641146, 1709164800000000, 24, 1, 0, '\x275da8aa434fe033929a61cbc921ac45', '\x024d33921d22cef7c17ab06b1f278a40da8ed032744e4d45b21983b15e50fd1a', 'report', 'acme', NULL, '', 'schedule/report:2024-02-29T00:00Z', 'application/json', '\x7b22647565223a22323032342d30322d32395430303a30305a227d', NULL, NULL);
 
 
 --
 -- Data for Name: delivery_state; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.delivery_state VALUES (1, 8769557094559502265, 1440133750536142262, 1799277273316221, 1799104473316221, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 4, 0, 0, 0, 'rejected', 7319285871356808177, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (2, 4165893662003222052, 6552435658584607599, 1799194474347852, 1799108074347852, 1, NULL, NULL, NULL, 0, 1, 1000, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 3146108196063062028, 0, NULL, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (4, 8769557094559502265, 1440133750536142262, 1799280875586936, 1799108075586936, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 4, 0, 0, 0, 'rejected', 7319285871356808177, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (5, 8769557094559502265, 1440133750536142262, 1799280875879668, 1799108075879668, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 5, 0, 0, 0, NULL, 7319285871356808177, 0, NULL, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (6, 8968289997394758173, 2918346525679493940, 1799280876004994, 1799108676110688, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 1, 2, 5, 0, 1, 0, 'handler_error', 8299761310105762572, 1, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (7, 8968289997394758173, 2918346525679493940, 1799280876004994, 1799108676110688, 0, NULL, NULL, NULL, 0, 0, 23, 0, 0, 0, 2, 0, 0, 0, 0, NULL, 8299761310105762572, 1, NULL, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (9, 8769557094559502265, 1993379564262948195, 1799280876958441, 1799108076958441, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 0, 0, 0, NULL, 8299761310105762572, 0, NULL, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (8, 4537325336175002378, 2419645386215604514, 1799280876820142, 1799108076986602, 1, NULL, NULL, NULL, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 0, 'shutdown', 8299761310105762572, 0, NULL, NULL, NULL, NULL, false);
-INSERT INTO redrive.delivery_state VALUES (10, 5958210773212288275, 3881512621383407978, 1799280877576703, 1799108077576703, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 0, 0, 0, NULL, 8299761310105762572, 0, NULL, NULL, NULL, NULL, NULL);
-INSERT INTO redrive.delivery_state VALUES (11, 2849015702565580360, 7745743068794956224, 1799280877937540, 1709164800000000, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 0, 0, 0, NULL, 7319285871356808177, 0, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (1, 8769557094559502265, 1440133750536142262, 1799310982624757, 1799138182624757, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 4, 0, 0, 0, 'rejected', 7319285871356808177, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (2, 4165893662003222052, 6552435658584607599, 1799228183879160, 1799141783879160, 1, NULL, NULL, NULL, 0, 1, 1000, 0, 0, 0, 2, 2, 0, 0, 0, 'ok', 3146108196063062028, 0, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (4, 8769557094559502265, 1440133750536142262, 1799314585867053, 1799141785867053, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 0, 2, 4, 0, 0, 0, 'rejected', 7319285871356808177, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (5, 8769557094559502265, 1440133750536142262, 1799314586385306, 1799141786385306, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 5, 0, 0, 0, NULL, 7319285871356808177, 0, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (6, 8968289997394758173, 2918346525679493940, 1799314586635031, 1799142386773081, 1, NULL, NULL, NULL, 0, 1, 24, 0, 0, 1, 2, 5, 0, 1, 0, 'handler_error', 8299761310105762572, 1, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (7, 8968289997394758173, 2918346525679493940, 1799314586635031, 1799142386773081, 0, NULL, NULL, NULL, 0, 0, 23, 0, 0, 0, 2, 0, 0, 0, 0, NULL, 8299761310105762572, 1, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (9, 8769557094559502265, 1993379564262948195, 1799314587799105, 1799141787799105, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 0, 0, 0, NULL, 8299761310105762572, 0, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (8, 4537325336175002378, 2419645386215604514, 1799314587587798, 1799141787840217, 1, NULL, NULL, NULL, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 0, 'shutdown', 8299761310105762572, 0, NULL, NULL, NULL, NULL, false);
+INSERT INTO redrive.delivery_state VALUES (10, 5958210773212288275, 3881512621383407978, 1799314588245098, 1799141788245098, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 0, 0, 0, NULL, 8299761310105762572, 0, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.delivery_state VALUES (11, 2849015702565580360, 7745743068794956224, 1799314588641146, 1709164800000000, 0, NULL, NULL, NULL, 0, 0, 24, 0, 0, 0, 2, 0, 0, 0, 0, NULL, 7319285871356808177, 0, NULL, NULL, NULL, NULL, NULL);
 
 
 --
@@ -8187,8 +8187,8 @@ INSERT INTO redrive.delivery_state VALUES (11, 2849015702565580360, 774574306879
 -- Data for Name: error_stack; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.error_stack VALUES (7964702417692679113, 4, 1799108075676891, '[["redrive.domain.signals.Permanent","raised",[["shop.py",50,"mail",true,0]]]]');
-INSERT INTO redrive.error_stack VALUES (8311948543955071984, 6, 1799108076110688, '[["ConnectionError","raised",[["shop.py",40,"reindex",true,0]]]]');
+INSERT INTO redrive.error_stack VALUES (7964702417692679113, 4, 1799141786001293, '[["redrive.domain.signals.Permanent","raised",[["shop.py",50,"mail",true,0]]]]');
+INSERT INTO redrive.error_stack VALUES (8311948543955071984, 6, 1799141786773081, '[["ConnectionError","raised",[["shop.py",40,"reindex",true,0]]]]');
 
 
 --
@@ -8273,26 +8273,26 @@ INSERT INTO redrive.error_stack VALUES (8311948543955071984, 6, 1799108076110688
 -- Data for Name: handler; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.handler VALUES ('cleanup', 1, 1454729716378184076, 24, 31536000000000, 1799108076908500);
-INSERT INTO redrive.handler VALUES ('close-books', 1, 7880047832668983803, 24, 172800000000, 1799108076908500);
-INSERT INTO redrive.handler VALUES ('export', 1, 8571161615956054111, 1, 172800000000, 1799108076908500);
-INSERT INTO redrive.handler VALUES ('mail', 1, 7880047832668983803, 24, 172800000000, 1799108076908500);
-INSERT INTO redrive.handler VALUES ('page', 1, 7880047832668983803, 24, 172800000000, 1799108076908500);
-INSERT INTO redrive.handler VALUES ('reindex', 1, 6801109553773629507, 24, 172800000000, 1799108076908500);
-INSERT INTO redrive.handler VALUES ('sweep', 1, 1454729716378184076, 24, 31536000000000, 1799108076908500);
-INSERT INTO redrive.handler VALUES ('update', 1, 7880047832668983803, 24, 172800000000, 1799108076908500);
+INSERT INTO redrive.handler VALUES ('cleanup', 1, 1454729716378184076, 24, 31536000000000, 1799141787714120);
+INSERT INTO redrive.handler VALUES ('close-books', 1, 7880047832668983803, 24, 172800000000, 1799141787714120);
+INSERT INTO redrive.handler VALUES ('export', 1, 8571161615956054111, 1, 172800000000, 1799141787714120);
+INSERT INTO redrive.handler VALUES ('mail', 1, 7880047832668983803, 24, 172800000000, 1799141787714120);
+INSERT INTO redrive.handler VALUES ('page', 1, 7880047832668983803, 24, 172800000000, 1799141787714120);
+INSERT INTO redrive.handler VALUES ('reindex', 1, 6801109553773629507, 24, 172800000000, 1799141787714120);
+INSERT INTO redrive.handler VALUES ('sweep', 1, 1454729716378184076, 24, 31536000000000, 1799141787714120);
+INSERT INTO redrive.handler VALUES ('update', 1, 7880047832668983803, 24, 172800000000, 1799141787714120);
 
 
 --
 -- Data for Name: handler_period; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.handler_period VALUES (1, 1799104440000000, 'mail', 1, 0, 1, 1, 1294, '{"15": 1}', '{"rejected": 1}');
-INSERT INTO redrive.handler_period VALUES (60, 1799103600000000, 'mail', 1, 0, 1, 1, 1294, '{"15": 1}', '{"rejected": 1}');
-INSERT INTO redrive.handler_period VALUES (1, 1799108040000000, 'mail', 3, 0, 1, 1, 1257, '{"15": 1}', '{"rejected": 1}');
-INSERT INTO redrive.handler_period VALUES (60, 1799107200000000, 'mail', 3, 0, 1, 1, 1257, '{"15": 1}', '{"rejected": 1}');
-INSERT INTO redrive.handler_period VALUES (1, 1799108040000000, 'reindex', 0, 0, 1, 1, 3626, '{"21": 1}', '{"handler_error": 1}');
-INSERT INTO redrive.handler_period VALUES (60, 1799107200000000, 'reindex', 0, 0, 1, 1, 3626, '{"21": 1}', '{"handler_error": 1}');
+INSERT INTO redrive.handler_period VALUES (1, 1799138160000000, 'mail', 1, 0, 1, 1, 1879, '{"17": 1}', '{"rejected": 1}');
+INSERT INTO redrive.handler_period VALUES (60, 1799136000000000, 'mail', 1, 0, 1, 1, 1879, '{"17": 1}', '{"rejected": 1}');
+INSERT INTO redrive.handler_period VALUES (1, 1799141760000000, 'mail', 3, 0, 1, 1, 6252, '{"24": 1}', '{"rejected": 1}');
+INSERT INTO redrive.handler_period VALUES (60, 1799139600000000, 'mail', 3, 0, 1, 1, 6252, '{"24": 1}', '{"rejected": 1}');
+INSERT INTO redrive.handler_period VALUES (1, 1799141760000000, 'reindex', 0, 0, 1, 1, 7800, '{"26": 1}', '{"handler_error": 1}');
+INSERT INTO redrive.handler_period VALUES (60, 1799139600000000, 'reindex', 0, 0, 1, 1, 7800, '{"26": 1}', '{"handler_error": 1}');
 
 
 --
@@ -8305,16 +8305,16 @@ INSERT INTO redrive.handler_period VALUES (60, 1799107200000000, 'reindex', 0, 0
 -- Data for Name: identity; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.identity VALUES (1, 1799104473316221, NULL, '\x7c613fe97041cd53daa343a32cf3b590', '\xa024db68d6d0df640089b6b318e1eaddf94cad574106331c0f7797fa5c51f2ea');
-INSERT INTO redrive.identity VALUES (2, 1799108074347852, NULL, '\x01a2e3329b699c4279586efbaa3d68fe', '\x4c084122cbdc421adecde6be672c1167e1e7a66960643da053702d732a488fc7');
-INSERT INTO redrive.identity VALUES (4, 1799108075586936, NULL, '\x1c5f0675855c5991e825ee96bf1d0be3', '\x74eccda872a9c51ab291a0e333963646e735864827e990d0d43d3140a5d29686');
-INSERT INTO redrive.identity VALUES (5, 1799108075879668, NULL, '\x89fb5a0fb751cf8f42091d055415a588', '\x449018f2111ca89d9414e70ee6ef88a3459c1ccb24763c1d9d2aa3ac0f5def92');
-INSERT INTO redrive.identity VALUES (6, 1799108076004994, NULL, '\x76a806f777557a36d66d8236622f158d', '\xbd677b678afc0d83accf670764d687bf9038bbe95d5532f016c1a921dc7e30bc');
-INSERT INTO redrive.identity VALUES (7, 1799108076382099, NULL, '\x65405c9e232b4ee35fd05f433ac0cd67', '\xbd677b678afc0d83accf670764d687bf9038bbe95d5532f016c1a921dc7e30bc');
-INSERT INTO redrive.identity VALUES (8, 1799108076820142, NULL, '\x01a2e332a502d38473e9be8c0a186a4d', '\xd298048ec8a4d35f4475bab1253f6c7a36831cbf1640a78e7ef9f71dfc4d0f1a');
-INSERT INTO redrive.identity VALUES (9, 1799108076958441, NULL, '\x0329002d97a3416e78205f6efca9b69a', '\x64859a7fd912c531ce9e8f2bce4932af8d40d745bede59fde115325754be99fd');
-INSERT INTO redrive.identity VALUES (10, 1799108077576703, NULL, '\x3f42512646d2b139cfdafd4957a63806', '\xbc214d04399214b342495a268beee3ddda3d962e3bc94f5226efb05eb13b5907');
-INSERT INTO redrive.identity VALUES (11, 1799108077937540, NULL, '\x275da8aa434fe033929a61cbc921ac45', '\x024d33921d22cef7c17ab06b1f278a40da8ed032744e4d45b21983b15e50fd1a');
+INSERT INTO redrive.identity VALUES (1, 1799138182624757, NULL, '\x7c613fe97041cd53daa343a32cf3b590', '\xa024db68d6d0df640089b6b318e1eaddf94cad574106331c0f7797fa5c51f2ea');
+INSERT INTO redrive.identity VALUES (2, 1799141783879160, NULL, '\x01a2e534f945c80747db3a1b1435f9c7', '\x62be9a8126f4c5a24ac681d51f934018b8b3d70627a5aba848908dc973c5debd');
+INSERT INTO redrive.identity VALUES (4, 1799141785867053, NULL, '\x1c5f0675855c5991e825ee96bf1d0be3', '\x74eccda872a9c51ab291a0e333963646e735864827e990d0d43d3140a5d29686');
+INSERT INTO redrive.identity VALUES (5, 1799141786385306, NULL, '\x89fb5a0fb751cf8f42091d055415a588', '\x449018f2111ca89d9414e70ee6ef88a3459c1ccb24763c1d9d2aa3ac0f5def92');
+INSERT INTO redrive.identity VALUES (6, 1799141786635031, NULL, '\x085b1d748fc5ccccd03bb846ac448779', '\xbd677b678afc0d83accf670764d687bf9038bbe95d5532f016c1a921dc7e30bc');
+INSERT INTO redrive.identity VALUES (7, 1799141787019412, NULL, '\xac5e6792f6f355b72e2fecb39c4eb8f4', '\xbd677b678afc0d83accf670764d687bf9038bbe95d5532f016c1a921dc7e30bc');
+INSERT INTO redrive.identity VALUES (8, 1799141787587798, NULL, '\x01a2e53507a46d6522b9450006727472', '\xd298048ec8a4d35f4475bab1253f6c7a36831cbf1640a78e7ef9f71dfc4d0f1a');
+INSERT INTO redrive.identity VALUES (9, 1799141787799105, NULL, '\x88ba7da7717cbb6abe5bd7cc0e1bc13f', '\x64859a7fd912c531ce9e8f2bce4932af8d40d745bede59fde115325754be99fd');
+INSERT INTO redrive.identity VALUES (10, 1799141788245098, NULL, '\x3f42512646d2b139cfdafd4957a63806', '\xbc214d04399214b342495a268beee3ddda3d962e3bc94f5226efb05eb13b5907');
+INSERT INTO redrive.identity VALUES (11, 1799141788641146, NULL, '\x275da8aa434fe033929a61cbc921ac45', '\x024d33921d22cef7c17ab06b1f278a40da8ed032744e4d45b21983b15e50fd1a');
 
 
 --
@@ -8352,14 +8352,14 @@ INSERT INTO redrive.job_checkpoint VALUES (8, 1, '1');
 -- Data for Name: job_schedule; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.job_schedule VALUES ('close-books', '0 0 29 2 *', 'close-books', 4, 1799104473440473, 1835395200000000, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.job_schedule VALUES ('close-books', '0 0 29 2 *', 'close-books', 4, 1799138182805224, 1835395200000000, NULL, NULL, NULL, NULL);
 
 
 --
 -- Data for Name: ledger; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.ledger VALUES (1, 'development', 1799104473056143, 0);
+INSERT INTO redrive.ledger VALUES (1, 'development', 1799138182185699, 0);
 
 
 --
@@ -8376,14 +8376,14 @@ INSERT INTO redrive.ledger_feature VALUES ('type_tags', 0, '0.6.0', 6000999);
 -- Data for Name: maintenance; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.maintenance VALUES ('alert surges', 1799108074309047);
-INSERT INTO redrive.maintenance VALUES ('cleanup policy notes', 1799108075057384);
-INSERT INTO redrive.maintenance VALUES ('alert review', 1799108105791902);
-INSERT INTO redrive.maintenance VALUES ('schedule definition ["close-books", "eb0b9796f6db58b2", "close-books (0 0 29 2 *)", "latest", 86400000000, 4, 1799108074132368, 3600000000]', 1799108076152339);
-INSERT INTO redrive.maintenance VALUES ('alert survey', 1799108136878470);
-INSERT INTO redrive.maintenance VALUES ('alerts', 1799108136878470);
-INSERT INTO redrive.maintenance VALUES ('alert survey 2', 1799108056878470);
-INSERT INTO redrive.maintenance VALUES ('batch watches', 1799108077011965);
+INSERT INTO redrive.maintenance VALUES ('alert surges', 1799141783810717);
+INSERT INTO redrive.maintenance VALUES ('cleanup policy notes', 1799141784877032);
+INSERT INTO redrive.maintenance VALUES ('alert survey', 1799141847031336);
+INSERT INTO redrive.maintenance VALUES ('alerts', 1799141847031336);
+INSERT INTO redrive.maintenance VALUES ('alert survey 2', 1799141767031336);
+INSERT INTO redrive.maintenance VALUES ('schedule definition ["close-books", "eb0b9796f6db58b2", "close-books (0 0 29 2 *)", "latest", 86400000000, 4, 1799141783616344, 3600000000]', 1799141786828592);
+INSERT INTO redrive.maintenance VALUES ('alert review', 1799141791960684);
+INSERT INTO redrive.maintenance VALUES ('batch watches', 1799141787857677);
 
 
 --
@@ -8451,7 +8451,7 @@ INSERT INTO redrive.message_tombstone VALUES (3836802087499805771, 2516777042052
 -- Data for Name: pending_key; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.pending_key VALUES ('\xb5bd683489cad13273d64babd8ca3a46', 7, '[6]', 1799108076003052, NULL);
+INSERT INTO redrive.pending_key VALUES ('\xb5bd683489cad13273d64babd8ca3a46', 7, '[6]', 1799141786631439, NULL);
 
 
 --
@@ -8511,7 +8511,7 @@ INSERT INTO redrive.policy VALUES (5825019490208658373, '{"base":5000000,"cap":1
 -- Data for Name: retention; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.retention VALUES (1, 0, 0, 1, 1799108075422991, NULL);
+INSERT INTO redrive.retention VALUES (1, 0, 0, 1, 1799141785537429, NULL);
 
 
 --
@@ -8524,93 +8524,93 @@ INSERT INTO redrive.retention VALUES (1, 0, 0, 1, 1799108075422991, NULL);
 -- Data for Name: schema_migration; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.schema_migration VALUES (1, 'ledger', '37fb4e4eac82109b40ae3630624e4930769c48b021a5febb43034269bc674a50', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (5, 'enqueue', '9afaf94c0a3d453804968b08cdfdcd1fa9b31d3fb11b10d6ef6c6e14cc56e355', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (6, 'retention', '6cdfbe16bb832a9f3d13ecff444ea84689a650281ade6fafbe92708b077ff610', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (8, 'gates', 'a0b5f301b4e409f47c002ce6931649234da3d9888e9fb0410b48b54e389a5a81', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (13, 'admission', '94c2135d9f281c420649d32198b3196314dec25a6b23c95c0f173adee38cc3b7', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (16, 'enqueue', '0ac295165f2df3d032b24086165fd38a3d8dae9e500d778f44d04141ac295ca2', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (17, 'maintenance', '40dcdd5d3590d8e236fa48365a6deb630bc5d0a593a2f30b335d3ac1ab86f291', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (18, 'audit', '9f88a3aec7b0240a485ca6342f61343f5144424249c5788a89a421ee568398eb', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (19, 'redrives', '14b34daf42313330c840a27b5af85ffbece46e0ce8cc78caba4a51b2cd496301', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (20, 'schedules', '23b0a10b984ca6583633ce9b5c88542af336e58717bc7580bd4658f2856d9c14', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (21, 'counters', 'a66e593f6dfc727e3dfdfc0c83bab5d7189a4870bff87e2eb2a14243dacb626b', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (22, 'access', 'c12be3837f9ee6b57f66653d3c26c6f839c6e34058d615b8939a4a5a98bd778f', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (23, 'app_version', 'fca9213dfefb4114fd2594cdbee09ca451d1f96284e6f866196db7d13c288de4', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (24, 'event_types', 'ff74fdbb2e3a323e875426e006cfa12f0584f3d96f1e6c72a551b0d0adaad8ef', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (25, 'redrive_reasons', '8e28777f5bbb2bf3546d18e0be587e5d6840bf875f647f72515bd20142ed6d6d', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (26, 'foreign_letters', '1a718bbc2e0e7cdd7c4d6cd79cc526d1099688ce85e5224d72541ad441a028ac', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (27, 'error_details', '3d85601ea0a4b858cc3fc102d97aeae09d299eb97d7e8c3af6a5b29a8c9aa0fc', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (28, 'reschedule', '8f1a22553085d75d0b233456d7df5bd5058ec0a99847506ecd49dbf8093b3113', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (29, 'resends', '722239f7ba408c0b600f4df2a2c095c1afb7c2d833c2ccd39c148cb307c3d693', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (30, 'pending_keys', '2d099241b278606e02206c8096d995c769ad6b9c5c837eb0a7b174bdd22b37b1', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (31, 'job_results', '91e89ea43eb22677dc2fd354628f2bb31595782cffbdcd5ef916e9ed920eb9b9', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (32, 'hot_path', '025d79e525e3574bfb02061ed26e815fe67f88d9784174aaaaa6ab3559617e64', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (33, 'old_records', '5ade99234fdb32c4a2ebc96d2a9bc710e804aa373c5d39a657159d1d1dfb881d', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (34, 'due_index', 'c39f44e41b5fc1d4deaa6a1448e341f4e5aa322350d36b4a2f115e4fa3954195', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (35, 'endpoints', '1dafc81fc7b67800cad34dba41016c4da81dd52ecc45bb41e4c5e68879d16cfc', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (36, 'failures', 'd86b6b89d5310aff6aa4690ef0393035ef78d68ac7f09d68d49a6ac4c810f789', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (37, 'handlers', '9497e8c128886fef448f8b857d4cdf0535f3345c91af930fd1a16ccc08136e6f', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (38, 'ordering', '683dd40d5bec02bf697ae82338d67a575be2007913479cad0c3ea722ac594e3e', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (39, 'job_options', 'f68b5675520d33ea7f80ea79bc7cd3e3de1f0cab05609033e9792c54fb01fd30', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (40, 'batches', '5962056aaec913a3686a05a8407b2070ec933ca0ce4fff5b6b9aa69e7981f267', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (41, 'tenant_schedules', 'ee4597a244e77178784640921ca2ecfe699d5215eb8f77ecbce35ad1d7db4b1f', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (42, 'imported_keys', '9f75b4bdf0ab3d2fbb3b96d47a0d2ead9edc7661af49f9ff28b2b20755827a75', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (43, 'session_indexes', '157cbbe905ad01d7fd64fc5568645c3c3769603d7650ccdd0634f1670bb2934d', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (44, 'default_retention', '12f2d16862f959a0e2492a37cfdbaabe2d55bdaad74f6610b6cf82c1d4e7870a', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (45, 'features', '47c4c2c2bac0c0e14afccde51d68fd41945f34587ec1c47365bccd66780f2ebb', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (46, 'feature_workers', '3e723b07934a70bb28279f9c469aa7d36f6a2d2b079a6e5fbb3270406ab80382', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (47, 'feature_policies', 'ee2920a2701c163a8dcc0a85d3edf70b039a5727215774b4ca3ceae4b019bc20', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (48, 'feature_destinations', '88fe402ecf05749fe82069db92ac33ba276aebb0e2a6a8eb3e3ca2476fbd2a20', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (49, 'feature_events', 'eb44e3bf838386ca40b132063688338d4ccbb8195cbec489ae7106a1e0f56862', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (50, 'feature_deliveries', 'a67d0150246202c57702bfcd1ab0ccc2f542c88d124b0f2e858d810e88dedaa0', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (51, 'feature_job_options', 'ba3b957cd1ef9df60933aebc05b18cccee0d01b1a88526753a3581b0b4d73a52', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (52, 'feature_ordering', 'b13dfa559e3d3dfef739a2cc3be7c50b6fb73a20f1f06eef663ea4094d3d2dbf', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (53, 'feature_batches', 'a0ed2ecfd342d392ee02c3cb60559ffd29ff51a0266365c9aa5eaf51e688bed2', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (54, 'feature_schedules', '9fc3f27b14fb49f083b6f256e64c008885cd1a941fd9a244af82ef41acdc96c7', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (55, 'feature_recovery', '56ab5badf5a499992545b1438f233f4e0ee6794212f7ee2d6ecaee14fa59a41a', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (56, 'feature_backfill', 'd53e1bc52ac60025d435fbaa7fa8c94a9f2d023aecdeeab03fc484695b6d169a', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (57, 'order_names', '0355c4df9e82a67bc64c0680b8e0bd51a1edc7d56b7fb85502deb68fa197c386', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (58, 'alerts', '509cba451d41f140c5cc74dba4078dfbfc10802c2373df43d75854e8b3628da8', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (59, 'depth_indexes', '837dd8768a4cd1c06d2dd048e88b68c10bd31c2f3c51832f69d1c9dc046c2d41', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (60, 'shared_members', '2bc16bc58a8e6d4fa8c25407d270e7a13944873a483c8bbe3f613e54af2dcc45', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (61, 'reservations', '1f29aa1db9dc789bc1f1ab93688f2075d6933b4294d2a17fae6bcc34ea4e9789', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (62, 'endpoint_backlogs', 'bd0801221f20c645519334caea58bc920ac68471968761e55d38df5117f18d8e', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (63, 'foreign_tasks', '4cce65e1509a4679733a42bfb389d4ff1738d3d7ad6d8cd8fdc1aa75ed01f9b3', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (64, 'replay_watches', '33bc944d3fc44f24bb05086f11cbcd3154270230778a4385790842dbff2e2e55', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (65, 'tenant_erasure', '476da8ba1eaade613c70817d10e62c1dc5f8266aa1c79d0f1fd5d35ba6c75673', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (66, 'erased_excerpts', '116a2cdaacb131699c675b9d64d7b828f3509edf17e22d0f4a997af4b346d237', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (67, 'erased_previews', '34da81bb133a731f4b8db41f53c94fb4ebed3a9ed8b4ff557b02620fe2bcb44e', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (68, 'erasure_indexes', 'b74455caa13cc00ac93d8f900eafeacdaa26b60d4a1fa8a9bc58a4ec61289cd1', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (69, 'armed_watches', '0fa32890e9cd357bb9291711ab6bb43795b1f5dca73cc0d1b3d4f235c29c0738', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (70, 'watched_members', 'e4f32135c4b56134bd152d09d9c347f99bf96187d6e6cd68fd3d67bd3255a11d', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (71, 'watched_dead_letters', 'ab81bab1f23e6be086e9e65c8f986706d4bcb3b4da2adf04d8b4a4dd7d034738', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (72, 'parking', '4660d4aebddfd5f54b5a4fd93301cd326cdb5b3aa376f93d7adb4207984e1f07', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (73, 'parking_limits', 'c5bc64e8e026923fadebead749ceb6587e27bd4216a6d05ec84e859f742db1a0', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (74, 'event_options', 'b65a0f0629674402672fff3eb2807abffa9e79fb30484a6553dc1bec9c8a011a', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (75, 'event_schedules', '98493937bff3dcdc79de5ba0532e57f9ccdedb827b5d1f1970d776154e0e9822', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (76, 'open_batches', '430345d38fcbcde73be59a4baf766eee93cb01e304d8b24cb1423e1a17ee0f06', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (77, 'breaker_evidence', '2702f1f7b029cccce6e71a226ba4c7e674ecdc9f338d0e559f6a79ff40fec5e3', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (78, 'pending_gaps', '9d85b65d65b0492b5d4581e2873ee3e59209dfde9f9b89b64d95f99d5b4ee728', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (79, 'internal_destinations', '5af297b0bf619d282d31886a5bbbe4e0be5c96e3caf514771ca3fe570495dfec', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (80, 'version_schemas', '3f9d77a5e843c28447ecc79c9536a00a5a7b3d65b59a27104db330145d56d791', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (81, 'event_type_uses', '666c43af1bfc08aae869f578d2187033b09a376555ad6edf9d6b0f12b45cd030', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (82, 'past_event_type_uses', 'fa00026511eb59f4b77506820bcd12002f90332f1719d1ce9cb2883d3083e6d7', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (83, 'private_type_guard', 'ecfa72d3de8269514a7935a7b8ca9d5c2e9e375b48fea84f2a1249749125ec1c', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (84, 'acknowledgements', 'e77038bb49109dd031a30d7dee675743c31522b5e2102865133cdb59d2fe1f48', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (85, 'failing_work', '940ed04dd950247badb055f631bc4f78357e9e5bd25de11433e85da6484a3fb1', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (86, 'permit_waiters', 'd2d93966738e79b3fca927ea5648ebbad60746ab9c807841f0748ba2bf69c375', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (87, 'portal_role', '2c770e22ae9c24d72ca339ca3eef6a388d0b60f9d86bb8a23ec462e21c37cf6d', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (88, 'repeat_index', '92813f6fcf2f998f7674a1c14e819ac52078f8d5ebf62b539ad8363c5549ccae', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (89, 'reason_codes', 'ac6f7e88699fd9a97a3f439cc9171f3da1583d32c1b1cfb9ea980c9c1dad1882', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (90, 'inherited_limits', '103eba1cee675338c036af871b220b3a1e21d679a39ffcf82d58506115765444', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (91, 'schedule_watch', '3c81836a02e23f2000d34bbbfcb967f6afb35011ff026ccf3b9538c8a98bffd6', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (92, 'expected_causes', '556f763c245ff9cb81cffed45ee46132a46762a22307f306b1b908b14b5e9c4d', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (93, 'checkpoints', '78a5e61befc4f8462987db7cc15945a6995a26bddd31207817b7696ed1f71161', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (94, 'halted_replays', '2ff80c7aedcbe53a07a03663f846e3d3dce0bf7211e2a0996e21315d3446f4fb', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (95, 'message_tombstones', '59afa7b03dce76ba5791995afdec659a087047b041c626219d4db25730da6494', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (96, 'restored_environment', '3cbbd381c38c3f98ddcd69d07d536e01f575efe14b7e1f2857b182baded0b516', false, 1799104473056143);
-INSERT INTO redrive.schema_migration VALUES (0, '1.0.0rc1.dev0', '8af5900c8a63704bb3a12c412317a91005b13ad1044e672daf33dcb0e183a430', false, 1799104473056143);
+INSERT INTO redrive.schema_migration VALUES (1, 'ledger', '37fb4e4eac82109b40ae3630624e4930769c48b021a5febb43034269bc674a50', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (5, 'enqueue', '9afaf94c0a3d453804968b08cdfdcd1fa9b31d3fb11b10d6ef6c6e14cc56e355', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (6, 'retention', '6cdfbe16bb832a9f3d13ecff444ea84689a650281ade6fafbe92708b077ff610', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (8, 'gates', 'a0b5f301b4e409f47c002ce6931649234da3d9888e9fb0410b48b54e389a5a81', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (13, 'admission', '94c2135d9f281c420649d32198b3196314dec25a6b23c95c0f173adee38cc3b7', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (16, 'enqueue', '0ac295165f2df3d032b24086165fd38a3d8dae9e500d778f44d04141ac295ca2', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (17, 'maintenance', '40dcdd5d3590d8e236fa48365a6deb630bc5d0a593a2f30b335d3ac1ab86f291', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (18, 'audit', '9f88a3aec7b0240a485ca6342f61343f5144424249c5788a89a421ee568398eb', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (19, 'redrives', '14b34daf42313330c840a27b5af85ffbece46e0ce8cc78caba4a51b2cd496301', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (20, 'schedules', '23b0a10b984ca6583633ce9b5c88542af336e58717bc7580bd4658f2856d9c14', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (21, 'counters', 'a66e593f6dfc727e3dfdfc0c83bab5d7189a4870bff87e2eb2a14243dacb626b', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (22, 'access', 'c12be3837f9ee6b57f66653d3c26c6f839c6e34058d615b8939a4a5a98bd778f', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (23, 'app_version', 'fca9213dfefb4114fd2594cdbee09ca451d1f96284e6f866196db7d13c288de4', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (24, 'event_types', 'ff74fdbb2e3a323e875426e006cfa12f0584f3d96f1e6c72a551b0d0adaad8ef', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (25, 'redrive_reasons', '8e28777f5bbb2bf3546d18e0be587e5d6840bf875f647f72515bd20142ed6d6d', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (26, 'foreign_letters', '1a718bbc2e0e7cdd7c4d6cd79cc526d1099688ce85e5224d72541ad441a028ac', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (27, 'error_details', '3d85601ea0a4b858cc3fc102d97aeae09d299eb97d7e8c3af6a5b29a8c9aa0fc', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (28, 'reschedule', '8f1a22553085d75d0b233456d7df5bd5058ec0a99847506ecd49dbf8093b3113', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (29, 'resends', '722239f7ba408c0b600f4df2a2c095c1afb7c2d833c2ccd39c148cb307c3d693', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (30, 'pending_keys', '2d099241b278606e02206c8096d995c769ad6b9c5c837eb0a7b174bdd22b37b1', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (31, 'job_results', '91e89ea43eb22677dc2fd354628f2bb31595782cffbdcd5ef916e9ed920eb9b9', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (32, 'hot_path', '025d79e525e3574bfb02061ed26e815fe67f88d9784174aaaaa6ab3559617e64', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (33, 'old_records', '5ade99234fdb32c4a2ebc96d2a9bc710e804aa373c5d39a657159d1d1dfb881d', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (34, 'due_index', 'c39f44e41b5fc1d4deaa6a1448e341f4e5aa322350d36b4a2f115e4fa3954195', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (35, 'endpoints', '1dafc81fc7b67800cad34dba41016c4da81dd52ecc45bb41e4c5e68879d16cfc', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (36, 'failures', 'd86b6b89d5310aff6aa4690ef0393035ef78d68ac7f09d68d49a6ac4c810f789', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (37, 'handlers', '9497e8c128886fef448f8b857d4cdf0535f3345c91af930fd1a16ccc08136e6f', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (38, 'ordering', '683dd40d5bec02bf697ae82338d67a575be2007913479cad0c3ea722ac594e3e', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (39, 'job_options', 'f68b5675520d33ea7f80ea79bc7cd3e3de1f0cab05609033e9792c54fb01fd30', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (40, 'batches', '5962056aaec913a3686a05a8407b2070ec933ca0ce4fff5b6b9aa69e7981f267', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (41, 'tenant_schedules', 'ee4597a244e77178784640921ca2ecfe699d5215eb8f77ecbce35ad1d7db4b1f', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (42, 'imported_keys', '9f75b4bdf0ab3d2fbb3b96d47a0d2ead9edc7661af49f9ff28b2b20755827a75', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (43, 'session_indexes', '157cbbe905ad01d7fd64fc5568645c3c3769603d7650ccdd0634f1670bb2934d', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (44, 'default_retention', '12f2d16862f959a0e2492a37cfdbaabe2d55bdaad74f6610b6cf82c1d4e7870a', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (45, 'features', '47c4c2c2bac0c0e14afccde51d68fd41945f34587ec1c47365bccd66780f2ebb', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (46, 'feature_workers', '3e723b07934a70bb28279f9c469aa7d36f6a2d2b079a6e5fbb3270406ab80382', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (47, 'feature_policies', 'ee2920a2701c163a8dcc0a85d3edf70b039a5727215774b4ca3ceae4b019bc20', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (48, 'feature_destinations', '88fe402ecf05749fe82069db92ac33ba276aebb0e2a6a8eb3e3ca2476fbd2a20', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (49, 'feature_events', 'eb44e3bf838386ca40b132063688338d4ccbb8195cbec489ae7106a1e0f56862', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (50, 'feature_deliveries', 'a67d0150246202c57702bfcd1ab0ccc2f542c88d124b0f2e858d810e88dedaa0', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (51, 'feature_job_options', 'ba3b957cd1ef9df60933aebc05b18cccee0d01b1a88526753a3581b0b4d73a52', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (52, 'feature_ordering', 'b13dfa559e3d3dfef739a2cc3be7c50b6fb73a20f1f06eef663ea4094d3d2dbf', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (53, 'feature_batches', 'a0ed2ecfd342d392ee02c3cb60559ffd29ff51a0266365c9aa5eaf51e688bed2', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (54, 'feature_schedules', '9fc3f27b14fb49f083b6f256e64c008885cd1a941fd9a244af82ef41acdc96c7', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (55, 'feature_recovery', '56ab5badf5a499992545b1438f233f4e0ee6794212f7ee2d6ecaee14fa59a41a', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (56, 'feature_backfill', 'd53e1bc52ac60025d435fbaa7fa8c94a9f2d023aecdeeab03fc484695b6d169a', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (57, 'order_names', '0355c4df9e82a67bc64c0680b8e0bd51a1edc7d56b7fb85502deb68fa197c386', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (58, 'alerts', '509cba451d41f140c5cc74dba4078dfbfc10802c2373df43d75854e8b3628da8', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (59, 'depth_indexes', '837dd8768a4cd1c06d2dd048e88b68c10bd31c2f3c51832f69d1c9dc046c2d41', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (60, 'shared_members', '2bc16bc58a8e6d4fa8c25407d270e7a13944873a483c8bbe3f613e54af2dcc45', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (61, 'reservations', '1f29aa1db9dc789bc1f1ab93688f2075d6933b4294d2a17fae6bcc34ea4e9789', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (62, 'endpoint_backlogs', 'bd0801221f20c645519334caea58bc920ac68471968761e55d38df5117f18d8e', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (63, 'foreign_tasks', '4cce65e1509a4679733a42bfb389d4ff1738d3d7ad6d8cd8fdc1aa75ed01f9b3', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (64, 'replay_watches', '33bc944d3fc44f24bb05086f11cbcd3154270230778a4385790842dbff2e2e55', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (65, 'tenant_erasure', '476da8ba1eaade613c70817d10e62c1dc5f8266aa1c79d0f1fd5d35ba6c75673', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (66, 'erased_excerpts', '116a2cdaacb131699c675b9d64d7b828f3509edf17e22d0f4a997af4b346d237', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (67, 'erased_previews', '34da81bb133a731f4b8db41f53c94fb4ebed3a9ed8b4ff557b02620fe2bcb44e', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (68, 'erasure_indexes', 'b74455caa13cc00ac93d8f900eafeacdaa26b60d4a1fa8a9bc58a4ec61289cd1', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (69, 'armed_watches', '0fa32890e9cd357bb9291711ab6bb43795b1f5dca73cc0d1b3d4f235c29c0738', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (70, 'watched_members', 'e4f32135c4b56134bd152d09d9c347f99bf96187d6e6cd68fd3d67bd3255a11d', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (71, 'watched_dead_letters', 'ab81bab1f23e6be086e9e65c8f986706d4bcb3b4da2adf04d8b4a4dd7d034738', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (72, 'parking', '4660d4aebddfd5f54b5a4fd93301cd326cdb5b3aa376f93d7adb4207984e1f07', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (73, 'parking_limits', 'c5bc64e8e026923fadebead749ceb6587e27bd4216a6d05ec84e859f742db1a0', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (74, 'event_options', 'b65a0f0629674402672fff3eb2807abffa9e79fb30484a6553dc1bec9c8a011a', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (75, 'event_schedules', '98493937bff3dcdc79de5ba0532e57f9ccdedb827b5d1f1970d776154e0e9822', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (76, 'open_batches', '430345d38fcbcde73be59a4baf766eee93cb01e304d8b24cb1423e1a17ee0f06', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (77, 'breaker_evidence', '2702f1f7b029cccce6e71a226ba4c7e674ecdc9f338d0e559f6a79ff40fec5e3', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (78, 'pending_gaps', '9d85b65d65b0492b5d4581e2873ee3e59209dfde9f9b89b64d95f99d5b4ee728', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (79, 'internal_destinations', '5af297b0bf619d282d31886a5bbbe4e0be5c96e3caf514771ca3fe570495dfec', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (80, 'version_schemas', '3f9d77a5e843c28447ecc79c9536a00a5a7b3d65b59a27104db330145d56d791', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (81, 'event_type_uses', '666c43af1bfc08aae869f578d2187033b09a376555ad6edf9d6b0f12b45cd030', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (82, 'past_event_type_uses', 'fa00026511eb59f4b77506820bcd12002f90332f1719d1ce9cb2883d3083e6d7', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (83, 'private_type_guard', 'ecfa72d3de8269514a7935a7b8ca9d5c2e9e375b48fea84f2a1249749125ec1c', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (84, 'acknowledgements', 'e77038bb49109dd031a30d7dee675743c31522b5e2102865133cdb59d2fe1f48', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (85, 'failing_work', '940ed04dd950247badb055f631bc4f78357e9e5bd25de11433e85da6484a3fb1', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (86, 'permit_waiters', 'd2d93966738e79b3fca927ea5648ebbad60746ab9c807841f0748ba2bf69c375', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (87, 'portal_role', '2c770e22ae9c24d72ca339ca3eef6a388d0b60f9d86bb8a23ec462e21c37cf6d', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (88, 'repeat_index', '92813f6fcf2f998f7674a1c14e819ac52078f8d5ebf62b539ad8363c5549ccae', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (89, 'reason_codes', 'ac6f7e88699fd9a97a3f439cc9171f3da1583d32c1b1cfb9ea980c9c1dad1882', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (90, 'inherited_limits', '103eba1cee675338c036af871b220b3a1e21d679a39ffcf82d58506115765444', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (91, 'schedule_watch', '3c81836a02e23f2000d34bbbfcb967f6afb35011ff026ccf3b9538c8a98bffd6', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (92, 'expected_causes', '556f763c245ff9cb81cffed45ee46132a46762a22307f306b1b908b14b5e9c4d', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (93, 'checkpoints', '78a5e61befc4f8462987db7cc15945a6995a26bddd31207817b7696ed1f71161', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (94, 'halted_replays', '2ff80c7aedcbe53a07a03663f846e3d3dce0bf7211e2a0996e21315d3446f4fb', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (95, 'message_tombstones', '59afa7b03dce76ba5791995afdec659a087047b041c626219d4db25730da6494', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (96, 'restored_environment', '3cbbd381c38c3f98ddcd69d07d536e01f575efe14b7e1f2857b182baded0b516', false, 1799138182185699);
+INSERT INTO redrive.schema_migration VALUES (0, '1.0.0rc1', '8af5900c8a63704bb3a12c412317a91005b13ad1044e672daf33dcb0e183a430', false, 1799138182185699);
 
 
 --
@@ -8629,42 +8629,42 @@ INSERT INTO redrive.schema_migration VALUES (0, '1.0.0rc1.dev0', '8af5900c8a6370
 -- Data for Name: tenant_erasure; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.tenant_erasure VALUES ('hooli', NULL, 1799108075494818, '{"tenant": "hooli", "actor_name": "library", "actor_role": null, "actor_source": null, "reason": "account closed", "started_at": 1799108075410347, "has_archives": true, "chunk": 500, "step": "audit_index", "cursor": 0, "passes": 1, "obstacle": null, "waiting_for": null, "finished_at": 1799108075494818, "counts": {"deliveries": 1, "events": 0, "destinations": 0, "schedules": 0, "batches": 0, "replays": 0, "tokens": 0, "audit_entries": 1, "archived_records": 0}, "remaining": [{"kind": "broker_messages", "count": null, "reason": "brokers can still have the tenant''s messages; the ledger keeps hashes of their IDs and bodies, which name no tenant, so that it never imports or consumes them", "name": null}, {"kind": "erasure_record", "count": 1, "reason": "the erasure''s own record and audit entries keep the tenant''s name, the actor and the reason", "name": null}, {"kind": "storage", "count": null, "reason": "deleted rows remain in backups, and in PostgreSQL''s data files, write-ahead log and planner statistics until it overwrites them", "name": null}], "remaining_archives": []}');
+INSERT INTO redrive.tenant_erasure VALUES ('hooli', NULL, 1799141785700192, '{"tenant": "hooli", "actor_name": "library", "actor_role": null, "actor_source": null, "reason": "account closed", "started_at": 1799141785499444, "has_archives": true, "chunk": 500, "step": "audit_index", "cursor": 0, "passes": 1, "obstacle": null, "waiting_for": null, "finished_at": 1799141785700192, "counts": {"deliveries": 1, "events": 0, "destinations": 0, "schedules": 0, "batches": 0, "replays": 0, "tokens": 0, "audit_entries": 1, "archived_records": 0}, "remaining": [{"kind": "broker_messages", "count": null, "reason": "brokers can still have the tenant''s messages; the ledger keeps hashes of their IDs and bodies, which name no tenant, so that it never imports or consumes them", "name": null}, {"kind": "erasure_record", "count": 1, "reason": "the erasure''s own record and audit entries keep the tenant''s name, the actor and the reason", "name": null}, {"kind": "storage", "count": null, "reason": "deleted rows remain in backups, and in PostgreSQL''s data files, write-ahead log and planner statistics until it overwrites them", "name": null}], "remaining_archives": []}');
 
 
 --
 -- Data for Name: tenant_minute; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.tenant_minute VALUES (1799104440000000, 1, 'acme', 1, 88292, 88292);
-INSERT INTO redrive.tenant_minute VALUES (1799108040000000, 3, 'acme', 1, 73806, 73806);
-INSERT INTO redrive.tenant_minute VALUES (1799108040000000, 4, 'default', 1, 84213, 84213);
-INSERT INTO redrive.tenant_minute VALUES (1799108040000000, 5, 'default', 1, 118950, 118950);
+INSERT INTO redrive.tenant_minute VALUES (1799138160000000, 1, 'acme', 1, 110259, 110259);
+INSERT INTO redrive.tenant_minute VALUES (1799141760000000, 3, 'acme', 1, 105601, 105601);
+INSERT INTO redrive.tenant_minute VALUES (1799141760000000, 4, 'default', 1, 116680, 116680);
+INSERT INTO redrive.tenant_minute VALUES (1799141760000000, 5, 'default', 1, 173791, 173791);
 
 
 --
 -- Data for Name: tenant_occurrence; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.tenant_occurrence VALUES ('acme', 'report', 1799107200000000, 'requested', 1799108077728869, NULL);
-INSERT INTO redrive.tenant_occurrence VALUES ('acme', 'report', 1709164800000000, 'run', 1799108077932574, 11);
+INSERT INTO redrive.tenant_occurrence VALUES ('acme', 'report', 1799139600000000, 'requested', 1799141788421369, NULL);
+INSERT INTO redrive.tenant_occurrence VALUES ('acme', 'report', 1709164800000000, 'run', 1799141788635877, 11);
 
 
 --
 -- Data for Name: tenant_schedule; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.tenant_schedule VALUES ('acme', 'report', 'report', '0 0 29 2 *', '{}', 'latest', 86400000000, 'buffer_one', 0, 3604291015167343579, 1799108077728869, 1799107200000000, 1799107200000000, 11, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO redrive.tenant_schedule VALUES ('acme', 'report', 'report', '0 0 29 2 *', '{}', 'latest', 86400000000, 'buffer_one', 0, 4585082607366132153, 1799141788421369, 1799139600000000, 1799139600000000, 11, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
 
 
 --
 -- Data for Name: transition; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (2, 4, 1799108075860598, 1, 0, 'corrected', 'dlv_49zdd0zdthsy7m428x0na1b9c8', 'library', 'typo', NULL, NULL);
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (3, 5, 1799108075904984, 0, 0, 'cancelled', NULL, 'library', 'unsubscribed', NULL, 'other');
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (4, 6, 1799108076379037, 1, 0, 'cancelled', NULL, 'shop-host:23803', 'replaced by dlv_3581e9w8sb9vhnzm2z8cxc1kb7', NULL, 'replaced:dlv_3581e9w8sb9vhnzm2z8cxc1kb7');
-INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (5, 7, 1799108076383248, 0, 0, 'replaces', 'attempted', NULL, 'dlv_3pn03fextnf8vdcvc26sh2y5cd', 1799280876004994, NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (2, 4, 1799141786351113, 1, 0, 'corrected', 'dlv_49zdd0zdthsy7m428x0na1b9c8', 'library', 'typo', NULL, NULL);
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (3, 5, 1799141786413457, 0, 0, 'cancelled', NULL, 'library', 'unsubscribed', NULL, 'other');
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (4, 6, 1799141787008859, 1, 0, 'cancelled', NULL, 'shop-host:26523', 'replaced by dlv_5cbsks5xqkapvjwbzcpee4xe7m', NULL, 'replaced:dlv_5cbsks5xqkapvjwbzcpee4xe7m');
+INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (5, 7, 1799141787025970, 0, 0, 'replaces', 'attempted', NULL, 'dlv_08bceq93y5sk6d0exr8tp491vs', 1799314586635031, NULL);
 
 
 --
@@ -8677,65 +8677,65 @@ INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (5, 7, 17991080763
 -- Data for Name: work_counter; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'permanent rejected', 1, 1, 1799104473518111);
-INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', '0.05', 1, 1, 1799104473518111);
-INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', 'sum', 1, 1294, 1799104473518111);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.25', 1, 1, 1799104473518111);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 1, 88292, 1799104473518111);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'mail', '', '', 1, 0, 1799104473518111);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'permanent rejected', 3, 1, 1799108075770231);
-INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', '0.05', 3, 1, 1799108075770231);
-INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', 'sum', 3, 1257, 1799108075770231);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.25', 3, 1, 1799108075770231);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 3, 73806, 1799108075770231);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'reindex', '', 'retryable handler_error', 4, 1, 1799108076240114);
-INSERT INTO redrive.work_counter VALUES ('duration', 'reindex', '', '0.05', 4, 1, 1799108076240114);
-INSERT INTO redrive.work_counter VALUES ('duration', 'reindex', '', 'sum', 4, 3626, 1799108076240114);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.25', 4, 1, 1799108076240114);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 4, 84213, 1799108076240114);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'reindex', '', '', 4, 0, 1799108076240114);
-INSERT INTO redrive.work_counter VALUES ('attempts', 'export', '', 'retryable shutdown', 5, 1, 1799108077018411);
-INSERT INTO redrive.work_counter VALUES ('duration', 'export', '', '0.05', 5, 1, 1799108077018411);
-INSERT INTO redrive.work_counter VALUES ('duration', 'export', '', 'sum', 5, 29791, 1799108077018411);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.25', 5, 1, 1799108077018411);
-INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 5, 118950, 1799108077018411);
-INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'export', '', '', 5, 0, 1799108077018411);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'permanent rejected', 1, 1, 1799138182949122);
+INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', '0.05', 1, 1, 1799138182949122);
+INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', 'sum', 1, 1879, 1799138182949122);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.25', 1, 1, 1799138182949122);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 1, 110259, 1799138182949122);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'mail', '', '', 1, 0, 1799138182949122);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'mail', '', 'permanent rejected', 3, 1, 1799141786183670);
+INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', '0.05', 3, 1, 1799141786183670);
+INSERT INTO redrive.work_counter VALUES ('duration', 'mail', '', 'sum', 3, 6252, 1799141786183670);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.25', 3, 1, 1799141786183670);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 3, 105601, 1799141786183670);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'reindex', '', 'retryable handler_error', 4, 1, 1799141786935824);
+INSERT INTO redrive.work_counter VALUES ('duration', 'reindex', '', '0.05', 4, 1, 1799141786935824);
+INSERT INTO redrive.work_counter VALUES ('duration', 'reindex', '', 'sum', 4, 7800, 1799141786935824);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.25', 4, 1, 1799141786935824);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 4, 116680, 1799141786935824);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'reindex', '', '', 4, 0, 1799141786935824);
+INSERT INTO redrive.work_counter VALUES ('attempts', 'export', '', 'retryable shutdown', 5, 1, 1799141787864257);
+INSERT INTO redrive.work_counter VALUES ('duration', 'export', '', '0.1', 5, 1, 1799141787864257);
+INSERT INTO redrive.work_counter VALUES ('duration', 'export', '', 'sum', 5, 54140, 1799141787864257);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', '0.25', 5, 1, 1799141787864257);
+INSERT INTO redrive.work_counter VALUES ('queue_wait', '', '', 'sum', 5, 173791, 1799141787864257);
+INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'export', '', '', 5, 0, 1799141787864257);
 
 
 --
 -- Data for Name: worker; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (1, 23326, 1799104473386501, 1799104473594450, 1799104473594450, 'wrk_28d296c6d5ec25e0', 'shop-host', '1.0.0rc1.dev0', '[["cleanup", 1], ["close-books", 1], ["export", 1], ["mail", 1], ["page", 1], ["reindex", 1], ["sweep", 1], ["update", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (2, 23326, 1799108074132368, 1799108074432344, 1799108074432344, 'wrk_9783a7244a3c5ebd', 'shop-host', '1.0.0rc1.dev0', '[["cleanup", 1], ["close-books", 1], ["export", 1], ["mail", 1], ["page", 1], ["reindex", 1], ["sweep", 1], ["update", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (3, 23714, 1799108075652465, 1799108075841209, 1799108075841209, 'wrk_9c0b831ab3c02390', 'shop-host', '1.0.0rc1.dev0', '[["cleanup", 1], ["close-books", 1], ["export", 1], ["mail", 1], ["page", 1], ["reindex", 1], ["sweep", 1], ["update", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (4, 23803, 1799108076070457, 1799108076359160, 1799108076359160, 'wrk_85802ee8c1c8cc8d', 'shop-host', '1.0.0rc1.dev0', '[["cleanup", 1], ["close-books", 1], ["export", 1], ["mail", 1], ["page", 1], ["reindex", 1], ["sweep", 1], ["update", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (5, 23922, 1799108076908500, 1799108077022035, 1799108077022035, 'wrk_1eac45572abcfa5a', 'shop-host', '1.0.0rc1.dev0', '[["cleanup", 1], ["close-books", 1], ["export", 1], ["mail", 1], ["page", 1], ["reindex", 1], ["sweep", 1], ["update", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (1, 26160, 1799138182707579, 1799138183141377, 1799138183141377, 'wrk_078db447e986cbef', 'shop-host', '1.0.0rc1', '[["cleanup", 1], ["close-books", 1], ["export", 1], ["mail", 1], ["page", 1], ["reindex", 1], ["sweep", 1], ["update", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (2, 26160, 1799141783616344, 1799141783988062, 1799141783988062, 'wrk_7b4658159e2ddc84', 'shop-host', '1.0.0rc1', '[["cleanup", 1], ["close-books", 1], ["export", 1], ["mail", 1], ["page", 1], ["reindex", 1], ["sweep", 1], ["update", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (3, 26446, 1799141785935617, 1799141786333006, 1799141786333006, 'wrk_a2c97e1a49588812', 'shop-host', '1.0.0rc1', '[["cleanup", 1], ["close-books", 1], ["export", 1], ["mail", 1], ["page", 1], ["reindex", 1], ["sweep", 1], ["update", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (4, 26523, 1799141786707323, 1799141786970109, 1799141786970109, 'wrk_c45792bb37217f97', 'shop-host', '1.0.0rc1', '[["cleanup", 1], ["close-books", 1], ["export", 1], ["mail", 1], ["page", 1], ["reindex", 1], ["sweep", 1], ["update", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (5, 26601, 1799141787714120, 1799141787871035, 1799141787871035, 'wrk_7bba0d509824e4a7', 'shop-host', '1.0.0rc1', '[["cleanup", 1], ["close-books", 1], ["export", 1], ["mail", 1], ["page", 1], ["reindex", 1], ["sweep", 1], ["update", 1], ["webhook", 1]]', 1, NULL, 0, '[]');
 
 
 --
 -- Data for Name: worker_minute; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.worker_minute VALUES (1799104440000000, 1, 3, 2, 0, 1, 1294);
-INSERT INTO redrive.worker_minute VALUES (1799108040000000, 3, 3, 2, 0, 1, 1257);
-INSERT INTO redrive.worker_minute VALUES (1799108040000000, 4, 3, 2, 0, 1, 3626);
-INSERT INTO redrive.worker_minute VALUES (1799108040000000, 5, 1, 0, 0, 1, 29791);
+INSERT INTO redrive.worker_minute VALUES (1799138160000000, 1, 3, 2, 0, 1, 1879);
+INSERT INTO redrive.worker_minute VALUES (1799141760000000, 3, 3, 2, 0, 1, 6252);
+INSERT INTO redrive.worker_minute VALUES (1799141760000000, 4, 3, 2, 0, 1, 7800);
+INSERT INTO redrive.worker_minute VALUES (1799141760000000, 5, 1, 0, 0, 1, 54140);
 
 
 --
 -- Data for Name: redrive_guard; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
 --
 
-INSERT INTO redrive_cleanup.redrive_guard VALUES ('notes', 'public.legal_hold', 'redrive_hold_changed_tenant_id', 'a887f5ad-e8b3-4b80-bc91-527d2cf0eb13');
-INSERT INTO redrive_cleanup.redrive_guard VALUES ('notes', 'public.legal_hold', 'redrive_hold_placed_tenant_id', '01d45bbd-ca02-457c-9e5d-93539e48cc24');
+INSERT INTO redrive_cleanup.redrive_guard VALUES ('notes', 'public.legal_hold', 'redrive_hold_changed_tenant_id', 'c65dd04c-4928-4f42-a5ba-18e44266ee2a');
+INSERT INTO redrive_cleanup.redrive_guard VALUES ('notes', 'public.legal_hold', 'redrive_hold_placed_tenant_id', '69040b50-64ad-43b8-9b03-8a033b5f5837');
 
 
 --
 -- Data for Name: redrive_hold_change; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
 --
 
-INSERT INTO redrive_cleanup.redrive_hold_change VALUES ('acme', 1, '105e1c52-9d34-4b99-936c-14e471d7b0b1');
+INSERT INTO redrive_cleanup.redrive_hold_change VALUES ('acme', 1, '488901cd-230e-422b-b29a-b4f044d7b2c1');
 
 
 --
@@ -8748,7 +8748,7 @@ INSERT INTO redrive_cleanup.redrive_hold_change VALUES ('acme', 1, '105e1c52-9d3
 -- Data for Name: redrive_policy; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
 --
 
-INSERT INTO redrive_cleanup.redrive_policy VALUES ('notes', 'note', '{"policy": {"type": "policy", "name": "notes", "table": "note", "tenant": "tenant_id", "age": "created_at", "keep_us": 0, "holds": {"type": "hold_table", "table": "legal_hold", "object": "note_id", "tenant": "tenant_id"}, "enabled": false, "set_null": [{"type": "child", "table": "note", "column": "root"}]}, "nodes": [{"type": "node", "table": "note", "path": [], "declared": true, "protections": [{"type": "protection", "holds": {"type": "hold_table", "table": "legal_hold", "object": "note_id", "tenant": "tenant_id"}, "names": ["id"], "unit": null, "tenant": null}], "owners": [{"type": "owner", "path": [{"type": "step", "links": [{"type": "link", "table": "note", "columns": ["root"], "parent": "note", "referred": ["id"]}], "recursive": true}], "protections": [{"type": "protection", "holds": {"type": "hold_table", "table": "legal_hold", "object": "note_id", "tenant": "tenant_id"}, "names": ["id"], "unit": null, "tenant": null, "same_tenant": "tenant_id"}]}]}], "tables": [["legal_hold", "public.legal_hold"], ["note", "public.note"]], "current_names": [["legal_hold", "public.legal_hold"], ["note", "public.note"]], "hold_links": [["child", "public.note", ["root"], "public.note", ["id"], true, "notes", "", "true"], ["owner", "public.note", ["root"], "public.note", ["id"], false, "", "", ""], ["source", "public.note", ["id", "tenant_id"], "public.note", [], false, "notes", "table=legal_hold object=note_id tenant=tenant_id", ""], ["child", "public.note", ["declared root"], "public.note", ["id"], false, "", "", ""]], "timezone": "UTC", "hold_timezones": [[{"type": "hold_table", "table": "legal_hold"}, ["UTC"]]], "ignored_links": []}', '{17542,17535}', 'e6ddf1f9-bee1-465a-af1d-9be672cb5e78', '18669:864');
+INSERT INTO redrive_cleanup.redrive_policy VALUES ('notes', 'note', '{"policy": {"type": "policy", "name": "notes", "table": "note", "tenant": "tenant_id", "age": "created_at", "keep_us": 0, "holds": {"type": "hold_table", "table": "legal_hold", "object": "note_id", "tenant": "tenant_id"}, "enabled": false, "set_null": [{"type": "child", "table": "note", "column": "root"}]}, "nodes": [{"type": "node", "table": "note", "path": [], "declared": true, "protections": [{"type": "protection", "holds": {"type": "hold_table", "table": "legal_hold", "object": "note_id", "tenant": "tenant_id"}, "names": ["id"], "unit": null, "tenant": null}], "owners": [{"type": "owner", "path": [{"type": "step", "links": [{"type": "link", "table": "note", "columns": ["root"], "parent": "note", "referred": ["id"]}], "recursive": true}], "protections": [{"type": "protection", "holds": {"type": "hold_table", "table": "legal_hold", "object": "note_id", "tenant": "tenant_id"}, "names": ["id"], "unit": null, "tenant": null, "same_tenant": "tenant_id"}]}]}], "tables": [["legal_hold", "public.legal_hold"], ["note", "public.note"]], "current_names": [["legal_hold", "public.legal_hold"], ["note", "public.note"]], "hold_links": [["child", "public.note", ["root"], "public.note", ["id"], true, "notes", "", "true"], ["owner", "public.note", ["root"], "public.note", ["id"], false, "", "", ""], ["source", "public.note", ["id", "tenant_id"], "public.note", [], false, "notes", "table=legal_hold object=note_id tenant=tenant_id", ""], ["child", "public.note", ["declared root"], "public.note", ["id"], false, "", "", ""]], "timezone": "UTC", "hold_timezones": [[{"type": "hold_table", "table": "legal_hold"}, ["UTC"]]], "ignored_links": []}', '{17542,17535}', 'f1f3dfae-0f9a-493b-b87e-47e4cfcbd15f', '18669:864');
 
 
 --

@@ -5,8 +5,8 @@ CREATE TABLE alert_group (
   notice     TEXT,                            -- JSON: the group's latest notice
   notice_seq INTEGER                          -- the job that sends it
 , tracker TEXT) STRICT;
-INSERT INTO "alert_group" VALUES('tracker','{"name": "tracker", "conditions": {}, "ended": {}, "alerts": {}, "bucket_full_at": 0}',NULL,NULL,'{"conditions": {"dead_letters own/blk_82372d411d75faaf": {"key": "dead_letters own/blk_82372d411d75faaf", "first_seen_at": 1799104454556996, "resolve_after_us": 30000000, "since_at": 1799104454516503, "missing_since": null, "harm_found_at": null, "alert_id": "alr_7c3af348311484e6", "has_returned": false, "victim": "895fd6ac92e0", "scopes": ["0d7c79c0074f"], "examples": ["dlv_3wc4zyjw21sn9xn8t3mcpf7dcg"], "example_scopes": ["0d7c79c0074f", "895fd6ac92e0", "d92c564c5475", "f068f63d042e", "1b06b1bf8a6e"], "last_died_at": 1799108055766911}, "schedule_stuck handler/blk_ddafd2d7d6efc7ab": {"key": "schedule_stuck handler/blk_ddafd2d7d6efc7ab", "first_seen_at": 1799108055811154, "resolve_after_us": 30000000, "since_at": 1799107200000000, "missing_since": null, "harm_found_at": null, "alert_id": null, "has_returned": false, "victim": "", "scopes": ["a3832d691984"], "examples": [], "example_scopes": [], "last_died_at": 0}}, "ended": {}, "alerts": {"alr_7c3af348311484e6": {"opened_at": 1799108054717180, "notified_at": 1799108054717180, "is_confirmed": true, "death_times": [], "dead_examples": []}}, "sent": [[1799108054717180, "alr_7c3af348311484e6"]]}');
-INSERT INTO "alert_group" VALUES('alr_7c3af348311484e6','{"name": "alr_7c3af348311484e6", "conditions": {}, "ended": {}, "alerts": {}, "bucket_full_at": 0}','{"id": "alr_7c3af348311484e6", "status": "opened", "update": 0, "confirmed": true, "environment": "development", "at": "2027-01-05T00:14:14.717180Z", "code": "dead_letters", "summary": "1 open dead letter: handler mail of tenant acme rejected the delivery permanently at shop.py:50 in mail", "count": 1, "waiting": 1, "since_at": "2027-01-04T23:14:14.516503Z", "remedy": "acknowledge the dead letters (redrive dead acknowledge --handler mail --category rejected --error - --location ''shop.py in mail'' --tenant acme --reason known), with --expected if more are normal and without --tenant for all tenants, or fix the cause and recover them", "command": "redrive recover --handler mail --category rejected --error - --location ''shop.py in mail'' --include-retryable --tenant acme", "blockers": [{"id": "blk_82372d411d75faaf", "code": "dead_letters", "severity": "incident", "scope": "handler", "name": "mail", "tenant": "acme", "since_at": "2027-01-04T23:14:14.516503Z", "waiting": {"count": 1, "more": false}, "summary": "1 open dead letter: handler mail of tenant acme rejected the delivery permanently at shop.py:50 in mail", "remedy": "acknowledge the dead letters (redrive dead acknowledge --handler mail --category rejected --error - --location ''shop.py in mail'' --tenant acme --reason known), with --expected if more are normal and without --tenant for all tenants, or fix the cause and recover them", "command": "redrive recover --handler mail --category rejected --error - --location ''shop.py in mail'' --include-retryable --tenant acme", "delivery": "dlv_3wc4zyjw21sn9xn8t3mcpf7dcg", "last_died_at": "2027-01-04T23:14:14.516503Z"}], "muted_until": null}',2,NULL);
+INSERT INTO "alert_group" VALUES('tracker','{"name": "tracker", "conditions": {}, "ended": {}, "alerts": {}, "bucket_full_at": 0}',NULL,NULL,'{"conditions": {"dead_letters own/blk_82372d411d75faaf": {"key": "dead_letters own/blk_82372d411d75faaf", "first_seen_at": 1799138147710295, "resolve_after_us": 30000000, "since_at": 1799138147657618, "missing_since": null, "harm_found_at": null, "alert_id": "alr_a05f30b30c84f17c", "has_returned": false, "victim": "895fd6ac92e0", "scopes": ["0d7c79c0074f"], "examples": ["dlv_3wc4zyjw21sn9xn8t3mcpf7dcg"], "example_scopes": ["0d7c79c0074f", "895fd6ac92e0", "d92c564c5475", "f068f63d042e", "1b06b1bf8a6e"], "last_died_at": 1799141749513419}, "schedule_stuck handler/blk_ddafd2d7d6efc7ab": {"key": "schedule_stuck handler/blk_ddafd2d7d6efc7ab", "first_seen_at": 1799141749560255, "resolve_after_us": 30000000, "since_at": 1799139600000000, "missing_since": null, "harm_found_at": null, "alert_id": null, "has_returned": false, "victim": "", "scopes": ["a3832d691984"], "examples": [], "example_scopes": [], "last_died_at": 0}}, "ended": {}, "alerts": {"alr_a05f30b30c84f17c": {"opened_at": 1799141747975731, "notified_at": 1799141747975731, "is_confirmed": true, "death_times": [], "dead_examples": []}}, "sent": [[1799141747975731, "alr_a05f30b30c84f17c"]]}');
+INSERT INTO "alert_group" VALUES('alr_a05f30b30c84f17c','{"name": "alr_a05f30b30c84f17c", "conditions": {}, "ended": {}, "alerts": {}, "bucket_full_at": 0}','{"id": "alr_a05f30b30c84f17c", "status": "opened", "update": 0, "confirmed": true, "environment": "development", "at": "2027-01-05T09:35:47.975731Z", "code": "dead_letters", "summary": "1 open dead letter: handler mail of tenant acme rejected the delivery permanently at shop.py:50 in mail", "count": 1, "waiting": 1, "since_at": "2027-01-05T08:35:47.657618Z", "remedy": "acknowledge the dead letters (redrive dead acknowledge --handler mail --category rejected --error - --location ''shop.py in mail'' --tenant acme --reason known), with --expected if more are normal and without --tenant for all tenants, or fix the cause and recover them", "command": "redrive recover --handler mail --category rejected --error - --location ''shop.py in mail'' --include-retryable --tenant acme", "blockers": [{"id": "blk_82372d411d75faaf", "code": "dead_letters", "severity": "incident", "scope": "handler", "name": "mail", "tenant": "acme", "since_at": "2027-01-05T08:35:47.657618Z", "waiting": {"count": 1, "more": false}, "summary": "1 open dead letter: handler mail of tenant acme rejected the delivery permanently at shop.py:50 in mail", "remedy": "acknowledge the dead letters (redrive dead acknowledge --handler mail --category rejected --error - --location ''shop.py in mail'' --tenant acme --reason known), with --expected if more are normal and without --tenant for all tenants, or fix the cause and recover them", "command": "redrive recover --handler mail --category rejected --error - --location ''shop.py in mail'' --include-retryable --tenant acme", "delivery": "dlv_3wc4zyjw21sn9xn8t3mcpf7dcg", "last_died_at": "2027-01-05T08:35:47.657618Z"}], "muted_until": null}',2,NULL);
 CREATE TABLE attempt (
   seq         INTEGER NOT NULL,
   fence       INTEGER NOT NULL,
@@ -26,11 +26,11 @@ CREATE TABLE attempt (
   excerpt     TEXT, location TEXT, message TEXT, stack INTEGER,
   PRIMARY KEY (seq, fence)
 ) STRICT, WITHOUT ROWID;
-INSERT INTO "attempt" VALUES(1,1,0,1,1,1799104454492627,1799104454516503,2061,'permanent','rejected',NULL,NULL,NULL,0,0,NULL,'shop.py:50 in mail',NULL,7964702417692679113);
-INSERT INTO "attempt" VALUES(2,1,0,1,0,1799108054744095,1799108054753391,1230,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
-INSERT INTO "attempt" VALUES(4,1,0,1,3,1799108055760626,1799108055766911,1911,'permanent','rejected',NULL,NULL,NULL,0,0,NULL,'shop.py:50 in mail',NULL,7964702417692679113);
-INSERT INTO "attempt" VALUES(6,1,0,1,4,1799108056099784,1799108056110457,2560,'retryable','handler_error',NULL,NULL,1799108656110457,0,0,'ConnectionError','shop.py:40 in reindex',NULL,8311948543955071984);
-INSERT INTO "attempt" VALUES(8,1,0,1,5,1799108056405857,1799108056416993,5025,'retryable','shutdown',NULL,0,1799108056416993,0,192,NULL,NULL,NULL,NULL);
+INSERT INTO "attempt" VALUES(1,1,0,1,1,1799138147644948,1799138147657618,4165,'permanent','rejected',NULL,NULL,NULL,0,0,NULL,'shop.py:50 in mail',NULL,7964702417692679113);
+INSERT INTO "attempt" VALUES(2,1,0,1,0,1799141748001201,1799141748007121,1443,'delivered','ok',NULL,NULL,NULL,0,0,NULL,NULL,NULL,NULL);
+INSERT INTO "attempt" VALUES(4,1,0,1,3,1799141749507138,1799141749513419,2189,'permanent','rejected',NULL,NULL,NULL,0,0,NULL,'shop.py:50 in mail',NULL,7964702417692679113);
+INSERT INTO "attempt" VALUES(6,1,0,1,4,1799141749914246,1799141749927232,8804,'retryable','handler_error',NULL,NULL,1799142349927232,0,0,'ConnectionError','shop.py:40 in reindex',NULL,8311948543955071984);
+INSERT INTO "attempt" VALUES(8,1,0,1,5,1799141750295144,1799141750322313,16302,'retryable','shutdown',NULL,0,1799141750322313,0,192,NULL,NULL,NULL,NULL);
 CREATE TABLE audit (
   audit  INTEGER NOT NULL PRIMARY KEY,
   at     INTEGER NOT NULL,
@@ -42,15 +42,15 @@ CREATE TABLE audit (
   after  TEXT,
   digest BLOB    NOT NULL
 , role TEXT, source TEXT, tenant TEXT, reason_code TEXT) STRICT;
-INSERT INTO "audit" VALUES(1,1799104454369495,'library','schedule.created','schedule acme/report',NULL,NULL,'{"handler": "report", "timing": "every 1h", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}',X'83841B7797D143E6FC752827738F345C73A12658B2DDDB996CE2136B883E953D',NULL,NULL,'acme',NULL);
-INSERT INTO "audit" VALUES(2,1799108055424883,'[erased]','gate.paused','[erased]',NULL,NULL,NULL,X'77EB44ABF9E3D13C98853E0E72D27BFA686455E69B8BAD95E5AE21C541DEAAD8',NULL,NULL,'',NULL);
-INSERT INTO "audit" VALUES(3,1799108055424883,'library','tenant.erasure_started','tenant hooli','account closed',NULL,NULL,X'A46D2C1965CD412562E69FE837AB786D2A857255F8B01F50100BA70C9B839419',NULL,NULL,'',NULL);
-INSERT INTO "audit" VALUES(4,1799108055495955,'library','tenant.redacted','audit log','account closed',NULL,'{"tenant": "hooli", "seals": {"2": "c0c9bda51107d45b06069aa6a50341a637b2e6aa2a004ff00ab16b880387836d"}}',X'B205BCF4912E6EB4680943F95953910542644807B6273510D992E0BFBED9ECAF',NULL,NULL,'',NULL);
-INSERT INTO "audit" VALUES(5,1799108055495955,'library','tenant.erased','tenant hooli','account closed',NULL,'{"deliveries": 1, "events": 0, "destinations": 0, "schedules": 0, "batches": 0, "replays": 0, "tokens": 0, "audit_entries": 1, "archived_records": 0}',X'F83941AC49FE646BFD8B6EE4D2EF814743E9F63AD4156E7EF0C9B143193F26B5',NULL,NULL,'',NULL);
-INSERT INTO "audit" VALUES(6,1799108055846125,'library','dead.corrected','dlv_0wbw37b1awb68yg9fejtzht2z3','typo',NULL,'{"delivery": "dlv_49zdd0zdthsy7m428x0na1b9c8"}',X'FB3441F6697145DD4F55B16EE3A7E2E85096718A952DFA46A47B4E7B84F98DD4',NULL,NULL,'acme',NULL);
-INSERT INTO "audit" VALUES(7,1799108055869562,'library','delivery.cancelled','dlv_49zdd0zdthsy7m428x0na1b9c8','unsubscribed','waiting','cancelled',X'F545973F43722889711EB32A095D4988C951A198B46B78BABDFDD2FC36F1C4E9',NULL,NULL,'acme',NULL);
-INSERT INTO "audit" VALUES(8,1799108056670357,'library','schedule.changed','schedule acme/report',NULL,'{"handler": "report", "timing": "every 1h", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}','{"handler": "report", "timing": "0 0 29 2 *", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0, "payload_changed": false}',X'30F8AFD20AF16C7CDC4F06C06FD0242679C4D6A55DDEC33A93DCFE25ADB1B7B4',NULL,NULL,'acme',NULL);
-INSERT INTO "audit" VALUES(9,1799108056801972,'ann','schedule.triggered','schedule acme/report','missed',NULL,NULL,X'08EEF073013C66E76CA58BA8F73E42095D2C1F7538C2D93258106E919F165F27','admin','cli','acme',NULL);
+INSERT INTO "audit" VALUES(1,1799138147518578,'library','schedule.created','schedule acme/report',NULL,NULL,'{"handler": "report", "timing": "every 1h", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}',X'5C73E2A429F5A35C4B0DF0C07D5F10E2862E747BDF633F2358408FF1EDB9F8FE',NULL,NULL,'acme',NULL);
+INSERT INTO "audit" VALUES(2,1799141749160588,'[erased]','gate.paused','[erased]',NULL,NULL,NULL,X'4F5B48959F1F8D9EB7A3D5F38774B6F7946C44E5E33C1586ABC8CF9AD8125DFD',NULL,NULL,'',NULL);
+INSERT INTO "audit" VALUES(3,1799141749160588,'library','tenant.erasure_started','tenant hooli','account closed',NULL,NULL,X'F189D1D1EF580F12D3EA2B377DBB4AFC61ED2C254E9B4801E7B178DB50E99E7F',NULL,NULL,'',NULL);
+INSERT INTO "audit" VALUES(4,1799141749237033,'library','tenant.redacted','audit log','account closed',NULL,'{"tenant": "hooli", "seals": {"2": "74b89b1511671c66960e63af42ded192c7f129d2d63525045e7bf865419f3043"}}',X'3A94C494806CA026ABD34CF78B459C16F28AA73A48813A1A1405080DA9C2942E',NULL,NULL,'',NULL);
+INSERT INTO "audit" VALUES(5,1799141749237033,'library','tenant.erased','tenant hooli','account closed',NULL,'{"deliveries": 1, "events": 0, "destinations": 0, "schedules": 0, "batches": 0, "replays": 0, "tokens": 0, "audit_entries": 1, "archived_records": 0}',X'5DFD64F54F68E46EDE1C643DB841FDB42B590CE82ACC6D1D91D2008AFEFE99F4',NULL,NULL,'',NULL);
+INSERT INTO "audit" VALUES(6,1799141749611004,'library','dead.corrected','dlv_0wbw37b1awb68yg9fejtzht2z3','typo',NULL,'{"delivery": "dlv_49zdd0zdthsy7m428x0na1b9c8"}',X'0FE4EF076CC25D6BC88619D4FFC60865FBC70393160D01BA8CE78B0B9071E23C',NULL,NULL,'acme',NULL);
+INSERT INTO "audit" VALUES(7,1799141749639045,'library','delivery.cancelled','dlv_49zdd0zdthsy7m428x0na1b9c8','unsubscribed','waiting','cancelled',X'339C11BFD375DA47D9EAC8BB641225A77C5008E0B76E0E8EA8435E235D26AC66',NULL,NULL,'acme',NULL);
+INSERT INTO "audit" VALUES(8,1799141750689868,'library','schedule.changed','schedule acme/report',NULL,'{"handler": "report", "timing": "every 1h", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0}','{"handler": "report", "timing": "0 0 29 2 *", "catch_up": "latest", "window_us": 86400000000, "overlap": "buffer_one", "jitter_us": 0, "payload_changed": false}',X'F380C3934AFB8FD81D2BDF25F97AFFC02B524739BD917D3ACFE857E0503884A9',NULL,NULL,'acme',NULL);
+INSERT INTO "audit" VALUES(9,1799141750898010,'ann','schedule.triggered','schedule acme/report','missed',NULL,NULL,X'C10D09B8A56F0C017A41716A5A2A6A6DEDF2040A1336E7910718E0AF265141E4','admin','cli','acme',NULL);
 CREATE TABLE batch (
   batch         INTEGER NOT NULL PRIMARY KEY,
   batch_id      BLOB    NOT NULL UNIQUE CHECK (length(batch_id) = 16),
@@ -68,7 +68,7 @@ CREATE TABLE batch (
   counts        TEXT,              -- JSON array of the members in each state at closed_at
   purged_at     INTEGER            -- when retention began to delete the members
 ) STRICT;
-INSERT INTO "batch" VALUES(1,X'EF66DFD0A2B109FF06A5F24A57CEB49C','default','export-1','export',X'3F13342B10045CD5269D44F168CA1FCBE030761C7CDCDFC49AE5E36EF14C5F98',1799108056318137,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "batch" VALUES(1,X'EF66DFD0A2B109FF06A5F24A57CEB49C','default','export-1','export',X'3F13342B10045CD5269D44F168CA1FCBE030761C7CDCDFC49AE5E36EF14C5F98',1799141750195320,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE batch_callback (
   batch       INTEGER NOT NULL,
   name        TEXT    NOT NULL CHECK (name IN ('on_success', 'on_complete')),
@@ -79,7 +79,7 @@ CREATE TABLE batch_callback (
   delivery_id BLOB,
   PRIMARY KEY (batch, name)
 ) STRICT;
-INSERT INTO "batch_callback" VALUES(1,'on_success','mail','{"type":"EnqueueRequest","request":{"path":"engine","producer":"shop-host:20909","items":[{"delivery_id":"AaLjMlT7osHhd1CqvUnf5w==","handler":"mail","tenant":"default","destination":"","policy":"{\"base\":1000000,\"cap\":10800000000,\"factor\":2.0,\"floor\":0,\"jitter\":\"equal\",\"max_age\":172800000000,\"max_attempts\":24,\"on_unknown\":\"retry\",\"retry_after_cap\":86400000000}","payload_hash":"IUg8acUloBaMEzZCPGkA5axuxsf72fwdw7pfKxGIe7o=","payload":"eyJhZGRyZXNzIjoiZG9uZUBleGFtcGxlLmNvbSJ9","key_text":"01a2e33254fba2c1e17750aabd49dfe7"}]}}',NULL,NULL,NULL);
+INSERT INTO "batch_callback" VALUES(1,'on_success','mail','{"type":"EnqueueRequest","request":{"path":"engine","producer":"shop-host:24118","items":[{"delivery_id":"AaLlNHWsrQHV2JfedbtbDg==","handler":"mail","tenant":"default","destination":"","policy":"{\"base\":1000000,\"cap\":10800000000,\"factor\":2.0,\"floor\":0,\"jitter\":\"equal\",\"max_age\":172800000000,\"max_attempts\":24,\"on_unknown\":\"retry\",\"retry_after_cap\":86400000000}","payload_hash":"IUg8acUloBaMEzZCPGkA5axuxsf72fwdw7pfKxGIe7o=","payload":"eyJhZGRyZXNzIjoiZG9uZUBleGFtcGxlLmNvbSJ9","key_text":"01a2e53475acad01d5d897de75bb5b0e"}]}}',NULL,NULL,NULL);
 CREATE TABLE batch_member (
   batch       INTEGER NOT NULL,
   member      INTEGER NOT NULL PRIMARY KEY,  -- the order of the results
@@ -91,8 +91,8 @@ CREATE TABLE batch_member (
   omitted     TEXT, is_shared INTEGER,
   UNIQUE (seq, batch)
 ) STRICT;
-INSERT INTO "batch_member" VALUES(1,1,8,X'01A2E33254FA468BE630215757F9461B','export',NULL,NULL,NULL,NULL);
-INSERT INTO "batch_member" VALUES(1,2,9,X'B9CA8E0731ECE9DECEF51C4E6C45D8D3','mail',NULL,NULL,NULL,NULL);
+INSERT INTO "batch_member" VALUES(1,1,8,X'01A2E53475ABC94DD61FEE2479A8CDC8','export',NULL,NULL,NULL,NULL);
+INSERT INTO "batch_member" VALUES(1,2,9,X'3F2AC0AAAA241FB0AF28FA456808C1AF','mail',NULL,NULL,NULL,NULL);
 CREATE TABLE batch_watch (
   batch  INTEGER NOT NULL PRIMARY KEY,
   awaits INTEGER NOT NULL,  -- 0 the member's end, 1 its replay, 2 the cancellation of all members
@@ -109,7 +109,7 @@ CREATE TABLE clock (
   one INTEGER NOT NULL PRIMARY KEY CHECK (one = 1),
   now INTEGER NOT NULL
 ) STRICT;
-INSERT INTO "clock" VALUES(1,1799108056801972);
+INSERT INTO "clock" VALUES(1,1799141750898010);
 CREATE TABLE dead_letter (
   dead_letter    INTEGER NOT NULL PRIMARY KEY,
   seq            INTEGER NOT NULL,
@@ -129,8 +129,8 @@ CREATE TABLE dead_letter (
   died_at        INTEGER NOT NULL, acknowledged_at INTEGER, mark TEXT,
   UNIQUE (seq, generation)
 ) STRICT;
-INSERT INTO "dead_letter" VALUES(1,1,0,'open','mail','acme',NULL,'','permanent','rejected',1,1799104454492627,1799104454516503,0,7880047832668983803,1799104454516503,NULL,NULL);
-INSERT INTO "dead_letter" VALUES(2,4,0,'discarded','mail','acme',NULL,'','permanent','rejected',1,1799108055760626,1799108055766911,0,7880047832668983803,1799108055766911,NULL,NULL);
+INSERT INTO "dead_letter" VALUES(1,1,0,'open','mail','acme',NULL,'','permanent','rejected',1,1799138147644948,1799138147657618,0,7880047832668983803,1799138147657618,NULL,NULL);
+INSERT INTO "dead_letter" VALUES(2,4,0,'discarded','mail','acme',NULL,'','permanent','rejected',1,1799141749507138,1799141749513419,0,7880047832668983803,1799141749513419,NULL,NULL);
 CREATE TABLE delivery (
   seq              INTEGER NOT NULL PRIMARY KEY,
   delivery_id      BLOB    NOT NULL,
@@ -151,16 +151,16 @@ CREATE TABLE delivery (
   first_hold       INTEGER NOT NULL DEFAULT 0, parent BLOB, if_pending TEXT,
   CHECK ((event_seq IS NULL) <> (payload IS NULL))
 ) STRICT;
-INSERT INTO "delivery" VALUES(1,X'7C613FE97041CD53DAA343A32CF3B590','mail','acme',NULL,'','unfixed',NULL,X'7B2261646472657373223A226E6F626F6479227D','application/json',1,7880047832668983803,24,1799277254372096,1799104454372096,1799104454372096,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(2,X'01A2E3324ECA809141DC59083F958EBA','redrive.alert','redrive.alerts',NULL,'','01a2e3324eca809141dc59083f958eba',NULL,X'7B22616C657274223A22616C725F37633361663334383331313438346536222C22737461747573223A226F70656E6564227D','application/json',1,5825019490208658373,1000,1799194454727961,1799108054727961,1799108054727961,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(4,X'1C5F0675855C5991E825EE96BF1D0BE3','mail','acme',NULL,'','typo',NULL,X'7B2261646472657373223A22616461227D','application/json',1,7880047832668983803,24,1799280855654453,1799108055654453,1799108055654453,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(5,X'89FB5A0FB751CF8F42091D055415A588','mail','acme',NULL,'','redrive/corrected/dlv_0wbw37b1awb68yg9fejtzht2z3',NULL,X'7B2261646472657373223A22616461406578616D706C652E636F6D227D','application/json',1,7880047832668983803,24,1799280855846125,1799108055846125,1799108055846125,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(6,X'F47596B932860A71D96C78DFB87B49F7','reindex','default',NULL,'','9',NULL,X'7B2270726F64756374223A397D','application/json',1,6801109553773629507,24,1799280855991407,1799108055991407,1799108055991407,0,NULL,'replace');
-INSERT INTO "delivery" VALUES(7,X'29EB78B1D57953922FB9C4F8F4029909','reindex','default',NULL,'','9',NULL,X'7B2270726F64756374223A397D','application/json',1,6801109553773629507,23,1799280855991407,1799108056204490,1799108656110457,0,NULL,'debounce');
-INSERT INTO "delivery" VALUES(8,X'01A2E33254FA468BE630215757F9461B','export','default',NULL,'','01a2e33254fa468be630215757f9461b',NULL,X'7B227061676573223A327D','application/json',1,8571161615956054111,1,1799280856318137,1799108056318137,1799108056318137,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(9,X'B9CA8E0731ECE9DECEF51C4E6C45D8D3','mail','default',NULL,'','684116a321b176924a0fb118b04a7f5c/1',NULL,X'7B2261646472657373223A22706167652D30406578616D706C652E636F6D227D','application/json',1,7880047832668983803,24,1799280856413328,1799108056413328,1799108056413328,0,X'01A2E33254FA468BE630215757F9461B',NULL);
-INSERT INTO "delivery" VALUES(10,X'3F42512646D2B139CFDAFD4957A63806','update','default',NULL,'','patch-1',NULL,X'7B222A2A223A5B227479706573222C7B227061746368223A7B222A756E736574223A5B226E616D65225D7D7D5D2C227061746368223A7B226E616D65223A22756E6E616D6564222C226E6F7465223A6E756C6C7D7D','application/json',1,7880047832668983803,24,1799280856549364,1799108056549364,1799108056549364,0,NULL,NULL);
-INSERT INTO "delivery" VALUES(11,X'275DA8AA434FE033929A61CBC921AC45','report','acme',NULL,'','schedule/report:2024-02-29T00:00Z',NULL,X'7B22647565223A22323032342D30322D32395430303A30305A227D','application/json',1,7880047832668983803,24,1799280856801972,1799108056801972,1709164800000000,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(1,X'7C613FE97041CD53DAA343A32CF3B590','mail','acme',NULL,'','unfixed',NULL,X'7B2261646472657373223A226E6F626F6479227D','application/json',1,7880047832668983803,24,1799310947528466,1799138147528466,1799138147528466,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(2,X'01A2E5346D1882E49C9E0A9383804227','redrive.alert','redrive.alerts',NULL,'','01a2e5346d1882e49c9e0a9383804227',NULL,X'7B22616C657274223A22616C725F61303566333062333063383466313763222C22737461747573223A226F70656E6564227D','application/json',1,5825019490208658373,1000,1799228147991668,1799141747991668,1799141747991668,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(4,X'1C5F0675855C5991E825EE96BF1D0BE3','mail','acme',NULL,'','typo',NULL,X'7B2261646472657373223A22616461227D','application/json',1,7880047832668983803,24,1799314549440963,1799141749440963,1799141749440963,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(5,X'89FB5A0FB751CF8F42091D055415A588','mail','acme',NULL,'','redrive/corrected/dlv_0wbw37b1awb68yg9fejtzht2z3',NULL,X'7B2261646472657373223A22616461406578616D706C652E636F6D227D','application/json',1,7880047832668983803,24,1799314549611004,1799141749611004,1799141749611004,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(6,X'8EAEBB1D4D3069BA73E8E3A51A4759FE','reindex','default',NULL,'','9',NULL,X'7B2270726F64756374223A397D','application/json',1,6801109553773629507,24,1799314549806600,1799141749806600,1799141749806600,0,NULL,'replace');
+INSERT INTO "delivery" VALUES(7,X'AACD4FBEA4FBA49599A4164EFAB68EF9','reindex','default',NULL,'','9',NULL,X'7B2270726F64756374223A397D','application/json',1,6801109553773629507,23,1799314549806600,1799141750045646,1799142349927232,0,NULL,'debounce');
+INSERT INTO "delivery" VALUES(8,X'01A2E53475ABC94DD61FEE2479A8CDC8','export','default',NULL,'','01a2e53475abc94dd61fee2479a8cdc8',NULL,X'7B227061676573223A327D','application/json',1,8571161615956054111,1,1799314550195320,1799141750195320,1799141750195320,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(9,X'3F2AC0AAAA241FB0AF28FA456808C1AF','mail','default',NULL,'','e891eab3180e4c3b64bb215de216748c/1',NULL,X'7B2261646472657373223A22706167652D30406578616D706C652E636F6D227D','application/json',1,7880047832668983803,24,1799314550306203,1799141750306203,1799141750306203,0,X'01A2E53475ABC94DD61FEE2479A8CDC8',NULL);
+INSERT INTO "delivery" VALUES(10,X'3F42512646D2B139CFDAFD4957A63806','update','default',NULL,'','patch-1',NULL,X'7B222A2A223A5B227479706573222C7B227061746368223A7B222A756E736574223A5B226E616D65225D7D7D5D2C227061746368223A7B226E616D65223A22756E6E616D6564222C226E6F7465223A6E756C6C7D7D','application/json',1,7880047832668983803,24,1799314550509891,1799141750509891,1799141750509891,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(11,X'275DA8AA434FE033929A61CBC921AC45','report','acme',NULL,'','schedule/report:2024-02-29T00:00Z',NULL,X'7B22647565223A22323032342D30322D32395430303A30305A227D','application/json',1,7880047832668983803,24,1799314550898010,1799141750898010,1709164800000000,0,NULL,NULL);
 CREATE TABLE delivery_state (
   seq              INTEGER NOT NULL PRIMARY KEY,
   route            INTEGER NOT NULL,       -- (handler, envelope version): who can execute it
@@ -189,16 +189,16 @@ CREATE TABLE delivery_state (
   CHECK (disposition <> 1 OR attempt >= 1),
   CHECK (disposition <> 0 OR attempt < max_attempts)   -- what waits can still start
 ) STRICT;
-INSERT INTO "delivery_state" VALUES(1,8769557094559502265,1440133750536142262,0,2,4,0,0,1,24,1799277254372096,1799104454372096,1,NULL,NULL,NULL,0,0,0,0,'rejected',7319285871356808177,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(2,4165893662003222052,6552435658584607599,0,2,2,0,0,1,1000,1799194454727961,1799108054727961,1,NULL,NULL,NULL,0,0,0,0,'ok',3146108196063062028,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(4,8769557094559502265,1440133750536142262,0,2,4,0,0,1,24,1799280855654453,1799108055654453,1,NULL,NULL,NULL,0,0,0,0,'rejected',7319285871356808177,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(5,8769557094559502265,1440133750536142262,0,2,5,0,0,0,24,1799280855846125,1799108055846125,0,NULL,NULL,NULL,0,0,0,0,NULL,7319285871356808177,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(6,8968289997394758173,2918346525679493940,1,2,5,0,0,1,24,1799280855991407,1799108656110457,1,NULL,NULL,NULL,0,0,1,0,'handler_error',8299761310105762572,1,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(7,8968289997394758173,2918346525679493940,0,2,0,0,0,0,23,1799280855991407,1799108656110457,0,NULL,NULL,NULL,0,0,0,0,NULL,8299761310105762572,1,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(8,4537325336175002378,2419645386215604514,0,2,0,0,0,0,1,1799280856318137,1799108056416993,1,NULL,NULL,NULL,0,0,0,0,'shutdown',8299761310105762572,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(9,8769557094559502265,1993379564262948195,0,2,0,0,0,0,24,1799280856413328,1799108056413328,0,NULL,NULL,NULL,0,0,0,0,NULL,8299761310105762572,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(10,5958210773212288275,3881512621383407978,0,2,0,0,0,0,24,1799280856549364,1799108056549364,0,NULL,NULL,NULL,0,0,0,0,NULL,8299761310105762572,0,NULL,NULL,NULL);
-INSERT INTO "delivery_state" VALUES(11,2849015702565580360,7745743068794956224,0,2,0,0,0,0,24,1799280856801972,1709164800000000,0,NULL,NULL,NULL,0,0,0,0,NULL,7319285871356808177,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(1,8769557094559502265,1440133750536142262,0,2,4,0,0,1,24,1799310947528466,1799138147528466,1,NULL,NULL,NULL,0,0,0,0,'rejected',7319285871356808177,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(2,4165893662003222052,6552435658584607599,0,2,2,0,0,1,1000,1799228147991668,1799141747991668,1,NULL,NULL,NULL,0,0,0,0,'ok',3146108196063062028,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(4,8769557094559502265,1440133750536142262,0,2,4,0,0,1,24,1799314549440963,1799141749440963,1,NULL,NULL,NULL,0,0,0,0,'rejected',7319285871356808177,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(5,8769557094559502265,1440133750536142262,0,2,5,0,0,0,24,1799314549611004,1799141749611004,0,NULL,NULL,NULL,0,0,0,0,NULL,7319285871356808177,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(6,8968289997394758173,2918346525679493940,1,2,5,0,0,1,24,1799314549806600,1799142349927232,1,NULL,NULL,NULL,0,0,1,0,'handler_error',8299761310105762572,1,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(7,8968289997394758173,2918346525679493940,0,2,0,0,0,0,23,1799314549806600,1799142349927232,0,NULL,NULL,NULL,0,0,0,0,NULL,8299761310105762572,1,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(8,4537325336175002378,2419645386215604514,0,2,0,0,0,0,1,1799314550195320,1799141750322313,1,NULL,NULL,NULL,0,0,0,0,'shutdown',8299761310105762572,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(9,8769557094559502265,1993379564262948195,0,2,0,0,0,0,24,1799314550306203,1799141750306203,0,NULL,NULL,NULL,0,0,0,0,NULL,8299761310105762572,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(10,5958210773212288275,3881512621383407978,0,2,0,0,0,0,24,1799314550509891,1799141750509891,0,NULL,NULL,NULL,0,0,0,0,NULL,8299761310105762572,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(11,2849015702565580360,7745743068794956224,0,2,0,0,0,0,24,1799314550898010,1709164800000000,0,NULL,NULL,NULL,0,0,0,0,NULL,7319285871356808177,0,NULL,NULL,NULL);
 CREATE TABLE destination (
   destination_id TEXT    NOT NULL PRIMARY KEY,   -- immutable: it enters delivery IDs
   tenant         TEXT    NOT NULL,
@@ -229,8 +229,8 @@ CREATE TABLE error_stack (
   used_at INTEGER NOT NULL,              -- when an attempt last referred to it, to within an hour
   frames  TEXT    NOT NULL               -- JSON, see domain/stack.py
 ) STRICT;
-INSERT INTO "error_stack" VALUES(7964702417692679113,4,1799108055766911,'[["redrive.domain.signals.Permanent","raised",[["shop.py",50,"mail",true,0]]]]');
-INSERT INTO "error_stack" VALUES(8311948543955071984,6,1799108056110457,'[["ConnectionError","raised",[["shop.py",40,"reindex",true,0]]]]');
+INSERT INTO "error_stack" VALUES(7964702417692679113,4,1799141749513419,'[["redrive.domain.signals.Permanent","raised",[["shop.py",50,"mail",true,0]]]]');
+INSERT INTO "error_stack" VALUES(8311948543955071984,6,1799141749927232,'[["ConnectionError","raised",[["shop.py",40,"reindex",true,0]]]]');
 CREATE TABLE event (
   event_seq        INTEGER NOT NULL PRIMARY KEY,
   event_id         BLOB    NOT NULL UNIQUE CHECK (length(event_id) = 16),
@@ -398,12 +398,12 @@ CREATE TABLE handler_period (
   categories TEXT    NOT NULL,  -- JSON object: failed attempts by category
   PRIMARY KEY (minutes, start_at, handler, shard)
 ) STRICT, WITHOUT ROWID;
-INSERT INTO "handler_period" VALUES(1,1799104440000000,'mail',0,0,1,1,2061,'{"18":1}','{"rejected":1}');
-INSERT INTO "handler_period" VALUES(1,1799108040000000,'mail',0,0,1,1,1911,'{"18":1}','{"rejected":1}');
-INSERT INTO "handler_period" VALUES(1,1799108040000000,'reindex',0,0,1,1,2560,'{"19":1}','{"handler_error":1}');
-INSERT INTO "handler_period" VALUES(60,1799103600000000,'mail',0,0,1,1,2061,'{"18":1}','{"rejected":1}');
-INSERT INTO "handler_period" VALUES(60,1799107200000000,'mail',0,0,1,1,1911,'{"18":1}','{"rejected":1}');
-INSERT INTO "handler_period" VALUES(60,1799107200000000,'reindex',0,0,1,1,2560,'{"19":1}','{"handler_error":1}');
+INSERT INTO "handler_period" VALUES(1,1799138100000000,'mail',0,0,1,1,4165,'{"22":1}','{"rejected":1}');
+INSERT INTO "handler_period" VALUES(1,1799141700000000,'mail',0,0,1,1,2189,'{"18":1}','{"rejected":1}');
+INSERT INTO "handler_period" VALUES(1,1799141700000000,'reindex',0,0,1,1,8804,'{"26":1}','{"handler_error":1}');
+INSERT INTO "handler_period" VALUES(60,1799136000000000,'mail',0,0,1,1,4165,'{"22":1}','{"rejected":1}');
+INSERT INTO "handler_period" VALUES(60,1799139600000000,'mail',0,0,1,1,2189,'{"18":1}','{"rejected":1}');
+INSERT INTO "handler_period" VALUES(60,1799139600000000,'reindex',0,0,1,1,8804,'{"26":1}','{"handler_error":1}');
 CREATE TABLE idempotent_handler (
   handler      TEXT    NOT NULL PRIMARY KEY,
   first_worker INTEGER NOT NULL
@@ -414,17 +414,17 @@ CREATE TABLE identity (
   payload_hash BLOB    NOT NULL,
   first_seen   INTEGER NOT NULL
 , purged_at INTEGER) STRICT;
-INSERT INTO "identity" VALUES(1,X'7C613FE97041CD53DAA343A32CF3B590',X'A024DB68D6D0DF640089B6B318E1EADDF94CAD574106331C0F7797FA5C51F2EA',1799104454372096,NULL);
-INSERT INTO "identity" VALUES(2,X'01A2E3324ECA809141DC59083F958EBA',X'9ECD6F81F3CDE7082DFFBED2D178CFCFDF4BF81B0BE55A077BAE1F9055C059C3',1799108054727961,NULL);
-INSERT INTO "identity" VALUES(3,X'0BBC178F45FBD3D244F4747A36FBA259',X'',1799108055375257,1799108055444261);
-INSERT INTO "identity" VALUES(4,X'1C5F0675855C5991E825EE96BF1D0BE3',X'74ECCDA872A9C51AB291A0E333963646E735864827E990D0D43D3140A5D29686',1799108055654453,NULL);
-INSERT INTO "identity" VALUES(5,X'89FB5A0FB751CF8F42091D055415A588',X'449018F2111CA89D9414E70EE6EF88A3459C1CCB24763C1D9D2AA3AC0F5DEF92',1799108055846125,NULL);
-INSERT INTO "identity" VALUES(6,X'F47596B932860A71D96C78DFB87B49F7',X'BD677B678AFC0D83ACCF670764D687BF9038BBE95D5532F016C1A921DC7E30BC',1799108055991407,NULL);
-INSERT INTO "identity" VALUES(7,X'29EB78B1D57953922FB9C4F8F4029909',X'BD677B678AFC0D83ACCF670764D687BF9038BBE95D5532F016C1A921DC7E30BC',1799108056204490,NULL);
-INSERT INTO "identity" VALUES(8,X'01A2E33254FA468BE630215757F9461B',X'D298048EC8A4D35F4475BAB1253F6C7A36831CBF1640A78E7EF9F71DFC4D0F1A',1799108056318137,NULL);
-INSERT INTO "identity" VALUES(9,X'B9CA8E0731ECE9DECEF51C4E6C45D8D3',X'64859A7FD912C531CE9E8F2BCE4932AF8D40D745BEDE59FDE115325754BE99FD',1799108056413328,NULL);
-INSERT INTO "identity" VALUES(10,X'3F42512646D2B139CFDAFD4957A63806',X'BC214D04399214B342495A268BEEE3DDDA3D962E3BC94F5226EFB05EB13B5907',1799108056549364,NULL);
-INSERT INTO "identity" VALUES(11,X'275DA8AA434FE033929A61CBC921AC45',X'024D33921D22CEF7C17AB06B1F278A40DA8ED032744E4D45B21983B15E50FD1A',1799108056801972,NULL);
+INSERT INTO "identity" VALUES(1,X'7C613FE97041CD53DAA343A32CF3B590',X'A024DB68D6D0DF640089B6B318E1EADDF94CAD574106331C0F7797FA5C51F2EA',1799138147528466,NULL);
+INSERT INTO "identity" VALUES(2,X'01A2E5346D1882E49C9E0A9383804227',X'BFC592C8F8F77058B56632BC37C49E0FEC9958AFB4DC02912C45B871F8B3106C',1799141747991668,NULL);
+INSERT INTO "identity" VALUES(3,X'ADC0AA4C0BA8E997162E274AD985DB3B',X'',1799141749100794,1799141749180364);
+INSERT INTO "identity" VALUES(4,X'1C5F0675855C5991E825EE96BF1D0BE3',X'74ECCDA872A9C51AB291A0E333963646E735864827E990D0D43D3140A5D29686',1799141749440963,NULL);
+INSERT INTO "identity" VALUES(5,X'89FB5A0FB751CF8F42091D055415A588',X'449018F2111CA89D9414E70EE6EF88A3459C1CCB24763C1D9D2AA3AC0F5DEF92',1799141749611004,NULL);
+INSERT INTO "identity" VALUES(6,X'8EAEBB1D4D3069BA73E8E3A51A4759FE',X'BD677B678AFC0D83ACCF670764D687BF9038BBE95D5532F016C1A921DC7E30BC',1799141749806600,NULL);
+INSERT INTO "identity" VALUES(7,X'AACD4FBEA4FBA49599A4164EFAB68EF9',X'BD677B678AFC0D83ACCF670764D687BF9038BBE95D5532F016C1A921DC7E30BC',1799141750045646,NULL);
+INSERT INTO "identity" VALUES(8,X'01A2E53475ABC94DD61FEE2479A8CDC8',X'D298048EC8A4D35F4475BAB1253F6C7A36831CBF1640A78E7EF9F71DFC4D0F1A',1799141750195320,NULL);
+INSERT INTO "identity" VALUES(9,X'3F2AC0AAAA241FB0AF28FA456808C1AF',X'64859A7FD912C531CE9E8F2BCE4932AF8D40D745BEDE59FDE115325754BE99FD',1799141750306203,NULL);
+INSERT INTO "identity" VALUES(10,X'3F42512646D2B139CFDAFD4957A63806',X'BC214D04399214B342495A268BEEE3DDDA3D962E3BC94F5226EFB05EB13B5907',1799141750509891,NULL);
+INSERT INTO "identity" VALUES(11,X'275DA8AA434FE033929A61CBC921AC45',X'024D33921D22CEF7C17AB06B1F278A40DA8ED032744E4D45B21983B15E50FD1A',1799141750898010,NULL);
 CREATE TABLE job_checkpoint (
   seq   INTEGER NOT NULL PRIMARY KEY,
   fence INTEGER NOT NULL,  -- of the attempt that saved it
@@ -474,14 +474,14 @@ CREATE TABLE job_schedule (
   paused_why TEXT,
   CHECK ((paused_at IS NULL) = (paused_by IS NULL))
 ) STRICT, WITHOUT ROWID;
-INSERT INTO "job_schedule" VALUES('close-books','0 0 29 2 *','close-books',4,1799104454528085,1835395200000000,NULL,NULL,NULL,NULL);
+INSERT INTO "job_schedule" VALUES('close-books','0 0 29 2 *','close-books',4,1799138147668360,1835395200000000,NULL,NULL,NULL,NULL);
 CREATE TABLE ledger (
   one         INTEGER NOT NULL PRIMARY KEY CHECK (one = 1),
   environment TEXT    NOT NULL,
   created_at  INTEGER NOT NULL,
   registry    INTEGER NOT NULL DEFAULT 0   -- another random number with every change of the registry
 ) STRICT;
-INSERT INTO "ledger" VALUES(1,'development',1799104454089808,0);
+INSERT INTO "ledger" VALUES(1,'development',1799138147005289,0);
 CREATE TABLE ledger_feature (
   feature      TEXT    NOT NULL,
   writer       INTEGER NOT NULL,  -- always 0; PostgreSQL has concurrent writers
@@ -499,15 +499,15 @@ CREATE TABLE maintenance (
   job    TEXT    NOT NULL PRIMARY KEY,
   ran_at INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
-INSERT INTO "maintenance" VALUES('alert review',1799108085811154);
-INSERT INTO "maintenance" VALUES('alert surges',1799108054717180);
-INSERT INTO "maintenance" VALUES('alert survey',1799108116307564);
-INSERT INTO "maintenance" VALUES('alert survey 2',1799108036307564);
-INSERT INTO "maintenance" VALUES('alerts',1799108116307564);
-INSERT INTO "maintenance" VALUES('batch watches',1799108056424719);
-INSERT INTO "maintenance" VALUES('cleanup policy notes',1799108055058468);
-INSERT INTO "maintenance" VALUES('schedule definition ["close-books", "eb0b9796f6db58b2", "close-books (0 0 29 2 *)", "latest", 86400000000, 4, 1799108054671360, 3600000000]',1799108056128521);
-INSERT INTO "maintenance" VALUES('worker in file 16579270159872245438:2310782',1799108056399840);
+INSERT INTO "maintenance" VALUES('alert review',1799141779560255);
+INSERT INTO "maintenance" VALUES('alert surges',1799141747975731);
+INSERT INTO "maintenance" VALUES('alert survey',1799141810273293);
+INSERT INTO "maintenance" VALUES('alert survey 2',1799141730273293);
+INSERT INTO "maintenance" VALUES('alerts',1799141810273293);
+INSERT INTO "maintenance" VALUES('batch watches',1799141750328866);
+INSERT INTO "maintenance" VALUES('cleanup policy notes',1799141748497266);
+INSERT INTO "maintenance" VALUES('schedule definition ["close-books", "eb0b9796f6db58b2", "close-books (0 0 29 2 *)", "latest", 86400000000, 4, 1799141747908621, 3600000000]',1799141749942910);
+INSERT INTO "maintenance" VALUES('worker in file 14109726077107840182:2166079',1799141750276086);
 CREATE TABLE managed_endpoint (
   destination_id  TEXT    NOT NULL PRIMARY KEY,
   description     TEXT    NOT NULL,
@@ -589,7 +589,7 @@ CREATE TABLE pending_key (
   earlier  TEXT    NOT NULL,                -- JSON array of earlier seqs that may be unfinished, newest first
   first_at INTEGER NOT NULL                 -- the enqueue from which a debounce's max_wait counts
 ) STRICT, WITHOUT ROWID;
-INSERT INTO "pending_key" VALUES(X'B5BD683489CAD13273D64BABD8CA3A46',7,'[6]',1799108055991407);
+INSERT INTO "pending_key" VALUES(X'B5BD683489CAD13273D64BABD8CA3A46',7,'[6]',1799141749806600);
 CREATE TABLE permit (
   gate       INTEGER NOT NULL,
   seq        INTEGER NOT NULL,
@@ -775,7 +775,7 @@ CREATE TABLE retention (
   purged       INTEGER NOT NULL DEFAULT 0,  -- deliveries taken so far
   forgotten_at INTEGER NOT NULL DEFAULT 0   -- the latest purged_at of a tombstone that is gone too
 , default_rules TEXT) STRICT;
-INSERT INTO "retention" VALUES(1,0,0,1,1799108055444261,NULL);
+INSERT INTO "retention" VALUES(1,0,0,1,1799141749180364,NULL);
 CREATE TABLE retention_span (
   after_seq    INTEGER NOT NULL PRIMARY KEY,
   last_seq     INTEGER NOT NULL,
@@ -793,65 +793,65 @@ CREATE TABLE schema_migration (
   breaking   INTEGER NOT NULL,
   applied_at INTEGER NOT NULL
 ) STRICT;
-INSERT INTO "schema_migration" VALUES(1,'ledger','1824621a45ca1b823b483d23ee67c330a32390f8784c2f60917694f881c13484',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(2,'retention','dfe10af2fdf420a7df1e9c2922c575c1b3b7f41b42dff7afaa1bda0247f91ea9',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(3,'gates','27660d8ebc93106b7b3b558d2001c7fb1e97b5b5962a648a20c61dd38ca1fe10',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(4,'maintenance','20208d21c3e73a3a99c45962cfda0f834ebfbe6b783aed910e4686f2131c2b4e',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(5,'audit','8ae296671483002b70b66031ff34512ec1548d767311330ace98b0071cf8ffff',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(6,'redrives','92c756fe9742ad26c580bfc400146d04862cdc0a8a057db107e7aff56b64f20f',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(7,'schedules','ed55a12ac5c183635f13609180fc96c782a3886784b1453302868ee3aec0898c',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(8,'counters','0bcc9352be3e358ca80051f567efe5876c1485227a311f61d12dc9b27a686ef3',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(9,'access','979d4faed614f1ae7b351838c1f461cfbe315e89a3d6947e24f41cb7541a5ca6',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(10,'app_version','da1023e09ec1287eb3a80884a030e83337987f0ca1761199e4f33dc9a457d2e0',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(11,'event_types','223586946c1449d10b77535a87d7cee5316f9774cd0049319b81b23f4517cd06',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(12,'redrive_reasons','05a11430d278eb9e28e5359564ce6f7972ab814b098f0b7c516e3fb89c4d202f',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(13,'foreign_letters','7c6f39513d7f1800ce5166f9da750e14d5d083725f4b2dccae21d437999b12a2',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(14,'error_details','88a8cfc796e988791239c41b6bc98cccf0bc18e22082e74679b0371fc9a4352e',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(15,'resends','41435476be5b213bd455f3a8e7013acdf9061e1effeea28a6c4dd469d257f965',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(16,'pending_keys','706995378e3fa9280cdb88572abc2657f399a116c90f2239a06370c0826ad941',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(17,'job_results','b319596ac16612a1a89812357117a8a62665f8d7b162a359d7ac4ce7db2bd824',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(18,'old_records','e5dd2b823a365c7d3e42d16fb154caf0f101d07e42d3e3a5f0d70950f5324ec2',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(19,'endpoints','e3a4d5d41ac50a3599eaff5c8870c98699e633171301b6ccc8df9404520d3d36',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(20,'failures','37f1fe4ba78761dadd385abb74b3755ab9404fc917cdfe04d0ab514bd19ddbad',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(21,'handlers','6a76ea580038fa020b5801f953d81dc607ee1b869d8c200045cf908951364721',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(22,'ordering','ecc195383239428f01de89528abac78449d817383c34c54d3533237e7e89fddc',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(23,'job_options','cb9aa05c5c957a09bb05d61f88184f60d65aadf4560901d68bb45da83fd81d96',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(24,'batches','10e268dfeb736eadd27182e5b8353c1e769b88c8291f74486b9c38b254bf754c',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(25,'tenant_schedules','f493c884f540a12905af95f1825fe7c51b9a817d84296225d1b118f9a1f832a0',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(26,'imported_keys','f029c98c07d27b10ad5889edff4b58ae8f28bab58ba9cff96a28783e0d87dd6c',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(27,'session_indexes','a5376aeeaf8a241b4cbbf6f6cffe3d44342911bd2f0578885fb4ae9a43551b32',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(28,'default_retention','c25f56410990001935c8586fc793d938a574b2aebd080587a5559e6a7e351000',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(29,'features','12a6c9fbb10161623eaf380fea1d2d5aa904a5dde476289850b66749b1941eb0',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(30,'order_names','6e0eef5115c3aec543b6ab26e42cf8b40492168d76a30ac94ad6e37fcff650fc',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(31,'alerts','4314a6b8cbec216510ec20e4fa9d17950054c5bf7ac7075a0e5cf69581b159ce',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(32,'depth_indexes','7e97332b53075b846313cb13c17176feb00d7720ff437d19842f004b03cce95d',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(33,'shared_members','e9e3c6e9dfa85cf86971f07b13a4b9a3b0587ebb22000119972b475eae43ddae',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(34,'reservations','6c92fde09eff0970cbf89c502babaef800d3e0e5e59beaf1f3e136dd505d6f41',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(35,'endpoint_backlogs','ac4783df2b4c92806c08a2609349e8faef5575f492bba028b2a27b714fe0acfd',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(36,'foreign_tasks','2f30757ebb1e1d59db3b00c53cbb3a29d06a71c93f06685d18da52f6f5b1b4e4',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(37,'replay_watches','2ab66aae174db690940628a970ecd54d825e64befb9c4c34e798db8bb9dc2e39',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(38,'tenant_erasure','d5b5868ac6404605a45c8df85a9c2e379ca822d0d2ad0d1d5fdb669ca8916801',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(39,'erasure_indexes','ef7baf39b5c5264f643c00bd588edc2cb99650376070057e9958b64e44b89b63',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(40,'armed_watches','eb25a38b61ad4a0b83e72d5b5c858600a363d590e75d7fd1e4ff135ba5a61525',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(41,'event_options','ec98d2049337c2eaa4a4816bc7f4fc9ff63b57f72ba5650016c34f09ba7518c4',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(42,'event_schedules','59292b9e387ff5146815ae77d04968c3ed56f39593d37b22f93502e6d183308f',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(43,'open_batches','06c525d4b835e2699c6d201437373e64c12793722eefb692a450e63447036a10',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(44,'breaker_evidence','bdc76b2e6b8e6d6cea0eb6c4b620b10af8576212f399958d601ea77ce9c87eb6',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(45,'internal_destinations','5893abb730b01ac38da93f09f132a4da0c6b6b1ab7127a2255fad4803a292d6e',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(46,'version_schemas','3fd07f3d3b2b185050c0916a1caa06bba8d51a0200648ec19059ec6143905f47',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(47,'job_type_guard','3335e2f03d34b0599ab325ceed00f33ad1372df57fa44b009d369b25008c8df7',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(48,'event_type_uses','fd453df1c094ac21593b4d597805d617ae27de31ee8d6ea7994e69f996998be3',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(49,'acknowledgements','209393142393ee2bf3a3f42eb1ba0565c03eeff6fa183c07d206d39fafc50188',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(50,'failing_work','4ffbc2d30f01529553b5fe577969e4eed2281b1693b5f1e74c2bcb6a1df59c69',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(51,'permit_waiters','8f1e65ad4dc0125deff03b2ab7570521f9e47b99c74f01ffa00e15066051b0d3',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(52,'portal_role','bff61ea669c136bc0f1c7665dc228da73364a4b52da24b5acfa690f482987a65',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(53,'reason_codes','46f0acf10609ab0f35caeb76166e8bde7511aa5765b72ac69ad41e2215159b8f',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(54,'inherited_limits','4bef1f7dbcfddfcb73e49bb703de5313e64c598a99d9ee388e792309849464a0',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(55,'schedule_watch','bb73aa1fdc4f66d6ccf6394a62124eeb3a7a0cab7729e0a28e3bc73fe9c59596',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(56,'expected_causes','5d72b5454dee52a2e2a2a316255516c65f8f79af9fbf7fe52fbb369cb1e055e9',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(57,'checkpoints','4aa4c38396d673db7958c41cc1da7462f4d581077fcf6a3fca0fd4a95fdad3d1',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(58,'halted_replays','1848a88cef7053d198951f047bf6cd05c29885e3c203eb0b91b222d1d93b8d40',0,1799104454089808);
-INSERT INTO "schema_migration" VALUES(59,'message_tombstones','e7f664e3eebb204f52a2521deb22b52618659c99abf0d44ca3a5c8572dfb2942',0,1799104454089808);
+INSERT INTO "schema_migration" VALUES(1,'ledger','1824621a45ca1b823b483d23ee67c330a32390f8784c2f60917694f881c13484',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(2,'retention','dfe10af2fdf420a7df1e9c2922c575c1b3b7f41b42dff7afaa1bda0247f91ea9',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(3,'gates','27660d8ebc93106b7b3b558d2001c7fb1e97b5b5962a648a20c61dd38ca1fe10',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(4,'maintenance','20208d21c3e73a3a99c45962cfda0f834ebfbe6b783aed910e4686f2131c2b4e',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(5,'audit','8ae296671483002b70b66031ff34512ec1548d767311330ace98b0071cf8ffff',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(6,'redrives','92c756fe9742ad26c580bfc400146d04862cdc0a8a057db107e7aff56b64f20f',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(7,'schedules','ed55a12ac5c183635f13609180fc96c782a3886784b1453302868ee3aec0898c',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(8,'counters','0bcc9352be3e358ca80051f567efe5876c1485227a311f61d12dc9b27a686ef3',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(9,'access','979d4faed614f1ae7b351838c1f461cfbe315e89a3d6947e24f41cb7541a5ca6',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(10,'app_version','da1023e09ec1287eb3a80884a030e83337987f0ca1761199e4f33dc9a457d2e0',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(11,'event_types','223586946c1449d10b77535a87d7cee5316f9774cd0049319b81b23f4517cd06',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(12,'redrive_reasons','05a11430d278eb9e28e5359564ce6f7972ab814b098f0b7c516e3fb89c4d202f',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(13,'foreign_letters','7c6f39513d7f1800ce5166f9da750e14d5d083725f4b2dccae21d437999b12a2',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(14,'error_details','88a8cfc796e988791239c41b6bc98cccf0bc18e22082e74679b0371fc9a4352e',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(15,'resends','41435476be5b213bd455f3a8e7013acdf9061e1effeea28a6c4dd469d257f965',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(16,'pending_keys','706995378e3fa9280cdb88572abc2657f399a116c90f2239a06370c0826ad941',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(17,'job_results','b319596ac16612a1a89812357117a8a62665f8d7b162a359d7ac4ce7db2bd824',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(18,'old_records','e5dd2b823a365c7d3e42d16fb154caf0f101d07e42d3e3a5f0d70950f5324ec2',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(19,'endpoints','e3a4d5d41ac50a3599eaff5c8870c98699e633171301b6ccc8df9404520d3d36',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(20,'failures','37f1fe4ba78761dadd385abb74b3755ab9404fc917cdfe04d0ab514bd19ddbad',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(21,'handlers','6a76ea580038fa020b5801f953d81dc607ee1b869d8c200045cf908951364721',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(22,'ordering','ecc195383239428f01de89528abac78449d817383c34c54d3533237e7e89fddc',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(23,'job_options','cb9aa05c5c957a09bb05d61f88184f60d65aadf4560901d68bb45da83fd81d96',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(24,'batches','10e268dfeb736eadd27182e5b8353c1e769b88c8291f74486b9c38b254bf754c',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(25,'tenant_schedules','f493c884f540a12905af95f1825fe7c51b9a817d84296225d1b118f9a1f832a0',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(26,'imported_keys','f029c98c07d27b10ad5889edff4b58ae8f28bab58ba9cff96a28783e0d87dd6c',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(27,'session_indexes','a5376aeeaf8a241b4cbbf6f6cffe3d44342911bd2f0578885fb4ae9a43551b32',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(28,'default_retention','c25f56410990001935c8586fc793d938a574b2aebd080587a5559e6a7e351000',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(29,'features','12a6c9fbb10161623eaf380fea1d2d5aa904a5dde476289850b66749b1941eb0',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(30,'order_names','6e0eef5115c3aec543b6ab26e42cf8b40492168d76a30ac94ad6e37fcff650fc',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(31,'alerts','4314a6b8cbec216510ec20e4fa9d17950054c5bf7ac7075a0e5cf69581b159ce',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(32,'depth_indexes','7e97332b53075b846313cb13c17176feb00d7720ff437d19842f004b03cce95d',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(33,'shared_members','e9e3c6e9dfa85cf86971f07b13a4b9a3b0587ebb22000119972b475eae43ddae',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(34,'reservations','6c92fde09eff0970cbf89c502babaef800d3e0e5e59beaf1f3e136dd505d6f41',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(35,'endpoint_backlogs','ac4783df2b4c92806c08a2609349e8faef5575f492bba028b2a27b714fe0acfd',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(36,'foreign_tasks','2f30757ebb1e1d59db3b00c53cbb3a29d06a71c93f06685d18da52f6f5b1b4e4',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(37,'replay_watches','2ab66aae174db690940628a970ecd54d825e64befb9c4c34e798db8bb9dc2e39',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(38,'tenant_erasure','d5b5868ac6404605a45c8df85a9c2e379ca822d0d2ad0d1d5fdb669ca8916801',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(39,'erasure_indexes','ef7baf39b5c5264f643c00bd588edc2cb99650376070057e9958b64e44b89b63',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(40,'armed_watches','eb25a38b61ad4a0b83e72d5b5c858600a363d590e75d7fd1e4ff135ba5a61525',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(41,'event_options','ec98d2049337c2eaa4a4816bc7f4fc9ff63b57f72ba5650016c34f09ba7518c4',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(42,'event_schedules','59292b9e387ff5146815ae77d04968c3ed56f39593d37b22f93502e6d183308f',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(43,'open_batches','06c525d4b835e2699c6d201437373e64c12793722eefb692a450e63447036a10',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(44,'breaker_evidence','bdc76b2e6b8e6d6cea0eb6c4b620b10af8576212f399958d601ea77ce9c87eb6',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(45,'internal_destinations','5893abb730b01ac38da93f09f132a4da0c6b6b1ab7127a2255fad4803a292d6e',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(46,'version_schemas','3fd07f3d3b2b185050c0916a1caa06bba8d51a0200648ec19059ec6143905f47',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(47,'job_type_guard','3335e2f03d34b0599ab325ceed00f33ad1372df57fa44b009d369b25008c8df7',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(48,'event_type_uses','fd453df1c094ac21593b4d597805d617ae27de31ee8d6ea7994e69f996998be3',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(49,'acknowledgements','209393142393ee2bf3a3f42eb1ba0565c03eeff6fa183c07d206d39fafc50188',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(50,'failing_work','4ffbc2d30f01529553b5fe577969e4eed2281b1693b5f1e74c2bcb6a1df59c69',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(51,'permit_waiters','8f1e65ad4dc0125deff03b2ab7570521f9e47b99c74f01ffa00e15066051b0d3',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(52,'portal_role','bff61ea669c136bc0f1c7665dc228da73364a4b52da24b5acfa690f482987a65',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(53,'reason_codes','46f0acf10609ab0f35caeb76166e8bde7511aa5765b72ac69ad41e2215159b8f',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(54,'inherited_limits','4bef1f7dbcfddfcb73e49bb703de5313e64c598a99d9ee388e792309849464a0',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(55,'schedule_watch','bb73aa1fdc4f66d6ccf6394a62124eeb3a7a0cab7729e0a28e3bc73fe9c59596',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(56,'expected_causes','5d72b5454dee52a2e2a2a316255516c65f8f79af9fbf7fe52fbb369cb1e055e9',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(57,'checkpoints','4aa4c38396d673db7958c41cc1da7462f4d581077fcf6a3fca0fd4a95fdad3d1',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(58,'halted_replays','1848a88cef7053d198951f047bf6cd05c29885e3c203eb0b91b222d1d93b8d40',0,1799138147005289);
+INSERT INTO "schema_migration" VALUES(59,'message_tombstones','e7f664e3eebb204f52a2521deb22b52618659c99abf0d44ca3a5c8572dfb2942',0,1799138147005289);
 CREATE TABLE stored_secret (
   destination_id TEXT    NOT NULL,
   number         INTEGER NOT NULL,
@@ -869,7 +869,7 @@ CREATE TABLE tenant_erasure (
   finished_at INTEGER,
   progress    TEXT NOT NULL           -- JSON, see erasure/state.py
 ) STRICT;
-INSERT INTO "tenant_erasure" VALUES('hooli',NULL,1799108055495955,'{"tenant": "hooli", "actor_name": "library", "actor_role": null, "actor_source": null, "reason": "account closed", "started_at": 1799108055424883, "has_archives": true, "chunk": 500, "step": "audit_index", "cursor": 0, "passes": 1, "obstacle": null, "waiting_for": null, "finished_at": 1799108055495955, "counts": {"deliveries": 1, "events": 0, "destinations": 0, "schedules": 0, "batches": 0, "replays": 0, "tokens": 0, "audit_entries": 1, "archived_records": 0}, "remaining": [{"kind": "broker_messages", "count": null, "reason": "brokers can still have the tenant''s messages; the ledger keeps hashes of their IDs and bodies, which name no tenant, so that it never imports or consumes them", "name": null}, {"kind": "erasure_record", "count": 1, "reason": "the erasure''s own record and audit entries keep the tenant''s name, the actor and the reason", "name": null}, {"kind": "storage", "count": null, "reason": "deleted rows can remain in backups, free pages and the write-ahead log; to clear the last two, stop all processes that use the ledger and run in sqlite3: VACUUM; PRAGMA wal_checkpoint(TRUNCATE)", "name": null}], "remaining_archives": []}');
+INSERT INTO "tenant_erasure" VALUES('hooli',NULL,1799141749237033,'{"tenant": "hooli", "actor_name": "library", "actor_role": null, "actor_source": null, "reason": "account closed", "started_at": 1799141749160588, "has_archives": true, "chunk": 500, "step": "audit_index", "cursor": 0, "passes": 1, "obstacle": null, "waiting_for": null, "finished_at": 1799141749237033, "counts": {"deliveries": 1, "events": 0, "destinations": 0, "schedules": 0, "batches": 0, "replays": 0, "tokens": 0, "audit_entries": 1, "archived_records": 0}, "remaining": [{"kind": "broker_messages", "count": null, "reason": "brokers can still have the tenant''s messages; the ledger keeps hashes of their IDs and bodies, which name no tenant, so that it never imports or consumes them", "name": null}, {"kind": "erasure_record", "count": 1, "reason": "the erasure''s own record and audit entries keep the tenant''s name, the actor and the reason", "name": null}, {"kind": "storage", "count": null, "reason": "deleted rows can remain in backups, free pages and the write-ahead log; to clear the last two, stop all processes that use the ledger and run in sqlite3: VACUUM; PRAGMA wal_checkpoint(TRUNCATE)", "name": null}], "remaining_archives": []}');
 CREATE TABLE tenant_minute (
   minute    INTEGER NOT NULL,               -- its beginning, microseconds
   worker    INTEGER NOT NULL,
@@ -879,10 +879,10 @@ CREATE TABLE tenant_minute (
   dwell_max INTEGER NOT NULL,
   PRIMARY KEY (minute, worker, tenant)
 ) STRICT, WITHOUT ROWID;
-INSERT INTO "tenant_minute" VALUES(1799104440000000,1,'acme',1,120531,120531);
-INSERT INTO "tenant_minute" VALUES(1799108040000000,3,'acme',1,106173,106173);
-INSERT INTO "tenant_minute" VALUES(1799108040000000,4,'default',1,108377,108377);
-INSERT INTO "tenant_minute" VALUES(1799108040000000,5,'default',1,87720,87720);
+INSERT INTO "tenant_minute" VALUES(1799138100000000,1,'acme',1,116482,116482);
+INSERT INTO "tenant_minute" VALUES(1799141700000000,3,'acme',1,66175,66175);
+INSERT INTO "tenant_minute" VALUES(1799141700000000,4,'default',1,107646,107646);
+INSERT INTO "tenant_minute" VALUES(1799141700000000,5,'default',1,99824,99824);
 CREATE TABLE tenant_occurrence (
   tenant     TEXT    NOT NULL,
   schedule   TEXT    NOT NULL,
@@ -892,8 +892,8 @@ CREATE TABLE tenant_occurrence (
   seq        INTEGER,           -- its delivery
   PRIMARY KEY (tenant, schedule, due_at)
 ) STRICT, WITHOUT ROWID;
-INSERT INTO "tenant_occurrence" VALUES('acme','report',1709164800000000,'run',1799108056801972,11);
-INSERT INTO "tenant_occurrence" VALUES('acme','report',1799107200000000,'requested',1799108056670357,NULL);
+INSERT INTO "tenant_occurrence" VALUES('acme','report',1709164800000000,'run',1799141750898010,11);
+INSERT INTO "tenant_occurrence" VALUES('acme','report',1799139600000000,'requested',1799141750689868,NULL);
 CREATE TABLE tenant_schedule (
   tenant     TEXT    NOT NULL,
   name       TEXT    NOT NULL,
@@ -916,7 +916,7 @@ CREATE TABLE tenant_schedule (
   PRIMARY KEY (tenant, name),
   CHECK ((paused_at IS NULL) = (check_at IS NOT NULL))
 ) STRICT;
-INSERT INTO "tenant_schedule" VALUES('acme','report','report','0 0 29 2 *','{}','latest',86400000000,'buffer_one',0,992197918373279895,1799108056670357,1799107200000000,1799107200000000,11,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "tenant_schedule" VALUES('acme','report','report','0 0 29 2 *','{}','latest',86400000000,'buffer_one',0,509144187555157364,1799141750689868,1799139600000000,1799139600000000,11,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE transition (
   transition INTEGER NOT NULL PRIMARY KEY,
   seq        INTEGER NOT NULL,
@@ -928,10 +928,10 @@ CREATE TABLE transition (
   actor      TEXT,
   reason     TEXT
 , amount INTEGER, reason_code TEXT) STRICT;
-INSERT INTO "transition" VALUES(1,4,1799108055846125,'corrected',0,1,'dlv_49zdd0zdthsy7m428x0na1b9c8','library','typo',NULL,NULL);
-INSERT INTO "transition" VALUES(2,5,1799108055869562,'cancelled',0,0,NULL,'library','unsubscribed',NULL,'other');
-INSERT INTO "transition" VALUES(3,6,1799108056204490,'cancelled',0,1,NULL,'shop-host:20852','replaced by dlv_19xdwb3nbsae92zee4z3t05689',NULL,'replaced:dlv_19xdwb3nbsae92zee4z3t05689');
-INSERT INTO "transition" VALUES(4,7,1799108056204490,'replaces',0,0,'attempted',NULL,'dlv_7mepbbjcm619rxjv3rvyw7pjfq',1799280855991407,NULL);
+INSERT INTO "transition" VALUES(1,4,1799141749611004,'corrected',0,1,'dlv_49zdd0zdthsy7m428x0na1b9c8','library','typo',NULL,NULL);
+INSERT INTO "transition" VALUES(2,5,1799141749639045,'cancelled',0,0,NULL,'library','unsubscribed',NULL,'other');
+INSERT INTO "transition" VALUES(3,6,1799141750045646,'cancelled',0,1,NULL,'shop-host:24056','replaced by dlv_5asn7vx97vmjask90p9vxbd3qs',NULL,'replaced:dlv_5asn7vx97vmjask90p9vxbd3qs');
+INSERT INTO "transition" VALUES(4,7,1799141750045646,'replaces',0,0,'attempted',NULL,'dlv_4entxhtk9gd6x77t73mmd4epfy',1799314549806600,NULL);
 CREATE TABLE version_schema (
   event_type TEXT    NOT NULL,
   version    INTEGER NOT NULL,
@@ -949,30 +949,30 @@ CREATE TABLE work_counter (
   counted_at  INTEGER NOT NULL,
   PRIMARY KEY (counter, handler, destination, detail, shard)
 ) STRICT, WITHOUT ROWID;
-INSERT INTO "work_counter" VALUES('attempts','export','','retryable shutdown',5,1,1799108056426205);
-INSERT INTO "work_counter" VALUES('attempts','mail','','permanent rejected',1,1,1799104454549095);
-INSERT INTO "work_counter" VALUES('attempts','mail','','permanent rejected',3,1,1799108055801850);
-INSERT INTO "work_counter" VALUES('attempts','reindex','','retryable handler_error',4,1,1799108056157775);
-INSERT INTO "work_counter" VALUES('deaths','','','',0,2,1799108055766911);
-INSERT INTO "work_counter" VALUES('duration','export','','0.05',5,1,1799108056426205);
-INSERT INTO "work_counter" VALUES('duration','export','','sum',5,5025,1799108056426205);
-INSERT INTO "work_counter" VALUES('duration','mail','','0.05',1,1,1799104454549095);
-INSERT INTO "work_counter" VALUES('duration','mail','','0.05',3,1,1799108055801850);
-INSERT INTO "work_counter" VALUES('duration','mail','','sum',1,2061,1799104454549095);
-INSERT INTO "work_counter" VALUES('duration','mail','','sum',3,1911,1799108055801850);
-INSERT INTO "work_counter" VALUES('duration','reindex','','0.05',4,1,1799108056157775);
-INSERT INTO "work_counter" VALUES('duration','reindex','','sum',4,2560,1799108056157775);
-INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',1,1,1799104454549095);
-INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',3,1,1799108055801850);
-INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',4,1,1799108056157775);
-INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',5,1,1799108056426205);
-INSERT INTO "work_counter" VALUES('queue_wait','','','sum',1,120531,1799104454549095);
-INSERT INTO "work_counter" VALUES('queue_wait','','','sum',3,106173,1799108055801850);
-INSERT INTO "work_counter" VALUES('queue_wait','','','sum',4,108377,1799108056157775);
-INSERT INTO "work_counter" VALUES('queue_wait','','','sum',5,87720,1799108056426205);
-INSERT INTO "work_counter" VALUES('receiver_duplicates','export','','',5,0,1799108056426205);
-INSERT INTO "work_counter" VALUES('receiver_duplicates','mail','','',1,0,1799104454549095);
-INSERT INTO "work_counter" VALUES('receiver_duplicates','reindex','','',4,0,1799108056157775);
+INSERT INTO "work_counter" VALUES('attempts','export','','retryable shutdown',5,1,1799141750334237);
+INSERT INTO "work_counter" VALUES('attempts','mail','','permanent rejected',1,1,1799138147701254);
+INSERT INTO "work_counter" VALUES('attempts','mail','','permanent rejected',3,1,1799141749545233);
+INSERT INTO "work_counter" VALUES('attempts','reindex','','retryable handler_error',4,1,1799141749983569);
+INSERT INTO "work_counter" VALUES('deaths','','','',0,2,1799141749513419);
+INSERT INTO "work_counter" VALUES('duration','export','','0.05',5,1,1799141750334237);
+INSERT INTO "work_counter" VALUES('duration','export','','sum',5,16302,1799141750334237);
+INSERT INTO "work_counter" VALUES('duration','mail','','0.05',1,1,1799138147701254);
+INSERT INTO "work_counter" VALUES('duration','mail','','0.05',3,1,1799141749545233);
+INSERT INTO "work_counter" VALUES('duration','mail','','sum',1,4165,1799138147701254);
+INSERT INTO "work_counter" VALUES('duration','mail','','sum',3,2189,1799141749545233);
+INSERT INTO "work_counter" VALUES('duration','reindex','','0.05',4,1,1799141749983569);
+INSERT INTO "work_counter" VALUES('duration','reindex','','sum',4,8804,1799141749983569);
+INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',1,1,1799138147701254);
+INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',3,1,1799141749545233);
+INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',4,1,1799141749983569);
+INSERT INTO "work_counter" VALUES('queue_wait','','','0.25',5,1,1799141750334237);
+INSERT INTO "work_counter" VALUES('queue_wait','','','sum',1,116482,1799138147701254);
+INSERT INTO "work_counter" VALUES('queue_wait','','','sum',3,66175,1799141749545233);
+INSERT INTO "work_counter" VALUES('queue_wait','','','sum',4,107646,1799141749983569);
+INSERT INTO "work_counter" VALUES('queue_wait','','','sum',5,99824,1799141750334237);
+INSERT INTO "work_counter" VALUES('receiver_duplicates','export','','',5,0,1799141750334237);
+INSERT INTO "work_counter" VALUES('receiver_duplicates','mail','','',1,0,1799138147701254);
+INSERT INTO "work_counter" VALUES('receiver_duplicates','reindex','','',4,0,1799141749983569);
 CREATE TABLE worker (
   worker     INTEGER NOT NULL PRIMARY KEY,
   name       TEXT    NOT NULL UNIQUE,      -- random per process start: a reused host name or PID means nothing
@@ -984,11 +984,11 @@ CREATE TABLE worker (
   seen_at    INTEGER NOT NULL,
   stopped_at INTEGER
 , slots INTEGER NOT NULL DEFAULT 0, app_version TEXT, webhook_slots INTEGER NOT NULL DEFAULT 0, pools TEXT) STRICT;
-INSERT INTO "worker" VALUES(1,'wrk_8809687d8b76ebdd','shop-host',20590,'1.0.0rc1.dev0','[["cleanup", 1], ["close-books", 1], ["export", 1], ["mail", 1], ["page", 1], ["reindex", 1], ["sweep", 1], ["update", 1], ["webhook", 1]]',1799104454485361,1799104454574962,1799104454574962,1,NULL,0,'[]');
-INSERT INTO "worker" VALUES(2,'wrk_0307bb152c020be7','shop-host',20590,'1.0.0rc1.dev0','[["cleanup", 1], ["close-books", 1], ["export", 1], ["mail", 1], ["page", 1], ["reindex", 1], ["sweep", 1], ["update", 1], ["webhook", 1]]',1799108054671360,1799108054804330,1799108054804330,1,NULL,0,'[]');
-INSERT INTO "worker" VALUES(3,'wrk_5d950d580fa33462','shop-host',20785,'1.0.0rc1.dev0','[["cleanup", 1], ["close-books", 1], ["export", 1], ["mail", 1], ["page", 1], ["reindex", 1], ["sweep", 1], ["update", 1], ["webhook", 1]]',1799108055754612,1799108055838820,1799108055838820,1,NULL,0,'[]');
-INSERT INTO "worker" VALUES(4,'wrk_03d623eb11c704a6','shop-host',20852,'1.0.0rc1.dev0','[["cleanup", 1], ["close-books", 1], ["export", 1], ["mail", 1], ["page", 1], ["reindex", 1], ["sweep", 1], ["update", 1], ["webhook", 1]]',1799108056093548,1799108056195967,1799108056195967,1,NULL,0,'[]');
-INSERT INTO "worker" VALUES(5,'wrk_df17e72563945642','shop-host',20909,'1.0.0rc1.dev0','[["cleanup", 1], ["close-books", 1], ["export", 1], ["mail", 1], ["page", 1], ["reindex", 1], ["sweep", 1], ["update", 1], ["webhook", 1]]',1799108056399840,1799108056430752,1799108056430752,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(1,'wrk_68ad7de1819c3402','shop-host',23778,'1.0.0rc1','[["cleanup", 1], ["close-books", 1], ["export", 1], ["mail", 1], ["page", 1], ["reindex", 1], ["sweep", 1], ["update", 1], ["webhook", 1]]',1799138147634845,1799138147752747,1799138147752747,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(2,'wrk_4ad4896ea52a1619','shop-host',23778,'1.0.0rc1','[["cleanup", 1], ["close-books", 1], ["export", 1], ["mail", 1], ["page", 1], ["reindex", 1], ["sweep", 1], ["update", 1], ["webhook", 1]]',1799141747908621,1799141748074802,1799141748074802,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(3,'wrk_ef90aa5908501b1f','shop-host',23984,'1.0.0rc1','[["cleanup", 1], ["close-books", 1], ["export", 1], ["mail", 1], ["page", 1], ["reindex", 1], ["sweep", 1], ["update", 1], ["webhook", 1]]',1799141749500923,1799141749599506,1799141749599506,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(4,'wrk_2251c4136e224208','shop-host',24056,'1.0.0rc1','[["cleanup", 1], ["close-books", 1], ["export", 1], ["mail", 1], ["page", 1], ["reindex", 1], ["sweep", 1], ["update", 1], ["webhook", 1]]',1799141749905966,1799141750036912,1799141750036912,1,NULL,0,'[]');
+INSERT INTO "worker" VALUES(5,'wrk_58acb6f65ef1a607','shop-host',24118,'1.0.0rc1','[["cleanup", 1], ["close-books", 1], ["export", 1], ["mail", 1], ["page", 1], ["reindex", 1], ["sweep", 1], ["update", 1], ["webhook", 1]]',1799141750276086,1799141750337523,1799141750337523,1,NULL,0,'[]');
 CREATE TABLE worker_minute (
   minute    INTEGER NOT NULL,
   worker    INTEGER NOT NULL,
@@ -999,10 +999,10 @@ CREATE TABLE worker_minute (
   busy      INTEGER NOT NULL,               -- microseconds that attempts took
   PRIMARY KEY (minute, worker)
 ) STRICT, WITHOUT ROWID;
-INSERT INTO "worker_minute" VALUES(1799104440000000,1,3,2,0,1,2061);
-INSERT INTO "worker_minute" VALUES(1799108040000000,3,3,2,0,1,1911);
-INSERT INTO "worker_minute" VALUES(1799108040000000,4,3,2,0,1,2560);
-INSERT INTO "worker_minute" VALUES(1799108040000000,5,1,0,0,1,5025);
+INSERT INTO "worker_minute" VALUES(1799138100000000,1,3,2,0,1,4165);
+INSERT INTO "worker_minute" VALUES(1799141700000000,3,3,2,0,1,2189);
+INSERT INTO "worker_minute" VALUES(1799141700000000,4,3,2,0,1,8804);
+INSERT INTO "worker_minute" VALUES(1799141700000000,5,1,0,0,1,16302);
 CREATE INDEX delivery_by_tenant ON delivery (tenant, seq);
 CREATE INDEX delivery_by_destination ON delivery (destination, seq);
 CREATE INDEX delivery_by_event ON delivery (event_seq) WHERE event_seq IS NOT NULL;
