@@ -260,11 +260,17 @@ class Proxy:
             return
         self._closed = True
 
-        async def stop_listening() -> None:
+        async def stop() -> None:
+            # asyncio leaks a connection that it is still setting up when the listener closes, so close that last.
+            self._loop.remove_reader(self._listener.sockets[0])
+            self._refusing = True
+            for link in self._links:
+                link.reset()
+            while tasks := asyncio.all_tasks() - {asyncio.current_task()}:
+                await asyncio.wait(tasks)
             self._listener.close()
 
-        self._run_in_loop(stop_listening())
-        self.cut_all()
+        self._run_in_loop(stop())
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join(CONTROL_TIMEOUT_S)
         self._loop.close()
@@ -285,7 +291,7 @@ class Proxy:
         self._handlers.add(task)
         self.counters.connections += 1
         try:
-            if self._refusing or self._listener.is_serving() is False:
+            if self._refusing:
                 self.counters.refused += 1
                 link.reset()
                 return
