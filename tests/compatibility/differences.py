@@ -26,7 +26,7 @@ class Parameter:
     """``*names`` and ``**names``."""
 
     def __str__(self) -> str:
-        return "/".join(sorted(self.names, key=len, reverse=True))
+        return "/".join(sorted(self.names, key=lambda name: (len(name), name), reverse=True))
 
 
 def library(before: str, now: str) -> Iterator[Difference]:
