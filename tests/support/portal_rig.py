@@ -22,6 +22,7 @@ TEMPLATE = {
     },
 }
 INTERNAL_TERMS = re.compile(r"redrive|ledger|tenant|destination|dead.letter|\blease|worker|ssrf|replay|sweep", re.I)
+GENERATED_ID = re.compile(r"\b[a-z]{3}_[0-9a-z]{26}\b")  # may spell an internal term by chance
 
 
 @contextlib.contextmanager
@@ -73,5 +74,6 @@ class Visitor:
 
     def _checked(self, response):
         for step in (*response.history, response):
-            assert not INTERNAL_TERMS.findall(f"{step.url} {step.headers.raw} {step.text}")
+            text = GENERATED_ID.sub("", f"{step.url} {step.headers.raw} {step.text}")
+            assert not (terms := INTERNAL_TERMS.findall(text)), f"{step.url} shows {terms}"
         return response
