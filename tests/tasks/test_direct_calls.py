@@ -1,12 +1,12 @@
-"""A task that a job calls directly cannot end that job as a success."""
+"""A task that a job calls directly cannot end that job as a success, or share its ID with another call."""
 
 import contextlib
 
 import pytest
 import sqlalchemy as sa
-from tests.support.engine_support import attempt_outcomes, drain
+from tests.support.engine_support import attempt_outcomes, attempts, drain
 
-from redrive import Context, NoOp, Redrive
+from redrive import Context, NoOp, Redrive, current_context
 
 
 @pytest.fixture
@@ -79,3 +79,65 @@ def test_call_outside_a_job_raises_the_tasks_own_no_op(app):
     with pytest.raises(NoOp) as raised:
         skip()
     assert raised.type is NoOp
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_second_call_that_reads_the_delivery_id_dead_letters_the_job(app, is_async):
+    charges = {}
+
+    @app.task
+    def charge(ctx: Context, order: int) -> None:
+        charges.setdefault(ctx.delivery_id, order)
+
+    @app.task
+    async def charge_async(ctx: Context, order: int) -> None:
+        charge.function(ctx, order)
+
+    @app.task
+    async def charge_all() -> None:
+        for order in range(5):
+            await charge_async(order) if is_async else charge(order)
+
+    job = charge_all.enqueue()
+    drain(app)
+    assert charges == {job.id: 0}
+    assert attempt_outcomes(app, job.id) == [("permanent", "handler_error")]
+    assert "current_context()" in attempts(app, job.id)[0].message
+
+
+def test_task_that_calls_itself_cannot_share_its_own_delivery_id(app):
+    @app.task
+    def charge(ctx: Context, order: int) -> None:
+        assert ctx.delivery_id
+        if order:
+            charge(order - 1)
+
+    job = charge.enqueue(1)
+    drain(app)
+    assert attempt_outcomes(app, job.id) == [("permanent", "handler_error")]
+
+
+def test_calls_that_cannot_share_a_key_by_mistake_keep_their_context(app):
+    keys = []
+
+    @app.task
+    def charge(ctx: Context, order: int) -> None:
+        keys.append(ctx.delivery_id)
+
+    @app.task
+    def refund(ctx: Context, order: int) -> None:
+        assert isinstance(ctx, Context)
+        ctx.progress(order)
+        keys.append(f"{current_context().delivery_id}:{order}:{ctx.tenant}")
+
+    @app.task
+    def settle() -> None:
+        charge(1)
+        charge(1)  # as a retry loop does
+        refund(1)
+        refund(2)
+
+    job = settle.using(tenant="acme").enqueue()
+    drain(app)
+    assert keys == [job.id, job.id, f"{job.id}:1:acme", f"{job.id}:2:acme"]
+    assert attempt_outcomes(app, job.id) == [("delivered", "ok")]

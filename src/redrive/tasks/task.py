@@ -16,7 +16,7 @@ from redrive.producer.results import Job
 from redrive.tasks.arguments import Arguments
 from redrive.tasks.job import ReturnValue, TaskJob, task_job
 from redrive.tasks.options import EnqueueOptions, check_options
-from redrive.worker.context import Context, current_context, direct_call
+from redrive.worker.context import Context, context_for_call, current_context, direct_call
 from redrive.worker.error_details import InvalidArguments
 from redrive.worker.jobs import Function, is_async
 
@@ -70,8 +70,11 @@ class Task(Generic[P, R]):
                 f"task {self.name} needs a Context, but was called outside a job",
                 hint="use .enqueue(...), call .function(context, ...), or annotate the parameter Context | None",
             )
+        contexts = (
+            [context and context_for_call(context, self.name, args, kwargs)] if self._arguments.takes_context else []
+        )
         with direct_call():
-            result = self.function(*[context] * self._arguments.takes_context, *args, **kwargs)
+            result = self.function(*contexts, *args, **kwargs)
         return cast("R", _await_directly(result)) if context is not None and isinstance(result, Coroutine) else result
 
     def using(self, **options: Unpack[EnqueueOptions]) -> Self:

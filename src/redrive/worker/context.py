@@ -7,7 +7,7 @@ import json
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
-from typing import Any, Final, NamedTuple, NoReturn, Protocol
+from typing import Any, Final, NamedTuple, NoReturn, Protocol, cast
 
 from redrive.domain.delivery import CompletionStatus, Lease
 from redrive.domain.identity import attempt_id, to_text
@@ -17,7 +17,7 @@ from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.pools import DEFAULT_POOL
 from redrive.domain.ports import LeaseGuard
 from redrive.domain.results import EncodedResult, JobProgress, check_progress, encode_checkpoint
-from redrive.domain.signals import NoOp, NoOpInCalledTask
+from redrive.domain.signals import NoOp, NoOpInCalledTask, SharedDeliveryId
 from redrive.errors import Conflict, InvalidInput, LedgerError
 from redrive.process.running_job import RUNNING_JOB, running_job
 
@@ -97,6 +97,7 @@ class Context:
         "_close_in",
         "_close_in_async",
         "_control",
+        "_first_calls",
         "_guard",
         "_has_progress",
         "_has_stopped",
@@ -135,6 +136,8 @@ class Context:
         """Whether the next checkpoint ends the attempt even inside a transaction."""
         self._uses_checkpoints = False
         """Whether the attempt has read or saved a checkpoint. Until then, it repeats the steps of earlier attempts."""
+        self._first_calls: dict[str, object] = {}
+        """The arguments with which the attempt first called each task directly."""
 
     @property
     def delivery_id(self) -> str:
@@ -412,6 +415,36 @@ def current_context() -> Context | None:
     """Return the context of the running job, or None outside a job. Works in sync and async handlers and tasks."""
     context: Context | None = running_job()
     return context
+
+
+class _RepeatedCallContext:
+    """The context of a task that already ran in this job with other arguments. It withholds the job's ID."""
+
+    def __init__(self, context: Context, task: str) -> None:
+        self._context, self._task = context, task
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._context, name)
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:  # for isinstance()
+        return Context
+
+    @property
+    def delivery_id(self) -> NoReturn:
+        raise SharedDeliveryId(
+            f"task {self._task} ran twice in one job, so ctx.delivery_id is no idempotency key. Enqueue the task "
+            "instead of calling it. For logs, or with the item's ID in a key, use current_context().delivery_id"
+        )
+
+
+def context_for_call(context: Context, task: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Context:
+    """Return the context for a task that the running job calls directly."""
+    call = (args, kwargs)
+    with contextlib.suppress(Exception):  # arrays, for example, cannot be compared
+        if task != context.handler and context._first_calls.setdefault(task, call) == call:
+            return context
+    return cast("Context", _RepeatedCallContext(context, task))
 
 
 @contextlib.contextmanager

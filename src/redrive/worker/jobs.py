@@ -37,7 +37,7 @@ from redrive.domain.outcome import (
 )
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.ports import HandlerDefaults, LeaseGuard
-from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
+from redrive.domain.signals import NoOp, Permanent, Retry, SharedDeliveryId, Unknown
 from redrive.errors import ConfigError, RedriveError
 from redrive.process.argument_types import read_signature
 from redrive.process.deferred_import import DeferredModule
@@ -474,7 +474,7 @@ class JobHandler:
             return outcome if error is None else replace(outcome, error=error)
         has_message = exc.reason if isinstance(exc, Permanent) else not isinstance(exc, Retry)
         message = message_of(exc) if self._store_error_message and has_message else None
-        if isinstance(exc, InvalidArguments):
+        if isinstance(exc, InvalidArguments | SharedDeliveryId):
             message = message_of(exc)
         elif is_pool_timeout(exc):  # the advice contains no personal data, so it is always stored
             message = f"{POOL_TIMEOUT_ADVICE}. {message or ''}".rstrip()[:MAX_MESSAGE]
