@@ -113,6 +113,20 @@ def test_empty_duplicate_and_finished_members(rig):
     assert enqueued_callbacks(rig) == sorted(BOTH * 3)
 
 
+def test_empty_batch_needs_a_tenant_once_its_callback_has_served_one(rig):
+    assert create(rig, [], "single").tenant == "default"
+    members, callback = [spec(1, tenant="acme")], spec("export", "complete")
+    assert rig.app.batch(members, on_complete=callback, allow_unknown=True).tenant == "acme"
+    enqueued = enqueued_callbacks(rig)
+    with pytest.raises(InvalidInput) as refused:
+        rig.app.batch([], on_complete=callback, allow_unknown=True)
+    assert (refused.value.param, enqueued_callbacks(rig)) == ("tenant", enqueued)
+    for tenant in ("zenith", "default"):
+        assert rig.app.batch([], on_complete=callback, tenant=tenant, allow_unknown=True).tenant == tenant
+    assert rig.app.batch([], on_complete=spec("report", "report"), allow_unknown=True).tenant == "default"
+    assert create(rig, [2], "with a member").tenant == "default"
+
+
 def test_rejected_batch_enqueues_nothing_and_callbacks_ignore_queue_depth(rig):
     app = rig.app
     app.enqueue_many([spec(3, payload="other", tenant="acme")], allow_unknown=True)

@@ -119,6 +119,11 @@ def test_call_that_was_stored_without_its_unset_fields_is_a_duplicate(url, count
             app.enqueue_many(specs(Patch(name="b", note=ID, owner=ID), [0]))
         first = app.batch([task.spec({1: complete})], key="edits")
         assert app.batch([task.spec({1: partial})], key="edits").id == first.id
+        members = app.batch(specs(partial, [0, -1])).members()
+        assert [member.delivery for member in members][:1] == [jobs[0].id]
+        assert first.add(specs(partial, [0])) == 1
+        with pytest.raises(Conflict):
+            app.batch(specs(Patch(name="b", note=ID, owner=ID), [0]))
 
 
 @pytest.mark.parametrize("is_attempted", [False, True])

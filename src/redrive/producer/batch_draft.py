@@ -35,7 +35,7 @@ from redrive.errors import Conflict, InvalidInput
 from redrive.ledger import opening
 from redrive.ledger.base import BatchRequest, BatchToInsert, BatchWriteResult, EnqueueRequest, MergingEnqueueRequest
 from redrive.ledger.lifecycle.batches import Awaits, callback_request, settle, watch
-from redrive.ledger.lifecycle.unset_fields import earlier_job, earlier_payload
+from redrive.ledger.lifecycle.unset_fields import earlier_job, earlier_payload, earlier_request
 from redrive.ledger.limits.admission import queue_full_error
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import batches
@@ -46,7 +46,7 @@ from redrive.process.running_job import running_job
 from redrive.producer.batch_members import add_members
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB, Producer, webhook_targets
-from redrive.producer.results import created_jobs, to_jobs
+from redrive.producer.results import created_jobs, has_conflict, to_jobs
 
 CHUNK_SIZE: Final = 1000
 _MAX_JOINED_MIB: Final = 2
@@ -79,6 +79,8 @@ class BatchDraft:
     ) -> None:
         self.tenant = None if tenant is None else check_label(tenant_name(tenant), "tenant")
         self._is_tenant_inherited = False
+        self._lacks_tenant = False
+        """Whether the batch is empty, and belongs to ``default`` only because nothing named a tenant."""
         self.batch_id = batch_id
         self._producer = producer
         self._ledger = producer.ledger
@@ -150,6 +152,7 @@ class BatchDraft:
         self._first_handler = self._first_handler or request.items[0].handler
         pickle.dump(request, self._spool, pickle.HIGHEST_PROTOCOL)
         self._chunk_count += 1
+        self._lacks_tenant = False
 
     def _prepare(self, specs: list[JobSpec], param: str) -> EnqueueRequest:
         """Build a request as an ordinary enqueue does, including the enqueue middleware."""
@@ -180,6 +183,7 @@ class BatchDraft:
         if self.tenant is None:
             inherited = self._producer._inherited_tenant() if first_tenant is DEFAULT_TENANT else None
             self.tenant, self._is_tenant_inherited = inherited or str(first_tenant), inherited is not None
+            self._lacks_tenant = first_tenant is DEFAULT_TENANT and inherited is None
         return self.tenant
 
     def _inherit_tenant(self, spec: JobSpec) -> JobSpec:
@@ -247,6 +251,8 @@ class BatchDraft:
         self._new_batch = BatchToInsert(tenant=tenant, key_text=key_text, digest=digest, callbacks=self._callbacks)
 
         def operation(tx: Tx, now: int) -> int:
+            if self._lacks_tenant:
+                self._refuse_tenants_callbacks(tx)
             inserted = tx.rows(sql("batch_insert"), (raw_id, tenant, key_text, self._first_handler, digest, now))
             if not inserted:
                 if bytes(batches.get_batch(tx, self.batch_id).digest) != digest:
@@ -266,6 +272,16 @@ class BatchDraft:
             return 1
 
         return operation
+
+    def _refuse_tenants_callbacks(self, tx: Tx) -> None:
+        """Raise if a callback of this empty batch would run for ``default``, although it serves tenants' batches."""
+        for handler in (request.items[0].handler for request in self._callbacks.values()):
+            if tx.rows(sql("batch_callback_of_tenant"), (handler,)):
+                raise InvalidInput(
+                    f"the batch has no member to supply its tenant, and callback {handler} runs for several tenants",
+                    param="tenant",
+                    hint='nothing was enqueued; pass the tenant to batch(), or tenant="default" if it has none',
+                )
 
     def extend(self, tx: Tx, now: int) -> int:
         """Add the jobs to the existing batch, and return the number that were not members yet."""
@@ -289,7 +305,7 @@ class BatchDraft:
             if request := self._as_one_request(operation, connection):
                 ledger = self._ledger
                 stored = ledger.submit(request, {}) if connection is None else ledger.submit_in(connection, request)
-                if stored is not None:
+                if stored is not None and not has_conflict(stored.results):  # the steps examine a conflict
                     return self._finish(self._result_of(request, stored), is_committed=connection is None)
             self._store_policies()
             if connection is None:
@@ -304,7 +320,8 @@ class BatchDraft:
             await asyncio.to_thread(self._producer._check_webhook_targets, self._webhook_targets)
         with self._producer.rejections:
             request = self._as_one_request(operation, self._connection)
-            if request and (stored := await self._ledger.submit_in_async(self._connection, request)):
+            stored = request and await self._ledger.submit_in_async(self._connection, request)
+            if request and stored and not has_conflict(stored.results):
                 return self._finish(self._result_of(request, stored))
             await asyncio.to_thread(self._store_policies)
             return self._finish(await self._ledger.run_in_async(self._connection, self._in_savepoint(operation)))
@@ -315,7 +332,7 @@ class BatchDraft:
 
     def _as_one_request(self, operation: Operation[int], connection: Any) -> BatchRequest | None:
         """Return the request that has the operation's effect, or None if the operation itself must run."""
-        is_write = self._new_batch is not None or operation == self.extend
+        is_write = (self._new_batch is not None and not self._lacks_tenant) or operation == self.extend
         if not is_write or not opening.is_postgres(self._producer.url) or current_dry_run() is not None:
             return None
         if self._chunk_count > 1 and (connection is None or self._spool.tell() > _MAX_JOINED_MIB * MIB):
@@ -387,6 +404,8 @@ class BatchDraft:
         self._traced.clear()
         for request in self._requests():
             results = self._ledger.submit_own(tx, now, request)
+            if has_conflict(results) and (earlier := earlier_request(request, results)):
+                results = self._ledger.submit_own(tx, now, earlier)
             pairs = list(zip(request.items, results, strict=True))
             created = [(item, result) for item, result in pairs if result.decided is AcceptResult.CREATED]
             _check_total_depth(results, enqueued)

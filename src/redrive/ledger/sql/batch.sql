@@ -9,6 +9,11 @@ VALUES ($1::bytea, $2::text, $3::text, $4::text, $5::bytea, $6::bigint)
 ON CONFLICT (batch_id) DO NOTHING
 RETURNING batch
 
+-- name: batch_callback_of_tenant
+-- A row if a batch of a tenant other than the default has a callback with handler $1. Two ranges, to use the index.
+SELECT 1 FROM {schema}.batch AS b JOIN {schema}.batch_callback AS c ON c.batch = b.batch
+WHERE (b.tenant < 'default' OR b.tenant > 'default') AND c.handler = $1::text LIMIT 1
+
 -- name: batch_find
 -- A BatchRow. $1 batch ID
 SELECT batch, batch_id, tenant, key, handler, digest, created_at, completed_at, succeeded_at, cancelled_at, cancelled_by,
