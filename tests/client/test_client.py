@@ -8,6 +8,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from uuid import uuid4
@@ -252,3 +253,23 @@ def test_only_an_explicit_on_unknown_replaces_the_handlers_hold(
         for producer in (app, client):
             job = producer.enqueue("pay", policy=Policy(max_attempts=2, **options))
             assert app.operations.policy(job.delivery_id) == Policy(max_attempts=2, on_unknown=expected)
+
+
+@pytest.mark.parametrize(
+    ("policy", "max_attempts", "on_unknown"),
+    [
+        (Policy(max_age="1h"), 1, "hold"),
+        (replace(Policy(), max_age="1h"), 1, "hold"),
+        (Policy(max_age="1h", max_attempts=24), 24, "hold"),
+        (replace(Policy(), max_age="1h", max_attempts=24, on_unknown="retry"), 24, "retry"),
+    ],
+)
+def test_policy_of_a_call_keeps_the_handlers_attempts_unless_it_sets_them(
+    testbed: ConsoleRig, address: str, policy: Policy, max_attempts: int, on_unknown: str
+) -> None:
+    app = testbed.app
+    app.handler("pay", max_attempts=1, unknown="hold")(lambda context, payload: None)
+    with Client(address, testbed.token("ada")) as client:
+        for producer in (app, client):
+            job = producer.enqueue("pay", policy=policy)
+            assert app.operations.policy(job.delivery_id) == Policy(max_attempts, "1h", on_unknown=on_unknown)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from redrive.domain.policy import DURATION_FIELDS, Policy, omits_on_unknown
+from redrive.domain.policy import DURATION_FIELDS, Policy, inherited_fields
 
 
 def encode_policy(policy: Policy) -> dict[str, Any]:
@@ -14,6 +14,6 @@ def encode_policy(policy: Policy) -> dict[str, Any]:
 
 
 def encode_job_policy(policy: Policy) -> dict[str, Any]:
-    """Convert one job's policy. The server takes a null ``on_unknown`` from the handler."""
-    omitted = {"on_unknown": None, "count_throttled": policy.count_throttled} if omits_on_unknown(policy) else {}
-    return encode_policy(policy) | omitted
+    """Convert one job's policy. The server takes null fields from the handler."""
+    inherited = dict.fromkeys(inherited_fields(policy))
+    return encode_policy(policy) | ({**inherited, "count_throttled": policy.count_throttled} if inherited else {})

@@ -49,6 +49,13 @@ class OnUnknown(enum.StrEnum):
     """Call a confirm function, and retry only if the earlier attempt did not take effect."""
 
 
+class _DefaultAttempts(int):
+    """Marks a ``max_attempts`` that the caller omitted. The mark survives ``dataclasses.replace``."""
+
+
+_DEFAULT_ATTEMPTS: Final = _DefaultAttempts(24)
+
+
 class _Arguments:
     """Remembers whether the caller passed ``on_unknown``. That is not a field, so it is neither stored nor compared."""
 
@@ -57,7 +64,9 @@ class _Arguments:
 
     def __new__(cls, *args: Any, **kwargs: Any) -> Self:
         policy = super().__new__(cls)
-        object.__setattr__(policy, "_sets_on_unknown", "on_unknown" in kwargs or len(args) > 8)  # it is the ninth
+        is_passed = "on_unknown" in kwargs or len(args) > 8  # it is the ninth
+        is_copied = len(kwargs) == 10 and kwargs.get("on_unknown") is OnUnknown.RETRY  # by dataclasses.replace
+        object.__setattr__(policy, "_sets_on_unknown", is_passed and not is_copied)
         return policy
 
 
@@ -74,7 +83,8 @@ class Policy(_Arguments):
 
     Args:
         max_attempts: Maximum attempts including the first, from 1 to 1,000. Responses of 429, or 503 with Retry-After,
-            count only with ``count_throttled``. Otherwise only ``max_age`` limits them.
+            count only with ``count_throttled``. Otherwise only ``max_age`` limits them. If the policy of a single
+            job omits it, the handler's applies.
         max_age: Time limit, measured from enqueuing or, for a delayed job, from its due time. Defaults to 2 days.
         base: Delay after the first attempt, before jitter. Defaults to 1 second.
         factor: Multiplier for each further delay, from 1 to 1,000.
@@ -103,7 +113,7 @@ class Policy(_Arguments):
 
     def __init__(
         self,
-        max_attempts: int = 24,
+        max_attempts: int = _DEFAULT_ATTEMPTS,
         max_age: int | timedelta | str = 2 * DAY,
         base: int | timedelta | str = SECOND,
         factor: float = 2.0,
@@ -226,9 +236,10 @@ class Policy(_Arguments):
             raise ConfigError("a stored policy has fields that this version does not support") from exc
 
 
-def omits_on_unknown(policy: Policy) -> bool:
-    """Return whether ``policy`` leaves unknown outcomes to the handler. A copied or unpickled ``retry`` policy does."""
-    return policy.on_unknown is OnUnknown.RETRY and not policy._sets_on_unknown
+def inherited_fields(policy: Policy) -> list[str]:
+    """Return the omitted fields that one job's policy takes from the handler. Their defaults could repeat its effect."""
+    names = ["max_attempts"] if isinstance(policy.max_attempts, _DefaultAttempts) else []
+    return [*names, "on_unknown"] if policy.on_unknown is OnUnknown.RETRY and not policy._sets_on_unknown else names
 
 
 def _parse_duration(value: object, name: str) -> int:

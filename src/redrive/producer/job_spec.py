@@ -21,7 +21,7 @@ from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn, UnsetPriority,
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.payload import canonical_json
 from redrive.domain.pending import IfPending, Merge, MergeMode
-from redrive.domain.policy import OnUnknown, Policy, omits_on_unknown
+from redrive.domain.policy import OnUnknown, Policy, inherited_fields
 from redrive.domain.schedule import Schedule, format_due_time
 from redrive.domain.values import check_label, check_slug, due_time_us, duration_us, tenant_name
 from redrive.errors import InvalidInput, PayloadTooLarge, UnknownHandler
@@ -292,7 +292,7 @@ def _resolve_policy(spec: JobSpec, handler: JobHandler | None) -> Policy:
             raise InvalidInput(
                 f"this application does not know the policy of handler {spec.handler!r}",
                 param="policy",
-                hint="pass a retry policy, for example policy=Policy() for the defaults",
+                hint="pass policy=Policy(...) with the max_attempts and on_unknown of that handler",
             )
         return handler.policy
     if not isinstance(policy, Policy):
@@ -301,6 +301,8 @@ def _resolve_policy(spec: JobSpec, handler: JobHandler | None) -> Policy:
         raise InvalidInput(
             f"unknown = confirm needs a confirm function, and handler {spec.handler!r} has none", param="policy"
         )
-    if handler is not None and handler.policy.on_unknown is not OnUnknown.RETRY and omits_on_unknown(policy):
-        return replace(policy, on_unknown=handler.policy.on_unknown)  # retrying could repeat the job's effect
-    return policy
+    defaults = policy if handler is None else handler.policy
+    inherited = {name: getattr(defaults, name) for name in inherited_fields(policy)}
+    return (
+        policy if all(getattr(policy, name) == inherited[name] for name in inherited) else replace(policy, **inherited)
+    )

@@ -291,3 +291,14 @@ def test_only_an_explicit_on_unknown_replaces_the_handlers_hold(
     enqueue = "SELECT delivery_id FROM redrive.enqueue('pay', key => '1', policy => %s)"
     (delivery,) = ledger.row(enqueue, json.dumps({"max_attempts": 5, "factor": 1.5, **options}))
     assert ledger.app.operations.policy(delivery) == Policy(max_attempts=5, factor=1.5, on_unknown=expected)
+
+
+@pytest.mark.parametrize(("options", "expected"), [({}, 1), ({"max_attempts": 24}, 24)])
+def test_policy_of_a_call_keeps_the_handlers_attempts_unless_it_sets_them(
+    ledger: Ledger, options: dict[str, int], expected: int
+) -> None:
+    ledger.app.handler("pay", max_attempts=1)(lambda context, payload: None)
+    ledger.work()
+    enqueue = "SELECT delivery_id FROM redrive.enqueue('pay', key => '1', policy => %s)"
+    (delivery,) = ledger.row(enqueue, json.dumps({"max_age": "1 hour", **options}))
+    assert ledger.app.operations.policy(delivery) == Policy(max_attempts=expected, max_age="1h")

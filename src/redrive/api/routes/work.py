@@ -229,6 +229,8 @@ class RetryPolicy:
         if {attribute.name for attribute in fields(self)} - overrides.keys() == {"count_throttled"}:
             # A serialized policy omits this option when it is off, so a complete one must not inherit it.
             overrides["count_throttled"] = False
+        if self.on_unknown is not None:
+            overrides["on_unknown"] = self.on_unknown.value  # replace() copies members, so only text counts as chosen
         try:
             return replace(base, **overrides)
         except ConfigError as exc:

@@ -314,11 +314,14 @@ BEGIN
     IF on_unknown <> 'retry' AND policy ->> 'on_unknown' IS NULL THEN  -- keep the handler's rule
       policy := policy::jsonb || jsonb_build_object('on_unknown', on_unknown);
     END IF;
+    IF max_attempts IS NOT NULL AND json_typeof(policy) = 'object' AND policy -> 'max_attempts' IS NULL THEN
+      policy := policy::jsonb || jsonb_build_object('max_attempts', max_attempts);
+    END IF;
     SELECT p.spec, p.version, p.max_attempts, p.max_age INTO spec, policy_version, max_attempts, max_age
     FROM {schema}.policy_of(policy, place || 'policy') AS p;
   ELSIF policy_version IS NULL THEN
     PERFORM {schema}.bad_input(place || 'no worker has registered a handler "' || handler || '"',
-      'check the name, start a worker that has this handler, or pass a retry policy ({} for the default)');
+      'check the name, start a worker that has this handler, or pass its retry policy, such as {"max_attempts": 5}');
   END IF;
   IF delay IS NOT NULL OR at IS NOT NULL THEN
     SELECT t.wait, t.due INTO wait, due FROM {schema}.timing_of(delay, at, place) AS t;
