@@ -22,8 +22,8 @@ from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.payload import canonical_json
 from redrive.domain.pending import IfPending, Merge, MergeMode
 from redrive.domain.policy import OnUnknown, Policy, inherited_fields
-from redrive.domain.schedule import Schedule, format_due_time
-from redrive.domain.values import check_label, check_slug, due_time_us, duration_us, tenant_name
+from redrive.domain.schedule import Overlap, Schedule, format_due_time
+from redrive.domain.values import MAX_NAME, check_label, check_slug, due_time_us, duration_us, tenant_name
 from redrive.errors import InvalidInput, PayloadTooLarge, UnknownHandler
 from redrive.process.running_job import running_job
 from redrive.worker.jobs import JobHandler
@@ -261,14 +261,16 @@ def scheduled_spec(schedule: Schedule, due: int) -> JobSpec:
     """Describe the job for a scheduled run, keyed by the schedule's name and nominal due time.
 
     A job that starts a sweep uses the same destination as the sweep's partitions. The policy's limits and pauses then
-    cover the whole sweep, and the ledger can tell whether it is still running.
+    cover the whole sweep, and the ledger can tell whether it is still running. Other runs that may not overlap take
+    a lock, because the scheduler does not see a recovered run.
     """
     at = format_due_time(due)
     payload, key = {**schedule.payload, "due": at}, f"{schedule.name}:{at}"
     policy = payload.get("policy") if schedule.handler == SWEEP else None
-    return JobSpec(
-        schedule.handler, payload, key, schedule.tenant, destination=policy if isinstance(policy, str) else ""
-    )
+    destination = policy if isinstance(policy, str) else ""
+    may_overlap = schedule.overlap is Overlap.ALLOW or schedule.handler == SWEEP
+    lock = None if may_overlap else f"schedule:{schedule.name}"[:MAX_NAME].rstrip()
+    return JobSpec(schedule.handler, payload, key, schedule.tenant, destination=destination, lock=lock)
 
 
 def _check_names(handler: object, tenant: object, scope: object, destination: object) -> None:

@@ -20,7 +20,8 @@ from redrive.domain.delivery import NewDelivery
 from redrive.domain.schedule import DueDecision, Overlap, Schedule, decide_due_times, elapsed_due_times, starts_at
 from redrive.domain.units import MINUTE
 from redrive.errors import Conflict, InvalidInput, LedgerError, RedriveError
-from redrive.ledger.base import Ledger
+from redrive.ledger.base import EnqueueRequest, Ledger
+from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.tables import schedule_definitions, schedules
 from redrive.ledger.tables.schedule_definitions import REFRESH_US, Declaration, definition_digest, list_declarations
 from redrive.ledger.tables.schedule_timing import read_timing
@@ -201,7 +202,10 @@ class Scheduler:
         if runs and self._prepare is not None:
             raise _UnpreparedRuns(runs)
         items = [self._build_delivery(run.schedule, run.due_at)._replace(available_at=run.starts_at) for run in runs]
-        return [delivery.seq for delivery in self._ledger.accept_own(tx, now, items)]
+        requests = (  # one for each run, so that a key that is in use affects no other run
+            EnqueueRequest(ENGINES_PATH, ENGINES_PATH, [item], is_ordered=item.ordering is not None) for item in items
+        )
+        return [self._ledger.submit_own(tx, now, request)[0].seq for request in requests]
 
     def _has_work(self, schedule: Schedule, state: ScheduleState | None, now: int) -> bool:
         """Return whether the schedule is new or changed, has a run to start or skip, or needs a new owner.
