@@ -150,6 +150,14 @@ def observe_a_queue_without_a_consumer(world):
     world.app.ledger.transact_sync(observe)
 
 
+@case("maintenance_failing", "incident", 0, None, None, clears=False)
+def fail_at_retention(world):
+    def record(tx, now):
+        tx.run(sql("maintenance_set"), (f'queue stop ["", "retention", "failing", {now - 5 * MINUTE}]', now))
+
+    world.app.ledger.transact_sync(record)
+
+
 @case("paused", "warning", 3, "paused")
 def pause_the_tenant(world):
     world.app.operations.pausing.pause(ACME, reason="moving")

@@ -262,3 +262,29 @@ def test_burst_workers_finish_a_long_purge_and_start_the_next_an_hour_later(scen
         scene.clock.advance("31m")
     assert remaining == [3, 3, 0]
     assert [entry.action for entry in app.audit.export()].count(purge.PURGED) == 1
+
+
+@pytest.mark.parametrize("url", ["sqlite"], indirect=True)
+@pytest.mark.parametrize("work", ["retention", "erasure"])
+def test_duty_that_keeps_failing_is_an_incident_until_it_succeeds(scene, work):
+    app = scene.open(retention={"delivered": "1h" if work == "retention" else "30d"})
+    app.enqueue("job", key=1, tenant="acme")
+    app.run(burst=True)
+    execute(app.url, "CREATE TRIGGER refuse BEFORE DELETE ON delivery BEGIN SELECT RAISE(ABORT, 'refused'); END")
+    execute(app.url, "DELETE FROM maintenance WHERE job = 'retention'")
+    if work == "erasure":
+        app.erasures.start("acme", reason="closed")
+    scene.clock.advance("2h")
+    incidents = []
+
+    def is_reported_and_resolved():
+        blockers = [blocker for blocker in app.insight.health().blockers if blocker.code == "maintenance_failing"]
+        if not incidents:
+            scene.clock.advance("10s")
+            incidents.extend(blocker.severity for blocker in blockers)
+            if incidents:
+                execute(app.url, "DROP TRIGGER refuse")
+        return incidents and not blockers
+
+    service(scene, is_reported_and_resolved)
+    assert (incidents, scene.count("delivery")) == (["incident"], 0)

@@ -105,7 +105,7 @@ class World:
             assert result.code == 0, result
             self.step_replays()
             return
-        is_worker = "up" in arguments or ("worker" in arguments and "interrupt" not in arguments)
+        is_worker = "up" in arguments or ("worker" in arguments and {"interrupt", "list"}.isdisjoint(arguments))
         result = run(*arguments, *["--until-idle"] * is_worker)
         assert result.code == 0, result
 

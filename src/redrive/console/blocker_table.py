@@ -26,6 +26,7 @@ _TITLES: Final = {
     BlockerCode.PAUSED: "{} has been paused",
     BlockerCode.ERASURE_OVERDUE: "{} has had data overdue for erasure",
     BlockerCode.NOT_CONSUMED: "{} has had messages left in a broker",
+    BlockerCode.MAINTENANCE_FAILING: "A background task has been failing",
     BlockerCode.OVERLOAD: "{} has been overloaded",
     BlockerCode.CONCURRENCY: "{} has been at its concurrency limit",
     BlockerCode.RATE: "{} has been at its rate limit",

@@ -237,7 +237,7 @@ class Policy(_Arguments):
 
 
 def inherited_fields(policy: Policy) -> list[str]:
-    """Return the omitted fields that one job's policy takes from the handler. Their defaults could repeat its effect."""
+    """Return the omitted fields that one job's policy takes from the handler. Defaults could repeat its effect."""
     names = ["max_attempts"] if isinstance(policy.max_attempts, _DefaultAttempts) else []
     return [*names, "on_unknown"] if policy.on_unknown is OnUnknown.RETRY and not policy._sets_on_unknown else names
 

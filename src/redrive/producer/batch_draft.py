@@ -319,10 +319,10 @@ class BatchDraft:
         if self._webhook_targets:
             await asyncio.to_thread(self._producer._check_webhook_targets, self._webhook_targets)
         with self._producer.rejections:
-            request = self._as_one_request(operation, self._connection)
-            stored = request and await self._ledger.submit_in_async(self._connection, request)
-            if request and stored and not has_conflict(stored.results):
-                return self._finish(self._result_of(request, stored))
+            if request := self._as_one_request(operation, self._connection):
+                stored = await self._ledger.submit_in_async(self._connection, request)
+                if stored is not None and not has_conflict(stored.results):
+                    return self._finish(self._result_of(request, stored))
             await asyncio.to_thread(self._store_policies)
             return self._finish(await self._ledger.run_in_async(self._connection, self._in_savepoint(operation)))
 

@@ -20,6 +20,7 @@ from redrive.ledger.maintenance.breaker_probes import review_breakers
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.gate_cleaner import clean_up
 from redrive.ledger.maintenance.purge import purge_in_steps
+from redrive.ledger.maintenance.queue_stops import StopRecorder
 from redrive.ledger.maintenance.shared_retention import REFRESH_US, longest_periods, read_periods, record_periods
 from redrive.ledger.maintenance.signals import WorkSignal
 from redrive.ledger.maintenance.swept_databases import read_locations
@@ -88,6 +89,9 @@ def create_duties(app: Application, host: DutyHost) -> list[Duty]:
     """Return the duties of a process, in the registry's order."""
     candidates = (*_job_duties(app, host), *_ledger_duties(app, host))
     duties = [duty for duty in candidates if duty.kind.roles & host.roles]
+    for duty in duties:
+        if duty.kind is not DutyKind.IMPORTS:  # an import records its failures with its queue
+            duty.failures = StopRecorder(app.ledger, "", duty.name)
     return sorted(duties, key=lambda duty: list(DutyKind).index(duty.kind))
 
 
@@ -353,6 +357,8 @@ class _Retention(Duty):
         self._app = app
         self._purge: Generator[None, None, None] | None = None
         """The remaining steps of the purge in progress."""
+        self._has_turn = False
+        """Whether this worker's turn is unfinished. After a failure, it tries again without waiting for another."""
 
     async def _run(self, final: bool) -> DutyResult:
         return await in_thread(self._continue)()
@@ -361,18 +367,22 @@ class _Retention(Duty):
         purge, self._purge = self._purge, None
         if purge is None:
             rules = self._app.retention  # default rules may have been withdrawn since the worker started
-            if rules is None or not try_acquire_turn(self._app.ledger, "retention", RETENTION_TURN_S):
+            if rules is None or not (
+                self._has_turn or try_acquire_turn(self._app.ledger, "retention", RETENTION_TURN_S)
+            ):
                 return IDLE
+            self._has_turn = True
             purge = purge_in_steps(self._app.ledger, longest_periods(rules, read_periods(self._app.ledger)))
         started_at = time.monotonic()
         for _ in purge:
             if (elapsed_s := time.monotonic() - started_at) >= _PURGE_SLICE_S or stop.is_set():
                 self._purge = purge
                 return DutyResult(worked=True, rest_s=elapsed_s, again_s=0.0)
+        self._has_turn = False
         return IDLE
 
     async def _close(self) -> None:
-        purge, self._purge = self._purge, None
+        purge, self._purge, self._has_turn = self._purge, None, False
         if purge is not None:
             with contextlib.suppress(RedriveError):  # only the audit entry is lost
                 await to_daemon_thread(purge.close)

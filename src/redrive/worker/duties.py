@@ -10,6 +10,7 @@ from typing import Final
 
 from redrive.errors import LedgerBusy, LedgerUnavailable, RedriveError
 from redrive.ledger.base import Ledger
+from redrive.ledger.maintenance.queue_stops import StopRecorder
 from redrive.ledger.maintenance.signals import WorkSignal
 from redrive.ledger.statements import ledger_now, prefer_index_scans
 from redrive.ledger.stats.duties import DutyKind, DutyRole, Served
@@ -43,11 +44,13 @@ class Duty:
         self.kind = kind
         self.name = kind.label if subject is None else f"{kind.label} of {subject}"
         self.task = MaintenanceTask(
-            self.name, every_s, self.run_once, urgent, DutyRole.WORKER in kind.roles, signal, self.close
+            self.name, every_s, self._run_and_report, urgent, DutyRole.WORKER in kind.roles, signal, self.close
         )
         """The loop that repeats this duty."""
         self.has_worked = False
         """Whether a run has done work since an idle worker last checked."""
+        self.failures: StopRecorder | None = None
+        """Records in the ledger that the duty keeps failing, for the health survey."""
         self._running = asyncio.Lock()
 
     async def run_once(self, *, final: bool = False) -> DutyResult:
@@ -56,6 +59,17 @@ class Duty:
             result = await self._run(final)
             self.has_worked |= result.worked
             return result
+
+    async def _run_and_report(self) -> DutyResult:
+        try:
+            result = await self.run_once()
+        except Exception as exc:
+            if self.failures is not None and not isinstance(exc, LedgerUnavailable):
+                await self.failures.record("failing")
+            raise
+        if self.failures is not None and self.failures.is_stopped and not result.rest_s:  # a rest follows a partial run
+            await self.failures.record(None)
+        return result
 
     def next_due_at(self, tx: Tx, now: int) -> int | None:
         """Return the ledger time at which this duty next needs a worker, or None."""

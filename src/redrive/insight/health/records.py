@@ -41,6 +41,8 @@ class BlockerCode(enum.StrEnum):
     """Archived records have outlived their undo period, as during a pause, or ``after_delete`` jobs are late."""
     NOT_CONSUMED = "not_consumed"
     """Workers do not consume or import a broker's messages, or replayed messages wait there for their consumer."""
+    MAINTENANCE_FAILING = "maintenance_failing"
+    """A worker's background task, such as ledger retention or a tenant's erasure, keeps failing."""
     OVERLOAD = "overload"
     """Work arrives faster than the workers or a limit allow it to run."""
     CONCURRENCY = "concurrency"

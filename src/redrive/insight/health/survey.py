@@ -423,13 +423,15 @@ class _Survey:
             self.blockers.add(cause, Count(jobs.size, jobs.size >= unsent.MAX_READ))
 
     def add_stopped_queues(self) -> None:
-        """Add the queues whose messages do not reach the ledger, until an hour after a worker last saw that."""
+        """Add the queues whose messages do not reach the ledger, and failing duties, for an hour after a report."""
         for stop in read_stops(self._tx).values() if self._tenant is None else ():
             if stop.seen_at > self._now - HOUR and stop.seen_at - stop.since_at >= _MIN_QUEUE_STOP_US[stop.reason]:
                 scope, describe = CauseScope("handler", QUEUE_PREFIX + stop.queue), partial(wording.queue_stopped, stop)
                 since_at = stop.seen_at if stop.reason == "poison" else stop.since_at
                 detail = f"{stop.activity} {stop.reason}"
                 cause = Cause(BlockerCode.NOT_CONSUMED, INCIDENT, scope, since_at, describe, detail=detail)
+                if not stop.queue:
+                    cause = cause._replace(code=BlockerCode.MAINTENANCE_FAILING, scope=CauseScope("all"))
                 is_paused = stop.reason == "paused"
                 self.blockers.add(cause._replace(severity=WARNING, is_lasting=True) if is_paused else cause, NONE)
 

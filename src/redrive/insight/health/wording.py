@@ -246,6 +246,9 @@ def not_consumed(stall: QueueStall) -> Wording:
 
 
 def queue_stopped(stop: QueueStop) -> Wording:
+    if not stop.queue:
+        remedy = "fix the cause in the workers' logs, such as a missing privilege; list the workers"
+        return Wording(f"{stop.activity} keeps failing", remedy, "redrive worker list")
     state, remedy = {
         "failing": ("keeps failing", "fix the cause in the workers' logs, such as the broker's URL or credentials"),
         "no_worker": ("has stopped, because no worker has its handler", "start a worker with it, or correct consume"),

@@ -1,4 +1,4 @@
-"""The workers' records that messages stay in a broker, which a health survey cannot see itself."""
+"""The workers' records that messages stay in a broker or that a duty fails, which a health survey cannot see itself."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _RENEW_US: Final = 10 * SECOND
 
 
 class QueueStop(NamedTuple):
-    """A period in which no worker succeeded at an ``activity``, such as ``consuming``, on a queue."""
+    """A period in which no worker succeeded at an ``activity``, such as ``consuming``, on a queue, if it has one."""
 
     queue: str
     activity: str
@@ -40,6 +40,11 @@ class StopRecorder:
         self._ledger, self._subject = ledger, (queue, activity)
         self._reason: StopReason | None = None
         self._recorded_at = 0
+
+    @property
+    def is_stopped(self) -> bool:
+        """Whether the last state that this worker recorded was a stop."""
+        return self._reason is not None
 
     async def record(self, reason: StopReason | None) -> None:
         """Record a recovery (None) at once, and any other state at intervals. A ledger failure is ignored."""
