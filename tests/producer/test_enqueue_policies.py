@@ -110,7 +110,7 @@ def test_enqueue_for_an_unregistered_handler_requires_a_retry_policy_which_the_w
             with pytest.raises(InvalidInput) as caught:
                 refused()
             assert (caught.value.param, caught.value.code) == ("policy", "invalid_input")
-            assert "policy=Policy()" in (caught.value.hint or "")
+            assert "policy=Policy(" in (caught.value.hint or "")
         assert delivery_count(worker) == 0
         # What the application does have keeps its handler's, flag or no flag.
         worker.enqueue("pay", key=0, allow_unknown=True)

@@ -46,7 +46,7 @@ from redrive.process.running_job import running_job
 from redrive.producer.batch_members import add_members
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB, Producer, webhook_targets
-from redrive.producer.results import created_jobs, has_conflict, to_jobs
+from redrive.producer.results import created_jobs, to_jobs
 
 CHUNK_SIZE: Final = 1000
 _MAX_JOINED_MIB: Final = 2
@@ -305,7 +305,7 @@ class BatchDraft:
             if request := self._as_one_request(operation, connection):
                 ledger = self._ledger
                 stored = ledger.submit(request, {}) if connection is None else ledger.submit_in(connection, request)
-                if stored is not None and not has_conflict(stored.results):  # the steps examine a conflict
+                if stored is not None and not earlier_request(request.members, stored.results):
                     return self._finish(self._result_of(request, stored), is_committed=connection is None)
             self._store_policies()
             if connection is None:
@@ -321,7 +321,7 @@ class BatchDraft:
         with self._producer.rejections:
             if request := self._as_one_request(operation, self._connection):
                 stored = await self._ledger.submit_in_async(self._connection, request)
-                if stored is not None and not has_conflict(stored.results):
+                if stored is not None and not earlier_request(request.members, stored.results):
                     return self._finish(self._result_of(request, stored))
             await asyncio.to_thread(self._store_policies)
             return self._finish(await self._ledger.run_in_async(self._connection, self._in_savepoint(operation)))
@@ -404,7 +404,7 @@ class BatchDraft:
         self._traced.clear()
         for request in self._requests():
             results = self._ledger.submit_own(tx, now, request)
-            if has_conflict(results) and (earlier := earlier_request(request, results)):
+            if earlier := earlier_request(request, results):
                 results = self._ledger.submit_own(tx, now, earlier)
             pairs = list(zip(request.items, results, strict=True))
             created = [(item, result) for item, result in pairs if result.decided is AcceptResult.CREATED]

@@ -40,6 +40,8 @@ def earlier_job(job: NewDelivery) -> NewDelivery:
 
 def earlier_request(request: EnqueueRequest, results: Sequence[EnqueueResult]) -> EnqueueRequest | None:
     """Return the request to try after a conflict that the tags of unset fields may have caused, or else None."""
+    if all(result.decided is not AcceptResult.CONFLICT for result in results):
+        return None
     pairs = zip(request.items, results, strict=True)
     jobs = [earlier_job(job) if result.decided is AcceptResult.CONFLICT else job for job, result in pairs]
     return None if jobs == list(request.items) else replace(request, items=jobs)

@@ -118,9 +118,9 @@ class DutyKind(enum.Enum):
     """
 
     POOLS = "looking for pools", DutyRole.WORKER | DutyRole.CHILD
-    TURNS = "advancing locks and sequences", DutyRole.RELAY, _turns_due
     SCHEDULES = "scheduling", DutyRole.RELAY, _schedules_due, True
     TENANT_SCHEDULES = "running tenants' schedules", DutyRole.RELAY, _tenant_schedules_due, True
+    TURNS = "advancing locks and sequences", DutyRole.RELAY, _turns_due
     BATCHES = "enqueuing batch callbacks", DutyRole.RELAY, _batches_due
     IMPORTS = "importing dead letters", DutyRole.RELAY, _imports_due
     # Every worker does this and maintains archives, because a relay may not load the application that needs them.
