@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import ANY
 
 import psycopg
 import pytest
@@ -62,9 +63,10 @@ def test_only_committed_messages_are_published(
         client.setup()
         asyncio.run(app.work(burst=True))
         assert client.depth().ready == 2
+        check = {} if kind == "rabbitmq" else {"redrive-check": ANY}
         assert {item.message.body: item.message.headers for item in client.take(2)} == {
-            b"committed": {"trace": "t", ID_HEADER: text.delivery_id},
-            b'{"n":1}': {ID_HEADER: job.delivery_id},
+            b"committed": {"trace": "t", ID_HEADER: text.delivery_id, **check},
+            b'{"n":1}': {ID_HEADER: job.delivery_id, **check},
         }
     view = app.operations.show(job.delivery_id)
     assert (view.disposition, view.destination, view.attempt) == ("delivered", "orders", 1)
@@ -76,7 +78,7 @@ def test_id_of_an_earlier_replay_is_not_published(request: pytest.FixtureRequest
     sent = app.send("orders", "forwarded", headers={"redrive-replay-id": "dlv_1"})
     asyncio.run(app.work(burst=True))
     with connect(table) as client:
-        assert client.take(1)[0].message.headers == {ID_HEADER: sent.delivery_id}
+        assert client.take(1)[0].message.headers == {ID_HEADER: sent.delivery_id, "redrive-check": ANY}
     assert app.operations.verify().ok
 
 

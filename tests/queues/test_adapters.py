@@ -10,6 +10,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Any
+from unittest.mock import ANY
 
 import pika
 import pytest
@@ -158,7 +159,7 @@ def test_replay_keeps_the_id_by_which_consumers_deduplicate_and_a_copy_gets_its_
         headers = {item.message.body: item.message.headers for item in client.take(2)}
     assert headers[b"replay"].keys() == {ID_HEADER, "redrive-replay-id"}
     assert headers[b"replay"][ID_HEADER] == "original"
-    assert headers[b"copy"].keys() == {ID_HEADER}
+    assert headers[b"copy"].keys() - {"redrive-check"} == {ID_HEADER}
     assert headers[b"copy"][ID_HEADER] != "original"
 
 
@@ -205,7 +206,8 @@ def test_sqs_fifo_deduplicates_retries_but_not_replays(request: pytest.FixtureRe
         for generation in (0, 0, 1):
             client.publish([OutgoingMessage(message, "dlv_1", generation)])
         assert client.depth().ready == 2
-        assert client.take(1)[0].message == replace(message, headers={**message.headers, ID_HEADER: "dlv_1"})
+        labels = {ID_HEADER: "dlv_1", "redrive-check": ANY}
+        assert client.take(1)[0].message == replace(message, headers={**message.headers, **labels})
 
 
 def test_sqs_omits_the_delivery_id_from_messages_at_the_attribute_or_size_limit(request: pytest.FixtureRequest) -> None:

@@ -19,7 +19,7 @@ from redrive.domain.delivery import NewDelivery
 from redrive.domain.envelope import RAW_BYTES, payload_hash
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.job_options import NO_OPTIONS
-from redrive.domain.message import encode_metadata
+from redrive.domain.message import CHECK_HEADER, encode_metadata, id_checksum
 from redrive.domain.ordering import Ordering
 from redrive.domain.payload import parse_json_bytes
 from redrive.domain.values import MAX_NAME
@@ -103,7 +103,10 @@ class MessageReader:
         if queue.key is not None:
             fallback = "deduplicated only by message ID" if message_id else "not deduplicated"
             self._warn(f"have no header or JSON field {queue.key!r}, so they are {fallback}; check key")
-        if queue.kind == "rabbitmq" and broker_id and broker_id != message_id:
+        is_inherited = message_id != broker_id and (
+            headers.get(CHECK_HEADER) != id_checksum(queue.queue, message_id, received.message.body)
+        )
+        if broker_id and is_inherited:
             # A service can copy the ID header to several new messages, which only their own IDs tell apart.
             message_id = f"{message_id} {broker_id}"
         # Two queues with the same handler can use the same ID for different messages.
@@ -156,7 +159,7 @@ def find_tenants(queues: Sequence[QueueSettings], message: QueueMessage) -> set[
 def _is_plain(received: ReceivedMessage) -> bool:
     """Return whether a message has nothing but a body, IDs and the properties that clients always set."""
     message = received.message
-    if received.route is not None or message.group is not None or len(message.headers) > (ID_HEADER in message.headers):
+    if received.route is not None or message.group is not None or message.headers.keys() - {ID_HEADER, CHECK_HEADER}:
         return False
     for name, value in message.properties.items():
         if _PLAIN_PROPERTIES.get(name) != value and name != "message_id" and name != "delivery_mode":

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import math
 from base64 import b64decode, b64encode
@@ -17,6 +18,8 @@ CONTENT_TYPE: Final = "application/vnd.redrive.message+json"
 """Content type of a delivery whose payload was written by :func:`encode`."""
 ID_HEADER: Final = "redrive-id"
 """The header, attribute or stream field that carries the delivery ID."""
+CHECK_HEADER: Final = "redrive-check"
+"""Carries the :func:`id_checksum` on SQS and Redis, where a producer cannot choose the message ID."""
 REPLAY_HEADER: Final = "redrive-replay-id"
 """Carries the delivery ID of a replayed dead letter that keeps the ``redrive-id`` with which it was imported."""
 ORIGIN_HEADER: Final = "redrive-origin"
@@ -80,6 +83,18 @@ def id_header_for(message: QueueMessage) -> str:
     """Return the header in which to publish the delivery ID. Consumers deduplicate a replay by its existing ID."""
     is_replay = message.origin is not None and "copy_of" not in message.origin
     return REPLAY_HEADER if is_replay and ID_HEADER in message.headers else ID_HEADER
+
+
+def id_checksum(queue: str, delivery_id: object, body: bytes) -> str:
+    """Tie a delivery ID to a broker's queue and a body, so that it is recognised if another message inherits it."""
+    return hashlib.sha256(f"{queue}\n{delivery_id}\n".encode() + body).hexdigest()[:16]
+
+
+def id_headers(queue: str, delivery_id: str, message: QueueMessage) -> dict[str, str]:
+    """Return the headers that identify a message on SQS or Redis. A replay that keeps its ID keeps its checksum."""
+    if id_header_for(message) == REPLAY_HEADER:
+        return {REPLAY_HEADER: delivery_id}
+    return {ID_HEADER: delivery_id, CHECK_HEADER: id_checksum(queue, delivery_id, message.body)}
 
 
 def published_id(headers: Mapping[str, Any]) -> Any:

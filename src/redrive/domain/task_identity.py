@@ -12,7 +12,7 @@ from base64 import b64decode
 from collections.abc import Mapping
 from typing import Any, Final
 
-from redrive.domain.message import ID_HEADER, REPLAY_HEADER, QueueMessage, encode
+from redrive.domain.message import CHECK_HEADER, ID_HEADER, REPLAY_HEADER, QueueMessage, encode
 from redrive.errors import PayloadInvalid
 
 _BULLMQ: Final = "bullmq:"
@@ -22,7 +22,7 @@ _RUN_HEADERS: Final = frozenset(
         *("lang", "shadow", "eta", "expires", "group", "group_index", "retries", "timelimit", "root_id", "parent_id"),
         *("argsrepr", "kwargsrepr", "origin", "ignore_result", "replaced_task_nesting", "stamped_headers"),
         *(ID_HEADER, REPLAY_HEADER, "compression", "redelivered", "x-death", "x-delivery-count", "x-acquired-count"),
-        *("traceparent", "tracestate", "newrelic"),
+        *(CHECK_HEADER, "traceparent", "tracestate", "newrelic"),
     }
 )
 """Headers that Celery, brokers and tracers can change between runs of one task."""

@@ -19,8 +19,9 @@ from redrive.bridge.adapters.redis_connection import create_client, persistence_
 from redrive.bridge.adapters.redis_scripts import COUNT_TRIMMED, DELETE_CONSUMERS, FIND_OWNER
 from redrive.bridge.broker import BrokerError, Hazard, OutgoingMessage, QueueDepth, ReceivedMessage, StartUndecided
 from redrive.bridge.limits import STREAM_BODY
-from redrive.bridge.message import ID_HEADER, ORIGIN_HEADER, QueueMessage
+from redrive.bridge.message import ORIGIN_HEADER, QueueMessage
 from redrive.bridge.settings import QueueSettings
+from redrive.domain.message import id_headers
 from redrive.domain.outcome import DELIVERED, Outcome
 from redrive.process.dry_run import current_dry_run
 
@@ -47,8 +48,12 @@ class RedisStreamAdapter:
         """For each stream whose group this consumer has joined, the monotonic time at which to delete idle ones."""
 
     async def publish(self, batch: Sequence[OutgoingMessage]) -> list[Outcome]:
-        entries = [{**item.message.headers, STREAM_BODY: item.message.body, ID_HEADER: item.id} for item in batch]
-        return await self._add_entries(self._settings.queue, entries)
+        stream = self._settings.queue
+        entries = [
+            {**message.headers, STREAM_BODY: message.body, **id_headers(stream, delivery_id, message)}
+            for message, delivery_id, _ in batch
+        ]
+        return await self._add_entries(stream, entries)
 
     async def _add_entries(self, stream: str, entries: Sequence[Mapping[Any, Any]]) -> list[Outcome]:
         written = False

@@ -30,7 +30,7 @@ from redrive.bridge.broker import (
 from redrive.bridge.limits import SQS_ATTRIBUTES, SQS_BYTES, max_bytes, sqs_attribute, sqs_size
 from redrive.bridge.message import ORIGIN_HEADER, QueueMessage, TypedHeader, encode
 from redrive.bridge.settings import SQS_REGION, QueueSettings
-from redrive.domain.message import id_header_for
+from redrive.domain.message import CHECK_HEADER, id_headers
 from redrive.domain.outcome import DELIVERED, Category, Outcome
 from redrive.domain.watch import QueueActivity
 from redrive.process.dry_run import current_dry_run
@@ -66,20 +66,24 @@ class SqsAdapter:
         self._urls: dict[str, str] = {}
 
     async def publish(self, batch: Sequence[OutgoingMessage]) -> list[Outcome]:
+        queue = self._settings.queue
         entries = [
-            self._build_entry(self._with_label(message, id_header_for(message), id_text), f"{id_text}-{generation}")
+            self._build_entry(
+                self._with_labels(message, id_headers(queue, id_text, message)), f"{id_text}-{generation}"
+            )
             for message, id_text, generation in batch
         ]
-        return await self._send(self._settings.queue, entries)
+        return await self._send(queue, entries)
 
-    def _with_label(self, message: QueueMessage, name: str, value: str) -> QueueMessage:
-        """Return a copy of the message with the attribute ``name`` set, if SQS's count and size limits leave room.
+    def _with_labels(self, message: QueueMessage, labels: dict[str, str]) -> QueueMessage:
+        """Return a copy of the message with these attributes set, as far as SQS's count and size limits leave room.
 
         An existing origin attribute, which names the queue that the message once failed in, is dropped.
         """
-        headers = {key: header for key, header in message.headers.items() if key != ORIGIN_HEADER} | {name: value}
-        if len(headers) > SQS_ATTRIBUTES or sqs_size(message.body, headers) > max_bytes(self._settings):
-            del headers[name]
+        headers = {key: header for key, header in message.headers.items() if key != ORIGIN_HEADER} | labels
+        for name in (CHECK_HEADER, *labels):  # the least important first
+            if len(headers) > SQS_ATTRIBUTES or sqs_size(message.body, headers) > max_bytes(self._settings):
+                headers.pop(name, None)
         return QueueMessage(message.body, headers, message.group, origin=message.origin)
 
     def _build_entry(self, message: QueueMessage, deduplication_id: str) -> _BatchEntry:
@@ -90,7 +94,10 @@ class SqsAdapter:
         fields: dict[str, Any] = {"MessageBody": message.body.decode(), "MessageAttributes": attributes}
         if self._settings.is_fifo:
             # Another ledger derives the same delivery ID from the same key, for what may be a different message.
-            fields["MessageDeduplicationId"] = hashlib.sha256(deduplication_id.encode() + encode(message)).hexdigest()
+            # The checksum is left out, so that a worker of an earlier release derives the same value for a retry.
+            headers = {name: value for name, value in message.headers.items() if name != CHECK_HEADER}
+            content = encode(replace(message, headers=headers))
+            fields["MessageDeduplicationId"] = hashlib.sha256(deduplication_id.encode() + content).hexdigest()
             fields["MessageGroupId"] = deduplication_id
         if message.group is not None:
             fields["MessageGroupId"] = message.group
@@ -199,7 +206,7 @@ class SqsAdapter:
             copies = []
             for item in batch:
                 message = replace(item.message, origin={"trace_header": item.attributes.get(_TRACE_HEADER)})
-                copies.append(self._build_entry(self._with_label(message, ORIGIN_HEADER, queue), str(item.id)))
+                copies.append(self._build_entry(self._with_labels(message, {ORIGIN_HEADER: queue}), str(item.id)))
             outcomes = await self._send(self._settings.dead_queue, copies)
             await self.ack([item for item, outcome in zip(batch, outcomes, strict=True) if outcome == DELIVERED])
 

@@ -1,0 +1,71 @@
+"""Which consumed messages are duplicates, and which only look alike."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from tests.support.broker_rig import connect
+from tests.support.source_rig import Source
+
+from redrive import Redrive
+from redrive.bridge.broker import OutgoingMessage
+from redrive.bridge.message import QueueMessage
+
+pytestmark = pytest.mark.slow
+text_brokers = pytest.mark.parametrize("kind", ["redis-stream", "sqs"])
+
+
+@pytest.fixture(autouse=True)
+def app(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Redrive]:
+    monkeypatch.chdir(tmp_path)
+    with Redrive() as app:
+        app.init()
+        yield app
+
+
+def consume(app: Redrive) -> list[Any]:
+    """Run a worker until it is idle, and return the list that receives each job's payload."""
+    payloads: list[Any] = []
+    app.handler("ship")(lambda ctx, payload: payloads.append(payload))
+    app.run(until_idle=True)
+    return payloads
+
+
+@text_brokers
+@pytest.mark.parametrize("copied_from", ["another queue", "another body"])
+def test_messages_that_inherit_a_delivery_id_all_run(
+    request: pytest.FixtureRequest, app: Redrive, kind: str, copied_from: str
+) -> None:
+    source = Source(kind, request)
+    upstream = Source(kind, request) if copied_from == "another queue" else source
+    with connect(upstream.create()["orders"]) as service:
+        service.send(QueueMessage(b"1" if copied_from == "another queue" else b"0"))
+        service.ack(received := service.take(1))
+    app.add_queues(source.create())
+    source.publish([1, 1, 2], received[0].message.headers)
+    assert (sorted(consume(app)), source.dead_bodies()) == ([1, 1, 2], [])
+
+
+@text_brokers
+def test_delivery_that_another_ledgers_outbox_publishes_twice_runs_once(
+    request: pytest.FixtureRequest, app: Redrive, kind: str
+) -> None:
+    source = Source(kind, request)
+    app.add_queues(queues := source.create())
+    with connect(queues["orders"]) as outbox:
+        outbox.publish([OutgoingMessage(QueueMessage(b"1"), "dlv_1")] * 2)
+    assert (consume(app), source.remaining(), source.dead_bodies()) == ([1], 0, [])
+    assert not app.enqueue("ship", 1, key=("orders", "dlv_1")).created  # the key that earlier releases derive
+
+
+@pytest.mark.parametrize(("header_count", "labels"), [(9, {"redrive-id"}), (10, set())])
+def test_sqs_message_with_many_headers_keeps_them_all(
+    request: pytest.FixtureRequest, header_count: int, labels: set[str]
+) -> None:
+    headers = {f"h{number}": "value" for number in range(header_count)}
+    with connect(Source("sqs", request).create()["orders"]) as client:
+        client.send(QueueMessage(b"1", headers))
+        assert client.take(1)[0].message.headers.keys() == headers.keys() | labels
