@@ -95,13 +95,13 @@ def test_handler_sees_the_route_headers_properties_and_raw_body(request: pytest.
 
 @pytest.mark.parametrize("kind", FIXTURES)
 @pytest.mark.full
-def test_duplicate_with_other_headers_is_deduplicated_and_headers_stay_private(
+def test_duplicate_with_other_transport_headers_is_deduplicated_and_headers_stay_private(
     request: pytest.FixtureRequest, app: Redrive, kind: str
 ) -> None:
     source = Source(kind, request)
     app.add_queues(source.create(key="order"))
     source.publish([{"order": 1}], {"token": "hunter2"})
-    source.publish([{"order": 1}], {"token": "other", "x-delivery-count": "2"})
+    source.publish([{"order": 1}], {"token": "hunter2", "x-delivery-count": "2"})
     with captured_log() as log:
         ((payload, message),) = consume(app)
     assert (payload, message.headers, source.dead_bodies()) == ({"order": 1}, {"token": "hunter2"}, [])
@@ -179,7 +179,7 @@ def test_unwrap_sns_passes_the_inner_message_and_its_attributes(
     source = Source("sqs", request)
     app.add_queues(source.create(key="id", unwrap_sns=True, body=body))
     keyless = notification({})
-    source.publish([notification({"id": 1}, raw=b"\xff"), notification({"id": 1}), keyless, keyless, {"id": 2}])
+    source.publish([*(notification({"id": 1}, raw=b"\xff") for _ in range(2)), keyless, keyless, {"id": 2}])
     with captured_log() as log:
         jobs = consume(app)
     messages = {(json.loads(payload) if body == "bytes" else payload).get("id"): message for payload, message in jobs}

@@ -8,11 +8,12 @@ from typing import Any
 
 import pytest
 from tests.support.broker_rig import connect
-from tests.support.source_rig import Source
+from tests.support.source_rig import FIXTURES, Source
 
 from redrive import Redrive
 from redrive.bridge.broker import OutgoingMessage
 from redrive.bridge.message import QueueMessage
+from redrive.testing import Clock
 
 pytestmark = pytest.mark.slow
 text_brokers = pytest.mark.parametrize("kind", ["redis-stream", "sqs"])
@@ -69,3 +70,57 @@ def test_sqs_message_with_many_headers_keeps_them_all(
     with connect(Source("sqs", request).create()["orders"]) as client:
         client.send(QueueMessage(b"1", headers))
         assert client.take(1)[0].message.headers.keys() == headers.keys() | labels
+
+
+@pytest.mark.parametrize("store_headers", ["auto", "never"])
+def test_message_with_another_routing_key_conflicts_and_can_be_replayed(
+    request: pytest.FixtureRequest, app: Redrive, store_headers: str
+) -> None:
+    source = Source("rabbitmq", request)
+    options = {"exchange": source.queue, "routing_key": "order.#", "store_headers": store_headers}
+    app.add_queues(queues := source.create(key="id", **options))
+    for event in ("order.created", "order.cancelled", "order.created"):
+        source.client.Producer().publish({"id": 7}, event, exchange=source.queue)
+    assert consume(app) == [{"id": 7}]
+    with connect(queues["orders"]) as client:
+        assert client.depth() == (0, 1)
+        assert client.take(1, dead=True)[0].message.origin == {"queue": source.queue, "routing_key": "order.cancelled"}
+
+
+@pytest.mark.parametrize("kind", FIXTURES)
+@pytest.mark.full_except("redis-stream")
+def test_message_with_other_headers_conflicts_unless_only_its_transport_differs(
+    request: pytest.FixtureRequest, url: str, kind: str
+) -> None:
+    source = Source(kind, request)
+    with Redrive(url, queues=source.create(key="id")) as app:
+        app.init()
+        source.publish([{"id": 1}], {"event": "created", "traceparent": "first"})
+        source.publish([{"id": 2}])
+        payloads = consume(app)
+        app.enqueue("ship", {"id": 3}, key=3)
+        source.publish([{"id": 1}], {"event": "created", "traceparent": "second", "x-retry-count": "1"})
+        source.publish([{"id": 2}], {"redrive-id": "dlv_1", "X-Request-ID": "second"})
+        source.publish([{"id": 1}, {"id": 2}, {"id": 3}], {"event": "cancelled"})
+        app.run(until_idle=True)
+        assert app.operations.verify().ok
+    assert sorted(payload["id"] for payload in payloads) == [1, 2, 3]
+    assert (source.remaining(), source.dead_bodies()) == (0, ['{"id": 1}', '{"id": 2}'])
+
+
+def test_message_with_headers_conflicts_once_retention_has_deleted_the_first_job(
+    request: pytest.FixtureRequest, url: str
+) -> None:
+    source, clock = Source("redis-stream", request), Clock()
+    retention = {"delivered": "1d", "identity": "400d"}
+    with Redrive(url, queues=source.create(key="id"), clock=clock, retention=retention) as app:
+        app.init()
+        source.publish([{"id": 1}], {"event": "created"})
+        source.publish([{"id": 2}])
+        payloads = consume(app)
+        clock.advance("2d")
+        assert app.operations.purge(app.retention, actor="test")
+        source.publish([{"id": 1}], {"event": "cancelled"})
+        source.publish([{"id": 2}])
+        app.run(until_idle=True)
+    assert (len(payloads), source.remaining(), source.dead_bodies()) == (2, 0, ['{"id": 1}'])

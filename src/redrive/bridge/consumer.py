@@ -11,10 +11,11 @@ from typing import Final
 from redrive import tracing
 from redrive.bridge.backpressure import backpressure
 from redrive.bridge.broker import Broker, ReceivedMessage
+from redrive.bridge.duplicates import find_difference
 from redrive.bridge.letters.formats import parse_delivery_id
 from redrive.bridge.settings import QueueSettings
 from redrive.bridge.sns import adopt_first_envelopes, is_envelope_job
-from redrive.domain.delivery import AcceptResult, NewDelivery
+from redrive.domain.delivery import AcceptResult, EnqueueResult, NewDelivery
 from redrive.domain.identity import to_text
 from redrive.domain.message import published_id
 from redrive.domain.ports import Handler
@@ -23,6 +24,7 @@ from redrive.ledger.base import EnqueueRequest, Ledger
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.maintenance.queue_stops import StopRecorder
 from redrive.ledger.tables.message_tombstones import find_erased
+from redrive.ledger.tx import Tx
 from redrive.worker.failures import FailureStreak
 from redrive.worker.registration import run_unless_stopped
 
@@ -133,7 +135,7 @@ class Consumer:
         await self._reject(poison)
 
     async def _commit(self) -> None:
-        """Enqueue and acknowledge the batch. A key conflict rolls it back, leaving the other messages uncommitted."""
+        """Enqueue and acknowledge the batch. A payload conflict rolls it back, leaving the others uncommitted."""
         await self._drop_erased()
         if not self._uncommitted:
             return
@@ -144,25 +146,43 @@ class Consumer:
         request = EnqueueRequest(ENGINES_PATH, f"queue:{self._queue.name}", deliveries, is_ordered=is_ordered)
         results = await self._ledger.submit_async(request, {})
         self.found_messages = True
-        conflicts, remaining = [], []
-        if any(result.decided is AcceptResult.CONFLICT for result in results):
+        conflicts = {
+            index: "a different payload"
+            for index, result in enumerate(results)
+            if result.decided is AcceptResult.CONFLICT
+        }
+        if is_rolled_back := bool(conflicts):
             self._uncommitted = await self._with_first_envelopes(batch)
             if self._uncommitted != batch:  # another worker has just stored a notification with the same message
                 return
-        for (received, delivery), result in zip(batch, results, strict=True):
-            if result.decided is AcceptResult.CONFLICT:
-                reason = f"{to_text('dlv', delivery.delivery_id)} has the same key and a different payload"
-                conflicts.append((received, reason))
-            else:
-                remaining.append((received, delivery))
-        if conflicts:
-            self._uncommitted = remaining
-            await self._reject(conflicts)
-            return
-        self._uncommitted = []
-        await self._broker.ack([received for received, _ in batch])
-        if tracing.active is not None:
-            tracing.active.accepted([(self._handler.name, result) for result in results], started_ns)
+        else:
+            conflicts = await self._find_false_duplicates(deliveries, results)
+        remaining = [item for index, item in enumerate(batch) if index not in conflicts]
+        self._uncommitted = remaining if is_rolled_back else []
+        if not is_rolled_back:
+            await self._broker.ack([received for received, _ in remaining])
+            if tracing.active is not None:
+                tracing.active.accepted([(self._handler.name, result) for result in results], started_ns)
+        await self._reject(
+            [
+                (batch[index][0], f"{to_text('dlv', deliveries[index].delivery_id)} has the same key and {difference}")
+                for index, difference in conflicts.items()
+            ]
+        )
+
+    async def _find_false_duplicates(
+        self, deliveries: list[NewDelivery], results: list[EnqueueResult]
+    ) -> dict[int, str]:
+        """Return the index of each duplicate that may be another event than the first job, with the difference."""
+        seqs = {index: result.seq for index, result in enumerate(results) if result.decided is AcceptResult.DUPLICATE}
+
+        def compare(tx: Tx) -> dict[int, str]:
+            differences = {
+                index: find_difference(tx, self._queue, seq, deliveries[index]) for index, seq in seqs.items()
+            }
+            return {index: difference for index, difference in differences.items() if difference}
+
+        return await self._ledger.read(compare) if seqs else {}
 
     async def _drop_erased(self) -> None:
         """Acknowledge the messages that this ledger published for a tenant that has since been erased."""

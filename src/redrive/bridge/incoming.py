@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from redrive.bridge import sns
 from redrive.bridge.broker import ReceivedMessage
+from redrive.bridge.duplicates import hash_metadata
 from redrive.bridge.message import ID_HEADER, QueueMessage, TypedHeader
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.delivery import NewDelivery
@@ -113,9 +114,10 @@ class MessageReader:
         return (queue.name, message_id) if message_id else UNIQUE
 
     def _metadata(self, received: ReceivedMessage, notification: sns.Notification | None) -> str | None:
-        """Encode the parts of a message that ``ctx.message`` returns, or return None if they are not stored."""
+        """Encode the parts of a message that ``ctx.message`` returns. If they are omitted, a key needs their hash."""
         mode, message = self._queue.store_headers, received.message
-        if mode == "never" or (mode == "auto" and notification is None and _is_plain(received)):
+        is_omitted = mode == "never" or (mode == "auto" and notification is None and _is_plain(received))
+        if is_omitted and self._queue.key is None:
             return None
         headers = message.headers if notification is None else {**notification.headers, **message.headers}
         properties = {"message_id": received.id} if received.id else {}
@@ -125,10 +127,13 @@ class MessageReader:
             fields["exchange"], fields["routing_key"] = received.route
         if message.group is not None:
             fields["group"] = message.group
-        if len(encoded := encode_metadata(fields)) <= self._max_bytes or not headers:
+        encoded = encode_metadata(fields)
+        if is_omitted:
+            return encode_metadata({"hash": hash_metadata(self._queue, encoded)})
+        if len(encoded) <= self._max_bytes or not headers:
             return encoded
         self._warn(f"have headers larger than max_payload ({self._max_bytes} bytes), which ctx.message omits")
-        return encode_metadata(fields | {"headers": {}, "truncated": True})
+        return encode_metadata(fields | {"headers": {}, "truncated": True, "hash": hash_metadata(self._queue, encoded)})
 
     def _sequence(self, received: ReceivedMessage) -> str | None:
         """Return the name of the sequence that keeps a FIFO message's group in order."""

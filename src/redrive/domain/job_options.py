@@ -1,6 +1,6 @@
 """The options that are stored with a job only if it uses them: its pool, timeout, retried exceptions and metadata.
 
-The headers of a consumed broker message are stored here too, so that they take no part in deduplication.
+The headers of a consumed broker message are stored here too, so that they take no part in the payload's hash.
 """
 
 from __future__ import annotations

@@ -17,15 +17,26 @@ from redrive.errors import PayloadInvalid
 
 _BULLMQ: Final = "bullmq:"
 _GENERATED_ID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
-_RUN_HEADERS: Final = frozenset(
+_CELERY_HEADERS: Final = frozenset(
     {
         *("lang", "shadow", "eta", "expires", "group", "group_index", "retries", "timelimit", "root_id", "parent_id"),
-        *("argsrepr", "kwargsrepr", "origin", "ignore_result", "replaced_task_nesting", "stamped_headers"),
-        *(ID_HEADER, REPLAY_HEADER, "compression", "redelivered", "x-death", "x-delivery-count", "x-acquired-count"),
-        *(CHECK_HEADER, "traceparent", "tracestate", "newrelic"),
+        *(
+            "argsrepr",
+            "kwargsrepr",
+            "origin",
+            "ignore_result",
+            "replaced_task_nesting",
+            "stamped_headers",
+            "compression",
+        ),
     }
 )
-"""Headers that Celery, brokers and tracers can change between runs of one task."""
+"""Headers that Celery can change between runs of one task."""
+_RUN_HEADERS: Final = frozenset(
+    {ID_HEADER, CHECK_HEADER, REPLAY_HEADER, "redelivered", "x-death", "x-delivery-count", "x-acquired-count"}
+    | {"traceparent", "tracestate", "newrelic"}
+)
+"""The same for brokers and tracers. Stored task keys depend on both lists."""
 _RUN_HEADER_PREFIXES: Final = ("x-first-death-", "x-last-death-", "sentry-", "x-datadog-", "x-b3-")
 
 
@@ -43,24 +54,25 @@ def fingerprint(message: QueueMessage) -> str | None:
         "typed_headers": captured.get("typed_headers"),
         "body": hashlib.sha256(task.body).hexdigest(),
     }
-    headers = _stable_headers(task.headers)
+    headers = stable_headers(task.headers)
     if isinstance(nested := headers.get("headers"), Mapping):  # Sentry repeats its headers there
-        headers = _stable_headers(headers | {"headers": _stable_headers(nested)})
+        headers = stable_headers(headers | {"headers": stable_headers(nested)})
     try:
         return hashlib.sha256(encode(QueueMessage(b"", headers, message.group, details))).hexdigest()
     except PayloadInvalid:
         return None
 
 
-def _stable_headers(headers: Mapping[str, Any]) -> dict[str, Any]:
+def stable_headers(headers: Mapping[str, Any], ignored: frozenset[str] = _CELERY_HEADERS) -> dict[str, Any]:
     """Return the headers that all runs of a task share. W3C baggage can name a tenant beside a tracer's entries."""
     if isinstance(baggage := headers.get("baggage"), str):
         entries = {entry.strip() for entry in baggage.split(",")}
         headers = {**headers, "baggage": sorted(entry for entry in entries if not entry.startswith("sentry-")) or None}
+    ignored |= _RUN_HEADERS
     return {
         name: value
         for name, value in headers.items()
-        if name not in _RUN_HEADERS and not str(name).startswith(_RUN_HEADER_PREFIXES) and value not in (None, {})
+        if name not in ignored and not str(name).startswith(_RUN_HEADER_PREFIXES) and value not in (None, {})
     }
 
 

@@ -222,10 +222,11 @@ class RabbitMqAdapter:
         if not (batch := [item for item in batch if item.receipt[0].is_open]):
             return
         death_headers = {"x-first-death-queue": self._settings.queue, "x-first-death-reason": "rejected"}
-        copies = [
-            (self._settings.dead_queue, item.message.body, _publish_properties(item.message, death_headers))
-            for item in batch
-        ]
+        copies = []
+        for item in batch:
+            route_headers = dict(zip(("x-original-exchange", "x-original-routingKey"), item.route or (), strict=False))
+            properties = _publish_properties(item.message, death_headers | route_headers)
+            copies.append((self._settings.dead_queue, item.message.body, properties))
         for item, outcome in zip(batch, await self._send("", copies), strict=True):
             if outcome == DELIVERED:
                 await self.ack([item])
