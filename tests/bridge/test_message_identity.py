@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from uuid import uuid4
 
 import pytest
 from tests.support.broker_rig import connect
 from tests.support.source_rig import FIXTURES, Source
 
-from redrive import Redrive
+from redrive import Permanent, Redrive
 from redrive.bridge.broker import OutgoingMessage
 from redrive.bridge.message import QueueMessage
 from redrive.testing import Clock
@@ -124,3 +125,29 @@ def test_message_with_headers_conflicts_once_retention_has_deleted_the_first_job
         source.publish([{"id": 2}])
         app.run(until_idle=True)
     assert (len(payloads), source.remaining(), source.dead_bodies()) == (2, 0, ['{"id": 1}'])
+
+
+@text_brokers
+@pytest.mark.full_except("redis-stream")
+def test_text_key_matches_the_job_whose_key_is_that_integer_or_uuid(
+    request: pytest.FixtureRequest, url: str, kind: str
+) -> None:
+    source, order_id, payloads = Source(kind, request), uuid4(), []
+    with Redrive(url, queues=source.create(key="order")) as app:
+        app.init()
+
+        @app.handler("ship")
+        def ship(ctx: Any, payload: int) -> None:
+            payloads.append(payload)
+            raise Permanent("policy")
+
+        source.publish([0], {"order": "5"})
+        app.enqueue("ship", 1, key=2)
+        app.enqueue("ship", 2, key=order_id)
+        app.run(until_idle=True)
+        app.enqueue("ship", 3, key=5)  # a redelivery of "5" still belongs to its own job
+        for payload, key in [(0, "5"), (1, "2"), (2, str(order_id)), (4, "02"), (5, "2")]:
+            source.publish([payload], {"order": key})
+        app.run(until_idle=True)
+        assert app.operations.verify().ok
+    assert (sorted(payloads), source.remaining(), source.dead_bodies()) == ([0, 1, 2, 3, 4], 0, ["5"])

@@ -6,12 +6,13 @@ import asyncio
 import logging
 import time
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from redrive import tracing
 from redrive.bridge.backpressure import backpressure
 from redrive.bridge.broker import Broker, ReceivedMessage
-from redrive.bridge.duplicates import find_difference
+from redrive.bridge.duplicates import adopt_typed_ids, find_difference, typed_ids
 from redrive.bridge.letters.formats import parse_delivery_id
 from redrive.bridge.settings import QueueSettings
 from redrive.bridge.sns import adopt_first_envelopes, is_envelope_job
@@ -139,7 +140,7 @@ class Consumer:
         await self._drop_erased()
         if not self._uncommitted:
             return
-        batch, started_ns = await self._with_first_envelopes(self._uncommitted), time.time_ns()
+        batch, started_ns = await self._match_earlier_jobs(self._uncommitted), time.time_ns()
         deliveries = [delivery for _, delivery in batch]
         is_ordered = self._queue.consumes_in_order and any(delivery.ordering for delivery in deliveries)
         # Queue depth limits do not apply on this path, because one full tenant would block the whole queue.
@@ -152,7 +153,7 @@ class Consumer:
             if result.decided is AcceptResult.CONFLICT
         }
         if is_rolled_back := bool(conflicts):
-            self._uncommitted = await self._with_first_envelopes(batch)
+            self._uncommitted = await self._match_earlier_jobs(batch)
             if self._uncommitted != batch:  # another worker has just stored a notification with the same message
                 return
         else:
@@ -196,17 +197,18 @@ class Consumer:
             _log.warning("queue %s: dropping messages of erased tenants: %d", self._queue.name, len(indexes))
             await self._broker.ack([self._uncommitted.pop(index)[0] for index in reversed(indexes)])
 
-    async def _with_first_envelopes(
+    async def _match_earlier_jobs(
         self, batch: list[tuple[ReceivedMessage, NewDelivery]]
     ) -> list[tuple[ReceivedMessage, NewDelivery]]:
-        """Make SNS notifications that have the same key and message duplicates, although their envelopes differ."""
-        if self._queue.kind != "sqs" or self._queue.key is None or self._queue.unwrap_sns:
+        """Make jobs duplicates if they differ only in their key's type or in their SNS envelope."""
+        if self._queue.key is None:
             return batch
-        deliveries = [delivery for _, delivery in batch]
-        if not any(map(is_envelope_job, deliveries)):
-            return batch
-        adopted = await self._ledger.read(lambda tx: adopt_first_envelopes(tx, deliveries))
-        return [(received, delivery) for (received, _), delivery in zip(batch, adopted, strict=True)]
+        jobs = [delivery for _, delivery in batch]
+        if ids := typed_ids(jobs):
+            jobs = await self._ledger.read(partial(adopt_typed_ids, deliveries=jobs, ids=ids))
+        if self._queue.kind == "sqs" and not self._queue.unwrap_sns and any(map(is_envelope_job, jobs)):
+            jobs = await self._ledger.read(partial(adopt_first_envelopes, deliveries=jobs))
+        return [(received, job) for (received, _), job in zip(batch, jobs, strict=True)]
 
     async def _reject(self, poison: list[tuple[ReceivedMessage, str]]) -> None:
         queue = self._queue
