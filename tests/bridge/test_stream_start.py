@@ -145,3 +145,59 @@ def test_second_handler_cannot_take_entries_from_the_first_handlers_group(
         source.client.execute_command(*shlex.split(hint[hint.index("XGROUP") :]))
     app.run(burst=True)
     assert app.operations.status().accepted.count == 3
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("commands", ["+@all", "+@all -@scripting"])
+def test_second_ledger_cannot_take_entries_from_the_group_of_a_handler_with_the_same_name(
+    request: pytest.FixtureRequest, app: Redrive, commands: str
+) -> None:
+    source = Source("redis-stream", request)
+    queues = source.create(url=restricted_url(request, source, commands))
+    assert consume(app, queues) == []
+    source.publish(range(3))
+    with Redrive("sqlite:///other.db") as other:
+        other.init()
+        assert (consume(other, queues), source.remaining()) == ([], 3)
+        (status,) = other.queue_status()
+        assert not status.is_up
+        assert run("check", "--ledger", "sqlite:///other.db").code == 1
+        assert app.queue_status()[0].is_up
+        source.client.execute_command(*shlex.split(status.advice[status.advice.index("XGROUP") :]))
+        other.run(burst=True)
+        assert other.operations.status().accepted.count == 3
+
+
+@pytest.mark.slow
+def test_restored_ledger_keeps_its_group_and_a_staging_copy_is_refused(
+    request: pytest.FixtureRequest, app: Redrive
+) -> None:
+    source = Source("redis-stream", request)
+    queues = source.create()
+    source.client.xgroup_createconsumer(source.queue, "redrive", "redrive-handler:ship")  # an earlier release's claim
+    source.publish([0])
+    assert consume(app, queues) == [0]
+    for name in ("restored.db", "staging.db"):
+        ok("ledger", "backup", name)
+    source.publish([1])
+    with Redrive("sqlite:///staging.db", environment="staging") as staging:
+        staging.adopt_ledger(app.environment, reason="refresh", force=True)
+        assert consume(staging, queues) == []
+    with Redrive("sqlite:///restored.db") as restored:
+        assert consume(restored, queues) == [1]
+
+
+@pytest.mark.slow
+def test_user_who_cannot_check_the_groups_owner_reads_no_entry(request: pytest.FixtureRequest, app: Redrive) -> None:
+    source = Source("redis-stream", request)
+    source.create()
+    source.publish([0])
+    with captured_log() as log:
+        assert consume(app, source.configure(url=restricted_url(request, source, "+@all -xinfo -eval"))) == []
+    assert ("XINFO" in log.getvalue(), source.remaining()) == (True, 1)
+
+
+def restricted_url(request: pytest.FixtureRequest, source: Source, commands: str) -> str:
+    source.client.execute_command("ACL", "SETUSER", source.queue, "on", ">secret", "~*", *commands.split())
+    request.addfinalizer(lambda: source.client.execute_command("ACL", "DELUSER", source.queue))
+    return source.url.replace("://", f"://{source.queue}:secret@")

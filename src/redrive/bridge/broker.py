@@ -169,6 +169,14 @@ class ObservableBroker(Protocol):
 
 
 @runtime_checkable
+class StreamBroker(Broker, Protocol):
+    """An adapter that reads through a consumer group, which belongs to one handler of one ledger."""
+
+    ledger_id: str | None
+    """The ledger for which the adapter reads. Until it is set, only the group's handler is checked."""
+
+
+@runtime_checkable
 class RoutingBroker(Protocol):
     """An adapter whose messages each name their own queue."""
 

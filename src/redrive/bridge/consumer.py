@@ -11,11 +11,12 @@ from typing import Final
 
 from redrive import tracing
 from redrive.bridge.backpressure import backpressure
-from redrive.bridge.broker import Broker, ReceivedMessage
+from redrive.bridge.broker import Broker, ReceivedMessage, StreamBroker
 from redrive.bridge.duplicates import adopt_typed_ids, find_difference, typed_ids
 from redrive.bridge.letters.formats import parse_delivery_id
 from redrive.bridge.settings import QueueSettings
 from redrive.bridge.sns import adopt_first_envelopes, is_envelope_job
+from redrive.bridge.stream_groups import read_ledger_id
 from redrive.domain.delivery import AcceptResult, EnqueueResult, NewDelivery
 from redrive.domain.identity import to_text
 from redrive.domain.message import published_id
@@ -64,6 +65,7 @@ class Consumer:
         """Set up the transfer of one broker queue's messages to the ledger. ``prepare`` converts each to a job."""
         self._queue = queue
         self._broker = broker
+        self._stream = broker if isinstance(broker, StreamBroker) else None
         self._ledger = ledger
         self._handler = handler
         self._prepare = prepare
@@ -126,6 +128,8 @@ class Consumer:
 
     async def _receive(self) -> None:
         limit = min(_SQS_BATCH_SIZE if self._queue.kind == "sqs" else _BATCH_SIZE, self._queue.max_backlog)
+        if self._stream is not None and self._stream.ledger_id is None:
+            self._stream.ledger_id = await self._ledger.read(read_ledger_id)
         poison = []
         for received in await run_unless_stopped(self._stopping, self._broker.receive(limit, self._wait_s)) or ():
             self.found_messages = True

@@ -13,9 +13,10 @@ from typing import Final, cast
 
 from redrive.bridge.adapters import open_broker
 from redrive.bridge.backpressure import backpressure, is_publishing_blocked
-from redrive.bridge.broker import BrokerError, Hazard, QueueDepth, QueueMissing, StartUndecided
+from redrive.bridge.broker import BrokerError, Hazard, QueueDepth, QueueMissing, StartUndecided, StreamBroker
 from redrive.bridge.letters.readers import ReportReader, has_reports_queue, open_reader
 from redrive.bridge.settings import QueueSettings
+from redrive.bridge.stream_groups import read_ledger_id
 from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.checks import CheckResult, failed, ok, warning
@@ -87,7 +88,7 @@ def check(
 
     Only publishing reveals that a broker accepts no messages, so that is read from the workers' records in ``ledger``.
     """
-    for queue, status in zip(queues, _probe_all(queues), strict=True):
+    for queue, status in zip(queues, _probe_all(queues, ledger=ledger), strict=True):
         name = f"queue {queue.name}"
         current = status
         if ledger is not None:
@@ -155,8 +156,11 @@ def _probe(queue: QueueSettings, timeout_s: float, ledger: Ledger | None) -> Que
 
 async def _query_depth(queue: QueueSettings, ledger: Ledger | None) -> QueueDepth:
     broker = open_broker(queue) if queue.reader is None else open_reader(queue)
-    if ledger is not None and has_reports_queue(queue):
-        ledger.read_sync(cast("ReportReader", broker).load)
+    with contextlib.suppress(RedriveError):  # the callers report an unreadable ledger
+        if ledger is not None and has_reports_queue(queue):
+            ledger.read_sync(cast("ReportReader", broker).load)
+        elif ledger is not None and isinstance(broker, StreamBroker):
+            broker.ledger_id = ledger.read_sync(read_ledger_id)
     try:
         return await asyncio.wait_for(broker.depth(), queue.timeout)
     except TimeoutError:

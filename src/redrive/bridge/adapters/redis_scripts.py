@@ -65,18 +65,3 @@ end
 A consumer with unacknowledged entries stays, because deleting it would discard them. Redis recreates a live consumer
 when it next reads.
 """
-
-FIND_OWNER: Final = (
-    _PRELUDE
-    + """
-for _, reply in ipairs(redis.call('XINFO', 'CONSUMERS', stream, group_name)) do
-  local owner = fields(reply).name:match('^redrive%-handler:(.+)$')
-  if owner then return owner end
-end
-if ARGV[2] ~= '' then redis.call('XGROUP', 'CREATECONSUMER', stream, group_name, 'redrive-handler:' .. ARGV[2]) end
-"""
-)
-"""Return the handler that owns the group. Without one, the handler in the second argument, if any, becomes the owner.
-
-A consumer that never reads holds the name, so that it lasts exactly as long as the group.
-"""

@@ -12,17 +12,17 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from redis.exceptions import RedisError, ResponseError
+from redis.exceptions import NoPermissionError, RedisError, ResponseError
 
 from redrive.bridge.adapters.failures import BrokerErrorFactory
 from redrive.bridge.adapters.redis_connection import create_client, persistence_hazards, translate, translate_errors
-from redrive.bridge.adapters.redis_scripts import COUNT_TRIMMED, DELETE_CONSUMERS, FIND_OWNER
+from redrive.bridge.adapters.redis_scripts import COUNT_TRIMMED, DELETE_CONSUMERS
 from redrive.bridge.broker import BrokerError, Hazard, OutgoingMessage, QueueDepth, ReceivedMessage, StartUndecided
 from redrive.bridge.limits import STREAM_BODY
 from redrive.bridge.message import ORIGIN_HEADER, QueueMessage
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.message import id_headers
-from redrive.domain.outcome import DELIVERED, Outcome
+from redrive.domain.outcome import DELIVERED, Category, Outcome
 from redrive.process.dry_run import current_dry_run
 
 _PRUNE_INTERVAL_S: Final = 60.0
@@ -33,10 +33,11 @@ _log = logging.getLogger("redrive.bridge")
 
 
 class RedisStreamAdapter:
-    """Implements :class:`~redrive.bridge.broker.Broker`. Entries are never deleted, as other groups may need them."""
+    """Implements :class:`~redrive.bridge.broker.StreamBroker`. Never deletes entries, as other groups may need them."""
 
     def __init__(self, settings: QueueSettings) -> None:
         self._settings = settings
+        self.ledger_id: str | None = None
         self._failures = BrokerErrorFactory(settings.name)
         self._client = create_client(settings)
         self._consumer = f"redrive-{secrets.token_hex(8)}"
@@ -79,16 +80,22 @@ class RedisStreamAdapter:
             try:
                 return await self._read_entries(stream, limit, wait_s)
             except ResponseError as error:
-                if "NOGROUP" not in str(error):
+                if "NOGROUP" not in str(error) and "no such key" not in str(error):
                     raise
+            self._prune_at.pop(stream, None)  # claim the new group at once
             await self._create_group(stream)
             return await self._read_entries(stream, limit, wait_s)
 
     async def _read_entries(self, stream: str, limit: int, wait_s: float) -> list[ReceivedMessage]:
         """Take over entries that a consumer left unacknowledged, or else read new ones."""
         settings, start = self._settings, self._reclaim_from.get(stream, b"0-0")
-        if time.monotonic() >= self._prune_at.get(stream, 0.0):
-            await self._check_owner(stream, claim=True)
+        if settings.consume and time.monotonic() >= self._prune_at.get(stream, 0.0):
+            try:
+                await self._check_owners(stream, claim=True)
+            except NoPermissionError:
+                problem = f"queue {settings.name}: the Redis user may not run XINFO and XGROUP on stream {stream}"
+                hint = "grant both, so that workers can check that no other service uses their group"
+                raise BrokerError(problem, Category.CREDENTIAL_REFUSED, hint=hint) from None
         self._reclaim_from[stream], abandoned_entries, *deleted = await self._client.xautoclaim(
             stream, settings.group, self._consumer, int(settings.reclaim * 1000), start, limit
         )
@@ -110,16 +117,32 @@ class RedisStreamAdapter:
         self._last_read.update((stream, entries[-1][0]) for _, entries in reply if entries)
         return [_to_received(stream, entry_id, fields, False) for _, entries in reply for entry_id, fields in entries]
 
-    async def _check_owner(self, stream: str, *, claim: bool) -> None:
-        """Refuse another handler's group, in which each entry would reach only one of the two handlers."""
-        name, group, handler = self._settings.name, self._settings.group, self._settings.consume
-        owner = handler and await self._run_script(FIND_OWNER, stream, handler if claim else "")
-        if owner and (owner := owner.decode()) != handler:
-            raise BrokerError(
-                f"queue {name}: group {group} of stream {stream} belongs to the handler {owner}, not {handler}",
-                hint=f"set another group in [queues.{name}]; if {handler} replaces {owner}, stop the old workers and "
-                f"run in Redis: XGROUP DELCONSUMER {shlex.join([stream, group, f'redrive-handler:{owner}'])}",
-            )
+    async def _check_owners(self, stream: str, *, claim: bool) -> None:
+        """Refuse the group of another handler or ledger, in which each entry would reach only one of the two.
+
+        A claim is a consumer that never reads, so it lasts exactly as long as the group.
+        """
+        name, group = self._settings.name, self._settings.group
+        for kind, owner in (("handler", self._settings.consume), ("ledger", self.ledger_id)):
+            if owner is None:
+                continue
+            prefix = f"redrive-{kind}:"
+            owners = await self._list_claims(stream, prefix)
+            if claim and not owners:
+                await self._client.xgroup_createconsumer(stream, group, prefix + owner)
+                if (owners := await self._list_claims(stream, prefix)) != {owner}:  # two claimed it at once
+                    await self._client.xgroup_delconsumer(stream, group, prefix + owner)
+            for other in owners - {owner}:
+                raise BrokerError(
+                    f"queue {name}: group {group} of stream {stream} belongs to the {kind} {other}, not {owner}",
+                    hint=f"set another group in [queues.{name}]; if {owner} replaces {other}, stop the old workers and "
+                    f"run in Redis: XGROUP DELCONSUMER {shlex.join([stream, group, prefix + other])}",
+                )
+
+    async def _list_claims(self, stream: str, prefix: str) -> set[str]:
+        consumers = await self._client.xinfo_consumers(stream, self._settings.group)
+        names = (consumer["name"].decode(errors="replace") for consumer in consumers)
+        return {name.removeprefix(prefix) for name in names if name.startswith(prefix)}
 
     async def _count_trimmed(self, stream: str, *, reset: bool) -> int:
         """Count the entries that were deleted before the group read them. ``reset`` restarts the count."""
@@ -160,12 +183,13 @@ class RedisStreamAdapter:
         """Count the entries unread by our group, or by the slowest one. Without a known lag, count all entries."""
         settings = self._settings
         with translate_errors(self._failures):
-            await self._check_owner(settings.queue, claim=False)
             length = await self._client.xlen(settings.queue)
             groups = await self._list_groups(settings.queue)
             dead_count = await self._client.xlen(settings.dead) if settings.dead else None
-        if settings.consume and settings.group not in groups:
-            await self._start_id(settings.queue, groups)  # raises if the group cannot be created
+            if settings.consume and settings.group in groups:
+                await self._check_owners(settings.queue, claim=False)
+            elif settings.consume:
+                await self._start_id(settings.queue, groups)  # raises if the group cannot be created
         counted_groups = [group for name, group in groups.items() if name == settings.group or not settings.consume]
         lags = [length if group.get("lag") is None else group["lag"] for group in counted_groups]
         return QueueDepth(min(max(lags, default=length), length), dead_count)
@@ -188,9 +212,10 @@ class RedisStreamAdapter:
         settings = self._settings
         with translate_errors(self._failures):
             await self._client.ping()
-            await self._check_owner(settings.queue, claim=False)
-            if settings.consume and await self._create_group(settings.queue, is_setup=True):
-                return [f"consumer group {settings.group} on stream {settings.queue}"]
+            if settings.consume:
+                if await self._create_group(settings.queue, is_setup=True):
+                    return [f"consumer group {settings.group} on stream {settings.queue}"]
+                await self._check_owners(settings.queue, claim=False)
         return []
 
     async def _create_group(self, stream: str, *, is_setup: bool = False) -> bool:
