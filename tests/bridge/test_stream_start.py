@@ -201,3 +201,36 @@ def restricted_url(request: pytest.FixtureRequest, source: Source, commands: str
     source.client.execute_command("ACL", "SETUSER", source.queue, "on", ">secret", "~*", *commands.split())
     request.addfinalizer(lambda: source.client.execute_command("ACL", "DELUSER", source.queue))
     return source.url.replace("://", f"://{source.queue}:secret@")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("change", ["stream deleted", "group renamed", "group from definitions"])
+def test_repeated_setup_skips_no_entry(stream: Source, app: Redrive, change: str) -> None:
+    if change == "group from definitions":
+        stream.client.xgroup_create(stream.queue, "redrive", "$")
+        assert consume(app, stream.configure(start="end")) == []
+    else:
+        stream.configure(start="end")
+        ok("queue", "setup", "orders", "--dry-run")
+        ok("queue", "setup", "orders")
+    assert ok("queue", "setup", "orders", "-o", "json").json["created"] == []
+    if change == "group renamed":
+        stream.configure(start="end", group="shipping")
+    else:
+        stream.client.delete(stream.queue)
+    stream.publish([5, 6])
+    groups = stream.client.xinfo_groups(stream.queue)
+    result = run("queue", "setup", "orders", "-o", "json")
+    assert stream.client.xinfo_groups(stream.queue) == groups
+    assert run("queue", "setup", "orders", "--dry-run").code == result.code != 0
+    hint = result.error["hint"]
+    stream.client.execute_command(*shlex.split(hint[hint.index("XGROUP") :]))
+    ok("queue", "setup", "orders")
+
+
+def test_setup_needs_the_ledger_only_to_skip_entries(stream: Source) -> None:
+    stream.configure(start="end")
+    without_ledger = ("queue", "setup", "orders", "--ledger", "sqlite:///missing.db")
+    assert run(*without_ledger).code != 0
+    ok("queue", "setup", "orders")
+    ok(*without_ledger)

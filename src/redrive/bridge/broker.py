@@ -175,6 +175,10 @@ class StreamBroker(Broker, Protocol):
     ledger_id: str | None
     """The ledger for which the adapter reads. Until it is set, only the group's handler is checked."""
 
+    async def setup(self, *, skip_entries: bool = False) -> list[str]:
+        """Create a missing group: at the end of the stream with ``skip_entries``, and otherwise as a worker would."""
+        ...
+
 
 @runtime_checkable
 class RoutingBroker(Protocol):

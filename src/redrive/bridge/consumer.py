@@ -16,7 +16,7 @@ from redrive.bridge.duplicates import adopt_typed_ids, find_difference, typed_id
 from redrive.bridge.letters.formats import parse_delivery_id
 from redrive.bridge.settings import QueueSettings
 from redrive.bridge.sns import adopt_first_envelopes, is_envelope_job
-from redrive.bridge.stream_groups import read_ledger_id
+from redrive.bridge.stream_groups import read_ledger_id, record_start
 from redrive.domain.delivery import AcceptResult, EnqueueResult, NewDelivery
 from redrive.domain.identity import to_text
 from redrive.domain.message import published_id
@@ -66,6 +66,7 @@ class Consumer:
         self._queue = queue
         self._broker = broker
         self._stream = broker if isinstance(broker, StreamBroker) else None
+        self._is_start_recorded = False
         self._ledger = ledger
         self._handler = handler
         self._prepare = prepare
@@ -130,14 +131,17 @@ class Consumer:
         limit = min(_SQS_BATCH_SIZE if self._queue.kind == "sqs" else _BATCH_SIZE, self._queue.max_backlog)
         if self._stream is not None and self._stream.ledger_id is None:
             self._stream.ledger_id = await self._ledger.read(read_ledger_id)
-        poison = []
-        for received in await run_unless_stopped(self._stopping, self._broker.receive(limit, self._wait_s)) or ():
+        batch, poison = await run_unless_stopped(self._stopping, self._broker.receive(limit, self._wait_s)), []
+        for received in batch or ():
             self.found_messages = True
             try:
                 self._uncommitted.append((received, self._prepare(received)))
             except InvalidInput as error:
                 poison.append((received, error.message))
         await self._reject(poison)
+        if self._stream is not None and batch is not None and not self._is_start_recorded:
+            await self._ledger.transact(partial(record_start, self._queue), "maintenance")
+            self._is_start_recorded = True
 
     async def _commit(self) -> None:
         """Enqueue and acknowledge the batch. A payload conflict rolls it back, leaving the others uncommitted."""

@@ -208,23 +208,23 @@ class RedisStreamAdapter:
                 hazards.append(Hazard(_describe_trimmed(stream, trimmed), _TRIM_ADVICE))
         return hazards
 
-    async def setup(self) -> list[str]:
+    async def setup(self, *, skip_entries: bool = False) -> list[str]:
         settings = self._settings
         with translate_errors(self._failures):
             await self._client.ping()
             if settings.consume:
-                if await self._create_group(settings.queue, is_setup=True):
+                if await self._create_group(settings.queue, skip_entries=skip_entries):
                     return [f"consumer group {settings.group} on stream {settings.queue}"]
                 await self._check_owners(settings.queue, claim=False)
         return []
 
-    async def _create_group(self, stream: str, *, is_setup: bool = False) -> bool:
+    async def _create_group(self, stream: str, *, skip_entries: bool = False) -> bool:
         groups = await self._list_groups(stream)
         if self._settings.group in groups:
             return False
+        start_id = b"$" if skip_entries else await self._start_id(stream, groups)
         if current_dry_run() is not None:
             return True
-        start_id = b"$" if is_setup and self._settings.start == "end" else await self._start_id(stream, groups)
         try:
             await self._client.xgroup_create(stream, self._settings.group, start_id, mkstream=True)
         except ResponseError as error:
@@ -250,9 +250,11 @@ class RedisStreamAdapter:
         if start == "end":
             if not (length := await self._client.xlen(stream)):
                 return b"0"
+            command = shlex.join(["XGROUP", "CREATE", stream, self._settings.group, "$"])
             raise StartUndecided(  # the stream may have been deleted with its group, so these entries may be new
                 f"queue {name}: the group is missing, and start would skip the entries of stream {stream} ({length:,})",
-                f'if they have been processed, run: redrive queue setup {name}; otherwise use start = "beginning"',
+                f'to run them, use start = "beginning" or "group:NAME"; to skip them, run redrive queue setup {name}'
+                f" if this handler has never had a group, or else in Redis: {command}",
             )
         if start is None:
             raise StartUndecided(

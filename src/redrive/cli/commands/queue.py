@@ -11,6 +11,7 @@ import typer
 from redrive.bridge.adapters import open_broker
 from redrive.bridge.definitions import available_url, definitions, iam_policy
 from redrive.bridge.settings import QueueSettings
+from redrive.bridge.stream_groups import set_up
 from redrive.cli.command import command
 from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput, NotFound
@@ -60,7 +61,7 @@ def setup(
         else:
             output.note(f"queue {name} needs no setup")
         return 0
-    created = asyncio.run(_create_on_broker(queue))
+    created = asyncio.run(_create_on_broker(session, queue))
     stop_if_dry_run(*(f"create {part}" for part in created), queue=name)
     if not output.is_table:
         output.document({"queue": name, "created": created})
@@ -83,10 +84,10 @@ def _find_queue(session: CliSession, name: str) -> QueueSettings:
     return queues[name]
 
 
-async def _create_on_broker(queue: QueueSettings) -> list[str]:
+async def _create_on_broker(session: CliSession, queue: QueueSettings) -> list[str]:
     broker = open_broker(queue)
     try:
-        return await broker.setup()
+        return await set_up(queue, broker, lambda: session.app().ledger)
     finally:
         await broker.close()
 
