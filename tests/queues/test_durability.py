@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 import redis
@@ -10,6 +11,7 @@ from tests.support.broker_rig import Client, connect, new_queue
 from tests.support.import_rig import Rabbit
 from tests.support.services.brokers import RabbitServer, RedisServer
 
+from redrive import Redrive
 from redrive.bridge import health
 from redrive.bridge.message import QueueMessage
 from redrive.bridge.settings import parse_queues
@@ -96,3 +98,16 @@ def test_check_warns_about_a_bullmq_queue_with_the_wrong_prefix(request: pytest.
         client.hset(f"shop:{table['queue']}:meta", "version", "bullmq:6.9.0")
         assert states(table) == ["ok", "warning"]
         assert states(table | {"prefix": "shop"}) == ["ok"]
+
+
+def test_status_reports_a_bullmq_queue_with_the_wrong_prefix_as_missing(
+    request: pytest.FixtureRequest, tmp_path: Path
+) -> None:
+    table = new_queue(request, "bullmq")
+    with Redrive(f"sqlite:///{tmp_path}/ledger.db") as app:
+        app.init()
+        app.add_queues({"right": table | {"prefix": "shop"}, "wrong": table})
+        app.send("right", {}, key=1)
+        app.run(burst=True)
+        statuses = {status.name: (status.state, status.messages) for status in app.queue_status()}
+    assert statuses == {"right": ("ok", 1), "wrong": ("missing", None)}

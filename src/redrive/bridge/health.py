@@ -94,9 +94,12 @@ def check(
         if ledger is not None:
             with contextlib.suppress(RedriveError):  # other checks report an unreadable ledger
                 current = ledger.read_sync(partial(_with_block, now=ledger.estimate(), status=status))
-        is_usable = current.is_up and current.state != "blocked"
+        is_unused = queue.kind == "bullmq" and status.state == "missing"  # only a warning, because it may be new
+        is_usable = is_unused or (current.is_up and current.state != "blocked")
         yield ok(name, current.depth) if is_usable else failed(name, current.problem, current.advice)
-        for hazard in _query_hazards(queue) if status.is_up else ():
+        if is_unused:
+            yield warning(f"{name} durability", status.problem, str(status.advice))
+        for hazard in _query_hazards(queue) if status.is_up or is_unused else ():
             yield warning(f"{name} durability", hazard.problem, hazard.advice)
         if queue.consume is None:
             continue
@@ -139,6 +142,10 @@ def _probe(queue: QueueSettings, timeout_s: float, ledger: Ledger | None) -> Que
         advice = error.hint or f"check the broker and the settings in [queues.{queue.name}]"
         return replace(status, state=state, problem=error.message.removeprefix(f"queue {queue.name}: "), advice=advice)
     status = replace(status, messages=depth.ready, dead_messages=depth.dead)
+    if queue.kind == "bullmq" and depth.ready is None:
+        problem = f"BullMQ has not used the queue {queue.prefix}:{queue.queue}"
+        advice = "unless the queue is new, correct queue, prefix or the URL's database"
+        return replace(status, state="missing", problem=problem, advice=advice)
     if queue.reader is not None:  # its messages are reports, not tasks
         status = replace(status, messages=None, dead_messages=depth.dead or None)
         if depth.dead:

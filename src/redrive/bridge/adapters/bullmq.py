@@ -270,10 +270,9 @@ class BullMqAdapter:
     async def depth(self) -> QueueDepth:
         with translate_errors(self._failures):
             pipeline = self._client.pipeline().llen(self._key("wait")).llen(self._key("paused"))
-            *waiting_counts, failed_count = (
-                await pipeline.zcard(self._key("prioritized")).zcard(self._key("failed")).execute()
-            )
-        return QueueDepth(sum(waiting_counts), failed_count)
+            pipeline.zcard(self._key("prioritized")).zcard(self._key("failed")).exists(self._key("meta"))
+            *waiting_counts, failed_count, _ = replies = await pipeline.execute()
+        return QueueDepth(sum(waiting_counts), failed_count) if any(replies) else QueueDepth(None, None)
 
     async def retry_window_s(self) -> float | None:
         """Return None: BullMQ has no queue-wide rule for how long a failing job is retried."""
@@ -283,12 +282,7 @@ class BullMqAdapter:
         return []
 
     async def hazards(self) -> list[Hazard]:
-        hazards, meta_key = await persistence_hazards(self._client, self._failures), self._key("meta")
-        with translate_errors(self._failures):
-            if not await self._client.exists(meta_key):
-                problem = f"Redis has no key {meta_key}, so BullMQ has not used this queue"
-                hazards.append(Hazard(problem, "unless the queue is new, correct queue, prefix or the URL's database"))
-        return hazards
+        return await persistence_hazards(self._client, self._failures)
 
     async def setup(self) -> list[str]:
         await self.depth()  # there is nothing to create, so only check the connection
