@@ -188,13 +188,13 @@ def test_restored_ledger_keeps_its_group_and_a_staging_copy_is_refused(
 
 
 @pytest.mark.slow
-def test_user_who_cannot_check_the_groups_owner_reads_no_entry(request: pytest.FixtureRequest, app: Redrive) -> None:
+def test_user_who_cannot_check_the_groups_owner_is_warned(request: pytest.FixtureRequest, app: Redrive) -> None:
     source = Source("redis-stream", request)
     source.create()
     source.publish([0])
     with captured_log() as log:
-        assert consume(app, source.configure(url=restricted_url(request, source, "+@all -xinfo -eval"))) == []
-    assert ("XINFO" in log.getvalue(), source.remaining()) == (True, 1)
+        assert consume(app, source.configure(url=restricted_url(request, source, "+@all -xinfo -eval"))) == [0]
+    assert ("XINFO" in log.getvalue(), source.remaining()) == (True, 0)
 
 
 def restricted_url(request: pytest.FixtureRequest, source: Source, commands: str) -> str:

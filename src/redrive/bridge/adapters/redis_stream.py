@@ -22,7 +22,7 @@ from redrive.bridge.limits import STREAM_BODY
 from redrive.bridge.message import ORIGIN_HEADER, QueueMessage
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.message import id_headers
-from redrive.domain.outcome import DELIVERED, Category, Outcome
+from redrive.domain.outcome import DELIVERED, Outcome
 from redrive.process.dry_run import current_dry_run
 
 _PRUNE_INTERVAL_S: Final = 60.0
@@ -92,10 +92,11 @@ class RedisStreamAdapter:
         if settings.consume and time.monotonic() >= self._prune_at.get(stream, 0.0):
             try:
                 await self._check_owners(stream, claim=True)
-            except NoPermissionError:
-                problem = f"queue {settings.name}: the Redis user may not run XINFO and XGROUP on stream {stream}"
-                hint = "grant both, so that workers can check that no other service uses their group"
-                raise BrokerError(problem, Category.CREDENTIAL_REFUSED, hint=hint) from None
+            except NoPermissionError:  # an upgrade must not need more permissions
+                _log.warning(
+                    "queue %s: cannot check whether another service reads group %s; permit XINFO and XGROUP",
+                    *(settings.name, settings.group),
+                )
         self._reclaim_from[stream], abandoned_entries, *deleted = await self._client.xautoclaim(
             stream, settings.group, self._consumer, int(settings.reclaim * 1000), start, limit
         )
