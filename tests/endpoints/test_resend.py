@@ -165,17 +165,32 @@ def test_dead_letter_in_an_operators_replay_is_sent_once(saas, stage):
         releases.step(replay.id)
     if stage == "halted":
         releases.halt(replay.id, reason="check")
-    saas.acme.resend(delivery_ids[0])
-    if stage == "halted":
+        with pytest.raises(Conflict):
+            saas.acme.resend(delivery_ids[0])
         saas.work()
-        assert saas.received() == delivery_ids[:1]
+        assert saas.received() == []
         releases.resume(replay.id, reason="checked", attended=True)
+    saas.acme.resend(delivery_ids[0])
     for _ in range(3):
         releases.step(replay.id)
         saas.work(after=1)
     releases.step(replay.id)
     assert sorted(saas.received()) == sorted(delivery_ids)
     assert saas.app.plans.show(replay.id).state == "done"
+
+
+@on_sqlite_by_default
+def test_dead_letter_can_be_resent_once_its_halted_replay_is_cancelled(saas):
+    _, (delivery_id,) = dead(saas)
+    selection = Selection(deliveries=(delivery_id,), doubts_settled=True)
+    replay = saas.app.plans.create(selection, reason="fixed", start=True, attended=True)
+    saas.app.pause(replay.id, reason="check")
+    with pytest.raises(Conflict):
+        saas.acme.resend(delivery_id)
+    saas.app.cancel(replay.id, reason="not needed")
+    saas.acme.resend(delivery_id)
+    saas.work()
+    assert saas.received() == [delivery_id]
 
 
 @on_sqlite_by_default

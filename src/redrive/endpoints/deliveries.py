@@ -212,9 +212,9 @@ class EndpointDeliveries(TenantService):
         One that is being sent is left to finish. A pause and the receiver's Retry-After still apply.
 
         Raises:
-            Conflict: The endpoint is disabled or has unsubscribed, or the delivery is on hold, cancelled, erased or
-                past the template's ``recover_window``. Also raised in a job or hook if the delivery has failed in
-                three replays, and there is no evidence of a fix.
+            Conflict: The endpoint is disabled or has unsubscribed, or the delivery is on hold, in a halted replay,
+                cancelled, erased or past the template's ``recover_window``. Also raised in a job or hook if the
+                delivery has failed in three replays, and there is no evidence of a fix.
             RateLimited: The tenant has reached its ``resend_limit``.
         """
         caller = automatic_caller()

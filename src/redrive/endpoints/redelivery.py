@@ -16,6 +16,7 @@ from redrive.domain.delivery import Disposition, HoldReason, ReasonCode
 from redrive.domain.identity import from_text, to_text
 from redrive.domain.ordering import BLOCKED_OFFSET_US
 from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, MAX_GENERATIONS
+from redrive.domain.release import ReplayState
 from redrive.endpoints.records import RecoveryResult
 from redrive.endpoints.store import StoredEndpoint, find_endpoint, list_endpoints
 from redrive.errors import Conflict, NotFound
@@ -31,7 +32,7 @@ from redrive.ledger.records import DeliveryView
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import resends
 from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.tables.redrives import dead_letter_states
+from redrive.ledger.tables.redrives import dead_letter_states, other_replays
 from redrive.ledger.tables.resends import ResendCause, ResendItem
 from redrive.ledger.tx import Row, Tx, int_array
 from redrive.recovery.dead_letters import DISCARDED, close_dead_letters
@@ -146,6 +147,14 @@ def allow_attempt_now(tx: Tx, now: int, endpoint: StoredEndpoint) -> None:
     tx.run(sql("breaker_end_cooldown"), (endpoint.id, now))
 
 
+def _check_not_stopped(tx: Tx, now: int, seq: int) -> None:
+    """Raise :class:`Conflict` if a dead letter was on hold, or is waiting in a halted replay."""
+    if find_held(tx, [seq]):
+        raise Conflict("the delivery is on hold, and cannot be resent", param="delivery")
+    if any(state == ReplayState.HALTED for _, _, state in other_replays(tx, now, 0, [seq])):
+        raise Conflict("the delivery is in a halted replay, which our staff must resume or cancel", param="delivery")
+
+
 def resend(tx: Tx, now: int, seq: int, endpoint: StoredEndpoint, actor: str, caller: str | None) -> DeliveryView:
     """Send a delivery again, whatever its state. Return it, or its copy if it had already succeeded."""
     check_enabled(endpoint)
@@ -166,9 +175,8 @@ def resend(tx: Tx, now: int, seq: int, endpoint: StoredEndpoint, actor: str, cal
         if dead_letter is not None and view.sequence is not None:  # otherwise it could block its own copy
             close_dead_letters(tx, [dead_letter.letter], (DISCARDED, now, None, str(actor), _RESENT))
         precede_newer(tx, now, [seq])
-    elif find_held(tx, [seq]):
-        raise Conflict("the delivery is on hold, and cannot be resent", param="delivery")
     elif dead_letter is not None:
+        _check_not_stopped(tx, now, seq)
         check_renewable(tx, now, seq, view.id, caller)
         requeue(tx, now, [dead_letter], DEFAULT_REPLAY_ATTEMPTS, None)
         reschedule(tx, now, {seq: now}, actor=actor, reason=_RESENT)
