@@ -229,6 +229,16 @@ def test_burst_of_slow_jobs_never_waits_for_the_pool_and_has_no_unknown_outcome(
 
 
 @pytest.mark.slow
+def test_job_of_a_type_without_a_function_uses_no_attempt(guide: Guide) -> None:
+    with Path("redrive.toml").open("a") as settings:
+        settings.write('[services.jobs.types."jobs.new"]\nmax_attempts = 1\n')
+    with guide.running() as conn:
+        conn.execute("SELECT redrive.publish('jobs.new', '{}', '1')")
+        until(lambda: conn.execute("TABLE redrive.attempt").rowcount)
+        assert conn.execute("TABLE redrive.dead_letter").rowcount == 0
+
+
+@pytest.mark.slow
 def test_service_gets_the_death_of_its_job_with_the_declared_type(guide: Guide) -> None:
     functions = """'jobs.import': () => Promise.reject(new PermanentError('no such file')),
     'redrive.job.dead': (job) => pool.query('INSERT INTO orders VALUES (1, $1)', [JSON.stringify(job)]),"""

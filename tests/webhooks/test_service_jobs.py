@@ -84,6 +84,46 @@ def test_single_attempt_job_survives_a_refused_signature(saas, status, dispositi
     assert saas.app.operations.show(job).disposition == disposition
 
 
+def report_unknown_type(saas, message="unknown job type jobs.import. Add it to the jobs of createHandler"):
+    report = {"outcome": "error", "error": {"name": "UnknownJobTypeError", "message": message}}
+    saas.hooks.answers["/jobs"], saas.hooks.bodies["/jobs"] = 500, json.dumps(report).encode()
+
+
+def test_single_attempt_job_of_an_unknown_type_backs_off_and_alerts_until_its_service_knows_it(saas):
+    declare(saas, jobs={"max_attempts": 1, "base": "1m", "factor": 2, "cap": "8m", "jitter": "none"})
+    report_unknown_type(saas)
+    (job,), notices = saas.publish("jobs.import").deliveries, []
+    with saas.application(alerts="page") as app:
+        app.handler("page")(lambda context, notice: notices.append(notice))
+        for _ in range(6):
+            app.run(burst=True)
+            saas.clock.advance("9m")
+    assert [(attempt.next_at - attempt.ended_at) // MINUTE for attempt in attempts(saas, job)] == [1, 2, 4, 8, 8, 8]
+    assert ("jobs.import" in notices[0]["summary"], "UnknownJobTypeError" in notices[0]["summary"]) == (True, True)
+
+    saas.hooks.answers.clear()
+    saas.work()
+    assert saas.app.operations.show(job).disposition == "delivered"
+
+
+def test_job_of_a_type_that_stays_unknown_expires_without_an_effect(saas):
+    declare(saas, jobs={"max_attempts": 1, "max_age": "5m"})
+    report_unknown_type(saas)
+    saas.publish("jobs.import")
+    for _ in range(6):
+        saas.work(after=60)
+    (letter,) = saas.app.dead_letters.list()
+    assert (letter.cause, letter.ambiguous) == ("age_exhausted", False)
+
+
+def test_error_of_a_job_that_has_started_uses_an_attempt_whatever_its_name(saas):
+    declare(saas, jobs={"max_attempts": 1})
+    report_unknown_type(saas, "no parser for this file")
+    (job,) = saas.publish("jobs.import").deliveries
+    saas.work()
+    assert saas.app.operations.show(job).disposition == "dead"
+
+
 @pytest.mark.promise("services-wrong-secret")
 @pytest.mark.parametrize("job_types", [1, 3])
 @pytest.mark.full_except("sqlite-3", "postgres-1")

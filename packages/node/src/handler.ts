@@ -61,7 +61,7 @@ export function createHandler<Jobs = Record<string, unknown>>(options: HandlerOp
     try {
       const run = functions.get(job.type)
       if (!run && optionalTypes.includes(job.type)) return { status: 204 }
-      // This error is retried, because a newer instance may know the type during a rolling deploy.
+      // redrive recognises this name and message, and uses no attempt, because a newer instance may know the type.
       if (!run) throw new UnknownJobTypeError(`unknown job type ${job.type}. Add it to the jobs of createHandler`)
       await awaitAll([await run(job)])
       return { status: 204 }

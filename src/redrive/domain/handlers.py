@@ -43,7 +43,7 @@ def work_type_of(handler: str) -> str:
 
 def is_reported_error(handler: str, category: str | None) -> bool:
     """Return whether an HTTP job's service reported a failure itself, so that it may have an error and a location."""
-    return is_http_job(handler) and category in (Category.HANDLER_ERROR, Category.REJECTED)
+    return is_http_job(handler) and category in (Category.HANDLER_ERROR, Category.REJECTED, Category.UNKNOWN_HANDLER)
 
 
 def executor_of(handler: str) -> str:

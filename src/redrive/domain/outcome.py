@@ -102,7 +102,7 @@ class Category(enum.StrEnum):
     UNDECODABLE = "undecodable"
     """The worker could not decode the stored payload or settings."""
     UNKNOWN_HANDLER = "unknown_handler"
-    """The delivery expired without a worker that runs its handler."""
+    """The job's service does not know its type, or the delivery expired without a worker that runs its handler."""
     # Reported by redrive itself.
     WORKER_LOST = "worker_lost"
     """The lease expired before an outcome was recorded, for example because the worker crashed."""
@@ -145,10 +145,9 @@ IMPORT_CATEGORIES: Final = frozenset(
     }
 )
 """The categories of failures that occurred in another system."""
-UNSTARTED: Final = frozenset(
-    {Category.DNS, Category.CONNECT, Category.TLS, Category.PROXY, Category.TIMEOUT_UNSENT, Category.CREDENTIAL_REFUSED}
-)
-"""The categories of a service's requests that use no attempt: no connection was made, or the status was 401."""
+_UNSENT: Final = frozenset({Category.DNS, Category.CONNECT, Category.TLS, Category.PROXY, Category.TIMEOUT_UNSENT})
+UNSTARTED: Final = _UNSENT | {Category.CREDENTIAL_REFUSED, Category.UNKNOWN_HANDLER}
+"""The categories of a service's requests that use no attempt: no connection, status 401, or an unknown job type."""
 FAILURE_TEXT: Final[Mapping[str, str]] = {
     Category.DNS: "failed DNS resolution",
     Category.CONNECT: "was unreachable",

@@ -32,6 +32,8 @@ _MAX_TEXT: Final = 64 * 1024
 """Number of characters that are read from each field of an error."""
 _CLASS_NAME: Final = re.compile(r"[\w$.:\\]+")
 _REJECTED: Final = outcome_of(Permanent())
+_UNKNOWN_TYPE: Final = Outcome(OutcomeKind.RETRYABLE, Category.UNKNOWN_HANDLER, flags=Flag.TOLD_TO_WAIT)
+"""The job has not started, and a newer instance of its service may know its type."""
 
 
 def classify_job(
@@ -89,6 +91,8 @@ def _with_error(outcome: Outcome, error: Mapping[str, object], credentials: Iter
     name, message, stack_text = (
         value[:_MAX_TEXT] if isinstance(value := error.get(key), str) else "" for key in ("name", "message", "stack")
     )
+    if outcome is HANDLER_FAILED and name == "UnknownJobTypeError" and message.startswith("unknown job type "):
+        outcome = _UNKNOWN_TYPE  # a job that has started could throw an error of its own with that name
     if not _CLASS_NAME.fullmatch(name):  # redaction would take a long class name for a token
         name = redact(name.encode(errors="replace"), MAX_NAME) or "Error"
     name = clean_name(name)
