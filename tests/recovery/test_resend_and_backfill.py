@@ -6,6 +6,7 @@ import html
 import re
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -475,3 +476,38 @@ def test_cli_resend_reaches_a_receiver_before_an_idle_worker_exits(
     assert ok("delivery", "list", "--destination", "crm~removed").out.count("delivered") >= 8
     ok("verify")
     ok("doctor")
+
+
+def test_resend_by_event_id_sends_the_last_correction(saas: Any) -> None:
+    saas.configure(policy={"max_attempts": 1})
+    saas.acme.create(saas.hooks.url("/acme"))
+    (delivery,) = saas.app.publish("order.paid", {"try": 0}, event_id="order-1", tenant="acme").deliveries
+    saas.hooks.answers["/acme"] = 400
+    for number in (1, 2):
+        saas.work()
+        assert saas.app.resend(event_id="order-1", reason="restored") is None
+        delivery = saas.app.correct(delivery, {"try": number}, reason="typo").id
+    saas.hooks.answers.clear()
+    saas.work()
+    assert saas.app.resend(event_id="order-1", reason="restored").selected == 1
+    for _ in range(2):
+        saas.work(after=5)
+    assert [body for _, _, body in saas.hooks.seen] == [b'{"try":%d}' % number for number in (0, 1, 2, 2)]
+
+
+@pytest.mark.parametrize("by_id", [True, False])
+def test_resend_includes_a_dead_letter_that_was_closed_as_applied(saas: Any, by_id: bool) -> None:
+    saas.configure(policy={"max_attempts": 1})
+    saas.acme.create(saas.hooks.url("/acme"))
+    applied, discarded, _ = deliveries = [saas.publish().deliveries[0] for _ in range(3)]
+    saas.hooks.answers["/acme"] = 504
+    saas.work()
+    saas.app.cancel(applied, resolved="applied", reason="the receiver has it")
+    saas.app.cancel(discarded, reason="not needed")
+    saas.hooks.answers.clear()
+    saas.hooks.seen.clear()
+    resend_events = partial(saas.app.resend, reason="restored")
+    assert resend_events(deliveries) if by_id else resend_events(tenant="acme", since="1h")
+    for _ in range(2):
+        saas.work(after=5)
+    assert [body for _, _, body in saas.hooks.seen] == [b'{"order":1}']

@@ -25,6 +25,7 @@ from redrive.domain.units import warn_of_unix_seconds
 from redrive.domain.values import tenant_name
 from redrive.errors import InvalidInput
 from redrive.ledger.lifecycle import event_copies
+from redrive.ledger.lifecycle.continuation import find_continuations
 from redrive.ledger.lifecycle.eligibility import cancelled_events
 from redrive.ledger.lifecycle.successor import precede_newer
 from redrive.ledger.limits import pauses
@@ -285,7 +286,7 @@ def _matches(tx: Tx, now: int, selection: Resend, actor: str) -> Iterator[_Match
         tenant=selection.tenant if target is None or is_internal else target.tenant,
         destination=None if target is None else target.destination_id,
         handler=None if is_internal or _names_jobs(tx, selection) else WEBHOOK,
-        dispositions=(Disposition.DELIVERED, Disposition.NO_OP),
+        dispositions=(Disposition.DELIVERED, Disposition.NO_OP, Disposition.DEAD),
         event_type=selection.event_type,
         event_types=event_types_of(actor),
         event_key=selection.event_id,
@@ -304,9 +305,19 @@ def _matches(tx: Tx, now: int, selection: Resend, actor: str) -> Iterator[_Match
         page = search.search_deliveries_bounded(tx, filters, after, _PAGE_SIZE, _SCAN_SIZE)
         for view in page.items:
             if view.event_id is not None and can_access(actor, view.tenant, view.event_type):
-                yield _match_from_delivery(view)
+                yield from _received(tx, view, or_corrections=selection.event_id is not None)
         if (after := page.next) is None:
             return
+
+
+def _received(tx: Tx, view: DeliveryView, *, or_corrections: bool) -> Iterator[_Match]:
+    """Yield a delivery if it took effect, or else its corrections that did. Each correction has its own event ID."""
+    if not (match := _match_from_delivery(view)).excluded:
+        yield match
+    elif or_corrections and view.disposition == Disposition.DEAD.label:
+        seq = timeline.resolve_seq(tx, view.id)
+        for later_seq in find_continuations(tx, [seq]).get(seq, ()):
+            yield from _received(tx, timeline.load_delivery(tx, later_seq), or_corrections=True)
 
 
 def _names_jobs(tx: Tx, selection: Resend) -> bool:
@@ -338,17 +349,14 @@ def _match_from_delivery(view: DeliveryView) -> _Match:
             param="deliveries",
             hint="enqueue the job again with a new key",
         )
-    exclusion = (
-        None
-        if view.disposition in (Disposition.DELIVERED.label, Disposition.NO_OP.label)
-        else ExclusionReason.NOT_DELIVERED
-    )
+    has_succeeded = view.disposition in (Disposition.DELIVERED.label, Disposition.NO_OP.label)
+    is_applied = view.disposition == Disposition.DEAD.label and view.effect == EffectVerdict.APPLIED
     return _Match(
         ResendItem(view.event_id, view.destination, view.id),
         view.tenant,
         view.event_type,
         view.first_queued_at,
-        exclusion,
+        None if has_succeeded or is_applied else ExclusionReason.NOT_DELIVERED,
         has_sequence=view.sequence is not None,
     )
 
