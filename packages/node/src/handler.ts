@@ -1,6 +1,6 @@
 import { Webhook } from 'standardwebhooks'
 import { awaitAll, type HealthEvents, type Job, type JobFunctions, type JobRequest, runningJobs } from './job.js'
-import { AlreadyRunningError, DelayedError, type Reply, replyToError, setupError, UnknownJobTypeError } from './outcome.js'
+import { AlreadyRunningError, isDelay, type Reply, replyToError, setupError, UnknownJobTypeError } from './outcome.js'
 import { type Chunks, type Handler, type Incoming, mount } from './servers.js'
 
 const DEFAULT_MAX_BODY_BYTES = 2 * 1024 * 1024 // Fits redrive's default payload limit, even in Base64.
@@ -67,7 +67,7 @@ export function createHandler<Jobs = Record<string, unknown>>(options: HandlerOp
       return { status: 204 }
     } catch (error) {
       try {
-        if (!(error instanceof DelayedError)) await onError(error, job)
+        if (!isDelay(error)) await onError(error, job)
       } catch (hookError) {
         logError(hookError, job)
       }

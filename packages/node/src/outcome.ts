@@ -29,6 +29,20 @@ export class AlreadyRunningError extends DelayedError {
   }
 }
 
+// A bundler can load several copies of this module, and instanceof would miss another copy's errors.
+const STATUS = Symbol.for('@redrive/node.errorStatus')
+Object.defineProperty(PermanentError.prototype, STATUS, { value: 422 })
+Object.defineProperty(DelayedError.prototype, STATUS, { value: 429 })
+Object.defineProperty(AlreadyRunningError.prototype, STATUS, { value: 409 })
+
+function statusOf(thrown: unknown): number {
+  return (Object(thrown) as Record<symbol, number | undefined>)[STATUS] ?? 500
+}
+
+export function isDelay(thrown: unknown): thrown is DelayedError {
+  return [409, 429].includes(statusOf(thrown))
+}
+
 export class UnknownJobTypeError extends Error {
   override name = 'UnknownJobTypeError'
 }
@@ -55,14 +69,9 @@ export function setupError(status: number, name: string, message: string): Reply
 }
 
 export function replyToError(thrown: unknown): Reply {
-  if (thrown instanceof DelayedError) {
-    const seconds = Math.max(1, Math.ceil(thrown.milliseconds / 1000))
-    return { status: thrown instanceof AlreadyRunningError ? 409 : 429, body: { outcome: 'delay', seconds } }
-  }
-  const error = describe(thrown)
-  return thrown instanceof PermanentError
-    ? { status: 422, body: { outcome: 'permanent', error } }
-    : { status: 500, body: { outcome: 'error', error } }
+  const status = statusOf(thrown)
+  if (isDelay(thrown)) return { status, body: { outcome: 'delay', seconds: Math.max(1, Math.ceil(thrown.milliseconds / 1000)) } }
+  return { status, body: { outcome: status === 422 ? 'permanent' : 'error', error: describe(thrown) } }
 }
 
 function describe(thrown: unknown): ErrorReport {

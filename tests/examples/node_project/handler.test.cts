@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { type AddressInfo, connect } from 'node:net'
+import { dirname } from 'node:path'
 import { after, before, describe, test } from 'node:test'
 import { createHandler, DelayedError, type Job, PermanentError } from '@redrive/node'
 import express from 'express'
@@ -98,6 +99,17 @@ describe('handler', () => {
     assert.equal(await abortReason('1.5', 1500), 'TimeoutError')
     assert.equal(await abortReason('1.5', 1499), undefined)
     for (const timeout of [undefined, 'soon', '9999999']) assert.equal(await abortReason(timeout, 1e9), undefined)
+  })
+
+  test('errors from a second copy of the package have their meaning', async () => {
+    const path = require.resolve('@redrive/node')
+    for (const loaded of Object.keys(require.cache)) if (loaded.startsWith(dirname(path))) delete require.cache[loaded]
+    const copy: typeof import('@redrive/node') = require(path)
+    assert.notEqual(copy.DelayedError, DelayedError)
+    assert.equal((await fail(new copy.PermanentError())).outcome, 'permanent')
+    reported = undefined
+    assert.deepEqual([await fail(new copy.DelayedError(2000)), reported], [{ status: 429, outcome: 'delay', seconds: 2 }, undefined])
+    assert.equal((await fail(Object.assign(new Error(), { name: 'DelayedError' }))).outcome, 'error') // as BullMQ's is named
   })
 
   test('a parsed body is reported without a stack', async () => {
