@@ -229,6 +229,19 @@ def test_burst_of_slow_jobs_never_waits_for_the_pool_and_has_no_unknown_outcome(
 
 
 @pytest.mark.slow
+def test_once_runs_a_job_whose_key_is_reused_after_an_erasure(guide: Guide) -> None:
+    Path("receipt.txt").write_text("Thank you")
+    publish = """SELECT redrive.publish('jobs.receipt', json_build_object('order', %s), '"receipt"', 'acme')"""
+    with guide.running() as conn:
+        for order in (1, 2, 3):
+            conn.execute("INSERT INTO orders VALUES (%s)", [order])
+            conn.execute(publish, [order])
+            until(lambda: conn.execute("SELECT outcome FROM redrive.attempt").fetchall() == [("delivered",)])
+            ok("ledger", "erase-tenant", "acme", "--reason", "account closed", "--yes")
+        assert conn.execute("TABLE orders ORDER BY id").fetchall() == [(order, "Thank you") for order in (1, 2, 3)]
+
+
+@pytest.mark.slow
 def test_job_of_a_type_without_a_function_uses_no_attempt(guide: Guide) -> None:
     with Path("redrive.toml").open("a") as settings:
         settings.write('[services.jobs.types."jobs.new"]\nmax_attempts = 1\n')

@@ -3,12 +3,17 @@
 import json
 import socket
 from itertools import pairwise
+from unittest.mock import AsyncMock
 
 import pytest
+from sqlalchemy import create_engine
 from tests.support.engine_support import SECRET, Receiver
 
 from redrive import AddressPolicy
 from redrive.domain.units import MINUTE, SECOND
+from redrive.errors import LedgerUnavailable
+from redrive.receiver import Inbox, verify
+from redrive.webhooks import handler
 from redrive.webhooks.service_options import parse_services
 
 pytestmark = pytest.mark.slow
@@ -142,6 +147,28 @@ def test_wrong_secret_is_announced_as_that_although_one_tenant_meets_it(saas, jo
     assert "JOBS_SECRET" not in repr(saas.app.insight.health(tenant="acme"))
 
 
+def test_inbox_tells_a_key_that_is_reused_after_an_erasure_from_a_retry_or_replay(saas):
+    declare(saas, jobs={"max_attempts": 2})
+    for order in range(3):
+        saas.hooks.answers["/jobs"] = 500
+        (job,) = saas.app.publish("jobs.receipt", {"order": order}, event_id="receipt", tenant="acme").deliveries
+        for _ in range(2):
+            saas.work(after=600)
+        saas.hooks.answers.clear()
+        saas.app.recover(job, reason="fixed", allow_in_doubt=True)
+        for _ in range(2):
+            saas.work(after=5)
+        saas.app.erase_tenant("acme", reason="account closed")
+    assert saas.received() == [job] * 9
+    messages = [verify(SECRET, headers, body, tolerance_s=10**9) for _, headers, body in saas.hooks.seen]
+    assert ["tenant_erased_at" in message.json() for message in messages] == [False] * 3 + [True] * 6
+    inbox, engine = Inbox(), create_engine("sqlite://")
+    with engine.begin() as connection:
+        inbox.create(connection)
+        assert [inbox.record_if_new(connection, message.id) for message in messages] == [True, False, False] * 3
+    engine.dispose()
+
+
 def test_refused_connection_to_a_customer_uses_an_attempt(saas, closed_port):
     saas.app.address_policy = AddressPolicy.build(["127.0.0.0/8"], [closed_port], allow_http=True)
     saas.acme.create(f"http://127.0.0.1:{closed_port}/hooks")
@@ -256,3 +283,14 @@ def test_event_never_carries_the_payload_of_another_tenant(saas):
     saas.work()
     payloads = {request["tenant"]: request["data"]["data"] for request in requests(saas) if request["type"] == DEAD}
     assert payloads == {"acme": {"order": 1}, "zenith": None}
+
+
+def test_job_is_not_sent_or_charged_while_its_tenants_erasures_cannot_be_read(saas, monkeypatch):
+    declare(saas, jobs={"max_attempts": 1})
+    (job,) = saas.app.publish("jobs.receipt", {}, tenant="acme").deliveries
+    with monkeypatch.context() as patch:
+        patch.setattr(handler, "find_erasure_time", AsyncMock(side_effect=LedgerUnavailable("no connection")))
+        saas.work()
+    assert saas.received() == []
+    saas.work(after=600)
+    assert saas.received() == [job]

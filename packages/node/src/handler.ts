@@ -47,8 +47,8 @@ export function createHandler<Jobs = Record<string, unknown>>(options: HandlerOp
     if (!verified) return { status: 401 }
     if (runningJobs.has(verified.id)) return replyToError(new AlreadyRunningError())
     const { signal, timer } = startDeadline(headers['redrive-timeout'])
-    const job = { ...verified, signal }
-    runningJobs.set(job.id, { hasSenderLeft, usedTables: new Set(), heldLocks: 0 })
+    const { erasedAt, ...job } = { ...verified, signal }
+    runningJobs.set(job.id, { hasSenderLeft, erasedAt, usedTables: new Set(), heldLocks: 0 })
     try {
       return await runJob(job)
     } finally {
@@ -90,8 +90,10 @@ async function readBody(chunks: Chunks, maxBytes: number): Promise<Buffer | unde
   return Buffer.concat(parts)
 }
 
+type VerifiedJob = Omit<Job, 'signal'> & { erasedAt: string | undefined }
+
 /** Return the job if any of the secrets has signed it. */
-function verify(verifiers: Webhook[], body: Buffer, headers: Record<string, string>): Omit<Job, 'signal'> | undefined {
+function verify(verifiers: Webhook[], body: Buffer, headers: Record<string, string>): VerifiedJob | undefined {
   const id = headers['webhook-id']
   if (!id) return undefined
   const attempt = Number(headers['redrive-attempt']?.split('.')[1]) || 1 // The header is `generation.number`.
@@ -99,7 +101,7 @@ function verify(verifiers: Webhook[], body: Buffer, headers: Record<string, stri
     try {
       const request = verifier.verify(body, headers) as JobRequest
       const data = 'data_base64' in request ? Buffer.from(request.data_base64, 'base64') : request.data
-      return { id, type: request.type, version: request.version, tenant: request.tenant, data, attempt }
+      return { id, type: request.type, version: request.version, tenant: request.tenant, data, attempt, erasedAt: request.tenant_erased_at }
     } catch {
       // Try the next secret.
     }

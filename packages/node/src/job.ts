@@ -1,7 +1,7 @@
 import { PermanentError } from './outcome.js'
 
 /** The JSON body of redrive's request to a service. */
-export type JobRequest<Data = unknown> = { type: string; version: number | null; tenant: string } & (
+export type JobRequest<Data = unknown> = { type: string; version: number | null; tenant: string; tenant_erased_at?: string } & (
   | { data: Data }
   | { content_type: string; data_base64: string }
 )
@@ -24,6 +24,8 @@ export interface Job<Data = unknown> {
 /** The request of a job that this process is running. */
 interface RunningJob {
   hasSenderLeft: () => boolean
+  /** When the job's tenant was last erased. A job from before that time may have had the same ID. */
+  erasedAt: string | undefined
   /** The tables in which `once` has found or stored the job's ID during this request. */
   usedTables: Set<string>
   /** The number of `once` calls that hold the job's lock. */

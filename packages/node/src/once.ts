@@ -38,11 +38,14 @@ export function once<Data, Db extends object>(
 
   async function runAndRecord(job: Job<Data>, tx: Db, db: Connection): Promise<void> {
     const { id } = job
+    // A step's ID contains its job's. Any other ID, such as an order's, is meant to deduplicate across jobs.
+    const erasedAt = [...runningJobs].find(([jobId]) => id.includes(jobId))?.[1].erasedAt
+    const storedId = erasedAt ? `${id}@${erasedAt}` : id
     const lock = await queryRow(db, LOCK, [id, table, id])
     const request = runningJobs.get(id)
     if (!lock) throw request?.heldLocks ? repeatedCallError(job) : new AlreadyRunningError()
     const tableId = JSON.stringify(lock)
-    if (!(await queryRow(db, find, [id]))) {
+    if (!(await queryRow(db, find, [storedId]))) {
       if (request) request.heldLocks += 1
       try {
         await awaitAll([await run(job, tx)])
@@ -52,7 +55,7 @@ export function once<Data, Db extends object>(
         if (request) request.heldLocks -= 1
       }
       // Record the ID last. If the job caught an SQL error, this fails, whereas COMMIT would silently roll back.
-      if (!(await queryRow(db, record, [id, id]))) throw endedTransactionError(job)
+      if (!(await queryRow(db, record, [storedId, id]))) throw endedTransactionError(job)
     } else if (request?.usedTables.has(tableId)) {
       throw repeatedCallError(job)
     }

@@ -31,6 +31,7 @@ from redrive.ledger.callers import (
     unwrap_session,
 )
 from redrive.process.argument_types import constructor_reports_wrong_types
+from redrive.receiver.message import ReusableId
 from redrive.webhooks.signing import TOLERANCE_S
 
 TABLE: Final = "redrive_inbox"
@@ -113,6 +114,8 @@ class Inbox:
                 param="message_id",
                 hint="pass the id of the message returned by verify()",
             )
+        if isinstance(message_id, ReusableId):
+            message_id = f"{message_id}@{message_id.erased_at}"
         vendor, execute = _executor_for(connection)
         now = int(self._clock())
         forget_at = None if self._keep_s is None else now + self._keep_s

@@ -23,6 +23,7 @@ _RELEVANT_HEADERS: Final = frozenset(
     (*signing.HEADERS, "content-length", "redrive-event-id", "redrive-event-type", "redrive-event-version")
 )
 _LENGTH_PATTERN: Final = re.compile(r"[0-9]{1,15}")
+_ERASED_AT_PATTERN: Final = re.compile(rb'\{"tenant_erased_at":"([0-9T:.-]{26}Z)","type":')
 _RAW_BODY_HINT: Final = "pass the raw body; for example request.get_data(), await request.body() or request.body"
 
 
@@ -31,6 +32,12 @@ class HasItems(Protocol):
 
     def items(self) -> Iterable[tuple[Any, Any]]:
         """Return (name, value) pairs."""
+
+
+class ReusableId(str):
+    """The ID of a job whose tenant was erased at ``erased_at``. A job from before that time may have had it too."""
+
+    erased_at: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,8 +102,12 @@ def verify(
             raise
         raise _mismatch_error(key_list, header_values, raw_body, endpoint_id) from None
     version = header_values.get("redrive-event-version", "")
+    message_id = header_values["webhook-id"]
+    if message_id.startswith("dlv_") and (erasure := _ERASED_AT_PATTERN.match(raw_body)):
+        message_id = ReusableId(message_id)
+        message_id.erased_at = erasure[1].decode()
     return Message(
-        header_values["webhook-id"],
+        message_id,
         int(header_values["webhook-timestamp"]),
         raw_body,
         header_values.get("redrive-event-id"),

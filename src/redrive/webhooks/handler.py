@@ -27,14 +27,14 @@ from redrive.domain.outcome import (
 from redrive.domain.policy import OnUnknown
 from redrive.domain.ports import LeaseGuard, Withdrawn
 from redrive.domain.units import SECOND
-from redrive.errors import InvalidInput
+from redrive.errors import InvalidInput, LedgerError
 from redrive.logs import IS_SUPERSEDED
 from redrive.process.failpoint import hit
 from redrive.webhooks.catalog import CompiledDestination, DestinationCache
 from redrive.webhooks.compiled import STANDARD_HEADERS
 from redrive.webhooks.echoes import mask_echoes
 from redrive.webhooks.job_deaths import JOB_DEAD, add_job_details
-from redrive.webhooks.job_envelope import wrap_job
+from redrive.webhooks.job_envelope import find_erasure_time, wrap_job
 from redrive.webhooks.job_outcomes import classify_job
 from redrive.webhooks.observation import Fault, Observation, Response, TransportFailure
 from redrive.webhooks.outcomes import excerpt
@@ -177,6 +177,11 @@ class WebhookHandler:
             return _PAYLOAD_INVALID
         if lease.event_type == JOB_DEAD and destination.destination.is_internal:
             body = await self._catalog.ledger.read(partial(add_job_details, lease, body))
+        try:
+            is_job = destination.destination.is_internal
+            erased_at = await find_erasure_time(self._catalog.ledger, lease.tenant) if is_job else None
+        except LedgerError:
+            return OWN_FAULT
         was_confirm_called = False
         try:
             if guard.on_unknown is OnUnknown.CONFIRM:
@@ -185,8 +190,8 @@ class WebhookHandler:
                 if verdict is not None:
                     return verdict
                 was_confirm_called = True
-            if destination.destination.is_internal:
-                body = wrap_job(lease, body)
+            if is_job:
+                body = wrap_job(lease, body, erased_at)
             added = _NO_SCHEME_HEADERS
             if destination.uses_other_schemes:
                 added = await self.scheme_headers(lease, destination, body)

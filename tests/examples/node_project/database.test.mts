@@ -32,8 +32,8 @@ const write = (job: Job, db: Connection) => execute(db, 'INSERT INTO effects VAL
 const effects = async (job: Job) => (await execute(admin, 'SELECT FROM effects WHERE id = $1', job.id)).length
 const secret = `whsec_${'a'.repeat(32)}`
 
-function signed(url: string, id: string, data: unknown, signal: AbortSignal | null = null) {
-  const [body, now] = [JSON.stringify({ type: 'job', data }), new Date()]
+function signed(url: string, id: string, data: unknown, signal: AbortSignal | null = null, erasedAt?: string) {
+  const [body, now] = [JSON.stringify({ tenant_erased_at: erasedAt, type: 'job', data }), new Date()]
   const headers = {
     'webhook-id': id,
     'webhook-timestamp': String(Math.floor(now.getTime() / 1000)),
@@ -143,6 +143,20 @@ for (const [name, pool] of Object.entries(pools)) {
         const { fetch } = createHandler({ secret, jobs: { job: (received) => step(received).then(() => second(received)) }, onError() {} })
         const send = async () => (await fetch(signed('http://127.0.0.1/', job.id, null))).status
         assert.deepEqual([await send(), await send(), await effects(job)], [status, status, status === 204 ? 2 : 1])
+      }
+    })
+
+    test("a job or step runs once after each of its tenant's erasures", async () => {
+      const count = async () => (await execute(admin, 'SELECT FROM effects')).length
+      const step = deduplicated(write)
+      for (const run of [step, (job: Job) => step({ ...job, id: `${job.id}:2` })]) {
+        const [id, runs, { fetch }] = [randomUUID(), [] as boolean[], createHandler({ secret, jobs: { job: run } })]
+        for (const erasedAt of [undefined, undefined, '2026-01-01', '2026-01-01', '2026-01-02']) {
+          const before = await count()
+          assert.equal((await fetch(signed('http://127.0.0.1/', id, null, null, erasedAt))).status, 204)
+          runs.push((await count()) > before)
+        }
+        assert.deepEqual(runs, [true, false, true, false, true])
       }
     })
 
