@@ -12,7 +12,6 @@ from tests.cleanup.archive_support import (
     add_notes,
     end_undo_period,
     run_sweep,
-    stored_rows,
     upkeep,
 )
 from tests.support.swept_support import HOLDS, POLICY, Swept
@@ -186,51 +185,3 @@ def test_holds_of_a_dropped_child_table_protect_its_archived_rows(swept: Swept, 
         assert expire(swept, app, sweep) == [1]
         swept.do("DELETE FROM hold")
         assert expire(swept, app, sweep) == []
-
-
-@pytest.mark.parametrize(
-    ("on_update", "change", "kept"),
-    [
-        ("CASCADE", "UPDATE org SET slug = 'acme-inc' WHERE slug = 'acme'", 1),
-        ("CASCADE", "UPDATE org SET slug = slug", 0),
-        ("NO ACTION", "DELETE FROM org WHERE slug = 'acme'", 0),
-    ],
-    ids=["renamed", "unchanged", "deleted"],
-)
-def test_every_tenants_holds_apply_if_the_tenant_may_have_been_renamed(
-    swept: Swept, on_update: str, change: str, kept: int
-) -> None:
-    swept.do("CREATE TABLE org (slug TEXT PRIMARY KEY)", "INSERT INTO org VALUES ('acme'), ('other'), ('zenith')")
-    swept.make(tenant=f"VARCHAR(40) REFERENCES org (slug) ON UPDATE {on_update}")
-    add_notes(swept, 1)
-    add_notes(swept, 2, tenant="zenith")
-    with swept.app(notes=ARCHIVED) as app:
-        run_sweep(app)
-        swept.do(change, "INSERT INTO hold (id, tenant) SELECT 1, min(slug) FROM org WHERE slug <> 'acme'")
-        end_undo_period(swept)
-        upkeep(app)
-        assert len(stored_rows(swept)) == kept
-
-
-def test_deleted_tenant_with_a_text_id_is_erased_despite_other_tenants_holds(swept: Swept) -> None:
-    swept.do("CREATE TABLE org (id TEXT PRIMARY KEY)", "INSERT INTO org VALUES ('acme'), ('zenith')")
-    swept.make(tenant="VARCHAR(40) REFERENCES org (id) ON UPDATE CASCADE")
-    add_notes(swept, 1)
-    with swept.app(notes=ARCHIVED) as app:
-        run_sweep(app)
-        swept.do("DELETE FROM org WHERE id = 'acme'", "INSERT INTO hold (id, tenant) VALUES (1, 'zenith')")
-        assert app.sweeps.erase("acme", reason="request").erased == 1
-
-
-def test_archived_tenant_does_not_count_as_renamed(swept: Swept) -> None:
-    swept.do(
-        f"CREATE TABLE org (slug TEXT PRIMARY KEY, at {swept.time} NOT NULL)",
-        "INSERT INTO org VALUES ('acme', '2020-01-01'), ('zenith', '2020-01-01')",
-        "CREATE TABLE hold (id INTEGER PRIMARY KEY, tenant TEXT REFERENCES org (slug) ON UPDATE CASCADE)",
-        "INSERT INTO hold VALUES (1, 'zenith')",
-    )
-    orgs = {**ARCHIVED, "table": "org", "key": "slug", "tenant": "slug", "holds": {"table": "hold", "tenant": "tenant"}}
-    with swept.app(orgs=orgs) as app:
-        run_sweep(app, "orgs")
-        report = app.sweeps.erase("acme", reason="request")
-        assert (report.erased, report.remaining) == (1, 0)

@@ -6,7 +6,7 @@ import re
 import shlex
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
@@ -32,6 +32,16 @@ from redrive.cleanup.selection.rows import Rows
 from redrive.errors import ConfigError
 
 
+class RenameTest(NamedTuple):
+    """Detects that a batch's tenant may have another name by now. A deleted tenant looks the same."""
+
+    is_gone: Test
+    columns: set[tuple[str, str]]
+    """The tables and columns that contain the name."""
+    is_expected: bool
+    """Whether the schema provides for renames, so that the tenant may also have been given another tenant's name."""
+
+
 @dataclass(frozen=True)
 class ArchiveGraph:
     """The hold sources and references of the tables in a batch."""
@@ -46,8 +56,7 @@ class ArchiveGraph:
     """The key of each of the batch's tables that still exists."""
     planners: dict[str, ReusePlanner]
     """A planner for each of those tables."""
-    rename_tests: Sequence[Test] = ()
-    """Any of these is true if the batch's tenant may have another name by now."""
+    rename_test: RenameTest | None = None
 
 
 def resolve_archive(
@@ -134,27 +143,36 @@ def _resolve_live(
         archives={table: read_archive(catalog, table) for table in tables},
         keys={node.table: catalog.primary_key(node.table) for node in graph.nodes[1:]} | {graph.root.table: graph.key},
         planners={node.table: ReusePlanner.read(catalog, graph, node.table) for node in graph.nodes},
-        rename_tests=list(_rename_tests(catalog, rows)),
+        rename_test=_rename_test(catalog, rows),
     )
     for record in own_records if dropped else ():
         resolved = _combined(resolved, _DroppedTables(catalog, record).resolve(parts, only=dropped))
     return resolved
 
 
-def _rename_tests(catalog: SchemaCatalog, rows: Rows) -> Iterator[Test]:
-    """Yield the tests that a tenant's name is gone from a table whose updates cascade, but not into the archive."""
+def _rename_test(catalog: SchemaCatalog, rows: Rows) -> RenameTest | None:
+    """Look for a tenant's name in the table of tenants, or else in the tenant column. Only text counts as a name."""
     path, tenant = rows.graph.tenant, rows.conditions.tenant
     if path is None:
-        return
-    tenant_table = path.links[-1].parent if path.links else rows.graph.root.table
-    for table, name in column_origins(catalog, (), tenant_table, path.column):
-        is_readable = not catalog.is_postgres or catalog.can_read_all_columns(table)
-        cascades = any(key.cascades_updates and key.referred == (name,) for key in catalog.to(table))
-        # Some ORMs cascade every update. A missing `id` is a deleted tenant, whom other tenants' holds must not affect.
-        if cascades and name != "id" and is_readable and isinstance(catalog.columns(table)[name], sa.String):
-            tenants = table_clause(table, catalog.columns(table))
-            is_archived = read_archive(catalog, table).any_row(tenants, {name: tenant})
-            yield ~(any_row(tenants, tenants.c[name] == tenant) | is_archived)
+        return None
+    own_table = path.links[-1].parent if path.links else rows.graph.root.table
+    if not isinstance(rows.graph.types[own_table][path.column], sa.String):
+        return None
+    columns = column_origins(catalog, (), own_table, path.column)
+    keys = [
+        (table, name)
+        for table, name in columns
+        if table == own_table or not catalog.is_postgres or catalog.can_read_all_columns(table)
+        if isinstance(catalog.columns(table)[name], sa.String) and catalog.is_unique(table, [name])
+    ]
+    tests = []
+    for table, name in keys or [(own_table, path.column)]:
+        tenants = table_clause(table, {name: catalog.columns(table)[name]})
+        is_archived = read_archive(catalog, table).any_row(tenants, {name: tenant}) if keys else sa.false()
+        tests.append(~(any_row(tenants, tenants.c[name] == tenant) | is_archived))
+    # Some ORMs cascade the updates of every `id`.
+    references = (key for table, name in keys if name != "id" for key in catalog.to(table) if key.referred == (name,))
+    return RenameTest(sa.or_(*tests), columns, any(key.cascades_updates for key in references))
 
 
 def _combined(live: ArchiveGraph, recorded: ArchiveGraph) -> ArchiveGraph:
@@ -173,7 +191,7 @@ def _combined(live: ArchiveGraph, recorded: ArchiveGraph) -> ArchiveGraph:
         archives=recorded.archives | live.archives,
         keys=live.keys,
         planners=live.planners,
-        rename_tests=live.rename_tests,
+        rename_test=live.rename_test,
     )
 
 

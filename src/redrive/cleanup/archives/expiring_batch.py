@@ -1,6 +1,6 @@
 """Queries that decide what may happen to the records of one archived batch.
 
-Holds are evaluated by the same :class:`~redrive.cleanup.legal_holds.conditions.Conditions` as in a sweep.
+Holds are evaluated by the same :class:`Conditions` as in a sweep.
 """
 
 from __future__ import annotations
@@ -28,7 +28,8 @@ from redrive.cleanup.database.archive_tables import ARCHIVE, ARCHIVE_PART
 from redrive.cleanup.database.columns import any_row, evaluate_on_row, is_blank, read, split_name
 from redrive.cleanup.database.guard import NarrowedGuard, hold_version, share_guard, widen_guard, widened
 from redrive.cleanup.database.identifiers import referred_keys
-from redrive.cleanup.database.tables import ROWS_PER_FETCH
+from redrive.cleanup.database.tables import PARTITION, ROWS_PER_FETCH
+from redrive.cleanup.legal_holds.conditions import Conditions
 from redrive.cleanup.policies.policy import AfterDelete, Holds, RowHold
 from redrive.cleanup.policies.scope import NO_TENANT, Scope
 from redrive.cleanup.selection.locks import acquire_locks
@@ -57,13 +58,14 @@ class ExpiringBatch:
         self._db, self.header, self.stored, self._resolved = db, header, stored, resolved
         self._graph, self._conditions = resolved.rows.graph, resolved.rows.conditions
         self._parameters = resolved.rows.parameters(Scope(header.tenant, 0))
-        tenant = self._conditions.tenant
-        is_renamed = any(db.scalar(sa.select(test), self._parameters) for test in resolved.rename_tests)
-        if (
-            is_renamed
-            or header.tenant == NO_TENANT
-            or not (isinstance(tenant.type, sa.String) or self._converts(tenant))
-        ):
+        tenant, rename = self._conditions.tenant, resolved.rename_test
+        is_unknown = header.tenant == NO_TENANT or not (isinstance(tenant.type, sa.String) or self._converts(tenant))
+        self._renamed_columns: set[tuple[str, str]] = set()
+        if rename and not is_unknown and db.scalar(sa.select(rename.is_gone), self._parameters):
+            self._renamed_columns, is_unknown = rename.columns, rename.is_expected
+            swept_tenants = sa.select(PARTITION.c.tenant).where(PARTITION.c.sweep == header.sweep)
+            self._conditions = Conditions(replace(self._graph, distinct_tenants=swept_tenants))
+        if is_unknown:
             self._parameters["1tenant"] = None  # the tenant or its new ID is unknown, so every tenant's holds apply
         self._relations = [
             self._relation(part, node, renames)
@@ -210,12 +212,13 @@ class ExpiringBatch:
                     yield conditions.is_held(owner, Protection(source, (), protection.unit, None), rows)
 
     def _lost_owner_tests(self, relation: _Relation) -> Iterator[Test]:
-        """Yield tests for the holds that may have reached a row through a parent which the application has deleted."""
+        """Yield tests for the holds that may have reached a row through a parent which was deleted or renamed."""
         graph, row = self._graph, relation.rows
         for owner in relation.node.owners if relation.part.layout.deleted else ():
             for link in owner.path[0].links:
-                # A parent's flag ends with it, and holds on its key are matched by the reference itself.
-                is_parent = len(owner.path) == 1 and not owner.path[0].recursive
+                # A deleted parent's flag ends with it, and holds on its key are matched by the reference itself.
+                may_be_renamed = any((link.parent, name) in self._renamed_columns for name in link.referred)
+                is_parent = len(owner.path) == 1 and not (owner.path[0].recursive or may_be_renamed)
                 holds = [
                     self._conditions.any_owner_held(owner, source)
                     for source in owner.protections
