@@ -158,7 +158,7 @@ def test_only_values_that_name_something_withhold_a_job(swept: Swept, policy: di
         "two-files": ({"columns": ["path", "thumb"]}, 2),
         "shared-by-all": ({"columns": ["id", "bucket"]}, 10),
         "binary": ({"columns": ["digest"]}, 1),
-        "json": ({"columns": ["meta"]}, 1),
+        "json": ({"columns": ["meta"], "check_reuse": ["meta"]}, 1),
         "child": ({"columns": ["note", "path"], "table": "line"}, 1),
         "chosen": ({"columns": ["path", "thumb"], "check_reuse": ["thumb"]}, 1),
         "opted-out": ({"columns": ["path"], "check_reuse": False}, 0),
@@ -517,6 +517,31 @@ def test_file_stays_while_another_table_with_the_same_handler_uses_it(
         run_sweep(app)
         expire(swept, app)
         assert (sorted(removed), len(withheld(app))) == expected
+
+
+@pytest.mark.parametrize("kind", ["JSON", "TEXT"])
+def test_job_with_a_json_list_is_withheld_unless_check_reuse_is_explicit(swept: Swept, kind: str) -> None:
+    add_files(swept)
+    upload_again(swept, 1)
+    swept.do("ALTER TABLE note ADD files TEXT", """UPDATE note SET files = '["' || id || '", "logo"]'""")
+    job = {"handler": "remove", "columns": ["files"]}
+    jobs = [job, {**job, "handler": "explicit", "check_reuse": ["files"]}]
+    with swept.app(notes={**ARCHIVED, "after_delete": jobs}) as app:
+        removed, explicit, _ = record_jobs(app), record_jobs(app, "explicit"), run_sweep(app)
+        swept.do(f"ALTER TABLE note ADD copy {kind}", f"UPDATE note SET copy = CAST(files AS {kind})")
+        swept.do("ALTER TABLE note DROP files", "ALTER TABLE note RENAME copy TO files")
+        expire(swept, app)
+        assert (removed, len(withheld(app)), len(explicit)) == ([], 2, 2)
+
+
+def test_job_with_a_json_column_needs_an_explicit_check_reuse(swept: Swept) -> None:
+    add_files(swept)
+    swept.do("ALTER TABLE note ADD files JSON")
+    job = {**JOB, "columns": ["path", "files"]}
+    with swept.app(notes={**FILES, "after_delete": job}) as app, pytest.raises(ConfigError, match=r"note\(files\)"):
+        app.sweeps.run("notes")
+    for setting in (False, ["path"], ["path", "files"]):
+        assert not swept.findings(notes={**FILES, "after_delete": {**job, "check_reuse": setting}})
 
 
 def test_job_with_an_array_needs_an_explicit_check_reuse(swept_postgres: Swept) -> None:

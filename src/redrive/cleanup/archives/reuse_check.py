@@ -5,6 +5,7 @@ Each lookup reads its table and its archive once for all the jobs, and locks no 
 
 from __future__ import annotations
 
+import json
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
@@ -16,7 +17,7 @@ import sqlalchemy as sa
 from redrive.cleanup.archive_storage.archive_format import Layout, Part, live_columns, lossless_text, use_exact_text
 from redrive.cleanup.archive_storage.archive_index import archived_keys
 from redrive.cleanup.archive_storage.outbox import OutboxEntry, ReuseLookup
-from redrive.cleanup.archives.reuse_lookups import select_lookups
+from redrive.cleanup.archives.reuse_lookups import CONTAINER_TYPES, select_lookups
 from redrive.cleanup.catalog.archived_references import read_archive
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.database.archive_values import Row, export_value
@@ -49,7 +50,7 @@ def find_withheld(target: SweptDatabase, policy: RetentionPolicy, entries: Seque
         use_exact_text(db)
         catalog = SchemaCatalog(db)
         check, selected = _ReuseCheck(catalog, entries), select_lookups(catalog, lookups, setting)
-        reasons = check.run(selected)
+        reasons = check.run(selected, withholds_lists=setting is True)
         skipped = set[str]()
         if {job.skip_if_in_use for job in _configured_jobs(policy, entries[0])} == {True}:
             fields = entries[0].fields if isinstance(setting, bool) else setting
@@ -75,7 +76,7 @@ class _ReuseCheck:
     def __init__(self, catalog: SchemaCatalog, entries: Sequence[OutboxEntry]) -> None:
         self._db, self._catalog, self._entries = catalog.db, catalog, entries
 
-    def run(self, lookups: Sequence[ReuseLookup]) -> dict[str, str]:
+    def run(self, lookups: Sequence[ReuseLookup], *, withholds_lists: bool) -> dict[str, str]:
         """Return every match of each job, so that a harmless one cannot hide another from the operator."""
         for lookup in lookups:
             if not set(lookup.columns) <= set(live_columns(self._db, lookup.table)):
@@ -84,6 +85,10 @@ class _ReuseCheck:
         matches = defaultdict(list)
         for lookup in lookups:
             values = self._job_values(lookup)
+            if withholds_lists and not lookup.is_key:
+                has_elements = isinstance(self._catalog.columns(lookup.table)[lookup.columns[0]], CONTAINER_TYPES)
+                for key in (key for key, (value,) in values.items() if has_elements or _is_json_container(value)):
+                    matches[key].append(f"another row may list an element of {lookup}, which check_reuse does not name")
             if candidates := self._candidates(values.values()):
                 owners = dict.fromkeys(map(_folded, self._archived_values(lookup, candidates)), "a restorable row")
                 owners |= dict.fromkeys(map(_folded, self._live_values(lookup, candidates)), "a live row")
@@ -166,6 +171,14 @@ class _ReuseCheck:
         with self._db.begin_nested() as savepoint:
             yield
             savepoint.rollback()
+
+
+def _is_json_container(value: Any) -> bool:
+    """Return whether a value is a JSON array or object. Many applications store those in text columns."""
+    try:
+        return isinstance(json.loads(value), list | dict)
+    except (TypeError, ValueError, RecursionError):
+        return False
 
 
 def _as_blob(value: Any) -> Any:

@@ -19,6 +19,8 @@ from redrive.cleanup.database.columns import split_name
 from redrive.cleanup.policies.naming import matching_names
 from redrive.cleanup.policies.policy import AfterDelete, RetentionPolicy
 
+CONTAINER_TYPES: Final = (sa.ARRAY, sa.JSON)
+"""The types whose values can list several files. A lookup compares only whole values."""
 _DESCRIPTIVE_TYPES: Final = (sa.Boolean, sa.Enum, sa.Date, sa.DateTime, sa.Time)
 _OWNER: Final = r"(account|org|organi[sz]ation|owner|project|team|tenant|user|workspace)_id"
 """The name of a foreign key, even if it has no constraint."""

@@ -10,6 +10,7 @@ from sqlalchemy import Connection
 
 from redrive.cleanup.archives.archive import resolve_jobs, reuse_lookups, row_key_of
 from redrive.cleanup.archives.archive_access import find_access_problems
+from redrive.cleanup.archives.reuse_lookups import CONTAINER_TYPES
 from redrive.cleanup.catalog.graph import Graph
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.schema import read_schema
@@ -61,9 +62,12 @@ def _reuse_warnings(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
         sample = sa.select(value).limit(_SMALL_TABLE_ROWS + 1).subquery().c.value
         counts = sa.select(sa.func.count(), sa.func.count(sample) - sa.func.count(sample.distinct()))
         row_count, repeat_count = catalog.db.execute(counts).one()
-        if column.name not in chosen and isinstance(column.type, sa.ARRAY):
-            message = f"{lookup} is an array, so an after_delete job could remove a file that another row also lists"
-            hint = "if rows never share an element, name the column in check_reuse; the task receives text, as in {a,b}"
+        if column.name not in chosen and isinstance(graph.types[lookup.table][column.name], CONTAINER_TYPES):
+            message = f"{lookup} is an array or JSON, so an after_delete job could remove a file that another row lists"
+            hint = (
+                "set the job's check_reuse to the columns that identify its files; "
+                "include this one only if rows never share an element, because it is compared as a whole"
+            )
             yield True, message, hint
         elif column.name not in chosen | shared and repeat_count > row_count * _MAX_REPEATED_SHARE:
             message = (
