@@ -106,19 +106,31 @@ assert not migrate_and_enqueue().created
 SHARED_LEDGER_SCRIPT = """
 from django.contrib.auth.models import Group
 from django.core.management import CommandError, call_command
-from redrive import Policy
+from redrive import Policy, Redrive
 from redrive.contrib.django import app
 
 call_command("migrate", verbosity=0)
 Group.objects.create(name="a")
-job = app.enqueue("billing.charge", key=1, allow_unknown=True, policy=Policy())
-try:
-    call_command("flush", interactive=False, verbosity=0)
-except CommandError as error:
-    assert "billing.charge" in str(error)
-assert app.operations.show(job.id).disposition == "waiting" and Group.objects.exists()
 
+def assert_refused(handler):
+    try:
+        call_command("flush", interactive=False, verbosity=0)
+    except CommandError as error:
+        assert handler in str(error)
+    assert app.operations.search().items and Group.objects.exists()
+
+app.enqueue("billing.charge", key=1, allow_unknown=True, policy=Policy())
+assert_refused("billing.charge")
 call_command("redrive", "cancel", "--handler", "billing.charge", "--reason", "reset", "--yes")
+assert_refused("billing.charge")
+
+with Redrive(app.url) as other:
+    other.handler("billing.report")(lambda context, payload: None)
+    other.tenant_schedules.set("report", "billing.report", every="1h", tenant="acme")
+app.handler("billing.charge")(lambda context, payload: None)
+assert_refused("billing.report")
+
+app.handler("billing.report")(lambda context, payload: None)
 call_command("flush", interactive=False, verbosity=0)
 assert not app.operations.search().items and not Group.objects.exists()
 """
@@ -139,7 +151,7 @@ def test_flush_deletes_jobs_only_together_with_the_tables_of_the_ledgers_databas
     assert project.shell(FLUSH_SCRIPT) == "ledger.flushed"
 
 
-def test_flush_refuses_to_delete_the_pending_jobs_of_another_application(project: Project) -> None:
+def test_flush_refuses_to_delete_the_jobs_and_schedules_of_another_application(project: Project) -> None:
     project.shell(SHARED_LEDGER_SCRIPT)
 
 

@@ -3,9 +3,9 @@
 -- name: flush_unfinished
 SELECT seq FROM {schema}.delivery_state WHERE disposition <= 1
 
--- name: flush_unfinished_handlers
-SELECT DISTINCT d.handler, d.destination
-FROM {schema}.delivery_state s JOIN {schema}.delivery d ON d.seq = s.seq WHERE s.disposition <= 1
+-- name: flush_handlers
+SELECT handler, destination FROM {schema}.delivery
+UNION SELECT handler, '' FROM {schema}.tenant_schedule WHERE event_type IS NULL
 
 -- name: flush_dead_letters
 SELECT dead_letter FROM {schema}.dead_letter WHERE state = 'open'

@@ -12,7 +12,7 @@ from django.core.management.commands import flush
 from django.db import connections, transaction
 
 from redrive.config.settings import default_actor
-from redrive.contrib.django.application import MANAGE_COMMAND, app
+from redrive.contrib.django.application import app
 from redrive.contrib.django.databases import is_testing
 from redrive.contrib.django.discovery import discover_tasks
 from redrive.domain.handlers import is_http_job, is_tenant_job
@@ -78,14 +78,16 @@ class Command(flush.Command):  # type: ignore[misc]
 
 
 def _refuse_unknown_jobs() -> None:
-    """Refuse to delete pending jobs that may belong to another application, whose tables Django does not flush."""
+    """Refuse to empty a ledger that may be shared with another application, whose tables Django does not flush."""
     discover_tasks()
-    for handler, destination in app.ledger.read_sync(lambda tx: tx.rows(sql("flush_unfinished_handlers"))):
-        if is_tenant_job(handler, destination) and not is_http_job(handler) and handler not in app.job_handlers:
-            raise Conflict(
-                f"the ledger has pending jobs of {handler}, which is not a handler of this project",
-                hint=f"if nothing else needs them, run: {MANAGE_COMMAND} cancel --handler {handler} --reason flush",
-            )
+    stored = app.ledger.read_sync(lambda tx: tx.rows(sql("flush_handlers")))
+    handlers = {name for name, destination in stored if is_tenant_job(name, destination) and not is_http_job(name)}
+    if unknown := sorted(handlers - app.job_handlers.keys()):
+        raise Conflict(
+            f"the ledger has jobs or schedules of handlers that this project does not define: {', '.join(unknown)}",
+            hint="if another application uses the ledger, give this project its own; "
+            "if they are this project's former handlers, define empty handlers with those names and flush again",
+        )
 
 
 def _contains_ledger(connection: Any) -> bool:
