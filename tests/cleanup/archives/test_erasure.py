@@ -290,3 +290,21 @@ def test_archive_expires_after_its_policy_is_renamed(swept: Swept) -> None:
         app.sweeps.install(forget=["notes"])
         upkeep(app)
         assert archived_rows(app, sweep) == {("note", 1)}
+
+
+def test_check_warns_of_archived_records_that_lack_an_added_job(swept: Swept) -> None:
+    add_files(swept)
+    with swept.app(notes=ARCHIVED) as app:
+        run_sweep(app)
+
+    def warnings(app: Redrive) -> list[tuple[str, bool]]:
+        return [(found.what.split()[0], found.stops) for found in app.sweeps.check() if "remove-files" in found.what]
+
+    with swept.app(notes=ARCHIVED | AFTER_DELETE) as app:
+        assert warnings(app) == [("3", False)]
+        end_undo_period(swept)
+        upkeep(app)
+        add_notes(swept, 4)
+        app.sweeps.run("notes")
+        app.run(burst=True)
+        assert (swept.notes(), warnings(app)) == ([], [])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Iterator
 from typing import Final
 
@@ -17,7 +18,7 @@ from redrive.cleanup.catalog.schema import read_schema
 from redrive.cleanup.checks.check import PolicyFinding, run_if_permitted
 from redrive.cleanup.checks.hold_check import Problem
 from redrive.cleanup.checks.privileges import RequiredPrivilege, find_missing_privileges
-from redrive.cleanup.database.archive_tables import tables_for
+from redrive.cleanup.database.archive_tables import ARCHIVE, tables_for
 from redrive.cleanup.database.columns import TEXT
 from redrive.cleanup.policies.policy import AfterDelete, RetentionPolicy
 from redrive.cleanup.restores.restore_rehearsal import restore_privileges, restore_triggers
@@ -46,6 +47,7 @@ def check_archive(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding
     if policy.archive_us is not None:
         problems += run_if_permitted(_restore_warnings, catalog, rows)
     problems += run_if_permitted(_reuse_warnings, catalog, rows)
+    problems += run_if_permitted(_missing_job_warnings, catalog, rows)
     return [PolicyFinding(policy.name, *problem) for problem in problems]
 
 
@@ -86,6 +88,20 @@ def _reuse_warnings(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
                 message,
                 f"create an index on {lookup}, or list only the other columns in the job's check_reuse",
             )
+
+
+def _missing_job_warnings(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
+    """Report the records that were archived before the policy had one of its jobs."""
+    stored_jobs = sa.cast(ARCHIVE.c.after_delete, TEXT)
+    query = sa.select(stored_jobs, sa.func.sum(ARCHIVE.c.records), sa.func.min(ARCHIVE.c.sweep)).group_by(stored_jobs)
+    query = query.where(ARCHIVE.c.policy == rows.policy.name, ARCHIVE.c.due_at.is_not(None))
+    jobs = {(job.handler, job.table) for job in resolve_jobs(catalog, rows.graph)}
+    for stored, count, sweep in catalog.db.execute(query).all() if jobs and catalog.has_table(ARCHIVE.name) else ():
+        missing = jobs - {(job["handler"], job["table"]) for job in json.loads(stored or "[]")}
+        if names := ", ".join(f"{handler} on {table}" for handler, table in sorted(missing)):
+            message = f"{count:,} records were archived before after_delete had {names}, and expire without that job"
+            hint = f"to run it yourself, export their sweeps before they expire, as in: redrive sweep export {sweep}"
+            yield False, message, hint
 
 
 def _restore_warnings(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
