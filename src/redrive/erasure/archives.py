@@ -22,8 +22,8 @@ _REASONS: Final = {
     "held_archive": "a legal hold keeps these archived records; erase the tenant again after it is released",
     "referenced_archive": "other archived records refer to these, and could not be restored without them",
     "shared_archive": "this policy has no tenants, so its archive may contain the tenant's rows; erase them by key",
-    "other_tenant_archive": "this policy has another tenant column, so its archive may contain the tenant's rows under "
-    "other names, such as its projects' IDs; erase each with redrive sweep erase NAME --policy POLICY",
+    "other_tenant_archive": "this policy's archive may contain the tenant's rows under other names; erase each of its "
+    "projects with redrive sweep erase NAME --policy POLICY, and moved rows by --key under their former tenant",
     "ambiguous_archive": "the name may fit several kinds of tenant, such as an organisation and a project; if this "
     "policy's tenant column identifies the erased tenant, run redrive sweep erase TENANT --policy POLICY",
     "ambiguous_jobs": "the name fits several kinds of tenant, so its sweeps continue, and their jobs stay under this "

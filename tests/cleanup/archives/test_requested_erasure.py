@@ -167,3 +167,28 @@ def test_erasing_by_another_column_follows_a_declared_child_into_its_own_archive
         lines, notes = run_sweep(app, "lines"), run_sweep(app)
         app.sweeps.erase("acme", table="note", key={"email": "ada@example.com"}, reason="request")
         assert (archived_ids(app, notes), archived_ids(app, lines, "line")) == ([2], [20])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("kind", "former", "new"), [("TEXT", "acme", "zenith"), ("INTEGER", "1", "2")])
+def test_erasure_reports_records_whose_parent_has_moved_to_the_tenant(swept, kind, former, new):
+    swept.do(
+        f"CREATE TABLE project (id INTEGER PRIMARY KEY, org {kind} NOT NULL)",
+        f"CREATE TABLE note (id INTEGER PRIMARY KEY, project INTEGER NOT NULL REFERENCES project, at {swept.time})",
+        f"INSERT INTO project VALUES (1, '{former}'), (2, '{new}')",
+        "INSERT INTO note VALUES (1, 1, '2020-01-01'), (2, 2, '2020-01-01')",
+    )
+    with swept.app(notes={**UNHELD, "tenant": {"via": "project", "column": "org"}}) as app:
+        run_sweep(app)
+        assert app.sweeps.preview_erase(new).other_tenant_policies == ()
+        assert app.sweeps.erase(new, reason="request").erased == 1
+        with pytest.raises(NotFound):
+            app.sweeps.preview_erase("unknown")
+        swept.do(f"UPDATE project SET org = '{new}'")
+        remaining = app.erase_tenant(new, reason="account closed", wait=0).remaining
+        assert [entry.name for entry in remaining if entry.kind == "other_tenant_archive"] == ["notes"]
+        swept.do("UPDATE project SET org = '3'")  # a tenant that was never swept
+        assert app.sweeps.preview_erase("3").other_tenant_policies == ("notes",)
+        assert app.sweeps.erase(former, table="project", key={"id": 1}, reason="request").erased == 1
+        with pytest.raises(NotFound):
+            app.sweeps.preview_erase("3")

@@ -21,9 +21,11 @@ from redrive.cleanup.archive_storage.archive_relation import PART_ID, layout_typ
 from redrive.cleanup.archive_storage.archive_store import StoredBatch, StoredPart, read_entries
 from redrive.cleanup.archive_storage.outbox import ReuseLookup
 from redrive.cleanup.archives.archive_graphs import ArchiveGraph, mentions_column, reference_columns
-from redrive.cleanup.catalog.archived_references import has_archived_referrer
+from redrive.cleanup.archives.tenant_kinds import fits_type
+from redrive.cleanup.catalog.archived_references import has_archived_referrer, read_archive
 from redrive.cleanup.catalog.graph import Node, Protection
 from redrive.cleanup.catalog.joins import Test, join_condition
+from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.database.archive_tables import ARCHIVE, ARCHIVE_PART
 from redrive.cleanup.database.columns import any_row, evaluate_on_row, is_blank, read, split_name
 from redrive.cleanup.database.guard import NarrowedGuard, hold_version, share_guard, widen_guard, widened
@@ -33,6 +35,7 @@ from redrive.cleanup.legal_holds.conditions import Conditions
 from redrive.cleanup.policies.policy import AfterDelete, Holds, RowHold
 from redrive.cleanup.policies.scope import NO_TENANT, Scope
 from redrive.cleanup.selection.locks import acquire_locks
+from redrive.cleanup.selection.rows import Rows
 from redrive.errors import ConfigError
 
 _CONVERSION_ERRORS: Final = ("22", "23", "42704")
@@ -290,6 +293,20 @@ class ExpiringBatch:
                     for (name,) in part.layout.possible_names([column], live):
                         lookups += planner.plan(job.columns, part.layout.link, names | {column: name})
         return list(dict.fromkeys(lookups))
+
+
+def has_moved_records(db: Connection, rows: Rows, notations: Sequence[str]) -> bool:
+    """Return whether another tenant's archived row has a ``via`` that now leads to the tenant with these names."""
+    graph, catalog = rows.graph, SchemaCatalog(db)
+    if graph.tenant is None or not catalog.has_table(ARCHIVE.name):
+        return False
+    link, path = graph.tenant.links[0], replace(graph.tenant, links=graph.tenant.links[1:])
+    parent, archive = graph.table(link.parent).alias(), read_archive(catalog, link.table)
+    is_other = _is_in_batch(sa.and_(ARCHIVE.c.policy == rows.policy.name, ARCHIVE.c.tenant.not_in(notations)))
+    is_own = rows.conditions.tenant_of(parent, path) == rows.conditions.tenant
+    query = sa.select(any_row(parent, is_own, has_archived_referrer(graph, archive, link, parent, is_other)))
+    names = (name for name in notations if fits_type(name, rows.conditions.tenant.type))
+    return any(db.scalar(query, rows.parameters(Scope(name, 0))) for name in names)
 
 
 def _is_in_batch(test: Test) -> Callable[[FromClause], Test]:

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from functools import partial
+from functools import cached_property, partial
 from typing import Any, Final
 from uuid import UUID
 
@@ -19,6 +19,7 @@ from redrive.cleanup.archive_storage.archive_format import RecordKey
 from redrive.cleanup.archive_storage.archive_store import StoredBatch, check_migrated
 from redrive.cleanup.archive_storage.outbox import group_by_kind
 from redrive.cleanup.archives.erasure import Eraser
+from redrive.cleanup.archives.expiring_batch import has_moved_records
 from redrive.cleanup.archives.former_databases import find_abandoned_archives
 from redrive.cleanup.archives.key_search import KeySearch
 from redrive.cleanup.archives.known_policies import KnownPolicies
@@ -71,7 +72,7 @@ class ArchiveErasureReport(Record):
     problems: tuple[str, ...]
     """Errors that prevented a database or archive from being read or erased. Fix them, and repeat the erasure."""
     other_tenant_policies: tuple[str, ...] = ()
-    """Policies with archived records and another tenant column, such as a project. Erase their tenants separately."""
+    """Policies that may have archived the tenant's rows under a project or a former tenant. Erase those separately."""
     ambiguous_policies: tuple[str, ...] = ()
     """Policies whose records stay because the name may fit several kinds of tenant. Select them with ``policies``."""
 
@@ -135,7 +136,7 @@ class ArchiveErasure:
                     self._records |= search.records
                     self._unsearched_tables |= search.unsearched_tables
                     self.problems += sorted(search.problems)
-        if not (has_tenant or self.problems or self.abandoned):
+        if not (has_tenant or self.problems or self.abandoned or self._moved_policies):
             hint = f"check the name; the rows of a policy with tenant = false belong to the tenant {ALL_ROWS}"
             raise NotFound(f"no sweep has archived rows of tenant {self._tenant!r}", param="tenant", hint=hint)
         if table and not (has_table or self.problems or self.abandoned):
@@ -206,6 +207,22 @@ class ArchiveErasure:
         own_columns = set(map(columns.get, own_policies))
         return {name for name, column in columns.items() if name in archiving and column not in own_columns}
 
+    @cached_property
+    def _moved_policies(self) -> list[str]:
+        """The policies with records that were archived under another tenant, but whose ``via`` leads to this one."""
+        names = []
+        for policy in self._known.configured.values():
+            if isinstance(policy.tenant, Via) and policy.archive_us is not None:
+                may_have_moved = True  # if the search fails, the erasure reports the policy and continues
+                with suppress(RedriveError), translate_errors():
+                    target = self._known.database_of(policy.name)
+                    rows = target.rows(policy)
+                    with target.read_transaction(statement_ms=policy.statement_timeout) as db:
+                        may_have_moved = has_moved_records(db, rows, self.notations)
+                if may_have_moved:
+                    names.append(policy.name)
+        return names
+
     def _process(self, target: SweptDatabase, eraser: Eraser, policy_name: str, batch_id: str, *, preview: bool) -> int:
         """Erase or count one batch's selected records, and return the number erased."""
         query = sa.select(ARCHIVE).where(ARCHIVE.c.id == batch_id, ARCHIVE.c.records > 0)
@@ -231,6 +248,7 @@ class ArchiveErasure:
 
     def _report(self, *, preview: bool) -> ArchiveErasureReport:
         totals = sum(self._counts.values(), Counter[str]())
+        moved_policies = () if self.has_more else self._moved_policies
         return ArchiveErasureReport(
             tenant=self._tenant,
             preview=preview,
@@ -243,7 +261,7 @@ class ArchiveErasure:
             withheld_jobs=totals["withheld_jobs"],
             unsearched_tables=tuple(sorted(self._unsearched_tables)),
             shared_policies=tuple(sorted(self._shared_policies)),
-            other_tenant_policies=tuple(sorted(self._other_tenant_policies)),
+            other_tenant_policies=tuple(sorted(self._other_tenant_policies.union(moved_policies))),
             ambiguous_policies=tuple(sorted(self._ambiguous_counts)),
             problems=(
                 *dict.fromkeys(self.problems),

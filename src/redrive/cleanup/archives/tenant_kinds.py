@@ -102,7 +102,7 @@ class TenantKinds:
         located, children = _locate_tenants(catalog, [*self._configured, *recorded])
         for policy, (table, column) in located:
             kinds = self._resolved.setdefault(policy.name, [])
-            if _fits_type(self._name, catalog.columns(table)[column]):
+            if fits_type(self._name, catalog.columns(table)[column]):
                 kinds.append(column_origins(catalog, children, table, column) | _shared_name(policy))
                 if (tenants := policy.tenants) and catalog.has_columns(tenants.table, {tenants.column}):
                     kinds[-1].add((catalog.canonical_name(tenants.table), tenants.column))
@@ -126,7 +126,7 @@ def _shared_name(policy: RetentionPolicy) -> set[tuple[str, str]]:
     return set() if column in (None, "id") else {("", str(column))}
 
 
-def _fits_type(name: str, column_type: object) -> bool:
+def fits_type(name: str, column_type: object) -> bool:
     """Return whether a column of this type could ever have contained ``name``."""
     if isinstance(column_type, sa.Uuid):
         try:

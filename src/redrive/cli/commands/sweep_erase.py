@@ -97,8 +97,8 @@ def _print_report(output: Output, report: ArchiveErasureReport) -> None:
         output.warn(f"not searched, because their rows belong to the tenant all: {', '.join(report.shared_policies)}")
     if report.other_tenant_policies:
         output.warn(
-            f"these policies have another tenant column: {', '.join(report.other_tenant_policies)}; "
-            "repeat the command with --policy for each of their tenants, such as a project, that belongs to this one"
+            f"these policies may have the tenant's rows under other names: {', '.join(report.other_tenant_policies)}; "
+            "repeat the command with --policy for each of its projects, or with --key for a moved row's former tenant"
         )
     if report.ambiguous_policies:
         output.warn(
