@@ -427,3 +427,28 @@ def test_suggested_commands_use_manage_py(on_sqlite: Project) -> None:
     assert script.endswith("manage.py")
     assert arguments[:4] == ["redrive", "--pythonpath=.", "token", "create"]
     on_sqlite.manage(*arguments)
+
+
+ATOMIC_MIDDLEWARE_SCRIPT = """
+from django.contrib.auth.models import User
+from django.core.exceptions import ImproperlyConfigured
+from django.core.management import call_command
+from django.db import transaction
+from django.test import Client
+from shop.tasks.groups import create_group
+
+call_command("migrate", verbosity=0)
+page = f"/ops/jobs/deliveries/{create_group.enqueue('staff').delivery_id}"
+client = Client(headers={"host": "127.0.0.1", "origin": "http://127.0.0.1"})
+client.force_login(User.objects.create(username="root", is_superuser=True))
+with transaction.atomic():  # as django-reversion's middleware does
+    print(client.get(page).status_code)
+    try:
+        print(client.post(f"{page}/cancel", "reason=duplicate", "application/x-www-form-urlencoded").status_code)
+    except ImproperlyConfigured:
+        print("refused")
+"""
+
+
+def test_console_refuses_a_change_inside_atomic_on_sqlite(project: Project) -> None:
+    assert project.shell(ATOMIC_MIDDLEWARE_SCRIPT).split()[:2] == ["200", "303" if project.database else "refused"]

@@ -9,9 +9,12 @@ from tempfile import SpooledTemporaryFile
 from typing import IO, TYPE_CHECKING, Any, Final
 
 from asgiref.sync import async_to_sync
+from django.core.exceptions import ImproperlyConfigured
 from django.core.handlers.asgi import ASGIRequest
 from django.http import FileResponse, HttpRequest, HttpResponse, HttpResponseBase, HttpResponseRedirect
 
+from redrive.contrib.django.application import app
+from redrive.contrib.django.databases import is_testing
 from redrive.process.event_loops import isolate_event_loops
 
 if TYPE_CHECKING:
@@ -25,6 +28,12 @@ def call_asgi(
     application: ASGIApp, request: HttpRequest, root_path: str, *, user: object, **extra_scope: object
 ) -> HttpResponseBase:
     """Return the response of an application that is mounted at ``root_path``."""
+    connection = app.current_transaction() if request.method == "POST" and not is_testing() else None
+    if getattr(connection, "transaction_mode", None) in ("IMMEDIATE", "EXCLUSIVE"):
+        raise ImproperlyConfigured(
+            f"redrive cannot write to its SQLite ledger, because a middleware runs {request.path} inside atomic(). "
+            f"Exempt {root_path}/ from that middleware, as with request_creates_revision() in RevisionMiddleware."
+        )
     isolate_event_loops()
     scope = {**_build_scope(request), "root_path": root_path, "user": user, **extra_scope}
     with contextlib.ExitStack() as cleanup:
