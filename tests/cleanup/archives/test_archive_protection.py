@@ -139,7 +139,6 @@ def test_job_that_would_name_a_newer_row_is_withheld(swept: Swept, new_row: str,
     with swept.app(notes={**ARCHIVED, "after_delete": {"handler": "remove", "columns": [column]}}) as app:
         jobs, sweep = record_jobs(app), run_sweep(app)
         add_notes(swept, 1, 3, tenant="zenith")
-        swept.do("INSERT INTO note VALUES (4, 'acme', '2999-01-01', 'd')")  # so zenith is not acme's new name
         if new_row == "archived":
             app.sweeps.run("notes")
             app.run(burst=True)

@@ -53,15 +53,13 @@ def expire(swept: Swept, app: Redrive, sweep: str) -> list[str]:
 @pytest.mark.parametrize(
     ("key", "reference", "source"),
     [
-        ("slug", "", "tenant"),
         ("slug", "REFERENCES org", "tenant"),
         ("slug", "REFERENCES org", "flag"),
         ("slug", "REFERENCES org", "object"),
         ("slug", "REFERENCES org ON UPDATE CASCADE", "tenant"),
         ("slug", "REFERENCES org ON UPDATE CASCADE", "flag"),
-        ("id", "REFERENCES org ON UPDATE CASCADE", "tenant"),
     ],
-    ids=["no-key", "key", "flag", "object", "cascade", "cascade-flag", "id"],
+    ids=["key", "flag", "object", "cascade", "cascade-flag"],
 )
 def test_hold_under_a_tenants_new_name_protects_its_archive(
     swept: Swept, key: str, reference: str, source: str
@@ -105,6 +103,17 @@ def test_deleted_tenant_is_erased_despite_the_hold_of_a_tenant_that_was_swept_wi
         swept.do(f"DELETE FROM org WHERE {key} = 'acme'")
         place_hold(swept, source, "zenith", key)
         assert expire(swept, app, sweep) == ["zenith"]
+
+
+@pytest.mark.parametrize("reference", ["", "REFERENCES org ON UPDATE CASCADE"], ids=["no-key", "id"])
+def test_deleted_or_inactive_tenant_without_a_name_ignores_other_tenants_holds(swept: Swept, reference: str) -> None:
+    create(swept, "id", reference)
+    with swept.app(notes=ARCHIVED) as app:
+        sweep = run_sweep(app)
+        swept.do("DELETE FROM org WHERE id = 'acme'")
+        place_hold(swept, "tenant", "other")
+        assert app.sweeps.erase("acme", reason="request").erased == 1
+        assert expire(swept, app, sweep) == []
 
 
 @pytest.mark.parametrize("source", SOURCES)

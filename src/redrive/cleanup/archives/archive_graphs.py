@@ -151,28 +151,26 @@ def _resolve_live(
 
 
 def _rename_test(catalog: SchemaCatalog, rows: Rows) -> RenameTest | None:
-    """Look for a tenant's name in the table of tenants, or else in the tenant column. Only text counts as a name."""
+    """Look for a tenant's name in the table of tenants.
+
+    Only a text key other than ``id`` counts as a name. Otherwise a missing tenant has been deleted or is inactive, and
+    other tenants' holds must not keep its records.
+    """
     path, tenant = rows.graph.tenant, rows.conditions.tenant
     if path is None:
         return None
     own_table = path.links[-1].parent if path.links else rows.graph.root.table
-    if not isinstance(rows.graph.types[own_table][path.column], sa.String):
-        return None
     columns = column_origins(catalog, (), own_table, path.column)
-    keys = [
-        (table, name)
-        for table, name in columns
-        if table == own_table or not catalog.is_postgres or catalog.can_read_all_columns(table)
-        if isinstance(catalog.columns(table)[name], sa.String) and catalog.is_unique(table, [name])
-    ]
-    tests = []
-    for table, name in keys or [(own_table, path.column)]:
-        tenants = table_clause(table, {name: catalog.columns(table)[name]})
-        is_archived = read_archive(catalog, table).any_row(tenants, {name: tenant}) if keys else sa.false()
-        tests.append(~(any_row(tenants, tenants.c[name] == tenant) | is_archived))
-    # Some ORMs cascade the updates of every `id`.
-    references = (key for table, name in keys if name != "id" for key in catalog.to(table) if key.referred == (name,))
-    return RenameTest(sa.or_(*tests), columns, any(key.cascades_updates for key in references))
+    tests, cascades = [], False
+    for table, name in columns:
+        is_readable = not catalog.is_postgres or catalog.can_read_all_columns(table)
+        references = [key for key in catalog.to(table) if key.referred == (name,)]
+        if references and name != "id" and is_readable and isinstance(catalog.columns(table)[name], sa.String):
+            tenants = table_clause(table, catalog.columns(table))
+            is_archived = read_archive(catalog, table).any_row(tenants, {name: tenant})
+            tests.append(~(any_row(tenants, tenants.c[name] == tenant) | is_archived))
+            cascades |= any(key.cascades_updates for key in references)
+    return RenameTest(sa.or_(*tests), columns, cascades) if tests else None
 
 
 def _combined(live: ArchiveGraph, recorded: ArchiveGraph) -> ArchiveGraph:

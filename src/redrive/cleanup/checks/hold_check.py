@@ -117,7 +117,7 @@ def _unmatched_hold_problems(
     active_holds = open_holds(graph, holds, protection.unit)
     object_columns = [active_holds.c[name] for name in as_tuple(holds.object)]
     has_object = and_(sa.true(), *(column.is_not(None) for column in object_columns))
-    tenant_matches = applies_to(graph, holds, active_holds, rows.conditions.tenant_of(swept_table, path, fold=True))
+    tenant_matches = applies_to(holds, active_holds, rows.conditions.tenant_of(swept_table, path, fold=True))
 
     def exists(*tests: ColumnElement[bool]) -> bool:
         return bool(db.scalar(sa.select(sa.exists().where(*tests))))

@@ -35,7 +35,7 @@ def held(
     if isinstance(holds, RowHold):
         return [has_hold_flag(holds, rows, protection.unit, graph)]
     active_holds = open_holds(graph, holds, protection.unit)
-    tenant_matches = applies_to(graph, holds, active_holds, tenant)
+    tenant_matches = applies_to(holds, active_holds, tenant, graph)
     if holds.object is None:
         return [any_row(active_holds, tenant_matches)]
     pairs = list(zip(as_tuple(holds.object), protection.names, strict=True))
@@ -103,7 +103,9 @@ def is_open(column: ColumnElement[Any], unit: str | None, zones: Zones = UTC_ONL
     return or_(column.is_(None), is_not_true(or_(is_true(column), has_passed(column, unit, zones))))
 
 
-def applies_to(graph: Graph, holds: Holds, cases: sa.FromClause, tenant: ColumnElement[Any]) -> ColumnElement[bool]:
+def applies_to(
+    holds: Holds, cases: sa.FromClause, tenant: ColumnElement[Any], graph: Graph | None = None
+) -> ColumnElement[bool]:
     """Build the SQL condition that a legal hold applies to ``tenant``, which must be normalised and in lower case.
 
     The condition ignores leading zeros. It is also true if ``tenant`` is NULL, or the hold's tenant is NULL or blank.
@@ -112,7 +114,7 @@ def applies_to(graph: Graph, holds: Holds, cases: sa.FromClause, tenant: ColumnE
         return sa.true()
     own_tenant = func.nullif(func.ltrim(normalized_id_sql(cases.c[holds.tenant]), _PADDING), sa.literal_column("''"))
     has_other_name = own_tenant != func.ltrim(tenant, _PADDING)
-    return is_not_true(and_(has_other_name, graph.is_distinct_tenant(cases.c[holds.tenant])))
+    return is_not_true(has_other_name & graph.is_distinct_tenant(cases.c[holds.tenant]) if graph else has_other_name)
 
 
 def refers_to_row(
