@@ -6,7 +6,7 @@ import pytest
 import sqlalchemy as sa
 from tests.support.engine_support import attempt_outcomes, attempts, drain
 
-from redrive import Context, NoOp, Redrive, current_context
+from redrive import Context, NoOp, Redrive, Retry, current_context
 
 
 @pytest.fixture
@@ -103,6 +103,24 @@ def test_second_call_that_reads_the_delivery_id_dead_letters_the_job(app, is_asy
     assert charges == {job.id: 0}
     assert attempt_outcomes(app, job.id) == [("permanent", "handler_error")]
     assert "current_context()" in attempts(app, job.id)[0].message
+
+
+@pytest.mark.parametrize("ending", [None, "a result", Retry()])
+def test_job_that_catches_the_refusal_is_still_a_dead_letter(app, ending):
+    @app.task
+    def charge(ctx: Context, order: int) -> str:
+        return f"{ctx.delivery_id}:{order}"
+
+    @app.task
+    def charge_all():
+        for order in range(3):
+            with contextlib.suppress(Exception):
+                charge(order)
+        return ending
+
+    job = charge_all.enqueue()
+    drain(app)
+    assert attempt_outcomes(app, job.id) == [("permanent", "handler_error")]
 
 
 def test_task_that_calls_itself_cannot_share_its_own_delivery_id(app):

@@ -119,4 +119,4 @@ class NoOpInCalledTask(NoOp):
 
 
 class SharedDeliveryId(Exception):
-    """A directly called task read an ID that another call may have used. If uncaught, it dead-letters the job."""
+    """A directly called task read an ID that another call may have used. It always dead-letters the job."""

@@ -103,6 +103,7 @@ class Context:
         "_has_stopped",
         "_lease",
         "_outcome",
+        "_refusal",
         "_saved",
         "_stops_next",
         "_uses_checkpoints",
@@ -138,6 +139,8 @@ class Context:
         """Whether the attempt has read or saved a checkpoint. Until then, it repeats the steps of earlier attempts."""
         self._first_calls: dict[str, object] = {}
         """The arguments with which the attempt first called each task directly."""
+        self._refusal: SharedDeliveryId | None = None
+        """The error that ends the job even if it is caught, because a call has not done its work."""
 
     @property
     def delivery_id(self) -> str:
@@ -394,6 +397,8 @@ class Context:
     def _success_outcome(self, no_op: bool) -> Outcome:
         if self._has_stopped:
             self._stop()
+        if self._refusal is not None:
+            raise self._refusal
         if is_direct_call():
             hint = "roll back the transaction, and enqueue that task instead of calling it"
             raise InvalidInput("complete_in in a directly called task would complete its caller's job", hint=hint)
@@ -432,10 +437,11 @@ class _RepeatedCallContext:
 
     @property
     def delivery_id(self) -> NoReturn:
-        raise SharedDeliveryId(
-            f"task {self._task} ran twice in one job, so ctx.delivery_id is no idempotency key. Enqueue the task "
-            "instead of calling it. For logs, or with the item's ID in a key, use current_context().delivery_id"
+        self._context._refusal = SharedDeliveryId(
+            f"the job called {self._task} again, and both calls would get the same ctx.delivery_id. Use "
+            "current_context().delivery_id instead, with the item's ID in any idempotency key. The first call has run"
         )
+        raise self._context._refusal
 
 
 def context_for_call(context: Context, task: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Context:

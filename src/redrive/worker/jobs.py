@@ -308,7 +308,7 @@ class JobHandler:
             return await self._outcome_of_error(context, exc)
         if children.pid != pid:
             children.exit_child()
-        if value is None and context._outcome is None and not context._has_stopped:
+        if value is None and context._outcome is None and not (context._has_stopped or context._refusal):
             return DELIVERED
         return await self._outcome_of_return(context, value)
 
@@ -405,7 +405,7 @@ class JobHandler:
 
         If the handler recorded its own outcome with ``complete_in``, that counts only if its transaction committed.
         """
-        if value is not None and (implied_error := invalid_result_error(value)) is not None:
+        if (implied_error := context._refusal or invalid_result_error(value)) is not None:
             return await self._outcome_of_error(context, implied_error)
         recorded_outcome = context._outcome
         if recorded_outcome is None:
@@ -432,6 +432,7 @@ class JobHandler:
         if context._outcome is not None and await self._was_closed(context._lease):
             self._log_failure(logging.ERROR, context, "raised after its outcome was committed", exc)
             return context._outcome
+        exc = context._refusal or exc
         if self._control is not None and checkpoints.is_checkpoint_stop(exc):
             return await checkpoints.outcome_of_stop(self._control.checkpoints, context)
         if timed_out:
