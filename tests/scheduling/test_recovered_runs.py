@@ -1,5 +1,6 @@
 """The rule for overlapping runs also covers the runs that an operator recovers."""
 
+from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
@@ -54,3 +55,21 @@ def test_job_that_has_the_key_of_a_run_takes_its_place(url):
             app.run(burst=True)
         _, first = app.schedules.history("bill")
         assert first.delivery == job.id
+
+
+@pytest.mark.slow
+def test_default_lock_of_middleware_replaces_the_schedules(url):
+    clock = Clock(datetime(2026, 8, 21, 8, 59, tzinfo=UTC))
+    with Redrive(url, environment="test", clock=clock, schedules={"bill": {"every": "1h"}}) as app:
+        app.init()
+        app.handler("bill")(lambda ctx, payload: None)
+
+        @app.hooks.around_enqueue
+        def lock_the_books(specs):
+            specs[:] = [replace(spec, lock=spec.lock or "books") for spec in specs]
+            yield
+
+        for wait in ("0s", "2m"):
+            clock.advance(wait)
+            app.run(burst=True)
+        assert [job.lock for job in app.operations.search(DeliveryFilter()).items] == ["books"]

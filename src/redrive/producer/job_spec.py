@@ -253,7 +253,7 @@ def prepare_scheduled_job(
     handlers: Mapping[str, JobHandler], max_payload_bytes: int, schedule: Schedule, due: int
 ) -> NewDelivery:
     """Build the delivery for a scheduled run."""
-    spec = scheduled_spec(schedule, due)
+    spec = with_schedule_lock(scheduled_spec(schedule, due), schedule)
     return prepare_job(spec, handlers.get(schedule.handler), False, max_payload_bytes, lambda: due)
 
 
@@ -261,16 +261,21 @@ def scheduled_spec(schedule: Schedule, due: int) -> JobSpec:
     """Describe the job for a scheduled run, keyed by the schedule's name and nominal due time.
 
     A job that starts a sweep uses the same destination as the sweep's partitions. The policy's limits and pauses then
-    cover the whole sweep, and the ledger can tell whether it is still running. Other runs that may not overlap take
-    a lock, because the scheduler does not see a recovered run.
+    cover the whole sweep, and the ledger can tell whether it is still running.
     """
     at = format_due_time(due)
     payload, key = {**schedule.payload, "due": at}, f"{schedule.name}:{at}"
     policy = payload.get("policy") if schedule.handler == SWEEP else None
-    destination = policy if isinstance(policy, str) else ""
-    may_overlap = schedule.overlap is Overlap.ALLOW or schedule.handler == SWEEP
-    lock = None if may_overlap else f"schedule:{schedule.name}"[:MAX_NAME].rstrip()
-    return JobSpec(schedule.handler, payload, key, schedule.tenant, destination=destination, lock=lock)
+    return JobSpec(
+        schedule.handler, payload, key, schedule.tenant, destination=policy if isinstance(policy, str) else ""
+    )
+
+
+def with_schedule_lock(spec: JobSpec, schedule: Schedule) -> JobSpec:
+    """Give a run that may not overlap a lock, unless it has one. The scheduler does not see a recovered run."""
+    if spec.lock is not None or schedule.overlap is Overlap.ALLOW or schedule.handler == SWEEP:
+        return spec
+    return replace(spec, lock=f"schedule:{schedule.name}"[:MAX_NAME].rstrip())
 
 
 def _check_names(handler: object, tenant: object, scope: object, destination: object) -> None:

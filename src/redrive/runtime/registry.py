@@ -22,7 +22,7 @@ from redrive.domain.values import check_slug, duration_us
 from redrive.errors import ConfigError
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.process.argument_types import require_type
-from redrive.producer.job_spec import scheduled_spec
+from redrive.producer.job_spec import scheduled_spec, with_schedule_lock
 from redrive.producer.producer import Producer
 from redrive.producer.results import to_jobs
 from redrive.runtime.job_control import LedgerJobControl
@@ -330,7 +330,8 @@ class HandlerRegistry(Producer):
             return
         specs = [scheduled_spec(run.schedule, run.due_at) for run in runs]
         with scopes.block(), self._enqueue_middleware(specs) as chain:
-            request = self._job_request(specs, False, None)
+            locked = [with_schedule_lock(spec, run.schedule) for spec, run in zip(specs, runs, strict=True)]
+            request = self._job_request(locked, False, None)
             items = [
                 item if item.delay_us or item.available_at is not None else item._replace(available_at=run.starts_at)
                 for item, run in zip(request.items, runs, strict=True)
