@@ -265,8 +265,8 @@ def test_burst_workers_finish_a_long_purge_and_start_the_next_an_hour_later(scen
 
 
 @pytest.mark.parametrize("url", ["sqlite"], indirect=True)
-@pytest.mark.parametrize("work", ["retention", "erasure"])
-def test_duty_that_keeps_failing_is_an_incident_until_it_succeeds(scene, work):
+@pytest.mark.parametrize(("work", "restarts"), [("retention", False), ("erasure", False), ("erasure", True)])
+def test_duty_that_keeps_failing_is_an_incident_until_it_succeeds(scene, work, restarts):
     app = scene.open(retention={"delivered": "1h" if work == "retention" else "30d"})
     app.enqueue("job", key=1, tenant="acme")
     app.run(burst=True)
@@ -275,16 +275,22 @@ def test_duty_that_keeps_failing_is_an_incident_until_it_succeeds(scene, work):
     if work == "erasure":
         app.erasures.start("acme", reason="closed")
     scene.clock.advance("2h")
-    incidents = []
 
-    def is_reported_and_resolved():
-        blockers = [blocker for blocker in app.insight.health().blockers if blocker.code == "maintenance_failing"]
-        if not incidents:
-            scene.clock.advance("10s")
-            incidents.extend(blocker.severity for blocker in blockers)
-            if incidents:
-                execute(app.url, "DROP TRIGGER refuse")
-        return incidents and not blockers
+    def severities():
+        return [blocker.severity for blocker in app.insight.health().blockers if blocker.code == "maintenance_failing"]
 
-    service(scene, is_reported_and_resolved)
-    assert (incidents, scene.count("delivery")) == (["incident"], 0)
+    def is_reported():
+        scene.clock.advance("10s")
+        return severities() == ["incident"]
+
+    def is_resolved():
+        execute(app.url, "DROP TRIGGER IF EXISTS refuse")
+        return not severities()
+
+    if restarts:
+        service(scene, is_reported)
+        service(scene, is_resolved)
+    else:
+        stages = [is_reported, is_resolved]
+        service(scene, lambda: stages[0]() and stages.pop(0) is is_resolved)
+    assert scene.count("delivery") == 0

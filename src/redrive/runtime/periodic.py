@@ -20,7 +20,7 @@ from redrive.ledger.maintenance.breaker_probes import review_breakers
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.gate_cleaner import clean_up
 from redrive.ledger.maintenance.purge import purge_in_steps
-from redrive.ledger.maintenance.queue_stops import StopRecorder
+from redrive.ledger.maintenance.queue_stops import StopRecorder, read_stops
 from redrive.ledger.maintenance.shared_retention import REFRESH_US, longest_periods, read_periods, record_periods
 from redrive.ledger.maintenance.signals import WorkSignal
 from redrive.ledger.maintenance.swept_databases import read_locations
@@ -89,9 +89,10 @@ def create_duties(app: Application, host: DutyHost) -> list[Duty]:
     """Return the duties of a process, in the registry's order."""
     candidates = (*_job_duties(app, host), *_ledger_duties(app, host))
     duties = [duty for duty in candidates if duty.kind.roles & host.roles]
+    failing = {stop.activity for stop in app.ledger.peek_sync(read_stops).values() if not stop.queue}
     for duty in duties:
         if duty.kind is not DutyKind.IMPORTS:  # an import records its failures with its queue
-            duty.failures = StopRecorder(app.ledger, "", duty.name)
+            duty.failures = StopRecorder(app.ledger, "", duty.name, is_failing=duty.name in failing)
     return sorted(duties, key=lambda duty: list(DutyKind).index(duty.kind))
 
 

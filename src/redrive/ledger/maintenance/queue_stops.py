@@ -36,14 +36,14 @@ def read_stops(tx: Tx) -> dict[str, QueueStop]:
 class StopRecorder:
     """Records one worker's state of an activity. The success of any worker ends the stop for all."""
 
-    def __init__(self, ledger: Ledger, queue: str, activity: str) -> None:
+    def __init__(self, ledger: Ledger, queue: str, activity: str, *, is_failing: bool = False) -> None:
         self._ledger, self._subject = ledger, (queue, activity)
-        self._reason: StopReason | None = None
+        self._reason: StopReason | None = "failing" if is_failing else None
         self._recorded_at = 0
 
     @property
     def is_stopped(self) -> bool:
-        """Whether the last state that this worker recorded was a stop."""
+        """Whether the last state that this worker knows is a stop."""
         return self._reason is not None
 
     async def record(self, reason: StopReason | None) -> None:
