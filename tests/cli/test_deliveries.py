@@ -212,6 +212,15 @@ def test_policy_options_override_the_handler_policy(folder: Path) -> None:
 
 
 @pytest.mark.slow
+def test_only_the_unknown_option_replaces_the_handlers_hold(folder: Path) -> None:
+    Path("shop.py").write_text(APP.replace('"work", policy=QUICK', '"work", policy=QUICK, unknown="hold"'))
+    enqueue(1, "a", "--max-age", "2h")
+    enqueue(1, "b", "--default-policy", "--max-age", "2h")
+    enqueue(1, "c", "--unknown", "retry")
+    assert budgets() == [(3, "hold"), (24, "hold"), (3, "retry")]
+
+
+@pytest.mark.slow
 @pytest.mark.promise("ledger-rejected-counted")
 def test_rejected_enqueues_and_publishes_are_counted_in_status(folder: Path) -> None:
     assert run("publish", "Order Paid", "{}", "--event-id", "1").code == 2

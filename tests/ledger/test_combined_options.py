@@ -146,7 +146,10 @@ def test_scheduled_runs_have_their_tasks_pool_and_their_middlewares_options(shop
     shop.work()
     shop.work(HOUR)
     runs = [run.delivery for run in app.tenant_schedules.history("digest", tenant="acme")]
-    assert [shop.stored(run) for run in runs] == [STORED, (None, JobOptions("reports"))]
+    assert [shop.stored(run) for run in runs] == [
+        STORED,
+        (Ordering("schedule:schedule/digest", None), JobOptions("reports")),
+    ]
     assert [(view.priority, view.disposition) for view in map(app.operations.show, runs)] == [(1, "delivered")] * 2
 
 

@@ -271,7 +271,7 @@ def policy_from_table(table: object, base: Policy) -> Policy:
     return replace(base, **{**table, **durations})
 
 
-JOBS: Final = Policy()
+JOBS: Final = Policy(max_attempts=int(_DEFAULT_ATTEMPTS))  # a job that is given this policy does not inherit the limit
 """Default for Python jobs: 24 attempts, the last of them 16 to 32 hours after the first."""
 
 WEBHOOKS: Final = Policy(

@@ -254,8 +254,8 @@ class RedisStreamAdapter:
             command = shlex.join(["XGROUP", "CREATE", stream, self._settings.group, "$"])
             raise StartUndecided(  # the stream may have been deleted with its group, so these entries may be new
                 f"queue {name}: the group is missing, and start would skip the entries of stream {stream} ({length:,})",
-                f'to run them, use start = "beginning" or "group:NAME"; to skip them, run redrive queue setup {name}'
-                f" if this handler has never had a group, or else in Redis: {command}",
+                f'to run them, use start = "beginning" or "group:NAME"; to skip them for a new handler, run: '
+                f"redrive queue setup {name}; to skip them although it has had a group, run in Redis: {command}",
             )
         if start is None:
             raise StartUndecided(

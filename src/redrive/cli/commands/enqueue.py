@@ -249,7 +249,9 @@ def _override_policy(handler: JobHandler | None, options: dict[str, Any], *, use
     """Return the retry policy that the command's options specify, or None if they leave it to the handler."""
     if all(value is None for value in options.values()):
         return JOBS if use_default else None
-    return with_options(JOBS if use_default or handler is None else handler.policy, options)
+    base = JOBS if use_default else Policy() if handler is None else handler.policy
+    on_unknown = options.get("on_unknown")  # replace() copies members, so only text counts as chosen
+    return with_options(base, {**options, "on_unknown": on_unknown and str(on_unknown)})
 
 
 def _print_job(session: CliSession, job: Job) -> None:
