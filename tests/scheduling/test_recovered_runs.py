@@ -58,6 +58,7 @@ def test_job_that_has_the_key_of_a_run_takes_its_place(url):
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_default_lock_of_middleware_replaces_the_schedules(url):
     clock = Clock(datetime(2026, 8, 21, 8, 59, tzinfo=UTC))
     with Redrive(url, environment="test", clock=clock, schedules={"bill": {"every": "1h"}}) as app:
