@@ -7,6 +7,7 @@ import json
 import time
 import tracemalloc
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import replace
 from decimal import Decimal
 from pathlib import Path
@@ -113,17 +114,28 @@ def test_empty_duplicate_and_finished_members(rig):
     assert enqueued_callbacks(rig) == sorted(BOTH * 3)
 
 
-def test_empty_batch_needs_a_tenant_once_its_callback_has_served_one(rig):
+@pytest.fixture(params=["library", "client"])
+def producer(request, rig):
+    if request.param == "library":
+        yield rig.app
+        return
+    server = AsgiServer(Api(rig.app, read_config=False), "127.0.0.1", 0, only=True)
+    with closing(server), Client(server.address, rig.token("ada", Role.OPERATOR)) as client:
+        yield client
+
+
+def test_empty_batch_needs_a_tenant_once_its_callback_has_served_one(rig, producer):
     assert create(rig, [], "single").tenant == "default"
     members, callback = [spec(1, tenant="acme")], spec("export", "complete")
-    assert rig.app.batch(members, on_complete=callback, allow_unknown=True).tenant == "acme"
+    assert producer.batch(members, on_complete=callback, allow_unknown=True).tenant == "acme"
     enqueued = enqueued_callbacks(rig)
     with pytest.raises(InvalidInput) as refused:
-        rig.app.batch([], on_complete=callback, allow_unknown=True)
+        producer.batch([], on_complete=callback, allow_unknown=True)
     assert (refused.value.param, enqueued_callbacks(rig)) == ("tenant", enqueued)
     for tenant in ("zenith", "default"):
-        assert rig.app.batch([], on_complete=callback, tenant=tenant, allow_unknown=True).tenant == tenant
-    assert rig.app.batch([], on_complete=spec("report", "report"), allow_unknown=True).tenant == "default"
+        assert producer.batch([], on_complete=callback, tenant=tenant, allow_unknown=True).tenant == tenant
+    assert producer.batch([], on_complete=spec("report", "report"), allow_unknown=True).tenant == "default"
+    assert producer.batch([spec(3)], on_complete=spec("other", "complete"), allow_unknown=True).tenant == "default"
     assert create(rig, [2], "with a member").tenant == "default"
 
 

@@ -111,6 +111,12 @@ def _parse_owner(value: Any, param: str, caller: Caller) -> str:
         return lookup.resolve_owner(caller.actor, _parse_tenant(value, param, caller) or DEFAULT_TENANT)
 
 
+def _default_batch_owner(caller: Caller) -> str:
+    """Return ``DEFAULT_TENANT``, which marks an omitted tenant, unless the token supplies the batch's tenant."""
+    owner = _parse_owner(None, "tenant", caller)
+    return DEFAULT_TENANT if caller.explicit_tenant(owner) == "default" else owner
+
+
 def _parse_destination_owner(value: Any, param: str, caller: Caller) -> str:
     """Return the tenant in which to look up a destination's name, or ``DEFAULT_TENANT`` if the request names none."""
     return caller.explicit_tenant(_parse_tenant(value, param, caller)) or DEFAULT_TENANT
@@ -125,6 +131,11 @@ Whose = Annotated[
 Owner = Annotated[
     str,
     FieldFormat(NAME_SCHEMA, _parse_owner, lambda caller: _parse_owner(None, "tenant", caller)),
+    field_doc("Owning tenant. Defaults to the token's only tenant, or else to `default`."),
+]
+BatchOwner = Annotated[
+    str,
+    FieldFormat(NAME_SCHEMA, _parse_owner, _default_batch_owner),
     field_doc("Owning tenant. Defaults to the token's only tenant, or else to `default`."),
 ]
 JobOwner = Annotated[

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from redrive.client.http import Http
 from redrive.client.policies import encode_job_policy
+from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.channels import read_channels
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn, UnsetPriority, check_options
@@ -276,11 +277,12 @@ class Client(EraseTenantMixin, VerbsMixin):
 
         members, callbacks = list(specs), {"on_success": on_success, "on_complete": on_complete}
         tenant = None if tenant is None else tenant_name(tenant)
-        tenant = tenant or next((spec.tenant for spec in (*members, *callbacks.values()) if spec), "default")
+        tenant = tenant or next((spec.tenant for spec in (*members, *callbacks.values()) if spec), DEFAULT_TENANT)
+        is_omitted = tenant is DEFAULT_TENANT or (tenant == "default" and bool(members))
         body = {
             "jobs": [_encode_member(spec, tenant) for spec in members],
             **{name: _encode_member(spec, tenant) for name, spec in callbacks.items() if spec is not None},
-            **({} if tenant == "default" else {"tenant": tenant}),
+            **({} if is_omitted else {"tenant": tenant}),
             "key": _encode_key(key),
             "allow_unknown": allow_unknown,
         }

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated, Final
 
-from redrive.api.authorization import Caller, Owner
+from redrive.api.authorization import BatchOwner, Caller
 from redrive.api.errors import non_idempotent_write
 from redrive.api.requests import field_doc
 from redrive.api.route import ApiRoute
 from redrive.api.routes.work import MAX_BATCH_SIZE, JsonKey, NewJob, _convert_each, _idempotency_key, job_converter
-from redrive.domain.actor import Role
+from redrive.domain.actor import DEFAULT_TENANT, Role
 from redrive.errors import InvalidInput
 from redrive.producer.job_spec import JobSpec
 
@@ -26,7 +26,7 @@ class NewBatch:
     on_complete: Annotated[NewJob | None, field_doc("Job to enqueue once when every member has finished.")] = None
     key: JsonKey = None
     unique: Annotated[bool, field_doc("Skip deduplication and always create a new batch.")] = False
-    tenant: Owner
+    tenant: BatchOwner
     allow_unknown: AllowUnknown = False
 
 
@@ -48,6 +48,8 @@ def create_batch(caller: Caller, given: NewBatch) -> CreatedBatch:
     to_spec = job_converter(caller)
 
     def to_callback(job: NewJob | None, name: str) -> JobSpec | None:
+        if job is not None and job.tenant == "default" and given.tenant is DEFAULT_TENANT:
+            job = replace(job, tenant=DEFAULT_TENANT)  # lets the library refuse an empty batch that lacks its tenant
         try:
             return None if job is None else to_spec(job)
         except InvalidInput as exc:
