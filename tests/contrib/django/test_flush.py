@@ -135,6 +135,55 @@ call_command("flush", interactive=False, verbosity=0)
 assert not app.operations.search().items and not Group.objects.exists()
 """
 
+SHARED_DATABASE_SCRIPT = """
+import os
+from unittest.mock import patch
+
+from django.contrib.auth.models import Group
+from django.core.management import CommandError, call_command
+from django.db import connection
+from redrive import DestinationSettings, JobSpec, Policy, SigningSecret
+from redrive.contrib.django import app
+from redrive.domain.actor import Role
+
+os.environ["SECRET"] = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
+settings = DestinationSettings("https://crm.test/", secrets=(SigningSecret("env:SECRET"),))
+app.handler("greet")(lambda context, payload: None)
+call_command("migrate", verbosity=0)
+call_command("createcachetable")
+
+def flush(**options):
+    call_command("flush", **{"interactive": False, "verbosity": 0, **options})
+
+app.publish("order.placed", {}, event_id=1, tenant="1")
+flush()  # every table is this project's
+
+if connection.vendor == "postgresql":
+    connection.cursor().execute("CREATE SCHEMA billing; CREATE TABLE billing.invoice (id integer)")
+else:
+    connection.cursor().execute("CREATE TABLE invoice (id integer)")
+app.enqueue("greet")
+flush()  # every record is this project's
+
+for write in (
+    lambda: app.publish("invoice.paid", {}, event_id=1, tenant="1"),
+    lambda: app.enqueue("queue.invoices", {}, destination="invoices", allow_unknown=True, policy=Policy()),
+    lambda: app.destinations.add("crm", settings, tenant="1"),
+    lambda: app.tokens.create("customer", Role.VIEWER, tenants=["1"]),
+):
+    write()
+    Group.objects.create(name="a")
+    try:
+        flush()
+    except CommandError as error:
+        assert "invoice" in str(error)
+    assert Group.objects.exists()
+    with patch("builtins.input", return_value="yes"):
+        flush(interactive=True)
+    assert not Group.objects.exists()
+flush()
+"""
+
 
 @pytest.fixture
 def project(url: str, tmp_path: Path) -> Project:
@@ -153,6 +202,14 @@ def test_flush_deletes_jobs_only_together_with_the_tables_of_the_ledgers_databas
 
 def test_flush_refuses_to_delete_the_jobs_and_schedules_of_another_application(project: Project) -> None:
     project.shell(SHARED_LEDGER_SCRIPT)
+
+
+def test_flush_needs_confirmation_to_delete_webhooks_beside_another_applications_tables(project: Project) -> None:
+    with (project.folder / "shop/settings.py").open("a") as settings:
+        settings.write(
+            'CACHES = {"default": {"BACKEND": "django.core.cache.backends.db.DatabaseCache", "LOCATION": "cache"}}\n'
+        )
+    project.shell(SHARED_DATABASE_SCRIPT)
 
 
 @pytest.mark.critical

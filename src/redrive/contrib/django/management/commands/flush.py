@@ -6,10 +6,12 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
+from django.apps import apps
 from django.conf import settings
 from django.core.management import CommandError
 from django.core.management.commands import flush
 from django.db import connections, transaction
+from django.db.backends.utils import split_identifier
 
 from redrive.config.settings import default_actor
 from redrive.contrib.django.application import app
@@ -19,6 +21,7 @@ from redrive.domain.handlers import is_http_job, is_tenant_job
 from redrive.erasure.flush import flush_ledger
 from redrive.errors import Conflict, NotALedger, NotFound, RedriveError
 from redrive.ledger import opening
+from redrive.ledger.migrate import table_names
 from redrive.ledger.statements import sql
 
 
@@ -43,11 +46,14 @@ class Command(flush.Command):  # type: ignore[misc]
 
     def _flush_with_ledger(self, options: dict[str, Any]) -> None:
         if options["interactive"]:
-            self.stdout.write("This also deletes redrive's jobs and events, and customers' endpoints and tokens.")
+            self.stdout.write(
+                "This also deletes redrive's jobs and events, and customers' endpoints and tokens, "
+                "for every application that uses this ledger."
+            )
         # Django calls this method only after the user has confirmed.
         operations = app.connection.ops
         original = operations.execute_sql_flush
-        operations.execute_sql_flush = partial(self._execute, original)
+        operations.execute_sql_flush = partial(self._execute, original, is_confirmed=options["interactive"])
         try:
             super().handle(**options)
         except CommandError as exc:
@@ -57,11 +63,15 @@ class Command(flush.Command):  # type: ignore[misc]
         finally:
             operations.execute_sql_flush = original
 
-    def _execute(self, flush_tables: Callable[[Sequence[str]], None], statements: Sequence[str]) -> None:
+    def _execute(
+        self, flush_tables: Callable[[Sequence[str]], None], statements: Sequence[str], *, is_confirmed: bool
+    ) -> None:
         """Empty Django's tables and the ledger in one transaction."""
         ledger = app.ledger if _ledger_exists() else None
         if ledger is not None:
             _refuse_unknown_jobs()
+            if not is_confirmed:
+                _refuse_shared_database()
         with transaction.atomic(using=app.config.database):
             flush_tables(statements)
             if ledger is None or (connection := app.current_transaction()) is None:
@@ -88,6 +98,27 @@ def _refuse_unknown_jobs() -> None:
             hint="if another application uses the ledger, give this project its own; "
             "if they are this project's former handlers, define empty handlers with those names and flush again",
         )
+
+
+def _refuse_shared_database() -> None:
+    """Refuse to delete records that name no Python handler, if the database seems to have another application."""
+    if app.ledger.read_sync(lambda tx: tx.rows(sql("flush_unattributed"))) and (tables := _other_tables()):
+        raise Conflict(
+            "the ledger's events, messages, endpoints or tokens may belong to another application, because the "
+            f"database has tables that this project does not manage, such as {', '.join(tables[:5])}",
+            hint="if another application uses the ledger, give this project its own; "
+            "otherwise run flush without --noinput, and confirm",
+        )
+
+
+def _other_tables() -> list[str]:
+    """Return the database's tables, in any schema, that belong neither to this project nor to redrive."""
+    dialect, rows = app.ledger.read_sync(lambda tx: (tx.dialect, tx.rows(sql("flush_database_tables"))))
+    models = (model._meta for model in apps.get_models(include_auto_created=True))
+    own_tables = {split_identifier(model.db_table)[1] for model in models if model.managed} | {"django_migrations"}
+    own_tables |= {str(cache.get("LOCATION")) for cache in settings.CACHES.values()}
+    own_tables |= table_names(f"redrive.ledger.{dialect}")
+    return sorted({table for (table,) in rows if not table.startswith("redrive_")} - own_tables)
 
 
 def _contains_ledger(connection: Any) -> bool:
