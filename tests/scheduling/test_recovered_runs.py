@@ -1,9 +1,11 @@
 """The rule for overlapping runs also covers the runs that an operator recovers."""
 
+from contextlib import contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
+from tests.support.copies import copy_of
 
 from redrive import Permanent, Redrive
 from redrive.ledger.queries.filters import DeliveryFilter
@@ -74,3 +76,85 @@ def test_default_lock_of_middleware_replaces_the_schedules(url):
             clock.advance(wait)
             app.run(burst=True)
         assert [job.lock for job in app.operations.search(DeliveryFilter()).items] == ["books"]
+
+
+@contextmanager
+def billing(url, clock, environment="test"):
+    """Yield an application whose hourly job fails for acme until it is recovered, and the jobs that have succeeded."""
+    succeeded = []
+    with Redrive(url, environment=environment, clock=clock) as app:
+
+        @app.handler("bill")
+        def bill(ctx, payload):
+            if payload["fails"] and ctx.generation == 0:
+                raise Permanent
+            succeeded.append((ctx.tenant, ctx.generation))
+
+        yield app, succeeded
+
+
+def schedule_bills(app, tenant, *, fails=False):
+    app.tenant_schedules.set("bill", "bill", tenant=tenant, every="1h", payload={"fails": fails})
+
+
+def work(app, clock, *waits):
+    for wait in waits:
+        clock.advance(wait)
+        app.run(burst=True)
+
+
+def queue_recovered_runs(app, clock):
+    """Recover three of acme's runs, and pause the handler while the first has the lock."""
+    app.init()
+    schedule_bills(app, "acme", fails=True)
+    work(app, clock, "0s", "1h", "1h", "1h")
+    app.recover(handler="bill", reason="fixed", rate="100/s")
+    app.pause(handler="bill", reason="deploy")
+    work(app, clock, "10s", "10s")
+
+
+@pytest.mark.slow
+@pytest.mark.critical
+def test_recovered_runs_finish_after_a_pause_and_block_no_other_tenant(url):
+    clock = Clock(datetime(2026, 8, 21, 8, 59, tzinfo=UTC))
+    with billing(url, clock) as (app, succeeded):
+        queue_recovered_runs(app, clock)
+        app.pause(tenant="acme", reason="unpaid")
+        app.resume(handler="bill", reason="deployed")
+        schedule_bills(app, "zenith")
+        work(app, clock, "10s", "1h")
+        assert succeeded == [("zenith", 0)]
+        app.resume(tenant="acme", reason="paid")
+        work(app, clock, "10s", "10s", "10s")
+        assert succeeded.count(("acme", 1)) == 3
+        assert app.operations.verify().ok
+
+
+@pytest.mark.slow
+@pytest.mark.critical
+def test_schedule_of_a_returned_tenant_does_not_wait_for_erased_runs(url):
+    clock = Clock(datetime(2026, 8, 21, 8, 59, tzinfo=UTC))
+    with billing(url, clock) as (app, succeeded):
+        queue_recovered_runs(app, clock)
+        app.erase_tenant("acme", reason="request")
+        app.resume(handler="bill", reason="deployed")
+        schedule_bills(app, "acme")
+        work(app, clock, "1h", "1h")
+        assert succeeded == [("acme", 0)] * 2
+        assert app.operations.verify().ok
+
+
+@pytest.mark.slow
+@pytest.mark.critical
+def test_schedule_in_a_staging_copy_does_not_wait_for_inherited_runs(url, request):
+    clock = Clock(datetime(2026, 8, 21, 8, 59, tzinfo=UTC))
+    with billing(url, clock) as (app, _):
+        queue_recovered_runs(app, clock)
+    with copy_of(url, request) as copy, billing(copy, clock, "staging") as (app, succeeded):
+        app.adopt_ledger("test", reason="refresh", progress=lambda line: clock.advance("70s"))
+        app.resume(handler="bill", reason="staging")
+        schedule_bills(app, "acme")
+        app.tenant_schedules.resume("bill", tenant="acme")
+        work(app, clock, "1h", "1h")
+        assert succeeded == [("acme", 0)] * 2
+        assert app.operations.verify().ok
