@@ -76,6 +76,45 @@ def test_hold_under_a_tenants_new_name_protects_its_archive(
         assert expire(swept, app, sweep) == []
 
 
+@pytest.mark.parametrize(
+    ("tenant_type", "options", "is_reported"),
+    [
+        ("VARCHAR(40)", {}, True),
+        ("INTEGER", {}, False),
+        ("VARCHAR(40)", {"holds": False}, False),
+        ("VARCHAR(40)", {"archive": None}, False),
+    ],
+    ids=["name", "number", "no-holds", "no-archive"],
+)
+def test_check_reports_archives_that_can_miss_a_rename(
+    swept: Swept, tenant_type: str, options: dict[str, Any], is_reported: bool
+) -> None:
+    swept.make(tenant=tenant_type)
+    policy = {name: value for name, value in (ARCHIVED | options).items() if value is not None}
+    with swept.app(notes=policy) as app:
+        findings = [finding for finding in app.sweeps.check("notes") if "renamed" in finding.what]
+    assert [finding.is_consequence for finding in findings] == [True] * is_reported
+
+
+def test_hold_under_the_former_name_protects_an_archive_without_a_reference(swept: Swept) -> None:
+    create(swept, reference="")
+    with swept.app(notes=ARCHIVED) as app:
+        sweep = run_sweep(app)
+        swept.do("UPDATE org SET slug = 'acme-inc' WHERE slug = 'acme'")
+        place_hold(swept, "tenant", "acme")
+        assert expire(swept, app, sweep) == ["acme"]
+
+
+def test_declaring_the_reference_protects_what_was_archived_before(swept: Swept) -> None:
+    create(swept, reference="")
+    with swept.app(notes=ARCHIVED) as app:
+        sweep = run_sweep(app)
+    swept.do("UPDATE org SET slug = 'acme-inc' WHERE slug = 'acme'")
+    place_hold(swept, "tenant", "acme-inc")
+    with swept.app(notes={**ARCHIVED, "references": ["note.tenant -> org.slug"]}) as app:
+        assert expire(swept, app, sweep) == ["acme"]
+
+
 def test_every_tenants_holds_apply_if_a_name_with_cascading_updates_is_gone(swept: Swept) -> None:
     create(swept, reference="REFERENCES org ON UPDATE CASCADE")
     with swept.app(notes=ARCHIVED) as app:

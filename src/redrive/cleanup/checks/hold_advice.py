@@ -104,6 +104,24 @@ def undeclared_holds(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
             yield False, message, f"add it to holds in {_where_to_declare(rows, table)}"
 
 
+def unnoticed_renames(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
+    """Report archives whose holds depend on a tenant's name, which the application may change."""
+    graph, path = rows.graph, rows.graph.tenant
+    if rows.policy.archive_us is None or path is None:
+        return
+    is_text = isinstance(graph.types[path.links[-1].parent if path.links else graph.root.table][path.column], sa.String)
+    has_tenant_holds = any(
+        isinstance(holder, Owner) or (isinstance(protection.holds, Holds) and protection.holds.tenant)
+        for holder, protection, _ in rows.conditions.by_source
+    )
+    if is_text and has_tenant_holds:
+        yield consequence(
+            f"archived rows keep their {path.column}, so holds can miss them after a tenant is renamed or merged",
+            "place each hold under the tenant's former names too; redrive notices a rename only if a foreign key, "
+            "or an entry in references, leads to a name other than id",
+        )
+
+
 def _where_to_declare(rows: Rows, table: str) -> str:
     for node in rows.graph.nodes:
         if node.table == table and node.declared:
