@@ -127,11 +127,13 @@ def producer(request, rig):
 def test_empty_batch_needs_a_tenant_once_its_callback_has_served_one(rig, producer):
     assert create(rig, [], "single").tenant == "default"
     members, callback = [spec(1, tenant="acme")], spec("export", "complete")
+    assert producer.batch([], on_complete=callback, key="early", allow_unknown=True).created
     assert producer.batch(members, on_complete=callback, allow_unknown=True).tenant == "acme"
-    enqueued = enqueued_callbacks(rig)
+    assert not producer.batch([], on_complete=callback, key="early", allow_unknown=True).created
+    before = enqueued_callbacks(rig), rig.app.batches.list().items
     with pytest.raises(InvalidInput) as refused:
         producer.batch([], on_complete=callback, allow_unknown=True)
-    assert (refused.value.param, enqueued_callbacks(rig)) == ("tenant", enqueued)
+    assert (refused.value.param, enqueued_callbacks(rig), rig.app.batches.list().items) == ("tenant", *before)
     for tenant in ("zenith", "default"):
         assert producer.batch([], on_complete=callback, tenant=tenant, allow_unknown=True).tenant == tenant
     assert producer.batch([], on_complete=spec("report", "report"), allow_unknown=True).tenant == "default"

@@ -251,8 +251,6 @@ class BatchDraft:
         self._new_batch = BatchToInsert(tenant=tenant, key_text=key_text, digest=digest, callbacks=self._callbacks)
 
         def operation(tx: Tx, now: int) -> int:
-            if self._lacks_tenant:
-                self._refuse_tenants_callbacks(tx)
             inserted = tx.rows(sql("batch_insert"), (raw_id, tenant, key_text, self._first_handler, digest, now))
             if not inserted:
                 if bytes(batches.get_batch(tx, self.batch_id).digest) != digest:
@@ -262,6 +260,8 @@ class BatchDraft:
                         hint="nothing was enqueued; use a new key for a changed batch",
                     )
                 return 0
+            if self._lacks_tenant:
+                self._refuse_tenants_callbacks(tx)
             (batch,) = inserted[0]
             for name, request in self._callbacks.items():
                 tx.run(sql("batch_callback_insert"), (batch, name, request.items[0].handler, dump_request(request)))
@@ -280,7 +280,7 @@ class BatchDraft:
                 raise InvalidInput(
                     f"the batch has no member to supply its tenant, and callback {handler} runs for several tenants",
                     param="tenant",
-                    hint='nothing was enqueued; pass the tenant to batch(), or tenant="default" if it has none',
+                    hint='nothing was enqueued; pass the batch its tenant, or "default" if it has none',
                 )
 
     def extend(self, tx: Tx, now: int) -> int:

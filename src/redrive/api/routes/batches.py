@@ -43,7 +43,8 @@ def create_batch(caller: Caller, given: NewBatch) -> CreatedBatch:
     """Create a batch.
 
     Repeating a key returns the original batch. If the members or callbacks differ, the API returns 409 and enqueues
-    nothing. The batch has the tenant of its jobs, unless `tenant` names one other than `default`.
+    nothing. The batch has the tenant of its jobs, unless `tenant` names one other than `default`. A batch without
+    jobs needs `tenant` once its callback has served a tenant.
     """
     to_spec = job_converter(caller)
 
