@@ -141,8 +141,8 @@ from unittest.mock import patch
 
 from django.contrib.auth.models import Group
 from django.core.management import CommandError, call_command
-from django.db import connection
-from redrive import DestinationSettings, JobSpec, Policy, SigningSecret
+from django.db import connection, models
+from redrive import DestinationSettings, Policy, SigningSecret
 from redrive.contrib.django import app
 from redrive.domain.actor import Role
 
@@ -159,9 +159,20 @@ app.publish("order.placed", {}, event_id=1, tenant="1")
 flush()  # every table is this project's
 
 if connection.vendor == "postgresql":
-    connection.cursor().execute("CREATE SCHEMA billing; CREATE TABLE billing.invoice (id integer)")
+    table = "subscription"  # also the name of a table in the ledger's schema
+    connection.cursor().execute("CREATE SCHEMA billing; CREATE TABLE billing.subscription (id integer)")
 else:
+    table = "invoice"
     connection.cursor().execute("CREATE TABLE invoice (id integer)")
+
+class Foreign(models.Model):
+    class Meta:
+        app_label, db_table, managed = "shop", table, False
+
+class ForeignProxy(Foreign):
+    class Meta:
+        app_label, proxy = "shop", True
+
 app.enqueue("greet")
 flush()  # every record is this project's
 
@@ -176,7 +187,7 @@ for write in (
     try:
         flush()
     except CommandError as error:
-        assert "invoice" in str(error)
+        assert table in str(error)
     assert Group.objects.exists()
     with patch("builtins.input", return_value="yes"):
         flush(interactive=True)

@@ -115,10 +115,13 @@ def _other_tables() -> list[str]:
     """Return the database's tables, in any schema, that belong neither to this project nor to redrive."""
     dialect, rows = app.ledger.read_sync(lambda tx: (tx.dialect, tx.rows(sql("flush_database_tables"))))
     models = (model._meta for model in apps.get_models(include_auto_created=True))
-    own_tables = {split_identifier(model.db_table)[1] for model in models if model.managed} | {"django_migrations"}
+    own_tables = {split_identifier(model.db_table)[1] for model in models if model.managed and not model.proxy} | {
+        "django_migrations"
+    }
     own_tables |= {str(cache.get("LOCATION")) for cache in settings.CACHES.values()}
-    own_tables |= table_names(f"redrive.ledger.{dialect}")
-    return sorted({table for (table,) in rows if not table.startswith("redrive_")} - own_tables)
+    ledger_tables = table_names(f"redrive.ledger.{dialect}")
+    tables = {table for table, is_beside_ledger in rows if not (is_beside_ledger and table in ledger_tables)}
+    return sorted(table for table in tables - own_tables if not table.startswith("redrive_"))
 
 
 def _contains_ledger(connection: Any) -> bool:
