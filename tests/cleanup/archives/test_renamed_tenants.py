@@ -77,23 +77,26 @@ def test_hold_under_a_tenants_new_name_protects_its_archive(
 
 
 @pytest.mark.parametrize(
-    ("tenant_type", "options", "is_reported"),
+    ("tenant_type", "options", "needs_reference"),
     [
-        ("VARCHAR(40)", {}, True),
-        ("INTEGER", {}, False),
-        ("VARCHAR(40)", {"holds": False}, False),
-        ("VARCHAR(40)", {"archive": None}, False),
+        ("VARCHAR(40)", {}, [True]),
+        ("VARCHAR(40)", {"holds": {"where": "tenant IN (SELECT slug FROM org)"}}, [True]),
+        ("VARCHAR(40) REFERENCES org", {}, [False]),
+        ("INTEGER", {}, []),
+        ("VARCHAR(40)", {"holds": False}, []),
+        ("VARCHAR(40)", {"archive": None}, []),
     ],
-    ids=["name", "number", "no-holds", "no-archive"],
+    ids=["name", "where", "reference", "number", "no-holds", "no-archive"],
 )
 def test_check_reports_archives_that_can_miss_a_rename(
-    swept: Swept, tenant_type: str, options: dict[str, Any], is_reported: bool
+    swept: Swept, tenant_type: str, options: dict[str, Any], needs_reference: list[bool]
 ) -> None:
+    swept.do("CREATE TABLE org (slug TEXT PRIMARY KEY)")
     swept.make(tenant=tenant_type)
     policy = {name: value for name, value in (ARCHIVED | options).items() if value is not None}
     with swept.app(notes=policy) as app:
-        findings = [finding for finding in app.sweeps.check("notes") if "renamed" in finding.what]
-    assert [finding.is_consequence for finding in findings] == [True] * is_reported
+        findings = [finding for finding in app.sweeps.check("notes") if "note.tenant changes" in finding.what]
+    assert ["note.tenant ->" in finding.hint for finding in findings if finding.is_consequence] == needs_reference
 
 
 def test_hold_under_the_former_name_protects_an_archive_without_a_reference(swept: Swept) -> None:

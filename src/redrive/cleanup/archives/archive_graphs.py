@@ -143,14 +143,14 @@ def _resolve_live(
         archives={table: read_archive(catalog, table) for table in tables},
         keys={node.table: catalog.primary_key(node.table) for node in graph.nodes[1:]} | {graph.root.table: graph.key},
         planners={node.table: ReusePlanner.read(catalog, graph, node.table) for node in graph.nodes},
-        rename_test=_rename_test(catalog, rows),
+        rename_test=build_rename_test(catalog, rows),
     )
     for record in own_records if dropped else ():
         resolved = _combined(resolved, _DroppedTables(catalog, record).resolve(parts, only=dropped))
     return resolved
 
 
-def _rename_test(catalog: SchemaCatalog, rows: Rows) -> RenameTest | None:
+def build_rename_test(catalog: SchemaCatalog, rows: Rows) -> RenameTest | None:
     """Look for a tenant's name in the table of tenants.
 
     Only a text key other than ``id`` counts as a name. Otherwise a missing tenant has been deleted or is inactive, and

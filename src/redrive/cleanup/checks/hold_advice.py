@@ -8,6 +8,7 @@ from dataclasses import replace
 
 import sqlalchemy as sa
 
+from redrive.cleanup.archives.archive_graphs import build_rename_test, mentions_column
 from redrive.cleanup.catalog.graph import Graph, Node, Owner, TableLink
 from redrive.cleanup.catalog.links import nullable_columns
 from redrive.cleanup.catalog.proposals import ReferenceProposals, tenant_tables
@@ -105,21 +106,22 @@ def undeclared_holds(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
 
 
 def unnoticed_renames(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
-    """Report archives whose holds depend on a tenant's name, which the application may change."""
-    graph, path = rows.graph, rows.graph.tenant
-    if rows.policy.archive_us is None or path is None:
+    """Report archives whose holds depend on a tenant's name. With ``via``, the live parent has the present name."""
+    graph, path, table = rows.graph, rows.graph.tenant, rows.graph.root.table
+    if rows.policy.archive_us is None or path is None or path.links:
         return
-    is_text = isinstance(graph.types[path.links[-1].parent if path.links else graph.root.table][path.column], sa.String)
     has_tenant_holds = any(
-        isinstance(holder, Owner) or (isinstance(protection.holds, Holds) and protection.holds.tenant)
+        (protection.holds.tenant if isinstance(protection.holds, Holds) else None)
+        or mentions_column([protection.holds.where], path.column)
+        or (isinstance(holder, Owner) and graph.is_whole_tenant(holder))
         for holder, protection, _ in rows.conditions.by_source
     )
-    if is_text and has_tenant_holds:
-        yield consequence(
-            f"archived rows keep their {path.column}, so holds can miss them after a tenant is renamed or merged",
-            "place each hold under the tenant's former names too; redrive notices a rename only if a foreign key, "
-            "or an entry in references, leads to a name other than id",
-        )
+    if has_tenant_holds and isinstance(graph.types[table][path.column], sa.String):
+        hint = "do not reuse a former name until its archives have expired"
+        if build_rename_test(catalog, rows) is None:
+            reference = f'add "{table}.{path.column} -> TABLE.COLUMN" to references'
+            hint = f"if it is a name such as a slug, {reference}; if it is an ID, never change it"
+        yield consequence(f"holds can miss a tenant's archived rows if its {table}.{path.column} changes", hint)
 
 
 def _where_to_declare(rows: Rows, table: str) -> str:
