@@ -8,6 +8,7 @@ from pathlib import Path
 
 import psycopg
 import pytest
+from packaging.version import Version
 from tests.compatibility import record, transcript
 from tests.compatibility.upgrades import BASELINE, check_upgrade
 
@@ -49,4 +50,5 @@ def test_unfinished_replays_schedules_and_sweeps_of_builds_since_0_4_0_survive_a
     transcript.lay_out(BASELINE, project)
     commands = [step.command for step in transcript.read(BASELINE / "session.txt")]
     transcript.play(commands, project, source / "src", {"REDRIVE_LEDGER": url})
-    check_upgrade(dialect, url, monkeypatch, record.run(source, "evidence", url))
+    released = 2 if Version(build) < Version("1.0.0rc1") else 4  # since then, a waiting canary does not stop its replay
+    check_upgrade(dialect, url, monkeypatch, record.run(source, "evidence", url), released=released)

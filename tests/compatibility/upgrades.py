@@ -131,7 +131,9 @@ def unblock_all_work(app: Redrive, url: str) -> None:
         app.destinations.enable(destination.name, tenant=destination.tenant)
 
 
-def check_upgrade(dialect: str, url: str, monkeypatch: pytest.MonkeyPatch, description: str | None = None) -> None:
+def check_upgrade(
+    dialect: str, url: str, monkeypatch: pytest.MonkeyPatch, description: str | None = None, *, released: int = 2
+) -> None:
     monkeypatch.setenv("REDRIVE_LEDGER", url)
     shop = runpy.run_path(str(BASELINE / "shop.py"), run_name="shop")
     before = json.loads(description or (BASELINE / f"{dialect}.json").read_text(encoding="utf-8"))
@@ -162,7 +164,7 @@ def check_upgrade(dialect: str, url: str, monkeypatch: pytest.MonkeyPatch, descr
         assert column("SELECT id FROM note") == [4, 5, 6, 7, 8]
         assert column("SELECT id FROM archived") == [1, 2]
         (replay,) = app.releases.going_out()
-        assert 0 < replay.released < replay.selected
+        assert (replay.released, replay.selected) == (released, 4)
         assert "done" in [plan.state for plan in app.plans.list()]
 
         app.operations.pausing.resume(Gate(GateKind.TENANT, "globex"), reason="upgraded")
