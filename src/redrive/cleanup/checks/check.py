@@ -21,7 +21,7 @@ from redrive.cleanup.catalog.recorded_references import unrecorded_references, w
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.row_security import check_row_security
 from redrive.cleanup.checks import privileges, replication
-from redrive.cleanup.checks.hold_advice import ignored_holds, past_hold_times, undeclared_holds, unnoticed_renames
+from redrive.cleanup.checks.hold_advice import ignored_holds, past_hold_times, undeclared_holds
 from redrive.cleanup.checks.hold_check import Consequence, Problem, SchemaNote, consequence, note, try_hold
 from redrive.cleanup.checks.indexes import index_problems
 from redrive.cleanup.checks.obstacles import find_obstacles
@@ -141,7 +141,7 @@ def _find_problems(db: Connection, policy: RetentionPolicy, *, read_only: bool) 
     hold_problems = try_hold(db, rows, policy, read_only=read_only)
     yield from hold_problems
     if not any(is_fatal for is_fatal, _, _ in hold_problems):  # otherwise the same statements would fail again
-        hold_checks = past_hold_times, undeclared_holds, ignored_holds, unnoticed_renames
+        hold_checks = past_hold_times, undeclared_holds, ignored_holds
         child_checks = polymorphic_problems, cross_tenant_problems
         for inspect in (_period_problems, *hold_checks, *child_checks, find_obstacles):
             yield from run_if_permitted(inspect, catalog, rows)

@@ -8,7 +8,6 @@ from dataclasses import replace
 
 import sqlalchemy as sa
 
-from redrive.cleanup.archives.archive_graphs import build_rename_test, mentions_column
 from redrive.cleanup.catalog.graph import Graph, Node, Owner, TableLink
 from redrive.cleanup.catalog.links import nullable_columns
 from redrive.cleanup.catalog.proposals import ReferenceProposals, tenant_tables
@@ -103,25 +102,6 @@ def undeclared_holds(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
         for source in dict.fromkeys(sources):
             message = f"{source} looks like a legal hold, but no policy declares it, so it protects nothing"
             yield False, message, f"add it to holds in {_where_to_declare(rows, table)}"
-
-
-def unnoticed_renames(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
-    """Report archives whose holds depend on a tenant's name. With ``via``, the live parent has the present name."""
-    graph, path, table = rows.graph, rows.graph.tenant, rows.graph.root.table
-    if rows.policy.archive_us is None or path is None or path.links:
-        return
-    has_tenant_holds = any(
-        (protection.holds.tenant if isinstance(protection.holds, Holds) else None)
-        or mentions_column([protection.holds.where], path.column)
-        or (isinstance(holder, Owner) and graph.is_whole_tenant(holder))
-        for holder, protection, _ in rows.conditions.by_source
-    )
-    if has_tenant_holds and isinstance(graph.types[table][path.column], sa.String):
-        hint = "do not reuse a former name until its archives have expired"
-        if build_rename_test(catalog, rows) is None:
-            reference = f'add "{table}.{path.column} -> TABLE.COLUMN" to references'
-            hint = f"if it is a name such as a slug, {reference}; if it is an ID, never change it"
-        yield consequence(f"holds can miss a tenant's archived rows if its {table}.{path.column} changes", hint)
 
 
 def _where_to_declare(rows: Rows, table: str) -> str:

@@ -11,8 +11,9 @@ from sqlalchemy import Connection
 
 from redrive.cleanup.archives.archive import resolve_jobs, reuse_lookups, row_key_of
 from redrive.cleanup.archives.archive_access import find_access_problems
+from redrive.cleanup.archives.archive_graphs import build_rename_test, mentions_column
 from redrive.cleanup.archives.reuse_lookups import CONTAINER_TYPES
-from redrive.cleanup.catalog.graph import Graph
+from redrive.cleanup.catalog.graph import Graph, Owner
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.schema import read_schema
 from redrive.cleanup.checks.check import PolicyFinding, run_if_permitted
@@ -20,7 +21,7 @@ from redrive.cleanup.checks.hold_check import Problem
 from redrive.cleanup.checks.privileges import RequiredPrivilege, find_missing_privileges
 from redrive.cleanup.database.archive_tables import ARCHIVE, tables_for
 from redrive.cleanup.database.columns import TEXT
-from redrive.cleanup.policies.policy import AfterDelete, RetentionPolicy
+from redrive.cleanup.policies.policy import AfterDelete, Holds, RetentionPolicy
 from redrive.cleanup.restores.restore_rehearsal import restore_privileges, restore_triggers
 from redrive.cleanup.restores.restore_triggers import CHOICE_HINT, ApplicationTriggers, TableWrite
 from redrive.cleanup.selection.rows import Rows
@@ -48,7 +49,29 @@ def check_archive(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding
         problems += run_if_permitted(_restore_warnings, catalog, rows)
     problems += run_if_permitted(_reuse_warnings, catalog, rows)
     problems += run_if_permitted(_missing_job_warnings, catalog, rows)
-    return [PolicyFinding(policy.name, *problem) for problem in problems]
+    notes = run_if_permitted(_rename_notes, catalog, rows) if policy.archive_us is not None else []
+    findings = [PolicyFinding(policy.name, *note, is_note=True, is_consequence=True) for note in notes]
+    return [*(PolicyFinding(policy.name, *problem) for problem in problems), *findings]
+
+
+def _rename_notes(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
+    """Report archives whose holds depend on a tenant's name. With ``via``, the live parent has the present name."""
+    graph, path, table = rows.graph, rows.graph.tenant, rows.graph.root.table
+    if path is None or path.links:
+        return
+    has_tenant_holds = any(
+        (protection.holds.tenant if isinstance(protection.holds, Holds) else None)
+        or mentions_column([protection.holds.where], path.column)
+        or (isinstance(holder, Owner) and graph.is_whole_tenant(holder))
+        for holder, protection, _ in rows.conditions.by_source
+    )
+    if has_tenant_holds and isinstance(graph.types[table][path.column], sa.String):
+        catalog.declare(rows.policy)
+        hint = "do not reuse a former name until its archives have expired"
+        if build_rename_test(catalog, rows) is None:
+            reference = f'add "{table}.{path.column} -> TABLE.COLUMN" to references'
+            hint = f"if it is a name such as a slug, {reference}; if it is an ID, never change it"
+        yield False, f"holds can miss a tenant's archived rows if its {table}.{path.column} changes", hint
 
 
 def _reuse_warnings(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
