@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache
 from typing import Any, Final
@@ -18,6 +19,7 @@ _PREFIX: Final = "redrive_"
 _VERSIONS: Final = "schema_migration"
 _LEDGER_MARKERS: Final = frozenset({_VERSIONS, "delivery_state"})
 _PACKAGES: Final = {"sqlite": "redrive.ledger.sqlite", "postgresql": "redrive.ledger.postgres"}
+_CREATE_TABLE: Final = re.compile(r"^CREATE (?:UNLOGGED )?TABLE (?:\{schema\}\.)?(\w+)", re.MULTILINE)
 
 
 def ignore_redrive_tables(
@@ -67,11 +69,11 @@ def ignore_redrive_tables(
 
 def _ledger_tables(connection: Connection) -> set[str]:
     """Return the table names of the ledger in the connection's default schema."""
-    package = _PACKAGES[connection.dialect.name]
+    migrations = migrate.load(_PACKAGES[connection.dialect.name])
     versions = table(_VERSIONS, column("version"))
-    if (connection.scalar(select(func.max(versions.c.version))) or 0) > migrate.load(package)[-1].version:
+    if (connection.scalar(select(func.max(versions.c.version))) or 0) > migrations[-1].version:
         raise ConfigError(
             "a newer release of redrive has migrated the ledger, so this release cannot list its tables",
             hint="upgrade redrive where you run Alembic",
         )
-    return migrate.table_names(package)
+    return {_VERSIONS, *(name for migration in migrations for name in _CREATE_TABLE.findall(migration.text))}

@@ -27,7 +27,6 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
 FINISH_COMMAND: Final = "redrive ledger migrate --finish"
-_CREATE_TABLE: Final = re.compile(r"^CREATE (?:UNLOGGED )?TABLE (?:\{schema\}\.)?(\w+)", re.MULTILINE)
 _MAX_NAMED_WORKERS: Final = 5
 _RELEASE: Final = re.compile(r"v?(\d+(?:\.\d+)*)(?:[.\-_]?(a|b|rc|dev|post)(\d*)(\.dev\d+)?)?(?:\+.*)?")
 _PHASES: Final = ("dev", "a", "b", "rc", None, "post")
@@ -97,11 +96,6 @@ def load(package: str) -> tuple[SchemaMigration, ...]:
     if len({migration.version for migration in migrations}) < len(migrations):
         raise LedgerCorrupt("two of the package's migrations have the same number")
     return tuple(migrations)
-
-
-def table_names(package: str) -> set[str]:
-    """Return the names of the tables that a dialect's migrations create."""
-    return {"schema_migration", *(name for step in load(package) for name in _CREATE_TABLE.findall(step.text))}
 
 
 def pending_migrations(known: Sequence[SchemaMigration], version: int, *, finish: bool = False) -> PendingMigrations:

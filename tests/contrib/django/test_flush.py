@@ -135,13 +135,13 @@ call_command("flush", interactive=False, verbosity=0)
 assert not app.operations.search().items and not Group.objects.exists()
 """
 
-SHARED_DATABASE_SCRIPT = """
+UNATTRIBUTED_SCRIPT = """
 import os
-from unittest.mock import patch
+import sys
+from io import StringIO
 
 from django.contrib.auth.models import Group
 from django.core.management import CommandError, call_command
-from django.db import connection, models
 from redrive import DestinationSettings, Policy, SigningSecret
 from redrive.contrib.django import app
 from redrive.domain.actor import Role
@@ -150,28 +150,9 @@ os.environ["SECRET"] = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 settings = DestinationSettings("https://crm.test/", secrets=(SigningSecret("env:SECRET"),))
 app.handler("greet")(lambda context, payload: None)
 call_command("migrate", verbosity=0)
-call_command("createcachetable")
 
 def flush(**options):
     call_command("flush", **{"interactive": False, "verbosity": 0, **options})
-
-app.publish("order.placed", {}, event_id=1, tenant="1")
-flush()  # every table is this project's
-
-if connection.vendor == "postgresql":
-    table = "subscription"  # also the name of a table in the ledger's schema
-    connection.cursor().execute("CREATE SCHEMA billing; CREATE TABLE billing.subscription (id integer)")
-else:
-    table = "invoice"
-    connection.cursor().execute("CREATE TABLE invoice (id integer)")
-
-class Foreign(models.Model):
-    class Meta:
-        app_label, db_table, managed = "shop", table, False
-
-class ForeignProxy(Foreign):
-    class Meta:
-        app_label, proxy = "shop", True
 
 app.enqueue("greet")
 flush()  # every record is this project's
@@ -187,10 +168,10 @@ for write in (
     try:
         flush()
     except CommandError as error:
-        assert table in str(error)
+        assert "--noinput" in str(error)
     assert Group.objects.exists()
-    with patch("builtins.input", return_value="yes"):
-        flush(interactive=True)
+    sys.stdin = StringIO("yes\\n")
+    flush(interactive=True)
     assert not Group.objects.exists()
 flush()
 """
@@ -215,12 +196,8 @@ def test_flush_refuses_to_delete_the_jobs_and_schedules_of_another_application(p
     project.shell(SHARED_LEDGER_SCRIPT)
 
 
-def test_flush_needs_confirmation_to_delete_webhooks_beside_another_applications_tables(project: Project) -> None:
-    with (project.folder / "shop/settings.py").open("a") as settings:
-        settings.write(
-            'CACHES = {"default": {"BACKEND": "django.core.cache.backends.db.DatabaseCache", "LOCATION": "cache"}}\n'
-        )
-    project.shell(SHARED_DATABASE_SCRIPT)
+def test_flush_needs_confirmation_to_delete_records_that_name_no_application(project: Project) -> None:
+    project.shell(UNATTRIBUTED_SCRIPT)
 
 
 @pytest.mark.critical

@@ -15,16 +15,6 @@ SELECT 1 WHERE EXISTS (SELECT 1 FROM {schema}.event WHERE tenant <> '')
   OR EXISTS (SELECT 1 FROM {schema}.destination WHERE tenant NOT IN ('', 'default'))
   OR EXISTS (SELECT 1 FROM {schema}.operator_token WHERE tenants IS NOT NULL)
 
--- name: flush_database_tables (postgres)
--- Each table's name, and whether it is in the ledger's schema.
-SELECT relname::text, relnamespace = '{schema}'::regnamespace FROM pg_class AS c
-WHERE relkind IN ('r', 'p') AND relpersistence <> 't' AND NOT relispartition
-  AND relnamespace::regnamespace::text NOT IN ('pg_catalog', 'information_schema')
-  AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e')
-
--- name: flush_database_tables (sqlite)
-SELECT name, true FROM sqlite_schema WHERE type = 'table' AND name NOT LIKE 'sqlite\_%' ESCAPE '\'
-
 -- name: flush_dead_letters
 SELECT dead_letter FROM {schema}.dead_letter WHERE state = 'open'
 

@@ -6,12 +6,10 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
-from django.apps import apps
 from django.conf import settings
 from django.core.management import CommandError
 from django.core.management.commands import flush
 from django.db import connections, transaction
-from django.db.backends.utils import split_identifier
 
 from redrive.config.settings import default_actor
 from redrive.contrib.django.application import app
@@ -21,7 +19,6 @@ from redrive.domain.handlers import is_http_job, is_tenant_job
 from redrive.erasure.flush import flush_ledger
 from redrive.errors import Conflict, NotALedger, NotFound, RedriveError
 from redrive.ledger import opening
-from redrive.ledger.migrate import table_names
 from redrive.ledger.statements import sql
 
 
@@ -71,7 +68,7 @@ class Command(flush.Command):  # type: ignore[misc]
         if ledger is not None:
             _refuse_unknown_jobs()
             if not is_confirmed:
-                _refuse_shared_database()
+                _refuse_unattributed_records()
         with transaction.atomic(using=app.config.database):
             flush_tables(statements)
             if ledger is None or (connection := app.current_transaction()) is None:
@@ -100,28 +97,14 @@ def _refuse_unknown_jobs() -> None:
         )
 
 
-def _refuse_shared_database() -> None:
-    """Refuse to delete records that name no Python handler, if the database seems to have another application."""
-    if app.ledger.read_sync(lambda tx: tx.rows(sql("flush_unattributed"))) and (tables := _other_tables()):
+def _refuse_unattributed_records() -> None:
+    """Refuse to delete records that name no Python handler, because nothing shows whose they are."""
+    if app.ledger.read_sync(lambda tx: tx.rows(sql("flush_unattributed"))):
         raise Conflict(
-            "the ledger's events, messages, endpoints or tokens may belong to another application, because the "
-            f"database has tables that this project does not manage, such as {', '.join(tables[:5])}",
+            "the ledger has events, messages, endpoints or tokens, which may belong to another application",
             hint="if another application uses the ledger, give this project its own; "
-            "otherwise run flush without --noinput, and confirm",
+            "otherwise run flush without --noinput, and confirm (in a script: echo yes | python manage.py flush)",
         )
-
-
-def _other_tables() -> list[str]:
-    """Return the database's tables, in any schema, that belong neither to this project nor to redrive."""
-    dialect, rows = app.ledger.read_sync(lambda tx: (tx.dialect, tx.rows(sql("flush_database_tables"))))
-    models = (model._meta for model in apps.get_models(include_auto_created=True))
-    own_tables = {split_identifier(model.db_table)[1] for model in models if model.managed and not model.proxy} | {
-        "django_migrations"
-    }
-    own_tables |= {str(cache.get("LOCATION")) for cache in settings.CACHES.values()}
-    ledger_tables = table_names(f"redrive.ledger.{dialect}")
-    tables = {table for table, is_beside_ledger in rows if not (is_beside_ledger and table in ledger_tables)}
-    return sorted(table for table in tables - own_tables if not table.startswith("redrive_"))
 
 
 def _contains_ledger(connection: Any) -> bool:
