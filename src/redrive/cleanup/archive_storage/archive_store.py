@@ -25,6 +25,8 @@ from redrive.errors import ConfigError
 
 PAGE_BYTES: Final = 8_000_000
 """The size of the rows that are in memory together. A larger row is read alone."""
+SAMPLE_SUFFIX: Final = "/sample"
+"""Added to a batch's ID to name the part that has the keys of some live rows: see ``archives/tenant_samples.py``."""
 _VALUE_OVERHEAD_BYTES: Final = 50
 _Item = TypeVar("_Item")
 
@@ -96,9 +98,11 @@ class StoredBatch:
         self.parts = [part for part in self.parts if self._entries[part.id]]
         changes |= {"records": len(self.records)} | ({} if self.parts else {"held": 0, "due_at": None})
         self._db.execute(sa.update(ARCHIVE).where(ARCHIVE.c.id == self._archive).values(**changes))
+        if not self.parts and (sample := StoredBatch(self._db, self._archive + SAMPLE_SUFFIX)).parts:
+            sample.discard()
 
     def discard(self) -> None:
-        """Delete the rows of a temporary copy, which has no row in ``ARCHIVE``."""
+        """Delete the rows of a temporary copy or of a sample, which have no row in ``ARCHIVE``."""
         self._db.execute(sa.delete(ARCHIVE_ROW).where(ARCHIVE_ROW.c.part.in_([part.id for part in self.parts])))
         self._db.execute(sa.delete(ARCHIVE_PART).where(ARCHIVE_PART.c.archive == self._archive))
 

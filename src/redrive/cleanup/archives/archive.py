@@ -15,6 +15,7 @@ from sqlalchemy import Connection
 from redrive.cleanup.archive_storage import outbox
 from redrive.cleanup.archive_storage.archive_format import Layout, RecordKey, lossless_text
 from redrive.cleanup.archive_storage.archive_store import (
+    SAMPLE_SUFFIX,
     StoredBatch,
     StoredPart,
     delete_rows,
@@ -51,6 +52,7 @@ class Archiver:
     def __init__(self, db: Connection, rows: Rows, sweep: str, tenant: str) -> None:
         """Prepare to copy the rows that one batch deletes. ``rows`` provides the cleanup policy's SQL and schema."""
         self._db, self._graph, self._policy = db, rows.graph, rows.policy
+        self._rows = rows
         self._origin = {"policy": rows.policy.name, "sweep": sweep, "tenant": tenant}
         self.id = secrets.token_hex(16)
         self._originals_id = f"{self.id}/originals"
@@ -101,8 +103,8 @@ class Archiver:
         copy = self._statements.for_single_statement(scope)
         return copy.query, removal[1] | part_parameters(self.id, self._new_part(copy.layout))
 
-    def finish(self, records: int) -> None:
-        """Record the batch, after its statements have deleted ``records`` rows of the swept table."""
+    def finish(self, records: int, scope: Scope | None = None) -> None:
+        """Record the batch, after its statements have deleted ``records`` rows of the swept table from ``scope``."""
         if not records:
             return
         if self._policy.archive_us is None:
@@ -118,6 +120,8 @@ class Archiver:
             originals = StoredBatch(self._db, self._originals_id)
             revert_changes(self._db, self._graph, keys, StoredBatch(self._db, self.id), originals)
             originals.discard()
+        if scope is not None and (sample := self._statements.sample()):
+            self._copy(self.id + SAMPLE_SUFFIX, sample, self._rows.key_parameters(scope, []))
         expires_at = own_time(self._db) + self._policy.archive_us
         jobs = [{"handler": job.handler, "columns": job.columns, "table": job.table} for job in self._plan.jobs] or None
         batch = {"id": self.id, "swept_table": self._graph.root.table, "records": records, "after_delete": jobs}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection
@@ -27,6 +27,8 @@ from redrive.cleanup.policies.scope import Scope
 from redrive.cleanup.selection.locks import lock_query
 from redrive.cleanup.selection.rows import Asked, Rows, scope_shape
 from redrive.errors import ConfigError
+
+_SAMPLE_ROWS_PER_END: Final = 5
 
 
 class CopyPlan(NamedTuple):
@@ -84,13 +86,14 @@ class CopyStatements:
         self._deletions: dict[sa.Delete, CopyingDeletion] = {}
         self._single_statements: dict[tuple[bool, ...], RowCopy] = {}
         self._originals: list[RowCopy] = []
+        self._sample: RowCopy | None = None
 
     def refresh_columns(self, db: Connection) -> None:
         """Read the tables' columns, and discard the statements if any has changed."""
         column_types = live_column_types(db, self._tables)
         if column_types != self._column_types:
             self._column_types = column_types
-            self._deletions, self._single_statements, self._originals = {}, {}, []
+            self._deletions, self._single_statements, self._originals, self._sample = {}, {}, [], None
 
     def copies(self, node: Node) -> bool:
         """Return whether the archive or an ``after_delete`` job needs the rows that are deleted from a node's table."""
@@ -124,6 +127,23 @@ class CopyStatements:
                 if (key := self.plan.changeable_tables.get(node.table))
             ]
         return self._originals
+
+    def sample(self) -> RowCopy | None:
+        """Return the copy of the keys of a few of the tenant's rows. With ``via``, their parents serve instead.
+
+        It reads both ends of the tenant's index entries, where its newest rows usually are. Unlike a sort by age, this
+        is quick with any index that can list the tenants.
+        """
+        graph, table, tenant = self._graph, self._rows.conditions.table, self._rows.conditions.tenant
+        if self._sample is None and graph.tenant and not graph.tenant.links:
+            column, key = table.c[graph.tenant.column], list(graph.key)
+            is_own = (column == tenant).label("1is_own")
+            entries = sa.select(*table.c[graph.key], is_own).limit(_SAMPLE_ROWS_PER_END)
+            first = entries.where(column >= tenant).order_by(column).subquery()
+            last = entries.where(column <= tenant).order_by(column.desc()).subquery()
+            ends = sa.union(sa.select(first), sa.select(last)).subquery()
+            self._sample = self._select(graph.root, ends, ends.c[is_own.name], self._layout(graph.root, key, key))
+        return self._sample
 
     def executions(self, node: Node, deletion: Any, parameters: dict[str, Any]) -> Iterator[Asked]:
         """Yield the statements that deleting a node's rows runs, each with parameters of the right names."""

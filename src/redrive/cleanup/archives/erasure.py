@@ -19,6 +19,7 @@ from redrive.cleanup.archives.archive_graphs import ArchiveGraph, resolve_archiv
 from redrive.cleanup.archives.archive_holds import find_held, reachable
 from redrive.cleanup.archives.expiring_batch import ExpiringBatch
 from redrive.cleanup.archives.known_policies import KnownPolicies
+from redrive.cleanup.archives.tenant_samples import remove_from_samples
 from redrive.cleanup.database.tables import own_time
 from redrive.cleanup.policies.policy import AfterDelete
 from redrive.cleanup.selection.target import SCHEMA_CACHE_TTL_S, SweptDatabase
@@ -68,6 +69,8 @@ class Eraser:
         if erased:
             changes |= {"erased": header.erased + len(erased), "erased_at": own_time(db)}
         batch.stored.remove(erased, held=len(held | (selected - erased)), **changes)
+        if erased and records is not None:
+            remove_from_samples(db, header, erased)
         return ErasedRecords(erased, selected & held, selected - erased - held, jobs)
 
     def held_records(self, db: Connection, header: sa.Row[Any]) -> set[RecordKey]:

@@ -9,6 +9,7 @@ import shlex
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
+from functools import cached_property
 from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
@@ -22,6 +23,7 @@ from redrive.cleanup.archive_storage.archive_store import StoredBatch, StoredPar
 from redrive.cleanup.archive_storage.outbox import ReuseLookup
 from redrive.cleanup.archives.archive_graphs import ArchiveGraph, mentions_column, reference_columns
 from redrive.cleanup.archives.tenant_kinds import fits_type
+from redrive.cleanup.archives.tenant_samples import find_later_names
 from redrive.cleanup.catalog.archived_references import has_archived_referrer, read_archive
 from redrive.cleanup.catalog.graph import Node, Protection
 from redrive.cleanup.catalog.joins import Test, join_condition
@@ -97,7 +99,7 @@ class ExpiringBatch:
             if not self._converts(part_relation(self._db, part, self._graph.table(node.table, [name]), names).c[name])
         }
         rows = part_relation(self._db, part, table, names, unreadable)
-        return _Relation(part, node, rows.alias(quoted_name(split_name(node.table)[1], True)), names, unreadable)
+        return _Relation(part, node, rows.alias(_alias_name(node)), names, unreadable)
 
     def _retyped_columns(self, part: StoredPart, node: Node, names: dict[str, str]) -> Iterator[str]:
         """Yield the columns whose type may reject archived values. An enum may have lost labels, or been dropped."""
@@ -144,9 +146,16 @@ class ExpiringBatch:
         guards = self._resolved.guards
         return list(dict.fromkeys(map(widened, guards))) if self._graph.is_postgres else guards
 
+    @cached_property
+    def _later_names(self) -> list[str]:
+        return find_later_names(self._db, self._resolved, self.header)
+
     def _moved_records(self) -> dict[str, set[RecordKey]]:
-        """Return the records for which ``via`` now leads to another tenant, by that tenant."""
-        moved, path = defaultdict(set), self._graph.tenant
+        """Return the records whose tenant has another name, or whose ``via`` leads to another tenant, by that name."""
+        moved, path = (
+            defaultdict(set, {name: set(self.stored.records) for name in self._later_names}),
+            self._graph.tenant,
+        )
         for relation in self._relations if path and path.links else ():
             if relation.node is self._graph.root:
                 query = sa.select(relation.rows.c[ROW_NUMBER], read(self._conditions.tenant_of(relation.rows, path)))
@@ -174,14 +183,27 @@ class ExpiringBatch:
         held, moved = set[RecordKey](), self._moved_records()
         for relation in self._relations:
             self._check_conditions(relation)
-            columns, archived = set(relation.rows.c.keys()), set(relation.part.layout.columns)
-            maybe_renamed = columns - archived if archived - columns else set()
-            unknown = maybe_renamed | relation.unreadable
-            tests = self._conditions.archived_row_tests(relation.node, relation.rows, unknown)
-            for test in (*tests, *self._unknown_owner_tests(relation), *self._lost_owner_tests(relation)):
-                held |= self._records(relation, test)
-                held.update(*(records & self._records(relation, test, tenant) for tenant, records in moved.items()))
+            held.update(*(self._records(relation, test) for test in self._hold_tests(relation)))
+            is_renamed = self._later_names and relation.node is self._graph.root
+            renamed = self._with_tenant_parameter(relation) if is_renamed else relation
+            for test in self._hold_tests(renamed) if moved else ():
+                held.update(*(records & self._records(renamed, test, tenant) for tenant, records in moved.items()))
         return held
+
+    def _hold_tests(self, relation: _Relation) -> Iterator[Test]:
+        columns, archived = set(relation.rows.c.keys()), set(relation.part.layout.columns)
+        maybe_renamed = columns - archived if archived - columns else set()
+        yield from self._conditions.archived_row_tests(
+            relation.node, relation.rows, maybe_renamed | relation.unreadable
+        )
+        yield from self._unknown_owner_tests(relation)
+        yield from self._lost_owner_tests(relation)
+
+    def _with_tenant_parameter(self, relation: _Relation) -> _Relation:
+        """Return the rows as if their tenant column had been updated, which flags and ``where`` holds may read."""
+        name, tenant = self._conditions.tenant_column().name, self._conditions.tenant
+        columns = (tenant.label(name) if column.name == name else column for column in relation.rows.c)
+        return relation._replace(rows=sa.select(*columns).subquery(_alias_name(relation.node)))
 
     def _check_conditions(self, relation: _Relation) -> None:
         """Raise :class:`ConfigError` if the ``where`` of a hold source or of an owner reads an unreadable column."""
@@ -307,6 +329,11 @@ def has_moved_records(db: Connection, rows: Rows, notations: Sequence[str]) -> b
     query = sa.select(any_row(parent, is_own, has_archived_referrer(graph, archive, link, parent, is_other)))
     names = (name for name in notations if fits_type(name, rows.conditions.tenant.type))
     return any(db.scalar(query, rows.parameters(Scope(name, 0))) for name in names)
+
+
+def _alias_name(node: Node) -> quoted_name:
+    """Return the name by which the SQL of a policy refers to a node's table."""
+    return quoted_name(split_name(node.table)[1], True)
 
 
 def _is_in_batch(test: Test) -> Callable[[FromClause], Test]:

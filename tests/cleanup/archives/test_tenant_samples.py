@@ -1,0 +1,226 @@
+"""An archive follows its tenant's live rows to another name, even if the schema has no table of tenants."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+import pytest
+from tests.cleanup.archive_support import (
+    ARCHIVED,
+    AT,
+    add_notes,
+    end_undo_period,
+    role_url,
+    run_sweep,
+    stored_rows,
+    tables_showing,
+    upkeep,
+)
+from tests.support.swept_support import POLICY, Swept
+
+from redrive import Redrive
+
+pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("archives-outlive-migrations")]
+ACME, ZENITH, NEW_NAME = "1", "2", "3"
+"""Tenants whose names fit every type of column."""
+
+
+def create(swept: Swept, tenant_type: str = "VARCHAR(40)") -> None:
+    """Give two tenants an expired note and a live one each."""
+    swept.make(tenant=tenant_type)
+    for tenant in (ACME, ZENITH):
+        add_notes(swept, int(tenant), tenant=tenant)
+        add_live_notes(swept, 100 * int(tenant), tenant=tenant)
+
+
+def add_live_notes(swept: Swept, *ids: int, tenant: str = ACME) -> None:
+    swept.do(*(f"INSERT INTO note (id, tenant, at) VALUES ({note}, '{tenant}', '2999-01-01')" for note in ids))
+
+
+def rename(swept: Swept, former_name: str = ACME, name: str = NEW_NAME) -> None:
+    swept.do(f"UPDATE note SET tenant = '{name}' WHERE tenant = '{former_name}'")
+
+
+def hold(swept: Swept, tenant: str) -> None:
+    swept.do(f"INSERT INTO hold (id, tenant) VALUES (1, '{tenant}')")
+
+
+def sweep_later(swept: Swept, app: Redrive, note: int, days: int = 1) -> None:
+    """Let a live note expire, and archive it in a later sweep."""
+    swept.do(f"UPDATE note SET at = '2020-01-01' WHERE id = {note}")
+    app.sweeps.run("notes", AT + timedelta(days=days))
+    app.run(burst=True)
+    assert note not in swept.notes()
+
+
+def expire(swept: Swept, app: Redrive, sweep: str) -> list[str]:
+    """End the undo period, and return the tenants whose records of one sweep remain."""
+    end_undo_period(swept)
+    upkeep(app)
+    with swept.engine.begin() as db:
+        query = f"SELECT tenant FROM redrive_archive WHERE records > 0 AND sweep = '{sweep}' ORDER BY tenant"
+        return list(db.exec_driver_sql(query).scalars())
+
+
+@pytest.mark.parametrize("tenant_type", ["VARCHAR(40)", "INTEGER"])
+def test_hold_under_the_new_name_protects_the_archive_until_it_is_released(swept: Swept, tenant_type: str) -> None:
+    create(swept, tenant_type)
+    with swept.app(notes=ARCHIVED) as app:
+        sweep = run_sweep(app)
+        rename(swept)
+        hold(swept, NEW_NAME)
+        assert app.sweeps.erase(ACME, reason="request").remaining == 1
+        assert expire(swept, app, sweep) == [ACME]
+        swept.do("DELETE FROM hold")
+        assert expire(swept, app, sweep) == []
+    assert swept.count("redrive_archive_part") == swept.count("redrive_archive_row") == 0
+
+
+@pytest.mark.parametrize("source", ["table", "flag", "where"])
+def test_hold_on_a_tenant_protects_the_archive_of_one_that_was_merged_into_it(swept: Swept, source: str) -> None:
+    swept.do(
+        f"CREATE TABLE org (id INTEGER PRIMARY KEY, at {swept.time} NOT NULL DEFAULT '2999-01-01', held BOOLEAN)",
+        f"INSERT INTO org (id) VALUES ({ACME}), ({ZENITH})",
+    )
+    create(swept, "INTEGER REFERENCES org")
+    orgs = {**POLICY, "table": "org", "tenant": "id", "enabled": False, "holds": {"column": "held"}}
+    policies = {
+        "table": {"notes": ARCHIVED},
+        "flag": {"notes": ARCHIVED, "orgs": orgs},
+        "where": {"notes": {**ARCHIVED, "holds": {"where": "tenant IN (SELECT id FROM org WHERE held)"}}},
+    }
+    with swept.app(**policies[source]) as app:
+        sweep = run_sweep(app)
+        rename(swept, ACME, ZENITH)
+        swept.do(f"DELETE FROM org WHERE id = {ACME}", "UPDATE org SET held = true")
+        if source == "table":
+            hold(swept, ZENITH)
+        assert expire(swept, app, sweep) == [ACME, ZENITH]
+
+
+def test_archive_is_followed_although_another_tenant_has_taken_its_name(swept: Swept) -> None:
+    create(swept)
+    with swept.app(notes=ARCHIVED) as app:
+        sweep = run_sweep(app)
+        rename(swept)
+        add_live_notes(swept, 300, 301)
+        sweep_later(swept, app, 300)
+        hold(swept, NEW_NAME)
+        assert expire(swept, app, sweep) == [ACME]
+
+
+@pytest.mark.parametrize("fate", ["deleted", "archived-before", "archived-after", "renamed-twice"])
+def test_archive_is_followed_after_its_sampled_rows_have_gone(swept: Swept, fate: str) -> None:
+    create(swept)
+    with swept.app(notes=ARCHIVED) as app:
+        sweep = run_sweep(app)
+        add_live_notes(swept, 101, 102)
+        if fate in ("deleted", "archived-before"):
+            sweep_later(swept, app, 101 if fate == "deleted" else 100)
+            swept.do("DELETE FROM note WHERE id = 100")
+        rename(swept, ACME, "9" if fate == "renamed-twice" else NEW_NAME)
+        if fate in ("archived-after", "renamed-twice"):
+            sweep_later(swept, app, 100)
+            rename(swept, "9")
+        hold(swept, NEW_NAME)
+        assert app.sweeps.erase(ACME, reason="request").erased == 0
+        assert expire(swept, app, sweep) == [ACME]
+
+
+@pytest.mark.parametrize("direction", ["ASC", "DESC"])
+def test_sample_is_small_and_has_the_newest_row_in_either_index_order(swept: Swept, direction: str) -> None:
+    create(swept)
+    swept.do("DROP INDEX note_age", f"CREATE INDEX note_age ON note (tenant, at {direction})")
+    swept.do(
+        "WITH RECURSIVE ids (id) AS (SELECT 300 UNION ALL SELECT id + 1 FROM ids WHERE id < 3000)"
+        f" INSERT INTO note SELECT id, '{ACME}', '2999-01-02' FROM ids",
+        "ANALYZE note",
+    )
+    swept.do(f"INSERT INTO note VALUES (150, '{ACME}', '2999-02-01')")
+    with swept.app(notes=ARCHIVED) as app:
+        sweep = run_sweep(app)
+        assert swept.count("redrive_archive_row") <= 13
+        swept.do("DELETE FROM note WHERE id <> 150")
+        rename(swept)
+        hold(swept, NEW_NAME)
+        assert expire(swept, app, sweep) == [ACME]
+
+
+@pytest.mark.parametrize(
+    "change",
+    [f"DELETE FROM note WHERE tenant = '{ACME}'", f"UPDATE note SET tenant = '{ZENITH}' WHERE id = 100", "SELECT 1"],
+    ids=["tenant-deleted", "one-row-moved", "unchanged"],
+)
+def test_another_tenants_hold_does_not_keep_the_archive(swept: Swept, change: str) -> None:
+    create(swept)
+    add_live_notes(swept, 101)
+    with swept.app(notes=ARCHIVED) as app:
+        sweep = run_sweep(app)
+        swept.do(change)
+        hold(swept, ZENITH)
+        assert expire(swept, app, sweep) == [ZENITH]
+
+
+def test_expired_rows_that_the_policy_keeps_serve_as_a_sample(swept: Swept) -> None:
+    swept.make()
+    add_notes(swept, 1, 2, tenant=ACME)
+    with swept.app(notes={**ARCHIVED, "where": "id = 1"}) as app:
+        sweep = run_sweep(app)
+        rename(swept)
+        hold(swept, NEW_NAME)
+        assert expire(swept, app, sweep) == [ACME]
+
+
+def test_erasing_a_record_removes_its_key_from_earlier_samples(swept: Swept) -> None:
+    create(swept)
+    add_live_notes(swept, 987654321)
+    with swept.app(notes=ARCHIVED) as app:
+        run_sweep(app)
+        sweep_later(swept, app, 987654321)
+        assert app.sweeps.erase(ACME, table="note", key={"id": 987654321}, reason="request").erased == 1
+    assert not [row for row in stored_rows(swept) if "987654321" in row]
+
+
+def test_restore_returns_only_the_deleted_rows_and_discards_the_sample(swept: Swept) -> None:
+    create(swept)
+    with swept.app(notes=ARCHIVED) as app:
+        sweep = run_sweep(app)
+        swept.do("DELETE FROM note")
+        app.sweeps.restore(sweep, reason="mistake")
+    assert swept.notes() == [1, 2]
+    assert swept.count("redrive_archive_part") == swept.count("redrive_archive_row") == 0
+
+
+def test_sample_is_followed_after_its_key_is_renamed(swept: Swept) -> None:
+    create(swept)
+    with swept.app(notes=ARCHIVED) as app:
+        sweep = run_sweep(app)
+    swept.do("ALTER TABLE note RENAME COLUMN id TO number")
+    rename(swept)
+    hold(swept, NEW_NAME)
+    with swept.app(notes={**ARCHIVED, "key": "number"}) as app:
+        assert expire(swept, app, sweep) == [ACME]
+
+
+@pytest.mark.parametrize("swept", ["postgres"], indirect=True)  # SQLite does not enforce types
+def test_archive_expires_after_its_key_changes_type(swept: Swept) -> None:
+    create(swept)
+    with swept.app(notes=ARCHIVED) as app:
+        sweep = run_sweep(app)
+    swept.do(
+        "ALTER TABLE note ALTER id TYPE uuid USING gen_random_uuid()",
+        "ALTER TABLE hold ALTER note TYPE uuid USING NULL",
+    )
+    with swept.app(notes=ARCHIVED) as app:
+        assert expire(swept, app, sweep) == []
+
+
+@pytest.mark.parametrize("swept", ["postgres"], indirect=True)  # SQLite has no roles
+def test_sampled_keys_are_hidden_from_a_role_that_cannot_read_their_table(swept: Swept) -> None:
+    create(swept)
+    add_live_notes(swept, 987654321)
+    with swept.app(notes=ARCHIVED) as app:
+        run_sweep(app)
+    assert tables_showing(swept.url, "987654321")
+    with role_url(swept, "SELECT ON redrive_archive, redrive_archive_part, redrive_archive_row") as url:
+        assert not tables_showing(url, "987654321")
