@@ -8,6 +8,7 @@ import pytest
 from tests.cleanup.archive_support import (
     ARCHIVED,
     AT,
+    add_lines,
     add_notes,
     end_undo_period,
     role_url,
@@ -76,7 +77,7 @@ def test_hold_under_the_new_name_protects_the_archive_until_it_is_released(swept
     assert swept.count("redrive_archive_part") == swept.count("redrive_archive_row") == 0
 
 
-@pytest.mark.parametrize("source", ["table", "flag", "where"])
+@pytest.mark.parametrize("source", ["table", "flag", "where", "literal"])
 def test_hold_on_a_tenant_protects_the_archive_of_one_that_was_merged_into_it(swept: Swept, source: str) -> None:
     swept.do(
         f"CREATE TABLE org (id INTEGER PRIMARY KEY, at {swept.time} NOT NULL DEFAULT '2999-01-01', held BOOLEAN)",
@@ -88,6 +89,9 @@ def test_hold_on_a_tenant_protects_the_archive_of_one_that_was_merged_into_it(sw
         "table": {"notes": ARCHIVED},
         "flag": {"notes": ARCHIVED, "orgs": orgs},
         "where": {"notes": {**ARCHIVED, "holds": {"where": "tenant IN (SELECT id FROM org WHERE held)"}}},
+        "literal": {
+            "notes": {**ARCHIVED, "holds": {"where": f"tenant = {ZENITH} AND EXISTS (SELECT 1 FROM org WHERE held)"}}
+        },
     }
     with swept.app(**policies[source]) as app:
         sweep = run_sweep(app)
@@ -98,13 +102,45 @@ def test_hold_on_a_tenant_protects_the_archive_of_one_that_was_merged_into_it(sw
         assert expire(swept, app, sweep) == [ACME, ZENITH]
 
 
-def test_archive_is_followed_although_another_tenant_has_taken_its_name(swept: Swept) -> None:
+def test_hold_on_a_child_reads_the_new_name_in_its_own_tenant_column(swept: Swept) -> None:
     create(swept)
+    add_lines(swept, 1, columns=f", at {swept.time} DEFAULT '2020-01-01', tenant VARCHAR(40) DEFAULT '{ACME}'")
+    lines = {**POLICY, "table": "line", "holds": {"where": f"tenant = '{NEW_NAME}'"}}
+    with swept.app(notes={**ARCHIVED, "children": [{"table": "line", "column": "note"}]}, lines=lines) as app:
+        sweep = run_sweep(app)
+        rename(swept)
+        assert expire(swept, app, sweep) == [ACME]
+
+
+def test_small_table_needs_no_index(swept: Swept) -> None:
+    create(swept)
+    swept.do("DROP INDEX note_age")
     with swept.app(notes=ARCHIVED) as app:
         sweep = run_sweep(app)
         rename(swept)
+        hold(swept, NEW_NAME)
+        assert expire(swept, app, sweep) == [ACME]
+
+
+def test_samples_that_an_older_worker_leaves_do_not_prevent_uninstalling(swept: Swept) -> None:
+    create(swept)
+    with swept.app(notes=ARCHIVED) as app:
+        run_sweep(app)
+        swept.do("DELETE FROM redrive_archive_part WHERE substr(archive, 33) = ''")
+        app.sweeps.uninstall()
+
+
+@pytest.mark.parametrize("is_sample_archived", [False, True])
+def test_archive_is_followed_although_another_tenant_has_taken_its_name(swept: Swept, is_sample_archived: bool) -> None:
+    create(swept)
+    with swept.app(notes=ARCHIVED) as app:
+        sweep = run_sweep(app)
+        if is_sample_archived:
+            add_live_notes(swept, 101)
+            sweep_later(swept, app, 100)
+        rename(swept)
         add_live_notes(swept, 300, 301)
-        sweep_later(swept, app, 300)
+        sweep_later(swept, app, 300, days=2)
         hold(swept, NEW_NAME)
         assert expire(swept, app, sweep) == [ACME]
 
@@ -203,14 +239,13 @@ def test_sample_is_followed_after_its_key_is_renamed(swept: Swept) -> None:
 
 
 @pytest.mark.parametrize("swept", ["postgres"], indirect=True)  # SQLite does not enforce types
-def test_archive_expires_after_its_key_changes_type(swept: Swept) -> None:
+@pytest.mark.parametrize("key_type", ["uuid USING gen_random_uuid()", "smallint USING id / 100"])
+def test_archive_expires_after_its_key_changes_type(swept: Swept, key_type: str) -> None:
     create(swept)
+    add_live_notes(swept, 100_000)
     with swept.app(notes=ARCHIVED) as app:
         sweep = run_sweep(app)
-    swept.do(
-        "ALTER TABLE note ALTER id TYPE uuid USING gen_random_uuid()",
-        "ALTER TABLE hold ALTER note TYPE uuid USING NULL",
-    )
+    swept.do(f"ALTER TABLE note ALTER id TYPE {key_type}", "ALTER TABLE hold ALTER note TYPE text")
     with swept.app(notes=ARCHIVED) as app:
         assert expire(swept, app, sweep) == []
 
@@ -224,3 +259,22 @@ def test_sampled_keys_are_hidden_from_a_role_that_cannot_read_their_table(swept:
     assert tables_showing(swept.url, "987654321")
     with role_url(swept, "SELECT ON redrive_archive, redrive_archive_part, redrive_archive_row") as url:
         assert not tables_showing(url, "987654321")
+
+
+@pytest.mark.parametrize("key", [["Region", "id"], ["Org", "id"]], ids=["composite", "with-tenant"])
+def test_composite_key_and_quoted_names(swept: Swept, key: list[str]) -> None:
+    swept.make()
+    partitioned = ' PARTITION BY LIST ("id"); CREATE TABLE rest PARTITION OF "Order" DEFAULT'
+    swept.do(
+        f'CREATE TABLE "Order" ("Region" TEXT NOT NULL, id INTEGER NOT NULL, "Org" TEXT NOT NULL,'
+        f' at {swept.time} NOT NULL, PRIMARY KEY ("{key[0]}", id))'
+        + (partitioned if swept.url.startswith("postgres") else ""),
+        f"""INSERT INTO "Order" VALUES ('eu', 1, '{ACME}', '2020-01-01'), ('eu', 2, '{ACME}', '2999-01-01')""",
+        f"""INSERT INTO "Order" VALUES ('us', 1, '{ZENITH}', '2020-01-01'), ('us', 2, '{ZENITH}', '2999-01-01')""",
+    )
+    holds = {"table": "hold", "tenant": "tenant"}
+    with swept.app(notes={**ARCHIVED, "table": "Order", "tenant": "Org", "key": key, "holds": holds}) as app:
+        sweep = run_sweep(app)
+        swept.do(f"""UPDATE "Order" SET "Org" = '{NEW_NAME}' WHERE "Org" = '{ACME}'""")
+        hold(swept, ACME if "Org" in key else NEW_NAME)  # a rename changes a key that contains the tenant
+        assert expire(swept, app, sweep) == [ACME]

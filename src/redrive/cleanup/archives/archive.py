@@ -180,7 +180,9 @@ def _plan_copies(db: Connection, graph: Graph) -> CopyPlan:
     inherited_tables = {table for table in tables if catalog.parts(table)[1:] and not catalog.is_partitioned(table)}
     reset_keys = {link: row_key_of(catalog, link) for link in dict.fromkeys(graph.nullified)}
     keys = [key for table in graph.deleted_tables if not graph.is_postgres for key in catalog.of(table) if key.enforced]
-    return CopyPlan(jobs, {}, changeable_tables(catalog, graph), inherited_tables, reset_keys, can_protect(db), keys)
+    is_indexed = graph.tenant is not None and catalog.has_index(graph.root.table, [graph.tenant.column])
+    changeable = changeable_tables(catalog, graph)
+    return CopyPlan(jobs, {}, changeable, inherited_tables, reset_keys, can_protect(db), keys, is_indexed)
 
 
 def resolve_jobs(catalog: SchemaCatalog, graph: Graph) -> list[AfterDelete]:

@@ -29,6 +29,8 @@ from redrive.cleanup.selection.rows import Asked, Rows, scope_shape
 from redrive.errors import ConfigError
 
 _SAMPLE_ROWS_PER_END: Final = 5
+_UNINDEXED_ROWS: Final = 10_000
+"""The rows that are searched for a sample if no index begins with the tenant column."""
 
 
 class CopyPlan(NamedTuple):
@@ -43,6 +45,7 @@ class CopyPlan(NamedTuple):
     can_protect: bool
     sqlite_keys: Sequence[ForeignKey] = ()
     """The foreign keys of the archived tables, which the application may have violated."""
+    has_tenant_index: bool = False
 
 
 class RowCopy(NamedTuple):
@@ -134,8 +137,11 @@ class CopyStatements:
         It reads both ends of the tenant's index entries, where its newest rows usually are. Unlike a sort by age, this
         is quick with any index that can list the tenants.
         """
-        graph, table, tenant = self._graph, self._rows.conditions.table, self._rows.conditions.tenant
+        graph, tenant = self._graph, self._rows.conditions.tenant
         if self._sample is None and graph.tenant and not graph.tenant.links:
+            table: sa.FromClause = graph.table(graph.root.table, dict.fromkeys([*graph.key, graph.tenant.column]))
+            if not self.plan.has_tenant_index:
+                table = sa.select(table).limit(_UNINDEXED_ROWS).subquery()
             column, key = table.c[graph.tenant.column], list(graph.key)
             is_own = (column == tenant).label("1is_own")
             entries = sa.select(*table.c[graph.key], is_own).limit(_SAMPLE_ROWS_PER_END)

@@ -35,7 +35,7 @@ from redrive.cleanup.database.identifiers import referred_keys
 from redrive.cleanup.database.tables import PARTITION, ROWS_PER_FETCH
 from redrive.cleanup.legal_holds.conditions import Conditions
 from redrive.cleanup.policies.policy import AfterDelete, Holds, RowHold
-from redrive.cleanup.policies.scope import NO_TENANT, Scope
+from redrive.cleanup.policies.scope import NO_TENANT, Scope, Value
 from redrive.cleanup.selection.locks import acquire_locks
 from redrive.cleanup.selection.rows import Rows
 from redrive.errors import ConfigError
@@ -124,7 +124,7 @@ class ExpiringBatch:
             return False
         return True
 
-    def _records(self, relation: _Relation, test: Test, tenant: str | None = None) -> set[RecordKey]:
+    def _records(self, relation: _Relation, test: Test, tenant: Value | None = None) -> set[RecordKey]:
         """Return the records of the rows that satisfy ``test``, optionally as if ``tenant`` had the batch."""
         parameters = self._parameters if tenant is None else self._resolved.rows.parameters(Scope(tenant, 0))
         query = sa.select(relation.rows.c[ROW_NUMBER]).where(test).execution_options(yield_per=ROWS_PER_FETCH)
@@ -147,15 +147,13 @@ class ExpiringBatch:
         return list(dict.fromkeys(map(widened, guards))) if self._graph.is_postgres else guards
 
     @cached_property
-    def _later_names(self) -> list[str]:
+    def _later_names(self) -> list[Value]:
         return find_later_names(self._db, self._resolved, self.header)
 
-    def _moved_records(self) -> dict[str, set[RecordKey]]:
+    def _moved_records(self) -> dict[Value, set[RecordKey]]:
         """Return the records whose tenant has another name, or whose ``via`` leads to another tenant, by that name."""
-        moved, path = (
-            defaultdict(set, {name: set(self.stored.records) for name in self._later_names}),
-            self._graph.tenant,
-        )
+        moved = defaultdict(set, {name: set(self.stored.records) for name in self._later_names})
+        path = self._graph.tenant
         for relation in self._relations if path and path.links else ():
             if relation.node is self._graph.root:
                 query = sa.select(relation.rows.c[ROW_NUMBER], read(self._conditions.tenant_of(relation.rows, path)))
@@ -173,7 +171,7 @@ class ExpiringBatch:
             if relation.node.can_be_held:
                 for lock in self._resolved.rows.row_locks.for_ancestors(relation.node, relation.rows, sa.true()):
                     acquire_locks(self._db, lock, self._parameters)
-        for tenant in sorted(self._moved_records()):
+        for tenant in sorted(map(str, self._moved_records())):
             share_guard(self._db, self.header.sweep, tenant)
 
     def held_records(self) -> set[RecordKey]:
@@ -184,8 +182,7 @@ class ExpiringBatch:
         for relation in self._relations:
             self._check_conditions(relation)
             held.update(*(self._records(relation, test) for test in self._hold_tests(relation)))
-            is_renamed = self._later_names and relation.node is self._graph.root
-            renamed = self._with_tenant_parameter(relation) if is_renamed else relation
+            renamed = self._with_tenant_parameter(relation) if self._later_names else relation
             for test in self._hold_tests(renamed) if moved else ():
                 held.update(*(records & self._records(renamed, test, tenant) for tenant, records in moved.items()))
         return held
@@ -201,9 +198,10 @@ class ExpiringBatch:
 
     def _with_tenant_parameter(self, relation: _Relation) -> _Relation:
         """Return the rows as if their tenant column had been updated, which flags and ``where`` holds may read."""
-        name, tenant = self._conditions.tenant_column().name, self._conditions.tenant
-        columns = (tenant.label(name) if column.name == name else column for column in relation.rows.c)
-        return relation._replace(rows=sa.select(*columns).subquery(_alias_name(relation.node)))
+        tenant, columns = self._conditions.tenant_column(), dict[str, Any](relation.rows.c.items())
+        if tenant.name in columns and type(columns[tenant.name].type) is type(tenant.type):
+            columns[tenant.name] = self._conditions.tenant.label(tenant.name)
+        return relation._replace(rows=sa.select(*columns.values()).subquery(_alias_name(relation.node)))
 
     def _check_conditions(self, relation: _Relation) -> None:
         """Raise :class:`ConfigError` if the ``where`` of a hold source or of an owner reads an unreadable column."""

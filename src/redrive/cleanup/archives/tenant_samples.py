@@ -16,19 +16,19 @@ from redrive.cleanup.archive_storage.archive_index import ArchiveIndex
 from redrive.cleanup.archive_storage.archive_store import (
     SAMPLE_SUFFIX,
     StoredPart,
-    delete_rows,
     read_entries,
     read_parts,
+    update_rows,
 )
 from redrive.cleanup.archives.archive_graphs import ArchiveGraph
 from redrive.cleanup.archives.tenant_kinds import fits_type
 from redrive.cleanup.database.archive_tables import ARCHIVE, ARCHIVE_PART
-from redrive.cleanup.database.columns import read
-from redrive.cleanup.policies.scope import Scope
-from redrive.cleanup.selection.rows import row_key
+from redrive.cleanup.database.columns import any_row, read
+from redrive.cleanup.policies.scope import Scope, Value
+from redrive.cleanup.selection.rows import Rows, row_key
 
 
-def find_later_names(db: Connection, resolved: ArchiveGraph, header: sa.Row[Any]) -> list[str]:
+def find_later_names(db: Connection, resolved: ArchiveGraph, header: sa.Row[Any]) -> list[Value]:
     """Return the names that a batch's tenant has been given since. ``header`` is the batch's row in ``ARCHIVE``.
 
     The rows of the batch's own sample may have been deleted, so the latest sample of each name is read too.
@@ -36,23 +36,29 @@ def find_later_names(db: Connection, resolved: ArchiveGraph, header: sa.Row[Any]
     graph = resolved.rows.graph
     if graph.tenant is None or graph.tenant.links or graph.root.table not in resolved.keys:
         return []
-    samples, names = _select_sample_ids(header).where(ARCHIVE.c.sweep >= header.sweep), [header.tenant]
-    for name in names:  # grows while it is read
+    samples = _select_sample_ids(header).where(ARCHIVE.c.sweep >= header.sweep)
+    names: dict[str, Value] = {header.tenant: header.tenant}
+    pending = [header.tenant]
+    for name in pending:  # grows while it is read
         latest = samples.where(ARCHIVE.c.tenant == name).order_by(ARCHIVE.c.sweep.desc(), ARCHIVE.c.number.desc())
         own = [header.id + SAMPLE_SUFFIX] if name == header.tenant else []
         for sample in read_parts(db, ARCHIVE_PART.c.archive.in_([*own, latest.limit(1).scalar_subquery()])):
-            tenants = _present_tenants(db, resolved, sample, header.number)
+            tenants = {str(tenant): tenant for tenant in _present_tenants(db, resolved, sample, header.number, name)}
             if name not in tenants:  # otherwise only some of the tenant's rows have moved
-                names += tenants.difference(names)
-    return names[1:]
+                pending += tenants.keys() - names.keys()
+                names |= tenants
+    return [names[name] for name in pending[1:]]
 
 
 def remove_from_samples(db: Connection, header: sa.Row[Any], records: Collection[RecordKey]) -> None:
-    """Delete the keys of a batch's erased records from its tenant's samples, because they may be personal data."""
+    """Clear the keys of a batch's erased records in its tenant's samples, because they may be personal data.
+
+    The rows stay, because without a lock on their batch, concurrent deletions could leave an empty part.
+    """
     samples = _select_sample_ids(header).where(ARCHIVE.c.tenant == header.tenant)
     for sample in read_parts(db, ARCHIVE_PART.c.archive.in_(samples)):
-        if numbers := [number for number, entry in read_entries(db, sample).items() if entry.key in records]:
-            delete_rows(db, sample, numbers)
+        numbers = (number for number, entry in read_entries(db, sample).items() if entry.key in records)
+        update_rows(db, sample, dict.fromkeys(numbers, [None] * len(sample.layout.columns)))
 
 
 def _select_sample_ids(header: sa.Row[Any]) -> sa.Select[Any]:
@@ -60,24 +66,48 @@ def _select_sample_ids(header: sa.Row[Any]) -> sa.Select[Any]:
     return sa.select(ARCHIVE.c.id + SAMPLE_SUFFIX).where(*has_same_source, ARCHIVE.c.records > 0)
 
 
-def _present_tenants(db: Connection, resolved: ArchiveGraph, sample: StoredPart, after_batch: int) -> set[str]:
-    """Return the tenants of a sample's live rows. If it has none, return the tenant of the last to be archived."""
-    rows, graph = resolved.rows, resolved.rows.graph
-    table, column, stored_key = rows.conditions.table, rows.conditions.tenant_column().name, sample.layout.columns
-    if len(stored_key) != len(graph.key) or any(
-        stored != name and stored in table.c for stored, name in zip(stored_key, graph.key, strict=True)
+def _present_tenants(
+    db: Connection, resolved: ArchiveGraph, sample: StoredPart, after_batch: int, name: str | None
+) -> list[Value]:
+    """Return the tenants of a sample's live rows. If it has none, return the tenant of the last to be archived.
+
+    If that tenant is still ``name``, its batch's sample is used instead. The latest one may be a namesake's.
+    """
+    rows = resolved.rows
+    column, keys = rows.conditions.tenant_column(), _read_keys(db, resolved, sample)
+    query = sa.select(read(rows.conditions.table.c[column.name])).where(rows.matches_keys)
+    if tenants := db.scalars(query, _key_parameters(rows, keys)).all():
+        return [tenant for tenant in tenants if tenant is not None]
+    for location in ArchiveIndex(resolved.archives).locate(db, rows.graph.root.table, sample.layout.columns, keys)[-1:]:
+        if location.batch.number <= after_batch or column.name not in location.part.layout.columns:
+            break
+        entry = read_entries(db, location.part, [column.name]).get(location.number)
+        (tenant,) = entry.key if entry else (None,)
+        if name == str(tenant) and not location.part.layout.link:
+            for later_sample in read_parts(db, ARCHIVE_PART.c.archive == location.batch.id + SAMPLE_SUFFIX):
+                return _present_tenants(db, resolved, later_sample, location.batch.number, None)
+        if tenant is not None and fits_type(str(tenant), column.type):
+            return [tenant]
+    return []
+
+
+def _read_keys(db: Connection, resolved: ArchiveGraph, sample: StoredPart) -> list[RecordKey]:
+    """Return a sample's keys, unless the policy has another key now, or the key's new type rejects them."""
+    rows, layout = resolved.rows, sample.layout
+    key, live = rows.graph.key, resolved.archives[rows.graph.root.table].columns
+    if len(layout.columns) != len(key) or any(
+        stored != name and stored in live for stored, name in zip(layout.columns, key, strict=True)
     ):
-        return set()  # the policy has another key now, and not only a renamed one
-    keys = [
-        entry.key
-        for entry in read_entries(db, sample).values()
-        if all(fits_type(str(value), table.c[name].type) for value, name in zip(entry.key, graph.key, strict=True))
-    ]
-    query = sa.select(read(table.c[column])).where(rows.matches_keys)
-    tenants = list(db.scalars(query, rows.parameters(Scope("", 0), list(map(row_key, keys)))))
-    if not tenants:
-        for location in ArchiveIndex(resolved.archives).locate(db, graph.root.table, stored_key, keys)[-1:]:
-            if location.batch.number > after_batch and column in location.part.layout.columns:
-                entry = read_entries(db, location.part, [column]).get(location.number)
-                tenants += entry.key if entry else ()
-    return {str(tenant) for tenant in tenants if tenant is not None and fits_type(str(tenant), table.c[column].type)}
+        return []
+    keys = [entry.key for entry in read_entries(db, sample).values() if None not in entry.key]
+    if layout.types != [live[name].type for name in key]:
+        try:
+            with db.begin_nested():
+                db.execute(sa.select(any_row(rows.conditions.table, rows.matches_keys)), _key_parameters(rows, keys))
+        except (sa.exc.DataError, sa.exc.IntegrityError):
+            return []
+    return keys
+
+
+def _key_parameters(rows: Rows, keys: list[RecordKey]) -> dict[str, Any]:
+    return rows.parameters(Scope("", 0), list(map(row_key, keys)))

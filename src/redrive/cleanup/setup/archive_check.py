@@ -71,7 +71,7 @@ def _rename_notes(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
         if build_rename_test(catalog, rows) is None:
             reference = f'add "{table}.{path.column} -> TABLE.COLUMN" to references'
             hint = f"if it is a name such as a slug, {reference}; if it is an ID, never change it"
-        yield False, f"holds can miss the archive of a tenant without live rows if {table}.{path.column} changes", hint
+        yield False, f"holds can miss an archive if {table}.{path.column} changes and no live row links the names", hint
 
 
 def _reuse_warnings(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
