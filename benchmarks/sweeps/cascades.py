@@ -29,7 +29,7 @@ def measure(context: Context, version: str) -> Figures:
         command, env = [sys.executable, "-m", __name__, url], environment(PYTHONPATH=source.python_path)
         figures: Figures = json.loads(subprocess.check_output(command, env=env, cwd=context.folder, timeout=TIMEOUT_S))
         with psycopg.connect(url) as conn:
-            ((archived,),) = conn.execute("SELECT count(*) FROM redrive_cleanup.redrive_archive_row")
+            ((archived,),) = conn.execute("SELECT count(deleted_from) FROM redrive_cleanup.redrive_archive_row")
     source.check_imported(figures["module"])
     if archived != 1 + CHILDREN_PER_PROJECT:
         raise RunFailed(f"{archived} rows were archived instead of a project and its {CHILDREN_PER_PROJECT} children")

@@ -78,7 +78,9 @@ def test_holds_wait_for_one_short_statement_per_cascade_and_none_is_compiled_mea
         with record_guarded_transactions() as batches:
             app.run(burst=True)
     assert swept.notes("project") == ["p3", "p4"]
-    assert swept.count("redrive_archive_row") == 2 * (1 + CHILDREN_PER_PROJECT)
+    with swept.engine.begin() as db:
+        archived = db.exec_driver_sql("SELECT count(deleted_from) FROM redrive_archive_row").scalar()
+    assert archived == 2 * (1 + CHILDREN_PER_PROJECT)
     assert len(batches) >= 3  # the first, one with a cursor, and one that counts the held project
     for batch in batches:
         assert len(batch.statements) <= 155

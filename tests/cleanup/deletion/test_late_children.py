@@ -71,7 +71,8 @@ def interleave(swept_postgres: Swept) -> Iterator[Interleave]:
             process_batch(db, rows, rows.policy, delivery, 1, 10, lambda: 7)
             sa.event.remove(db, "before_cursor_execute", change)
             live = set(db.scalars(sa.text(LIVE_IDS)))
-            archived = db.scalars(sa.text("SELECT CAST(cells[1] AS integer) FROM redrive_archive_row")).all()
+            query = "SELECT CAST(cells[1] AS integer) FROM redrive_archive_row WHERE deleted_from IS NOT NULL"
+            archived = db.scalars(sa.text(query)).all()
         committed = sorted(row_id for (row_id,) in writer.execute(LIVE_IDS))
         assert sorted([*live, *archived]) == committed, sent[position]
         assert live.isdisjoint(SECOND_NOTE)

@@ -138,7 +138,7 @@ class CopyStatements:
         is quick with any index that can list the tenants.
         """
         graph, tenant = self._graph, self._rows.conditions.tenant
-        if self._sample is None and graph.tenant and not graph.tenant.links:
+        if self._sample is None and self._is_archiving and graph.tenant and not graph.tenant.links:
             table: sa.FromClause = graph.table(graph.root.table, dict.fromkeys([*graph.key, graph.tenant.column]))
             if not self.plan.has_tenant_index:
                 table = sa.select(table).limit(_UNINDEXED_ROWS).subquery()
@@ -157,6 +157,8 @@ class CopyStatements:
         copies = [*statements.resets, statements.rows]
         if node is next(iter(self._graph.deletion_order), self._graph.root):
             copies += self.originals()
+        if node is self._graph.root and (sample := self.sample()):
+            copies.append(sample)
         for copy in copies:
             part = part_parameters("", StoredPart(0, 0, copy.layout)) if self._graph.is_postgres else {}
             yield copy.query, parameters | part

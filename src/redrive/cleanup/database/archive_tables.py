@@ -69,7 +69,7 @@ ARCHIVE_ROW: Final = Table(
     Column("part", BigInteger, primary_key=True),
     Column("number", Integer, primary_key=True),
     Column("source", _SOURCE),
-    Column("deleted_from", Text),  # NULL if only a reference was reset
+    Column("deleted_from", Text),  # NULL if only a reference was reset, and in a sample of live rows
     Column("columns", _LIST, nullable=False),  # the part's column names on PostgreSQL, and their tags on SQLite
     Column("cells", _LIST, nullable=False),
     implicit_returning=False,
