@@ -205,6 +205,19 @@ def test_job_subprocess_that_never_reports_ready_is_killed(rig: Rig, monkeypatch
     assert child.process.returncode == -9
 
 
+def test_job_subprocess_that_exits_during_a_poll_is_collected(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(isolation, "START_TIMEOUT_S", -1)
+    rig.script = "time.sleep(600)"
+    children = rig()
+    children.scale_to_demand()
+    (child,) = children._children
+    kill = child.process.kill
+    monkeypatch.setattr(child.process, "kill", lambda: (kill(), until(lambda: child.has_exited)))
+    children.scale_to_demand()
+    children.scale_to_demand()
+    assert child.socket.fileno() == -1
+
+
 @pytest.mark.promise("gated-suspects-cost-little")
 def test_job_subprocesses_that_find_no_work_are_restarted_with_exponential_backoff(
     rig: Rig, monkeypatch: pytest.MonkeyPatch

@@ -181,14 +181,15 @@ class IsolatedProcessPool:
     def _poll(self) -> None:
         """Collect exited children and kill those stuck in startup. A crash during an attempt is expected."""
         now = time.monotonic()
+        exited = [child for child in self._children if child.has_exited]
         for child in self._children:
-            if child.has_exited:
+            if child in exited:
                 self._handle_exit(child)
             elif child.is_ready:
                 self._start_failures = 0
             elif now > child.started + START_TIMEOUT_S:
                 child.process.kill()
-        previous_children, self._children = self._children, [child for child in self._children if not child.has_exited]
+        previous_children, self._children = self._children, [child for child in self._children if child not in exited]
         # A round ends when the last child exits. If no child found work, back off exponentially before the next.
         if previous_children and not self._children:
             self._empty_rounds = 0 if self._round_found_work else self._empty_rounds + 1
