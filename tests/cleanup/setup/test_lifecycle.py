@@ -119,7 +119,7 @@ def test_uninstall_refuses_during_a_sweep_unless_forced(swept: Swept) -> None:
 def test_uninstall_refuses_to_lose_archived_rows_or_pending_jobs(swept: Swept, table: str) -> None:
     swept.make()
     with swept.app(notes=NOTES) as app:
-        swept.do(f"CREATE TABLE {table} AS SELECT 1 AS id")
+        swept.do(f"CREATE TABLE {table} AS SELECT 1 AS id, 'batch' AS archive")
         with pytest.raises(Conflict, match=table):
             app.sweeps.uninstall()
         swept.do(f"DELETE FROM {table}")
@@ -179,6 +179,6 @@ def test_logical_replication_keeps_working_after_the_suggested_fix(tmp_path: Pat
         publisher.do("INSERT INTO note VALUES (3, 'acme', now())")
         until(lambda: subscriber.notes() == [1, 3] and subscriber.count("redrive_receipt"))
         until(lambda: subscriber.count("redrive_guard") == 2 * publisher.count("redrive_guard"))
-        until(lambda: subscriber.count("redrive_archive_row") == 1)
+        until(lambda: subscriber.count("redrive_archive_row") == 2)  # the deleted note, and the held one's key
         for database in (publisher, subscriber):
             database.engine.dispose()
