@@ -52,6 +52,15 @@ def upkeep(app: Redrive) -> None:
     app.cleanup_policies.upkeep(threading.Event())
 
 
+def expire(swept: Swept, app: Redrive, sweep: str) -> list[str]:
+    """End the undo period, and return the tenants whose records of one sweep remain."""
+    end_undo_period(swept)
+    upkeep(app)
+    with swept.engine.begin() as db:
+        query = f"SELECT tenant FROM redrive_archive WHERE records > 0 AND sweep = '{sweep}' ORDER BY tenant"
+        return list(db.exec_driver_sql(query).scalars())
+
+
 @contextmanager
 def role_url(swept: Swept, *privileges: str) -> Iterator[str]:
     """Yield the URL of a new PostgreSQL role, which can use redrive's schema."""

@@ -5,10 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from tests.cleanup.archive_support import ARCHIVED, add_notes, end_undo_period, run_sweep, upkeep
+from tests.cleanup.archive_support import ARCHIVED, add_notes, expire, run_sweep
 from tests.support.swept_support import POLICY, Swept
-
-from redrive import Redrive
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("archives-outlive-migrations")]
 ORGS = {**POLICY, "table": "org", "enabled": False}
@@ -39,15 +37,6 @@ def policies(source: str, key: str = "slug") -> dict[str, Any]:
 
 def place_hold(swept: Swept, source: str, tenant: str, key: str = "slug") -> None:
     swept.do(SOURCES[source][1].format(tenant, key=key))
-
-
-def expire(swept: Swept, app: Redrive, sweep: str) -> list[str]:
-    """End the undo period, and return the tenants whose records remain."""
-    end_undo_period(swept)
-    upkeep(app)
-    with swept.engine.begin() as db:
-        query = f"SELECT tenant FROM redrive_archive WHERE records > 0 AND sweep = '{sweep}' ORDER BY tenant"
-        return list(db.exec_driver_sql(query).scalars())
 
 
 @pytest.mark.parametrize(

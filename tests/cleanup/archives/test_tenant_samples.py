@@ -10,12 +10,11 @@ from tests.cleanup.archive_support import (
     AT,
     add_lines,
     add_notes,
-    end_undo_period,
+    expire,
     role_url,
     run_sweep,
     stored_rows,
     tables_showing,
-    upkeep,
 )
 from tests.support.swept_support import POLICY, Swept
 
@@ -52,15 +51,6 @@ def sweep_later(swept: Swept, app: Redrive, note: int, days: int = 1) -> None:
     app.sweeps.run("notes", AT + timedelta(days=days))
     app.run(burst=True)
     assert note not in swept.notes()
-
-
-def expire(swept: Swept, app: Redrive, sweep: str) -> list[str]:
-    """End the undo period, and return the tenants whose records of one sweep remain."""
-    end_undo_period(swept)
-    upkeep(app)
-    with swept.engine.begin() as db:
-        query = f"SELECT tenant FROM redrive_archive WHERE records > 0 AND sweep = '{sweep}' ORDER BY tenant"
-        return list(db.exec_driver_sql(query).scalars())
 
 
 @pytest.mark.parametrize("tenant_type", ["VARCHAR(40)", "INTEGER"])
@@ -127,7 +117,7 @@ def test_samples_that_an_older_worker_leaves_do_not_prevent_uninstalling(swept: 
     with swept.app(notes=ARCHIVED) as app:
         run_sweep(app)
         swept.do("DELETE FROM redrive_archive_part WHERE substr(archive, 33) = ''")
-        app.sweeps.uninstall()
+        assert app.sweeps.uninstall()
 
 
 @pytest.mark.parametrize("is_sample_archived", [False, True])
