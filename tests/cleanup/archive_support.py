@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import re
 import secrets
+import sqlite3
 import threading
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from datetime import UTC, datetime
+from pathlib import Path
 
 import psycopg
+import pytest
 import sqlalchemy as sa
+from tests.support.ledger_templates import empty_database
 from tests.support.swept_support import HOLDS, POLICY, Swept
 
 from redrive import Redrive
@@ -105,3 +109,29 @@ def blocked(app: Redrive, code: str, tenant: str | None = None) -> list[int]:
     """Return the deliveries behind each blocker with a code, or else the number in its summary."""
     blockers = [blocker for blocker in app.insight.health(tenant=tenant).blockers if blocker.code == code]
     return [blocker.waiting.count or int(re.findall(r"\d+", blocker.summary)[0]) for blocker in blockers]
+
+
+def copy_file(url: str, path: Path) -> str:
+    with closing(sqlite3.connect(url.removeprefix("sqlite:///"))) as source, closing(sqlite3.connect(path)) as copy:
+        source.backup(copy)
+    return f"sqlite:///{path}"
+
+
+@contextmanager
+def copied_database(swept: Swept, request: pytest.FixtureRequest, folder: Path) -> Iterator[Swept]:
+    """Yield a physical copy of the swept database, with the same ledger."""
+    if not swept.url.startswith("postgres"):
+        url = copy_file(swept.url, folder / "moved.db")
+        copy = Swept.at(url, folder)
+        yield copy
+        copy.engine.dispose()
+        return
+    swept.engine.dispose()
+    with empty_database(request.getfixturevalue("postgres")) as url:
+        server, _, name = url.rpartition("/")
+        with psycopg.connect(f"{server}/postgres", autocommit=True) as admin:
+            admin.execute(f"DROP DATABASE {name}")
+            admin.execute(f"CREATE DATABASE {name} TEMPLATE {swept.url.rpartition('/')[2]}")
+        copy = Swept.at(url, folder)
+        yield copy
+        copy.engine.dispose()

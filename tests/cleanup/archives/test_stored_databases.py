@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import socket
-import sqlite3
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
 from dataclasses import replace
 from pathlib import Path
 
-import psycopg
 import pytest
-from tests.cleanup.archive_support import ARCHIVED, add_notes, end_undo_period, run_sweep, upkeep
-from tests.support.ledger_templates import empty_database
+from tests.cleanup.archive_support import (
+    ARCHIVED,
+    add_notes,
+    copied_database,
+    copy_file,
+    end_undo_period,
+    run_sweep,
+    upkeep,
+)
 from tests.support.swept_support import Swept
 
 from redrive import Redrive
@@ -35,32 +38,6 @@ def archive_notes(swept: Swept) -> str:
 def archived_records(swept: Swept) -> int:
     with swept.engine.begin() as db:
         return db.exec_driver_sql("SELECT sum(records) FROM redrive_archive").scalar_one()
-
-
-def copy_file(url: str, path: Path) -> str:
-    with closing(sqlite3.connect(url.removeprefix("sqlite:///"))) as source, closing(sqlite3.connect(path)) as copy:
-        source.backup(copy)
-    return f"sqlite:///{path}"
-
-
-@contextmanager
-def copied_database(swept: Swept, request: pytest.FixtureRequest, folder: Path) -> Iterator[Swept]:
-    """Yield a physical copy of the swept database, with the same ledger."""
-    if not swept.url.startswith("postgres"):
-        url = copy_file(swept.url, folder / "moved.db")
-        copy = Swept.at(url, folder)
-        yield copy
-        copy.engine.dispose()
-        return
-    swept.engine.dispose()
-    with empty_database(request.getfixturevalue("postgres")) as url:
-        server, _, name = url.rpartition("/")
-        with psycopg.connect(f"{server}/postgres", autocommit=True) as admin:
-            admin.execute(f"DROP DATABASE {name}")
-            admin.execute(f"CREATE DATABASE {name} TEMPLATE {swept.url.rpartition('/')[2]}")
-        copy = Swept.at(url, folder)
-        yield copy
-        copy.engine.dispose()
 
 
 def assert_production_is_not_reached(swept: Swept, ledger: str, sweep: str) -> None:

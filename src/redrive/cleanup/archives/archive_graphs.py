@@ -22,6 +22,7 @@ from redrive.cleanup.catalog.links import column_origins
 from redrive.cleanup.catalog.policy_records import PolicyRecord, blank_policy
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.schema import build_graph, identifies_row
+from redrive.cleanup.catalog.subqueries import can_lock_rows
 from redrive.cleanup.catalog.table_resolution import check_search_path, follow_tables, map_holds
 from redrive.cleanup.database.archive_tables import ARCHIVE
 from redrive.cleanup.database.columns import TEXT, Types, any_row, table_clause
@@ -57,6 +58,8 @@ class ArchiveGraph:
     planners: dict[str, ReusePlanner]
     """A planner for each of those tables."""
     rename_test: RenameTest | None = None
+    can_lock_rows: bool = False
+    """Whether the role may lock rows of the swept table, which a sweep does not always need."""
 
 
 def resolve_archive(
@@ -144,6 +147,7 @@ def _resolve_live(
         keys={node.table: catalog.primary_key(node.table) for node in graph.nodes[1:]} | {graph.root.table: graph.key},
         planners={node.table: ReusePlanner.read(catalog, graph, node.table) for node in graph.nodes},
         rename_test=build_rename_test(catalog, rows),
+        can_lock_rows=graph.is_postgres and can_lock_rows(catalog.db, graph, [(graph.root.table, graph.key[0])]),
     )
     for record in own_records if dropped else ():
         resolved = _combined(resolved, _DroppedTables(catalog, record).resolve(parts, only=dropped))
@@ -182,14 +186,12 @@ def _combined(live: ArchiveGraph, recorded: ArchiveGraph) -> ArchiveGraph:
         holds: (*names, *graph.declared_hold_zones(holds)) for holds, names in recorded_graph.hold_timezones.items()
     }
     graph = replace(graph, hold_timezones={**graph.hold_timezones, **zones})
-    return ArchiveGraph(
+    return replace(
+        live,
         rows=Rows(graph.policy, graph),
         nodes=[[*own, *added] for own, added in zip(live.nodes, recorded.nodes, strict=True)],
         guards=list(dict.fromkeys([*live.guards, *recorded.guards])),
         archives=recorded.archives | live.archives,
-        keys=live.keys,
-        planners=live.planners,
-        rename_test=live.rename_test,
     )
 
 

@@ -18,8 +18,10 @@ BatchOpener = Callable[[Connection, sa.Row[Any]], ExpiringBatch | None]
 _Vertex = TypeVar("_Vertex")
 
 
-def find_held(db: Connection, first: ExpiringBatch, open_batch: BatchOpener, *, lock: bool) -> set[RecordKey]:
-    """Return a batch's held records, following their owners through other batches."""
+def find_held(
+    db: Connection, first: ExpiringBatch, open_batch: BatchOpener, *, lock: bool
+) -> tuple[set[RecordKey], list[ExpiringBatch]]:
+    """Return a batch's held records, and all the batches through which their owners were followed."""
     batches: dict[str, ExpiringBatch | None] = {first.header.id: first}
     held: set[tuple[str, RecordKey]] = set()
     heirs = defaultdict[tuple[str, RecordKey], set[tuple[str, RecordKey]]](set)
@@ -41,7 +43,7 @@ def find_held(db: Connection, first: ExpiringBatch, open_batch: BatchOpener, *, 
                     owner_record = owner_batch.stored.record_of(owner.part, owner.number)
                     heirs[owner.batch.id, owner_record].add((batch.header.id, record))
         held |= {(batch.header.id, record) for record in batch.held_records()}
-    return {record for batch_id, record in reachable(held, heirs) if batch_id == first.header.id}
+    return {record for batch_id, record in reachable(held, heirs) if batch_id == first.header.id}, pending
 
 
 def reachable(start: Iterable[_Vertex], edges: Mapping[_Vertex, set[_Vertex]]) -> set[_Vertex]:

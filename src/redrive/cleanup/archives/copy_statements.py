@@ -46,6 +46,8 @@ class CopyPlan(NamedTuple):
     sqlite_keys: Sequence[ForeignKey] = ()
     """The foreign keys of the archived tables, which the application may have violated."""
     has_tenant_index: bool = False
+    sampled_times: Sequence[str] = ()
+    """The columns that tell a sampled row from a new one that has reused its key."""
 
 
 class RowCopy(NamedTuple):
@@ -132,23 +134,25 @@ class CopyStatements:
         return self._originals
 
     def sample(self) -> RowCopy | None:
-        """Return the copy of the keys of a few of the tenant's rows. With ``via``, their parents serve instead.
+        """Return the copy that identifies a few of the tenant's rows. With ``via``, their parents serve instead.
 
         It reads both ends of the tenant's index entries, where its newest rows usually are. Unlike a sort by age, this
         is quick with any index that can list the tenants.
         """
         graph, tenant = self._graph, self._rows.conditions.tenant
         if self._sample is None and self._is_archiving and graph.tenant and not graph.tenant.links:
-            table: sa.FromClause = graph.table(graph.root.table, dict.fromkeys([*graph.key, graph.tenant.column]))
+            key, live = list(graph.key), self._column_types[graph.root.table]
+            names = list(dict.fromkeys([*key, *(name for name in self.plan.sampled_times if name in live)]))
+            table: sa.FromClause = graph.table(graph.root.table, dict.fromkeys([*names, graph.tenant.column]))
             if not self.plan.has_tenant_index:
                 table = sa.select(table).limit(_UNINDEXED_ROWS).subquery()
-            column, key = table.c[graph.tenant.column], list(graph.key)
+            column = table.c[graph.tenant.column]
             is_own = (column == tenant).label("1is_own")
-            entries = sa.select(*table.c[graph.key], is_own).limit(_SAMPLE_ROWS_PER_END)
+            entries = sa.select(*table.c[tuple(names)], is_own).limit(_SAMPLE_ROWS_PER_END)
             first = entries.where(column >= tenant).order_by(column).subquery()
             last = entries.where(column <= tenant).order_by(column.desc()).subquery()
             ends = sa.union(sa.select(first), sa.select(last)).subquery()
-            self._sample = self._select(graph.root, ends, ends.c[is_own.name], self._layout(graph.root, key, key))
+            self._sample = self._select(graph.root, ends, ends.c[is_own.name], self._layout(graph.root, names, key))
         return self._sample
 
     def executions(self, node: Node, deletion: Any, parameters: dict[str, Any]) -> Iterator[Asked]:

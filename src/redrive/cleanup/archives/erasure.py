@@ -1,12 +1,13 @@
 """Erase archived records, unless a legal hold protects them or another archived record refers to them.
 
-As in a batch, safety depends on the order of statements: acquire the guard, evaluate the holds, erase.
+As in a batch, safety depends on the order of statements: acquire the guard, evaluate the holds, erase, and confirm
+that no tenant was renamed meanwhile.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa
@@ -48,17 +49,28 @@ class Eraser:
         self._graphs_expire_at = 0.0
 
     def erase(
-        self, db: Connection, header: sa.Row[Any], records: Collection[RecordKey] | None = None, **changes: Any
+        self,
+        db: Connection,
+        header: sa.Row[Any],
+        records: Collection[RecordKey] | None = None,
+        *,
+        is_paused: Callable[[str], bool] | None = None,
+        **changes: Any,
     ) -> ErasedRecords:
         """Erase the unprotected ``records`` (default: all) of a batch, and add their ``after_delete`` jobs.
 
         ``header`` is the batch's row in ``ARCHIVE``, which the caller has locked. ``changes`` are applied to it.
+        Records also stay if they have moved to a tenant for which ``is_paused`` returns true.
         """
         if (batch := self._open(db, header)) is None:
             return ErasedRecords(set(), set(), set())
         all_records = set(batch.stored.records)
         selected = all_records if records is None else all_records.intersection(records)
-        held = find_held(db, batch, self._open, lock=True)
+        held, examined = find_held(db, batch, self._open, lock=True)
+        if is_paused:
+            selected = selected.difference(
+                *(moved for tenant, moved in batch.moved_records().items() if is_paused(str(tenant)))
+            )
         remaining = held | (all_records - selected) | batch.needed_by_earlier_batches()
         if remaining:
             remaining = reachable(remaining, batch.internal_references())
@@ -71,12 +83,14 @@ class Eraser:
         batch.stored.remove(erased, held=len(held | (selected - erased)), **changes)
         if erased and records is not None:
             remove_from_samples(db, header, erased)
+        for examined_batch in examined if erased else ():
+            examined_batch.confirm_names()
         return ErasedRecords(erased, selected & held, selected - erased - held, jobs)
 
     def held_records(self, db: Connection, header: sa.Row[Any]) -> set[RecordKey]:
         """Return a batch's held records, without locking or changing anything."""
         batch = self._open(db, header)
-        return set() if batch is None else find_held(db, batch, self._open, lock=False)
+        return set() if batch is None else find_held(db, batch, self._open, lock=False)[0]
 
     def _open(self, db: Connection, header: sa.Row[Any]) -> ExpiringBatch | None:
         """Open a batch, or return None if it is empty."""

@@ -9,7 +9,6 @@ import shlex
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
-from functools import cached_property
 from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
@@ -23,7 +22,7 @@ from redrive.cleanup.archive_storage.archive_store import StoredBatch, StoredPar
 from redrive.cleanup.archive_storage.outbox import ReuseLookup
 from redrive.cleanup.archives.archive_graphs import ArchiveGraph, mentions_column, reference_columns
 from redrive.cleanup.archives.tenant_kinds import fits_type
-from redrive.cleanup.archives.tenant_samples import find_later_names
+from redrive.cleanup.archives.tenant_samples import TenantSamples
 from redrive.cleanup.catalog.archived_references import has_archived_referrer, read_archive
 from redrive.cleanup.catalog.graph import Node, Protection
 from redrive.cleanup.catalog.joins import Test, join_condition
@@ -63,6 +62,7 @@ class ExpiringBatch:
         self._db, self.header, self.stored, self._resolved = db, header, stored, resolved
         self._graph, self._conditions = resolved.rows.graph, resolved.rows.conditions
         self._parameters = resolved.rows.parameters(Scope(header.tenant, 0))
+        self._samples = TenantSamples(db, resolved, header)
         tenant, rename = self._conditions.tenant, resolved.rename_test
         is_unknown = header.tenant == NO_TENANT or not (isinstance(tenant.type, sa.String) or self._converts(tenant))
         self._renamed_columns: set[tuple[str, str]] = set()
@@ -146,13 +146,9 @@ class ExpiringBatch:
         guards = self._resolved.guards
         return list(dict.fromkeys(map(widened, guards))) if self._graph.is_postgres else guards
 
-    @cached_property
-    def _later_names(self) -> list[Value]:
-        return find_later_names(self._db, self._resolved, self.header)
-
-    def _moved_records(self) -> dict[Value, set[RecordKey]]:
+    def moved_records(self) -> dict[Value, set[RecordKey]]:
         """Return the records whose tenant has another name, or whose ``via`` leads to another tenant, by that name."""
-        moved = defaultdict(set, {name: set(self.stored.records) for name in self._later_names})
+        moved = defaultdict(set, {name: set(self.stored.records) for name in self._samples.later_names})
         path = self._graph.tenant
         for relation in self._relations if path and path.links else ():
             if relation.node is self._graph.root:
@@ -168,21 +164,31 @@ class ExpiringBatch:
         if any(isinstance(guard, NarrowedGuard) for guard in self._guards):
             widen_guard(self._db)
         for relation in self._relations if self._graph.is_postgres else ():
-            if relation.node.can_be_held:
-                for lock in self._resolved.rows.row_locks.for_ancestors(relation.node, relation.rows, sa.true()):
-                    acquire_locks(self._db, lock, self._parameters)
-        for tenant in sorted(map(str, self._moved_records())):
+            self._lock_owners(relation, self._parameters)
+            for name in self._samples.later_names:
+                self._lock_owners(self._with_tenant_parameter(relation), self._resolved.rows.parameters(Scope(name, 0)))
+        for tenant in sorted(map(str, self.moved_records())):
             share_guard(self._db, self.header.sweep, tenant)
+
+    def _lock_owners(self, relation: _Relation, parameters: dict[str, Any]) -> None:
+        if relation.node.can_be_held:
+            for lock in self._resolved.rows.row_locks.for_ancestors(relation.node, relation.rows, sa.true()):
+                acquire_locks(self._db, lock, parameters)
+
+    def confirm_names(self) -> None:
+        """Raise :class:`Conflict` if holds under a name that the tenant has just been given may have been missed."""
+        if any(relation.node.can_be_held for relation in self._relations):
+            self._samples.confirm_names()
 
     def held_records(self) -> set[RecordKey]:
         """Return the records with a row that is held, directly or through a live owner."""
         for guard in self._guards:
             hold_version(self._db, guard, self.header.tenant)  # raises an error if the guard is not installed
-        held, moved = set[RecordKey](), self._moved_records()
+        held, moved = set[RecordKey](), self.moved_records()
         for relation in self._relations:
             self._check_conditions(relation)
             held.update(*(self._records(relation, test) for test in self._hold_tests(relation)))
-            renamed = self._with_tenant_parameter(relation) if self._later_names else relation
+            renamed = self._with_tenant_parameter(relation) if self._samples.later_names else relation
             for test in self._hold_tests(renamed) if moved else ():
                 held.update(*(records & self._records(renamed, test, tenant) for tenant, records in moved.items()))
         return held

@@ -37,6 +37,8 @@ class ArchiveExpiry:
         self._eraser, self._target, self._policy, self._read_pauses = eraser, target, policy, read_pauses
         self._paused_tenants: list[str] = []
         """The tenants to pass over, as the swept database writes them."""
+        self._pauses = ExpiryPauses(None, frozenset())
+        """The pauses at the time of the last claim."""
 
     def run(self, stop: threading.Event) -> bool:
         """Erase the unprotected records of some expired batches, and return whether there was such a batch."""
@@ -59,7 +61,8 @@ class ArchiveExpiry:
             with self._target.read_transaction() as db:
                 if db.scalar(next_due(db, ARCHIVE, policies, is_unpaused)) is None:
                     return None
-            if (pauses := self._read_pauses()).of_policy:
+            self._pauses = pauses = self._read_pauses()
+            if pauses.of_policy:
                 return None
             # The claim commits separately, so that a batch that keeps failing does not stay first in line.
             with self._target.write_transaction() as db, db.begin_nested() as savepoint:
@@ -74,12 +77,13 @@ class ArchiveExpiry:
 
     def _erase(self, batch_id: str) -> int:
         """Erase a claimed batch, unless its undo period has been extended since. Return the number of records."""
-        policy = self._policy
+        policy, is_paused = self._policy, self._pauses.covers if self._pauses.tenants else None
         with self._target.write_transaction(lock_ms=policy.lock_timeout, statement_ms=policy.statement_timeout) as db:
             now = own_time(db)
             expired = sa.select(ARCHIVE).where(ARCHIVE.c.id == batch_id, ARCHIVE.c.expires_at <= now)
-            header = db.execute(expired.with_for_update()).first()
-            return len(self._eraser.erase(db, header, due_at=now + RECHECK_US).erased) if header else 0
+            if (header := db.execute(expired.with_for_update()).first()) is None:
+                return 0
+            return len(self._eraser.erase(db, header, is_paused=is_paused, due_at=now + RECHECK_US).erased)
 
 
 def extend_undo_period(db: Connection, sweep: str, tenants: Collection[str] | None, until_at: int) -> None:
