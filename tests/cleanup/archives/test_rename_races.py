@@ -20,6 +20,7 @@ from redrive.cleanup.archives.expiring_batch import ExpiringBatch
 pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("sweep-archive-holds")]
 RENAME = "UPDATE note SET tenant = '2'"
 HOLD = "INSERT INTO hold (id, tenant) VALUES (1, '2')"
+FLAG = "UPDATE org SET held = true WHERE id = 2"
 WAITERS = sa.text("SELECT count(*) FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))")
 
 
@@ -85,16 +86,24 @@ def test_role_that_cannot_lock_rows_notices_a_rename_too(swept: Swept, app: Redr
         assert expire(swept, worker, sweep) == []
 
 
-def test_uncommitted_rename_and_hold_win_a_race_with_expiry(swept: Swept, app: Redrive) -> None:
+def test_uncommitted_rename_postpones_only_its_own_tenants_expiry(swept: Swept, app: Redrive) -> None:
+    add_notes(swept, 3, tenant="3")
     sweep = run_sweep(app)
     end_undo_period(swept)
-    with ThreadPoolExecutor(1) as pool:
-        with swept.engine.begin() as db:
-            db.exec_driver_sql(f"{RENAME}; {HOLD}")
-            erasing = pool.submit(upkeep, app)
-            until(lambda: erasing.done() or db.scalar(WAITERS))
-        erasing.result()
+    swept.do("UPDATE redrive_archive SET erase_at = 2 WHERE tenant = '3'")
+    with swept.engine.begin() as db:
+        db.exec_driver_sql(f"{RENAME}; {HOLD}")
+        upkeep(app)
+        assert db.exec_driver_sql("SELECT tenant FROM redrive_archive WHERE records > 0").scalars().all() == ["1"]
     assert expire(swept, app, sweep) == ["1"]
+
+
+def test_transaction_on_a_new_row_with_a_sampled_key_does_not_delay_expiry(swept: Swept, app: Redrive) -> None:
+    sweep = run_sweep(app)
+    swept.do("DELETE FROM note", "INSERT INTO note VALUES (100, 2, '2999-01-02')")
+    with swept.engine.begin() as db:
+        db.exec_driver_sql("UPDATE note SET at = at")
+        assert expire(swept, app, sweep) == []
 
 
 def test_rows_are_locked_only_from_the_end_of_an_erasure(swept: Swept, app: Redrive, monkeypatch: Any) -> None:
@@ -112,17 +121,39 @@ def test_transaction_on_one_sampled_row_does_not_delay_expiry(swept: Swept, app:
         assert expire(swept, app, sweep) == []
 
 
-def test_flag_on_the_tenant_after_a_merge_waits_for_the_erasure(swept: Swept, monkeypatch: Any) -> None:
+@pytest.fixture
+def merged(swept: Swept) -> Iterator[tuple[Redrive, str]]:
+    """Merge tenant 1 into tenant 2 after a sweep. Each has a row with a hold flag."""
     swept.do(
         "CREATE TABLE org (id INTEGER PRIMARY KEY, at TIMESTAMPTZ NOT NULL DEFAULT '2999-01-01', held BOOLEAN)",
         "INSERT INTO org (id) VALUES (1), (2)",
         "ALTER TABLE note ADD FOREIGN KEY (tenant) REFERENCES org",
     )
-    orgs, waits = {**POLICY, "table": "org", "tenant": "id", "enabled": False, "holds": {"column": "held"}}, []
+    orgs = {**POLICY, "table": "org", "tenant": "id", "enabled": False, "holds": {"column": "held"}}
     with swept.app(notes=ARCHIVED, orgs=orgs) as app:
         sweep = run_sweep(app)
         swept.do(RENAME)
-        flag = "UPDATE org SET held = true WHERE id = 2"
-        after_first_call(monkeypatch, ExpiringBatch, "held_records", lambda: waits.append(is_blocked(swept, flag)))
-        assert expire(swept, app, sweep) == []
+        yield app, sweep
+
+
+def test_flag_on_the_tenant_after_a_merge_waits_for_the_erasure(
+    swept: Swept, merged: tuple[Redrive, str], monkeypatch: Any
+) -> None:
+    waits = []
+    after_first_call(monkeypatch, ExpiringBatch, "held_records", lambda: waits.append(is_blocked(swept, FLAG)))
+    assert expire(swept, *merged) == []
     assert waits == [True]
+
+
+def test_erasure_locks_no_owner_while_it_waits_for_a_hold_under_the_new_name(
+    swept: Swept, merged: tuple[Redrive, str]
+) -> None:
+    end_undo_period(swept)
+    with ThreadPoolExecutor(1) as pool:
+        with swept.engine.begin() as db:
+            db.exec_driver_sql(HOLD)
+            erasing = pool.submit(upkeep, merged[0])
+            until(lambda: erasing.done() or db.scalar(WAITERS))
+            assert not is_blocked(swept, "UPDATE org SET at = at")
+        erasing.result()
+    assert expire(swept, *merged) == ["1"]

@@ -160,14 +160,16 @@ class ExpiringBatch:
 
     def lock_holds(self) -> None:
         """Wait for uncommitted holds on the batch's rows and on their live owners, and block new ones until commit."""
-        share_guard(self._db, self.header.sweep, self.header.tenant)
+        names = [self.header.tenant, *sorted(map(str, self._samples.later_names))]
+        for tenant in names:
+            share_guard(self._db, self.header.sweep, tenant)
         if any(isinstance(guard, NarrowedGuard) for guard in self._guards):
             widen_guard(self._db)
         for relation in self._relations if self._graph.is_postgres else ():
             self._lock_owners(relation, self._parameters)
             for name in self._samples.later_names:
                 self._lock_owners(self._with_tenant_parameter(relation), self._resolved.rows.parameters(Scope(name, 0)))
-        for tenant in sorted(map(str, self.moved_records())):
+        for tenant in sorted(set(map(str, self.moved_records())).difference(names)):
             share_guard(self._db, self.header.sweep, tenant)
 
     def _lock_owners(self, relation: _Relation, parameters: dict[str, Any]) -> None:

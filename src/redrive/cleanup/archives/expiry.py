@@ -20,6 +20,7 @@ from redrive.cleanup.database.tables import own_time
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.selection.target import SweptDatabase
 from redrive.domain.units import HOUR
+from redrive.errors import Conflict
 
 RECHECK_US: Final = HOUR
 """The interval at which held records are examined again."""
@@ -47,7 +48,11 @@ class ArchiveExpiry:
             for _ in range(BATCHES_PER_TURN):
                 if stop.is_set() or (batch := self._claim()) is None:
                     break
-                erased[batch.sweep] += self._erase(batch.id)
+                erased.setdefault(batch.sweep, 0)
+                try:
+                    erased[batch.sweep] += self._erase(batch.id)
+                except Conflict as exc:  # the batch is due again when its claim ends, and other tenants need not wait
+                    _log.info("%s: postponed the expiry of a batch: %s", batch.sweep, exc.message)
         finally:
             for sweep, count in (+erased).items():
                 _log.info("%s: permanently erased %d archived records whose undo period had ended", sweep, count)

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.archive_storage.archive_format import RecordKey
+from redrive.cleanup.archive_storage.archive_format import RecordKey, lossless_text
 from redrive.cleanup.archive_storage.archive_index import ArchiveIndex, text_key
 from redrive.cleanup.archive_storage.archive_relation import layout_types
 from redrive.cleanup.archive_storage.archive_store import (
@@ -42,7 +42,7 @@ class _SampledRow(NamedTuple):
 
     def may_be(self, values: dict[str, Any]) -> bool:
         """Return whether a row with this key has kept a timestamp, or has none that can be compared."""
-        matches = [_instant(time) == _instant(values[name]) for name, time in self.times.items() if name in values]
+        matches = [_is_same_time(time, values[name]) for name, time in self.times.items() if name in values]
         return any(matches) or not matches
 
 
@@ -52,7 +52,7 @@ class TenantSamples:
     def __init__(self, db: Connection, resolved: ArchiveGraph, header: sa.Row[Any]) -> None:
         self._db, self._resolved, self._rows, self._header = db, resolved, resolved.rows, header
         self._live_tenants: dict[RecordKey, Value | None] = {}
-        """The tenant of each live row that has been read."""
+        """The tenant of each sampled row that has been found live."""
 
     @cached_property
     def later_names(self) -> list[Value]:
@@ -79,17 +79,17 @@ class TenantSamples:
     def confirm_names(self) -> None:
         """Raise :class:`Conflict` if :attr:`later_names` may be outdated, and otherwise block a rename until commit.
 
-        Call this last, so that the application's rows are locked only briefly.
+        Call this last, so that the application's rows are locked only briefly. One row of each tenant suffices, and
+        waiting for any could deadlock with the application.
         """
         if not (self._rows.graph.is_postgres and self._live_tenants):
             return
-        queries = [self._select_live([self._rows.conditions.tenant_column().name])]
-        if self._resolved.can_lock_rows:  # one row of each tenant suffices, so first try without waiting for any
-            queries = [queries[0].with_for_update(read=True, skip_locked=skips) for skips in (True, False)]
-        parameters, tenants = self._parameters(self._live_tenants), set(self._live_tenants.values())
-        if all(set(self._db.scalars(query, parameters)) != tenants for query in queries):
-            message = f"rows of tenant {self._header.tenant!r} were moved or deleted while its archive was being erased"
-            raise Conflict(message, hint="that batch was not erased; workers retry expiry, or repeat the erasure")
+        query = self._select_live([self._rows.conditions.tenant_column().name])
+        if self._resolved.can_lock_rows:
+            query = query.with_for_update(read=True, skip_locked=True)
+        if set(self._db.scalars(query, self._parameters(self._live_tenants))) != set(self._live_tenants.values()):
+            message = f"another transaction is changing rows of tenant {self._header.tenant!r}, and may rename it"
+            raise Conflict(message, hint="one batch was not erased; repeat the erasure when that transaction has ended")
 
     def _present_tenants(self, sample: StoredPart, after_batch: int, name: str, *, is_own: bool = True) -> list[Value]:
         """Return the tenants of a sample's live rows. If it has none, return the tenant of the last to be archived.
@@ -105,9 +105,9 @@ class TenantSamples:
                 break
             cells = read_rows(db, location.part, [location.number]).get(location.number, ())
             values = dict(zip(location.part.layout.columns, cells, strict=False))
-            if not sampled[location.key].may_be(values):
-                continue
             tenant = values.get(column.name)
+            if str(tenant) != name and not sampled[location.key].may_be(values):
+                continue
             if is_own and name == str(tenant) and not location.part.layout.link:
                 for later_sample in read_parts(db, ARCHIVE_PART.c.archive == location.batch.id + SAMPLE_SUFFIX):
                     return self._present_tenants(later_sample, location.batch.number, name, is_own=False)
@@ -119,12 +119,14 @@ class TenantSamples:
         tenant_column, key_columns = self._rows.conditions.tenant_column().name, self._rows.graph.key
         columns = sorted({tenant_column, *key_columns}.union(*(row.times for row in sampled.values())))
         parameters = self._parameters([row.key for row in sampled.values()])
-        for cells in self._db.execute(self._select_live(columns), parameters):
+        with lossless_text(self._db):
+            live_rows = self._db.execute(self._select_live(columns), parameters).all()
+        for cells in live_rows:
             values = dict(zip(columns, cells, strict=True))
             key, tenant = tuple(values[column] for column in key_columns), values[tenant_column]
-            self._live_tenants.setdefault(key, tenant)
             row = sampled.get(text_key(key))  # a new type or a collation can match a key that is spelled differently
             if row is None or str(tenant) == name or row.may_be(values):
+                self._live_tenants.setdefault(key, tenant)
                 yield tenant
 
     def _read_sample(self, sample: StoredPart) -> dict[tuple[str, ...], _SampledRow]:
@@ -135,7 +137,9 @@ class TenantSamples:
             stored != name and stored in live for stored, name in zip(stored_key, graph.key, strict=True)
         ):
             return {}
-        times = [name for name in layout.columns[len(stored_key) :] if name in live and live[name].type == types[name]]
+        times = layout.columns[len(stored_key) :]
+        if any(name not in live or live[name].type != types[name] for name in times):
+            times = []  # the migrated column may be the only one that updates leave alone
         sampled = {}
         for entry in read_entries(self._db, sample, [*stored_key, *times]).values():
             key, values = entry.key[: len(stored_key)], zip(times, entry.key[len(stored_key) :], strict=True)
@@ -174,8 +178,8 @@ def _select_sample_ids(header: sa.Row[Any]) -> sa.Select[Any]:
     return sa.select(ARCHIVE.c.id + SAMPLE_SUFFIX).where(*has_same_source, ARCHIVE.c.records > 0)
 
 
-def _instant(value: Any) -> Any:
-    """Parse a timestamp, because its text depends on the session's time zone."""
+def _is_same_time(sampled: Any, present: Any) -> bool:
+    """Compare two timestamps. Their text depends on the session's time zone, and a migration may have rounded one."""
     with suppress(TypeError, ValueError):
-        return datetime.fromisoformat(value)
-    return value
+        return abs(datetime.fromisoformat(sampled) - datetime.fromisoformat(present)).total_seconds() <= 0.5
+    return bool(sampled == present)
