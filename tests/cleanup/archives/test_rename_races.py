@@ -9,7 +9,16 @@ from typing import Any
 import psycopg
 import pytest
 import sqlalchemy as sa
-from tests.cleanup.archive_support import ARCHIVED, add_notes, end_undo_period, expire, role_url, run_sweep, upkeep
+from tests.cleanup.archive_support import (
+    ARCHIVED,
+    add_notes,
+    blocked,
+    end_undo_period,
+    expire,
+    role_url,
+    run_sweep,
+    upkeep,
+)
 from tests.support.swept_support import POLICY, Swept
 from tests.support.waiting import until
 
@@ -96,6 +105,15 @@ def test_uncommitted_rename_postpones_only_its_own_tenants_expiry(swept: Swept, 
         upkeep(app)
         assert db.exec_driver_sql("SELECT tenant FROM redrive_archive WHERE records > 0").scalars().all() == ["1"]
     assert expire(swept, app, sweep) == ["1"]
+
+
+def test_burst_worker_exits_and_reports_an_expiry_that_a_transaction_postpones(swept: Swept, app: Redrive) -> None:
+    run_sweep(app)
+    end_undo_period(swept)
+    with swept.engine.begin() as db:
+        db.exec_driver_sql(RENAME)
+        app.run(burst=True)
+        assert blocked(app, "erasure_overdue") == [1]
 
 
 def test_transaction_on_a_new_row_with_a_sampled_key_does_not_delay_expiry(swept: Swept, app: Redrive) -> None:
