@@ -11,17 +11,17 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from redrive.adoption.entry import AdoptionMixin
-from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.identity import is_id
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.values import utc_us
 from redrive.erasure.entry import EraseTenantMixin
-from redrive.errors import InvalidInput, LedgerVersion, NotFound
+from redrive.errors import LedgerVersion, NotFound
 from redrive.ledger.base import PublishRequest
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.retention import RetentionRules, read_default_rules
 from redrive.process.argument_types import constructor_reports_wrong_types, require_type
 from redrive.process.deferred_import import DeferredModule
+from redrive.producer.inheritance import require_tenant
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB
 from redrive.producer.results import Job, Publication
@@ -160,8 +160,6 @@ class Redrive(
         signature_formats: Named HMAC schemes, such as ``{"legacy": {"header": "X-Signature", "algorithm": "sha1"}}``.
         endpoint_template: Settings, quotas and event catalog of customers' endpoints, such as ``{"max_endpoints": 5}``.
         task_defaults: Options for every handler and task that does not set them, such as ``{"timeout": "5m"}``.
-        inherit_tenant: Give the running job's tenant to the jobs, batches and queue messages that it creates without
-            one. Their idempotency keys, locks and sequences then apply in that tenant. Events never inherit a tenant.
         alerts: Where workers report incidents: a handler's name, a webhook or Slack URL, or a reference to a URL such
             as ``env:ALERTS_URL``.
         alert_error_message: Add an example's stored exception message to alerts about failures.
@@ -212,7 +210,6 @@ class Redrive(
         signature_formats: Mapping[str, Any] | None = None,
         endpoint_template: EndpointTemplate | Mapping[str, Any] | None = None,
         task_defaults: TaskDefaults | Mapping[str, Any] | None = None,
-        inherit_tenant: bool = False,
         alerts: str | None = None,
         alert_error_message: bool = False,
         public_url: str | None = None,
@@ -234,8 +231,6 @@ class Redrive(
             random=random,
         )
         self._task_defaults = check_task_defaults({} if task_defaults is None else task_defaults)
-        require_type(inherit_tenant, bool, "inherit_tenant")
-        self.inherit_tenant = inherit_tenant
         self.mechanism = check_mechanism(self._resolve_url(mechanism, "mechanism"))
         self.alerts = None if alerts is None else alert_target.parse_alert_target(alerts)
         require_type(alert_error_message, bool, "alert_error_message")
@@ -531,9 +526,7 @@ class Redrive(
 
         def check_change(action: str, tenant: str) -> None:
             self._require_no_transaction(action)
-            if tenant is DEFAULT_TENANT and (parent := self._inherited_tenant()):
-                hint = 'schedules do not inherit a tenant: pass tenant=ctx.tenant, or tenant="default"'
-                raise InvalidInput(f"a job of tenant {parent!r} needs tenant= to {action}", param="tenant", hint=hint)
+            require_tenant(tenant, action)
 
         return TenantSchedules(self.ledger, check_job, check_change, self._prepare_runs)
 

@@ -109,7 +109,6 @@ def test_init_creates_the_schema_and_prints_the_next_step(ledger: str, folder: P
     }
     starter = STARTER.format(since=load().default_retention_since)
     assert [(path.name, path.read_text()) for path in folder.iterdir()] == [("redrive.toml", starter)]
-    assert load().inherit_tenant
 
 
 @pytest.mark.slow

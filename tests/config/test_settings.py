@@ -52,7 +52,6 @@ VALUES: dict[str, list[tuple[str, Any]]] = {
     "tenant": [(c, c) for c in ("acme", "b", "c", "d", "e")],
     "prefetch": [("true", True), ("false", False), ("true", True), ("false", False), ("true", True)],
     "check_schemas": [("true", True), ("false", False), ("true", True), ("false", False), ("true", True)],
-    "inherit_tenant": [("true", True), ("false", False), ("true", True), ("false", False), ("true", True)],
     "store_error_message": [("true", True), ("false", False), ("true", True), ("false", False), ("true", True)],
     "console": [(f"127.0.0.1:{n}", ("127.0.0.1", n)) for n in (1, 2, 3, 4, 5)],
     "probe": [(f"127.0.0.1:{n}", ("127.0.0.1", n)) for n in (1, 2, 3, 4, 5)],

@@ -22,7 +22,6 @@ from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind
-from redrive.errors import InvalidInput
 from redrive.ledger.transfer.copy import copy_ledger
 from redrive.testing import Sandbox
 
@@ -60,25 +59,6 @@ def test_sandbox_drains_sequences_with_retries_and_passes_over_a_paused_lock_hol
         sandbox.drain()
         assert runs == [0, 1, 1, 2, 3]
         assert_verified(app)
-
-
-@pytest.mark.critical
-def test_a_tenants_job_must_name_the_tenant_of_a_lock() -> None:
-    app, enqueued = Redrive(), []
-    child = app.task(name="child")(lambda: None)
-
-    @app.task(name="parent")
-    def parent(context: Context) -> None:
-        with pytest.raises(InvalidInput):
-            child.using(lock="account").enqueue()
-        with pytest.raises(InvalidInput):
-            app.enqueue("child", {}, key=1, sequence="order")
-        enqueued.extend(child.using(lock="account", tenant=tenant).enqueue() for tenant in (context.tenant, "default"))
-
-    with Sandbox(app) as sandbox:
-        parent.using(tenant="acme").enqueue()
-        sandbox.drain()
-        assert len(enqueued) == 2
 
 
 @pytest.mark.promise("sequence-order")

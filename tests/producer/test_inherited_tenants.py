@@ -1,6 +1,7 @@
-"""With ``inherit_tenant``, work that a job creates without a tenant belongs to that job's tenant."""
+"""Work that a job creates without a tenant belongs to that job's tenant."""
 
 import asyncio
+import copy
 import importlib
 import sqlite3
 import sys
@@ -9,9 +10,8 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from tests.support.cli_rig import ok
 
-from redrive import InvalidInput, JobSpec, Permanent, Redrive
+from redrive import Event, InvalidInput, JobSpec, Permanent, Redrive
 from redrive.domain.job_options import NO_OPTIONS
 from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.producer.job_spec import prepare_job
@@ -24,7 +24,7 @@ QUEUES = {"orders": {"kind": "rabbitmq", "url": "amqp://127.0.0.1/", "queue": "o
 
 @pytest.fixture
 def app():
-    app = Redrive(inherit_tenant=True, queues=QUEUES)
+    app = Redrive(queues=QUEUES)
     app.task(name="child")(lambda: None)
     return app
 
@@ -57,6 +57,7 @@ CALLS = {
     "enqueue": lambda app, **options: app.enqueue("child", **options),
     "task": lambda app, **options: app.task(name="typed")(lambda: None).using(delay="1h", **options).enqueue(),
     "many": lambda app, **options: app.enqueue_many([JobSpec("child", **options)]),
+    "copy": lambda app, **options: app.enqueue_many([copy.deepcopy(JobSpec("child", **options))]),
     "async": lambda app, **options: asyncio.run(app.enqueue_async("child", **options)),
     "transaction": enqueue_in_transaction,
     "batch": lambda app, **options: app.batch([CHILD], on_success=CHILD, **options),
@@ -68,11 +69,11 @@ CALLS = {
 
 
 @pytest.mark.parametrize("call", CALLS)
-def test_child_inherits_only_an_omitted_tenant_and_only_with_the_setting(app, sandbox, call):
-    cases = [(False, {}, "default"), (True, {}, "acme")]
-    cases += [(True, {"tenant": tenant}, tenant) for tenant in ("default", "globex")]
+def test_child_inherits_only_an_omitted_tenant(app, sandbox, call):
+    cases = [({}, "acme")]
+    cases += [({"tenant": tenant}, tenant) for tenant in ("default", "globex")]
     app.handler("parent")(lambda ctx, options: CALLS[call](app, **options) and None)
-    for app.inherit_tenant, options, expected in cases:
+    for options, expected in cases:
         app._handlers.pop("typed", None)
         earlier_count = len(child_tenants(sandbox))
         app.enqueue("parent", options, tenant="acme")
@@ -110,10 +111,31 @@ def test_batch_with_an_inherited_tenant_refuses_an_explicit_default(app, sandbox
     assert run_parent(sandbox, create_batches) == []
 
 
-def test_event_does_not_inherit_a_tenant(app, sandbox):
+PUBLISHES = {
+    "publish": lambda app, **options: app.publish("order.paid", {}, **options),
+    "many": lambda app, **options: app.publish_many([Event("order.paid", {}, **options)]),
+    "async": lambda app, **options: asyncio.run(app.publish_async("order.paid", {}, **options)),
+}
+
+
+@pytest.mark.parametrize("call", PUBLISHES)
+def test_tenants_job_must_name_the_tenant_of_an_event(app, sandbox, call):
     for tenant in ("default", "acme"):
         sandbox.inbox("order.paid", tenant=tenant)
-    assert run_parent(sandbox, lambda: app.publish("order.paid", {})) == ["default"]
+
+    def publish():
+        with pytest.raises(InvalidInput) as raised:
+            PUBLISHES[call](app)
+        assert raised.value.param == "tenant"
+        for tenant in ("acme", "default"):
+            PUBLISHES[call](app, tenant=tenant)
+
+    assert sorted(run_parent(sandbox, publish)) == ["acme", "default"]
+
+
+def test_job_without_a_tenant_publishes_without_one(app, sandbox):
+    sandbox.inbox("order.paid")
+    assert run_parent(sandbox, lambda: app.publish("order.paid", {}), tenant="default") == ["default"]
 
 
 def test_middleware_can_name_a_tenant_where_the_caller_omitted_it(app, sandbox):
@@ -176,24 +198,17 @@ app.handler("parent", isolate=True)(lambda ctx, payload: app.enqueue("child") an
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("source", ["init", "attribute", "existing_project"])
-def test_isolated_job_uses_its_workers_setting(tmp_path, monkeypatch, request, source):
+def test_isolated_job_passes_on_its_tenant(tmp_path, monkeypatch, request):
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
     request.addfinalizer(lambda: sys.modules.pop("family_shop", None))
     Path("family_shop.py").write_text(SHOP)
-    if source != "init":
-        Path("redrive.toml").write_text("slots = 3\n")
-    ok("init", "--app", "family_shop:app")
     with importlib.import_module("family_shop").app as app:
+        app.init()
         app.enqueue("parent", tenant="acme")
-        if source == "attribute":
-            app.inherit_tenant = True
-            app.run(until_idle=True)
-        else:
-            ok("worker", "--until-idle", "--app", "family_shop:app")
+        app.run(until_idle=True)
         (child,) = app.operations.search(DeliveryFilter(handler="child")).items
-    assert child.tenant == ("default" if source == "existing_project" else "acme")
+    assert child.tenant == "acme"
 
 
 SCHEDULE_CALLS = {
@@ -219,10 +234,7 @@ def test_tenants_job_cannot_change_a_schedule_without_naming_the_tenant(app, san
     assert (params, app.tenant_schedules.get("digest")) == (["tenant"], original)
 
 
-@pytest.mark.parametrize(
-    ("inherits", "options"), [(True, {"tenant": "acme"}), (True, {"tenant": "default"}), (False, {})]
-)
-def test_tenants_job_can_set_a_schedule_with_a_tenant_or_without_the_setting(app, sandbox, inherits, options):
-    app.inherit_tenant = inherits
-    run_parent(sandbox, lambda: app.tenant_schedules.set("digest", "child", every="1d", **options))
-    assert [view.tenant for view in app.tenant_schedules.list().items] == [options.get("tenant", "default")]
+@pytest.mark.parametrize("tenant", ["acme", "default"])
+def test_tenants_job_can_set_a_schedule_with_a_tenant(app, sandbox, tenant):
+    run_parent(sandbox, lambda: app.tenant_schedules.set("digest", "child", every="1d", tenant=tenant))
+    assert [view.tenant for view in app.tenant_schedules.list().items] == [tenant]

@@ -163,8 +163,6 @@ class CliSession:
                 check_schemas=settings.check_schemas,
                 task_defaults={"store_error_message": True} if settings.store_error_message else None,
             )
-        if settings.is_set("inherit_tenant"):
-            app.inherit_tenant = settings.inherit_tenant
         app._services = settings.services
         apply_webhook_settings(app, settings)
         if settings.default_retention is not None:

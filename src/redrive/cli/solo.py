@@ -97,7 +97,6 @@ def _load_application(startup_message: dict[str, Any]) -> Any:
         opening.set_url_source(startup_message["ledger"], source)  # the password in the parent's URL may have expired
     app.url, app.environment = startup_message["ledger"], startup_message["environment"]
     app.max_payload_bytes = startup_message.get("max_payload_bytes", app.max_payload_bytes)
-    app.inherit_tenant = startup_message.get("inherit_tenant", app.inherit_tenant)
     return app
 
 

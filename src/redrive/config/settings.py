@@ -349,11 +349,6 @@ class Settings:
         types.BOOLEAN,
         "Store redacted exception messages, which viewers can read. A handler or ``task_defaults`` overrides this.",
     )
-    inherit_tenant: bool = setting(
-        False,
-        types.BOOLEAN,
-        "Give a job's tenant to the jobs, batches and queue messages that it creates without one.",
-    )
     portal: tuple[str, int] | None = setting(
         None,
         types.ADDRESS,

@@ -27,10 +27,6 @@ default_retention_since = "{since}"
 # Store jobs' exception messages. Credentials, email addresses and long numbers are redacted, but names are not.
 # Anyone with database access, or with a viewer token or higher for the job's tenant, can read these messages.
 store_error_message = true
-
-# A job that another job enqueues without a tenant belongs to that job's tenant. Idempotency keys are unique per tenant.
-# Tests and embedded workers do not read this file, so also pass inherit_tenant=True to Redrive().
-inherit_tenant = true
 """
 
 

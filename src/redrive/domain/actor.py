@@ -15,6 +15,9 @@ from redrive.errors import Forbidden, InvalidInput
 class _Omitted(str):
     __slots__ = ()
 
+    def __reduce__(self) -> str:
+        return "DEFAULT_TENANT"  # a pickled or copied JobSpec must still omit its tenant
+
 
 DEFAULT_TENANT: Final[str] = _Omitted("default")
 """The default of ``tenant`` arguments. Unlike an explicit ``"default"``, it does not confine an ID to that tenant."""

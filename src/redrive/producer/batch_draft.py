@@ -44,6 +44,7 @@ from redrive.ledger.tx import Operation, Tx
 from redrive.process.dry_run import current_dry_run
 from redrive.process.running_job import running_job
 from redrive.producer.batch_members import add_members
+from redrive.producer.inheritance import parent_tenant
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB, Producer, webhook_targets
 from redrive.producer.results import created_jobs, to_jobs
@@ -181,7 +182,7 @@ class BatchDraft:
     def _choose_tenant(self, first_tenant: str) -> str:
         """Return the batch's tenant. If it has none yet, use its first job's, or else the inherited one."""
         if self.tenant is None:
-            inherited = self._producer._inherited_tenant() if first_tenant is DEFAULT_TENANT else None
+            inherited = parent_tenant() if first_tenant is DEFAULT_TENANT else None
             self.tenant, self._is_tenant_inherited = inherited or str(first_tenant), inherited is not None
             self._lacks_tenant = first_tenant is DEFAULT_TENANT and inherited is None
         return self.tenant

@@ -5,7 +5,6 @@ from __future__ import annotations
 import secrets
 import time
 from collections.abc import Callable, Mapping
-from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from functools import lru_cache
@@ -15,7 +14,7 @@ from redrive.domain import identity, keyless
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.delivery import HoldReason, NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
-from redrive.domain.handlers import ALERT_TENANT, SWEEP, SWEPT_TENANT_PREFIX, WEBHOOK
+from redrive.domain.handlers import SWEEP, WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn, UnsetPriority, check_options
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
@@ -25,15 +24,12 @@ from redrive.domain.policy import OnUnknown, Policy, inherited_fields
 from redrive.domain.schedule import Overlap, Schedule, format_due_time
 from redrive.domain.values import MAX_NAME, check_label, check_slug, due_time_us, duration_us, tenant_name
 from redrive.errors import InvalidInput, PayloadTooLarge, UnknownHandler
-from redrive.process.running_job import running_job
 from redrive.worker.jobs import JobHandler
 
 _JSON: Final = "application/json"
 _NOT_HELD: Final = HoldReason.NONE
 _DEBOUNCE_PERIODS: Final = 10
 """The default ``max_wait``, as a multiple of ``debounce``."""
-DEAD_LETTER_TENANT: Final[ContextVar[str | None]] = ContextVar("redrive_dead_letter_tenant", default=None)
-"""The tenant of the dead letter whose hook is running."""
 
 if TYPE_CHECKING:
 
@@ -81,7 +77,7 @@ class JobSpec:
         key: Idempotency key, such as an order ID, unique per handler and tenant. Without one, each enqueue creates
             a new job.
         tenant: Tenant that owns the job, used for fair scheduling, limits and access control. An integer means its
-            decimal text. Defaults to ``default``, or with ``inherit_tenant`` to the running job's tenant.
+            decimal text. Defaults to the running job's tenant, or outside a job to ``default``.
         scope: Label for filtering deliveries within the tenant.
         destination: Service that the job calls, used for rate limits and the circuit breaker.
         delay: Time until the job is due: seconds, a timedelta or a string such as ``"15m"``, up to ten years.
@@ -201,30 +197,7 @@ def _apply_options(spec: JobSpec, known: JobHandler | None, delivery: NewDeliver
         delivery = _apply_merge_options(spec, delivery)
     if spec.lock is not None or spec.sequence is not None or spec.on_dead != "continue":
         delivery = delivery._replace(ordering=parse_ordering(spec.lock, spec.sequence, spec.on_dead))
-        if spec.tenant is DEFAULT_TENANT:
-            _check_omitted_tenant()
     return delivery
-
-
-def parent_tenant() -> str | None:
-    """Return the tenant of the running job or dead-letter hook, unless it is ``default`` or one of redrive's own."""
-    if (job := running_job()) is None:
-        tenant = DEAD_LETTER_TENANT.get()
-    elif (tenant := job.tenant) != job._lease.tenant:
-        return None  # a sweep's job for an ambiguous name, which may also be another customer's
-    if tenant is None or tenant in (DEFAULT_TENANT, ALERT_TENANT) or tenant.startswith(SWEPT_TENANT_PREFIX):
-        return None
-    return tenant
-
-
-def _check_omitted_tenant() -> None:
-    """Refuse a lock or sequence without a tenant in a tenant's job, because it would not exclude that tenant's jobs."""
-    if (parent := running_job()) is not None and parent.tenant != DEFAULT_TENANT:
-        raise InvalidInput(
-            f"a job of tenant {parent.tenant!r} enqueued a job with a lock or sequence, but without a tenant",
-            param="tenant",
-            hint='locks and sequences apply per tenant: pass tenant=ctx.tenant, or tenant="default"',
-        )
 
 
 def _apply_merge_options(spec: JobSpec, delivery: NewDelivery) -> NewDelivery:

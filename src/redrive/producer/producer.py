@@ -37,7 +37,8 @@ from redrive.process.greenlets import PatchSafeLock
 from redrive.process.running_job import running_job
 from redrive.process.threads import call_within
 from redrive.producer.hooks import Hooks
-from redrive.producer.job_spec import EnqueueOptions, JobSpec, parent_tenant, prepare_job
+from redrive.producer.inheritance import require_tenant, with_parent_tenant
+from redrive.producer.job_spec import EnqueueOptions, JobSpec, prepare_job
 from redrive.producer.large_batch import LARGE_BATCH, LargeBatch
 from redrive.producer.rejections import RejectionCounter
 from redrive.producer.results import Job, Publication, has_conflict, to_jobs, to_publications
@@ -110,8 +111,6 @@ class Producer(ReportsWrongTypes):
     See :class:`~redrive.app.Redrive` for the other arguments.
     """
 
-    inherit_tenant: bool = False
-    """Whether jobs and messages that a job creates without a tenant belong to that job's tenant."""
     _original: Self | None = None
     """In a copy, the producer that owns the connections."""
     _on_ledger_open: Callable[[Ledger], None] | None = None
@@ -349,16 +348,6 @@ class Producer(ReportsWrongTypes):
                 raise ConfigError("enqueue middleware cannot add or remove jobs", hint="raise to reject the call")
             yield chain
 
-    def _inherited_tenant(self) -> str | None:
-        """Return the tenant that replaces an omitted one here, if any."""
-        return parent_tenant() if self.inherit_tenant else None
-
-    def _with_inherited_tenant(self, specs: Iterable[JobSpec]) -> list[JobSpec]:
-        """Fill in omitted tenants. This follows the enqueue middleware, which may name a tenant itself."""
-        if (tenant := self._inherited_tenant()) is None:
-            return list(specs)
-        return [replace(spec, tenant=tenant) if spec.tenant is DEFAULT_TENANT else spec for spec in specs]
-
     def enqueue(
         self,
         handler: str,
@@ -395,7 +384,7 @@ class Producer(ReportsWrongTypes):
             key: Idempotency key, such as an order ID, unique per handler and tenant. Without one, each call creates
                 a new job.
             tenant: Tenant that owns the job, used for fair scheduling, limits and access control. Defaults to
-                ``default``, or with ``inherit_tenant`` to the running job's tenant.
+                the running job's tenant, or outside a job to ``default``.
             scope: Label for filtering deliveries within the tenant.
             destination: Service that the job calls, used for rate limits and the circuit breaker.
             delay: Time until the job is due: seconds, a timedelta or a string such as ``"15m"``, up to ten years.
@@ -477,7 +466,7 @@ class Producer(ReportsWrongTypes):
 
     def _enqueue(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> list[Job]:
         """Enqueue jobs atomically. A large batch is sent in parts while it is prepared, if the ledger allows that."""
-        specs = self._with_inherited_tenant(specs)
+        specs = with_parent_tenant(specs)
         if connection is None and len(specs) >= LARGE_BATCH:
             started_ns, batch = (
                 time.time_ns(),
@@ -519,7 +508,7 @@ class Producer(ReportsWrongTypes):
         return await self._after_write_async(jobs, connection)
 
     async def _enqueue_async(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> list[Job]:
-        request = self._job_request(self._with_inherited_tenant(specs), allow_unknown, connection)
+        request = self._job_request(with_parent_tenant(specs), allow_unknown, connection)
         results = await self._submit_async(request, connection)
         if has_conflict(results) and (earlier := unset_fields.earlier_request(request, results)):
             results = await self._submit_async(earlier, connection)
@@ -570,7 +559,7 @@ class Producer(ReportsWrongTypes):
         payload: Any,
         *,
         event_id: Key | Unique = UNIQUE,
-        tenant: str | int = "default",
+        tenant: str | int = DEFAULT_TENANT,
         scope: str | None = None,
         content_type: str = "application/json",
         occurred_at: datetime | None = None,
@@ -594,8 +583,8 @@ class Producer(ReportsWrongTypes):
                 contain any value that a task accepts, such as a dataclass or a pydantic model.
             event_id: Your idempotency key for the event, unique within the tenant. Without one, each call creates a
                 new event.
-            tenant: Tenant whose destinations receive the event. An integer means its decimal text. It is never
-                inherited from the running job.
+            tenant: Tenant whose destinations receive the event. An integer means its decimal text. Required in a
+                tenant's job, and otherwise defaults to ``default``.
             scope: Label for filtering deliveries within the tenant. Defaults to each destination's scope.
             content_type: Value of the Content-Type header.
             occurred_at: When the event happened, as a timezone-aware datetime.
@@ -693,11 +682,12 @@ class Producer(ReportsWrongTypes):
         """
         publish = _webhooks()
         fan_out = self._fan_out = self._fan_out or publish.fan_out_callback(publish.FanOut())
-        prepared = self.rejections.count_error(
-            lambda: [
-                publish.prepare_event(event, self.max_payload_bytes, dump_object=self._dump_object) for event in events
-            ]
-        )
+
+        def prepare(event: Event) -> Any:
+            require_tenant(event.tenant, "publish an event")
+            return publish.prepare_event(event, self.max_payload_bytes, dump_object=self._dump_object)
+
+        prepared = self.rejections.count_error(lambda: [prepare(event) for event in events])
         return PublishRequest(
             self._path_of(connection),
             self.producer,

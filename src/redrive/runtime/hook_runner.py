@@ -18,7 +18,7 @@ from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, subscriptio
 from redrive.process.running_job import RUNNING_HOOK
 from redrive.process.threads import to_daemon_thread
 from redrive.producer.hooks import Hook
-from redrive.producer.job_spec import DEAD_LETTER_TENANT
+from redrive.producer.inheritance import DEAD_LETTER_TENANT
 from redrive.worker import scopes
 from redrive.worker.failures import FailureStreak
 from redrive.worker.jobs import is_async

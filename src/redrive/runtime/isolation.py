@@ -378,7 +378,6 @@ def build_launch(app: Application, command: Sequence[str] | None, idle_s: float)
         "needs_binding": app._has_connect_listeners,
         "environment": app.environment,
         "max_payload_bytes": app.max_payload_bytes,
-        "inherit_tenant": app.inherit_tenant,
         "worker": asdict(settings),
         "routes": [[job.name, sorted(job.envelope_versions)] for job in jobs],
         "idle_s": idle_s,

@@ -18,6 +18,7 @@ from redrive.domain.payload import canonical_json
 from redrive.domain.policy import Policy
 from redrive.errors import ConfigError, InvalidInput, UnknownHandler
 from redrive.ledger.base import EnqueueRequest, PublishRequest
+from redrive.producer.inheritance import with_parent_tenant
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.results import Job, to_jobs
 from redrive.runtime.registry import HandlerRegistry
@@ -111,7 +112,7 @@ class QueueRegistry(HandlerRegistry):
             group: SQS message group ID. On a FIFO queue, ``group`` and ``sequence`` default to each other, and a
                 message with neither has its own group.
             tenant: Tenant that owns the message, used for fair scheduling, limits and access control. Defaults to
-                ``default``, or with ``inherit_tenant`` to the running job's tenant.
+                the running job's tenant, or outside a job to ``default``.
             scope: Label for filtering deliveries within the tenant.
             delay: Time until the message is published: seconds, a timedelta or a string such as ``"15m"``.
             at: Timezone-aware time at which to publish. Cannot be combined with ``delay``.
@@ -137,8 +138,6 @@ class QueueRegistry(HandlerRegistry):
             InvalidInput: An argument is invalid, or the message breaks one of the broker's limits.
             LedgerError: The database cannot be used.
         """
-        if tenant is DEFAULT_TENANT and self._inherited_tenant() is None:
-            tenant = "default"  # this method accepts a sequence without a tenant, even inside a tenant's job
         spec = JobSpec(
             queue, body, key, tenant, scope, "", delay, at, priority, policy, sequence=sequence, on_dead=on_dead
         )
@@ -169,10 +168,9 @@ class QueueRegistry(HandlerRegistry):
         if (settings := self.queues.get(spec.handler)) is None:
             hint = f"add it to Redrive(queues=...); configured queues: {', '.join(sorted(self.queues)) or 'none'}"
             raise UnknownHandler(f"this application has no queue {spec.handler!r}", param="queue", hint=hint)
-        (spec,) = self._with_inherited_tenant([spec])
+        (spec,) = with_parent_tenant([spec])
         if settings.sends_in_order and spec.sequence is None and is_sqs_group(group):
-            # Unlike an explicit sequence, a group does not require a tenant inside a tenant's job.
-            spec = replace(spec, sequence=group, tenant="default" if spec.tenant is DEFAULT_TENANT else spec.tenant)
+            spec = replace(spec, sequence=group)
         request = self._job_request([replace(spec, handler=settings.handler, payload=None)], False, connection)
         (delivery,) = request.items
         if settings.is_fifo and group is None and delivery.ordering and delivery.ordering.sequence:

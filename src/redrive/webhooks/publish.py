@@ -11,6 +11,7 @@ from functools import lru_cache
 from typing import Any, Final
 
 from redrive.domain import identity, keyless
+from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.channels import listens_to, read_channels
 from redrive.domain.delivery import EventToInsert, HoldReason, NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
@@ -47,7 +48,7 @@ class Event:
         event_type: Event type, such as ``order.paid``.
         payload: Request body. Bytes and strings are sent unchanged; other values are encoded as JSON.
         event_id: Your idempotency key for the event. Without one, each call creates a new event.
-        tenant: Tenant whose destinations receive the event.
+        tenant: Tenant whose destinations receive the event. Required in a tenant's job.
         scope: Scope within the tenant. Defaults to each destination's scope.
         content_type: Value of the Content-Type header.
         occurred_at: When the event happened, as a timezone-aware datetime.
@@ -66,7 +67,7 @@ class Event:
     event_type: str
     payload: Any
     event_id: Key | Unique = UNIQUE
-    tenant: str = "default"
+    tenant: str = DEFAULT_TENANT
     scope: str | None = None
     content_type: str = "application/json"
     occurred_at: datetime | None = None
@@ -85,7 +86,8 @@ class Event:
 
 def prepare_event(event: Event, max_payload_bytes: int, *, dump_object: DumpObject | None = None) -> EventToInsert:
     """Validate and encode an event without accessing the ledger."""
-    names = (event.event_type, event.tenant, event.scope)
+    tenant = "default" if event.tenant is DEFAULT_TENANT else event.tenant
+    names = (event.event_type, tenant, event.scope)
     if all(type(name) is str or name is None for name in names):
         _check_names_cached(*names)
     else:
@@ -105,7 +107,7 @@ def prepare_event(event: Event, max_payload_bytes: int, *, dump_object: DumpObje
         event_id,
         identity.key_text(key),
         event.event_type,
-        event.tenant,
+        tenant,
         body,
         payload_hash(content_type, body),
         content_type,

@@ -388,7 +388,7 @@ def test_schema_per_tenant_recipe_keeps_tenants_out_of_the_public_schema(project
 
 
 def test_django_tasks_inherit_the_running_jobs_tenant(on_sqlite: Project, django6: str) -> None:
-    on_sqlite.python, on_sqlite.settings = django6, {"OPTIONS": {"inherit_tenant": True}}
+    on_sqlite.python = django6
     (on_sqlite.folder / "shop/tasks/family.py").write_text(FAMILY_TASKS)
     on_sqlite.shell("from shop.tasks.family import app, parent; app.init(); parent.using(tenant='acme').enqueue()")
     output = on_sqlite.manage("redrive", "worker", "--burst", "--slots", "1")
@@ -410,7 +410,7 @@ def test_django_tasks_run_with_lazy_annotations(on_sqlite: Project, django6: str
 @pytest.mark.promise("limits-inherited")
 def test_django_task_has_a_limit_for_each_tenant(on_sqlite: Project, django6: str) -> None:
     limits = {"handler": {"shop.tasks.family.child": {"tenant": {"*": {"rate": "1/h", "burst": 1}}}}}
-    on_sqlite.python, on_sqlite.settings = django6, {"OPTIONS": {"inherit_tenant": True, "limits": limits}}
+    on_sqlite.python, on_sqlite.settings = django6, {"OPTIONS": {"limits": limits}}
     (on_sqlite.folder / "shop/tasks/family.py").write_text(FAMILY_TASKS)
     on_sqlite.shell(
         "from shop.tasks.family import app, parent; app.init(); "
