@@ -23,7 +23,6 @@ from tree import ROOT, clean_environ, is_generated
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
 UV = str(ROOT / "tools/uv")
 LOCK = (ROOT / "tools/constraints.txt").as_uri()  # uv would split a path at its spaces
-BASELINE = "35eea32"  # the last released commit before modules were moved
 HOST_TEST = "docs/test_readme.py::test_readme_runs_on_host[heroku]"
 TEST_BY_EXTRA = {
     **dict.fromkeys(("console", "postgres", "redis"), HOST_TEST),
@@ -109,10 +108,9 @@ def alias_stubs() -> set[str]:
 
 
 def module_names() -> list[str]:
-    """Return the name of every module under src, now or in the baseline commit."""
-    files = run(["git", "ls-tree", "-r", "--name-only", f"{BASELINE}:src"], ROOT).splitlines()
-    files += [path.relative_to(ROOT / "src").as_posix() for path in (ROOT / "src").rglob("*.py")]
-    paths = {file.removesuffix(".py").removesuffix("/__init__") for file in files if file.endswith(".py")}
+    """Return the name of every module under src."""
+    files = [path.relative_to(ROOT / "src").as_posix() for path in (ROOT / "src").rglob("*.py")]
+    paths = {file.removesuffix(".py").removesuffix("/__init__") for file in files}
     return sorted(path.replace("/", ".") for path in paths)
 
 
@@ -135,7 +133,7 @@ def smoke_test(venv: Path, source: str, *arguments: str) -> None:
 
 
 def check_imports(venv: Path) -> None:
-    """Import every current and released module name."""
+    """Import every module."""
     install(venv, "django", "django-tasks", "pytest")  # the integrations import them
     modules = module_names()
     (venv.parent / "import_all.py").write_text(IMPORT_ALL.format(modules=modules), encoding="utf-8")
@@ -155,12 +153,9 @@ def check_locked(wheel: Path, venv: Path) -> None:
     install(venv, f"{wheel}[{','.join(PROJECT['optional-dependencies'])}]")
     smoke_test(venv, "wheel")
     check_imports(venv)
-    programs = ("api_0_3_0.py", "released_names.py")
-    for program in programs:
-        shutil.copy(ROOT / "tests/typing" / program, work_dir)
-    options = ["--strict", "--no-warn-unused-ignores"]  # Some calls that 0.3.0 rejected are now valid.
-    run([sys.executable, "-m", "mypy", *options, "--python-executable", python, *programs], work_dir)
-    print("wheel: a program written for 0.3.0 passes mypy", flush=True)
+    shutil.copy(ROOT / "tests/typing/api.py", work_dir)
+    run([sys.executable, "-m", "mypy", "--strict", "--python-executable", python, "api.py"], work_dir)
+    print("wheel: a typed program passes mypy", flush=True)
 
 
 def lowest_pins() -> list[str]:

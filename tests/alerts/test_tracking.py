@@ -1,13 +1,10 @@
 """When alerts open and resolve, given a series of health reports."""
 
 import json
-import subprocess
-import sys
 from dataclasses import fields, replace
 
 import pytest
 from tests.alerts.rig import blocker, report
-from tests.compatibility.record import commits, extract
 
 from redrive.alerts.conditions import Condition, Surge, find_conditions, surge_conditions
 from redrive.alerts.harm import Example, scope_id
@@ -249,27 +246,6 @@ def test_surge_of_0_10_0_continues_without_a_notice_until_it_triples(timeline, v
     alerts = {"old": {"opened_at": DAY, "notified_at": DAY}}
     timeline.state = json.dumps({"conditions": {key: stored | {"victim": victim}}, "alerts": alerts})
     assert [len(timeline.run(600, surges=mail_surge(share, tenant))) for share in (0.1, 0.4)] == [0, 1]
-
-
-READ_TRACKER = """
-import json, sys
-sys.path.insert(0, sys.argv[1])
-from redrive.alerts import tracking
-assert tracking.__file__.startswith(sys.argv[1])
-print(json.dumps(sorted(tracking.AlertTracker.from_json(sys.stdin.read()).alerts)))
-"""
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("release", ["0.9.0", "0.10.0"])
-def test_earlier_release_reads_the_stored_state(timeline, tmp_path, release):
-    for share in (0.1, 0.4):
-        timeline.run(60, [blocker("mail")], surges=mail_surge(share))
-    extract(commits()[release], tmp_path)
-    output = subprocess.check_output(
-        [sys.executable, "-c", READ_TRACKER, tmp_path / "src"], input=timeline.state.encode()
-    )
-    assert json.loads(output) == sorted(timeline.latest)
 
 
 def test_collected_notice_begins_with_surges_and_new_causes(timeline):

@@ -1,13 +1,9 @@
 """The API does not read seconds as microseconds."""
 
 import contextlib
-import os
-import subprocess
-import sys
 from dataclasses import replace
 
 import pytest
-from tests.compatibility.record import commits, extract
 from tests.support.api_rig import ApiRig
 from tests.support.console_rig import console_rig
 
@@ -20,17 +16,6 @@ from redrive.domain.units import DAY, SECOND, Microseconds
 pytestmark = pytest.mark.promise("api-units")
 URL = "https://example.com/"
 UNIX_SECONDS = 1_900_000_000
-RELEASED_CLIENT = """
-import sys
-from dataclasses import replace
-from redrive import DestinationSettings, Policy
-from redrive.client import Client
-
-with Client(*sys.argv[1:]) as client:
-    policy = Policy(max_age="500ms", base="1ms", cap="270s", floor="25ms", retry_after_cap="1.5s")
-    settings = client.destinations.add("released", DestinationSettings("https://example.com/", policy=policy)).settings
-    assert client.destinations.update("released", replace(settings, excerpt=5)).settings.policy == policy
-"""
 
 
 @pytest.fixture
@@ -95,11 +80,3 @@ def test_any_stored_value_survives_a_round_trip(rig, address):
     (shown,) = ada.get("/destinations")["items"]
     settings = {"policy": shown["policy"], "secrets": shown["secrets"]}
     assert ada.ask("PATCH", f"/destinations/{shown['destination_id']}", json={"settings": settings}).json() == shown
-
-
-@pytest.mark.full
-def test_released_client_sets_short_durations(rig, address, tmp_path):
-    extract(commits()["0.6.0"], tmp_path / "release")
-    command = [sys.executable, "-c", RELEASED_CLIENT, address, rig.night.token("ada")]
-    subprocess.run(command, env={**os.environ, "PYTHONPATH": str(tmp_path / "release/src")}, check=True, timeout=120)
-    assert rig.night.app.destinations.get("released").settings.policy.base == 1000

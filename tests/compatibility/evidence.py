@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import json
+import re
 import sys
-from pathlib import Path
+from collections.abc import Iterator
 from typing import Any
-
-from tests.compatibility import transcript
 
 from redrive import Redrive
 from redrive.errors import Conflict
+
+PROSE_FIELDS = {"message", "hint", "text", "explanation", "detail", "summary", "description", "toml"}
+"""Sentences, which may be reworded."""
+SOMETIMES_PROSE = {"did", "what", "whose", "why", "value", "notes", "problem", "remedy", "cause", "changes", "warning"}
+"""These fields hold either a code, which is compared, or a phrase, which is not."""
 
 
 def read(app: Redrive) -> dict[str, Any]:
@@ -76,16 +80,38 @@ def payload(app: Redrive, delivery_id: str) -> str | None:
         return None
 
 
-def save(app: Redrive) -> None:
-    """Write a snapshot of the ledger to the working directory, for :func:`compare`."""
-    Path("snapshot.json").write_text(json.dumps(read(app)), encoding="utf-8")
+def changes(before: dict[str, Any], app: Redrive) -> list[str]:
+    """Describe each value of a snapshot that the ledger now reports differently."""
+    return [text for text in compare("the ledger", before, read(app)) if not _is_ambiguity_correction(text, before)]
 
 
-def compare(app: Redrive) -> None:
-    """Print the number of deliveries in the snapshot, and everything in it that the ledger now reports differently."""
-    snapshot = json.loads(Path("snapshot.json").read_text(encoding="utf-8"))
-    differences = list(transcript.missed("the ledger", snapshot, read(app)))
-    print(json.dumps({"deliveries": sum(name.startswith("dlv_") for name in snapshot), "differences": differences}))
+def compare(path: str, before: Any, now: Any) -> Iterator[str]:
+    """Describe each changed or missing value of a JSON document. New fields are ignored."""
+    if isinstance(before, dict) and isinstance(now, dict):
+        for name, value in before.items():
+            if name not in now:
+                yield f"{path} has no {name} any more"
+            elif name not in PROSE_FIELDS and not (name in SOMETIMES_PROSE and _is_phrase(value)):
+                yield from compare(f"{path}.{name}", value, now[name])
+    elif isinstance(before, list) and isinstance(now, list) and len(before) == len(now):
+        for number, (old_item, new_item) in enumerate(zip(before, now, strict=True)):
+            yield from compare(f"{path}[{number}]", old_item, new_item)
+    elif before != now or type(before) is not type(now):
+        yield f"{path} was {before!r}, and is {now!r}"
+
+
+def _is_phrase(value: Any) -> bool:
+    return any(map(_is_phrase, value)) if isinstance(value, list) else isinstance(value, str) and " " in value
+
+
+def _is_ambiguity_correction(text: str, before: dict[str, Any]) -> bool:
+    """Early releases wrongly reported that an unclassified exception could not have taken effect."""
+    became_ambiguous = text.endswith("ambiguous was False, and is True")
+    match = re.match(r"the ledger\.(?:dead\[(\d+)\]|(dlv_\w+))\.", text) if became_ambiguous else None
+    if match is None:
+        return False
+    outcomes = before[match[2]]["attempts"] if match[2] else [before["dead"][int(match[1])]]
+    return any(outcome["category"] == "handler_error" for outcome in outcomes)
 
 
 if __name__ == "__main__":

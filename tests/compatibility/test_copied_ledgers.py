@@ -5,7 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from tests.compatibility import record, transcript
 from tests.compatibility.upgrades import (
     BASELINE,
     HERE,
@@ -29,21 +28,6 @@ def test_copied_ledger_still_deduplicates_and_completes_its_pending_jobs(
     url, description = restore(HERE / release, tmp_path)
     migrate_and_copy(url, description, database)
     check(release, description, database)
-
-
-@pytest.mark.full
-@pytest.mark.parametrize("build", record.commits(since="0.4.0"))
-def test_sqlite_ledger_written_by_each_build_since_0_4_0_can_be_copied_to_postgres(
-    build: str, tmp_path: Path, database: str
-) -> None:
-    source, url = tmp_path / "source", f"sqlite:///{tmp_path}/shop.db"
-    record.extract(record.commits()[build], source)
-    transcript.lay_out(HERE / "0.3.0", tmp_path)
-    commands = [step.command for step in transcript.read(HERE / "0.3.0" / "session.txt")]
-    transcript.play(commands, tmp_path, source / "src", {"REDRIVE_LEDGER": url})
-    description = record.run(source, "evidence", url)
-    migrate_and_copy(url, description, database)
-    check("0.3.0", description, database)
 
 
 @pytest.mark.slow

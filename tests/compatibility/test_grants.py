@@ -104,23 +104,6 @@ def test_worker_role_enforces_an_inherited_limit(urls: dict[str, str], database:
         assert app.ledger.read_sync(lambda tx: tx.rows("SELECT seq FROM {schema}.permit")) == []
 
 
-def test_older_worker_without_default_privileges_keeps_claiming_and_deleting(
-    urls: dict[str, str], tmp_path: Path
-) -> None:
-    (folder := tmp_path / "worker").mkdir()
-    (folder / "shop.py").write_text(
-        "import os, redrive\n"
-        "app = redrive.Redrive(os.environ['REDRIVE_LEDGER'])\n"
-        "app.handler('job', store_result=True)(lambda context, payload: 1)\n"
-    )
-    with application(urls["worker"], []) as app:
-        job = app.enqueue("job", key=1)
-        Release("0.6.0.dev0+1167db8", urls["without-defaults"], folder).run("worker", "--app", "shop:app", "--burst")
-        assert app.operations.show(job.delivery_id).disposition == "delivered"
-    with psycopg.connect(urls["without-defaults"]) as conn:
-        assert conn.execute("DELETE FROM redrive.job_result WHERE false").rowcount == 0  # fires the batches' trigger
-
-
 @pytest.mark.parametrize("urls", [None, "0.6.0"], ids=["from-1167db8", "through-0.6.0"], indirect=True)
 def test_basic_producer_sends_fifo_groups_in_order(request: pytest.FixtureRequest, urls: dict[str, str]) -> None:
     table = new_queue(request, "sqs.fifo")

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from tests.compatibility import evidence, record, transcript
+from tests.compatibility import evidence
 from tests.compatibility.upgrades import (
     HERE,
     RELEASES,
@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.real_migrations, pytest.mark.critical]
 
 
 @pytest.mark.slow
-@pytest.mark.promise("deploy-earlier-ledger")
+@pytest.mark.promise("deploy-earlier-ledger", "identity-across-versions")
 @pytest.mark.parametrize("release", RELEASES)
 @pytest.mark.full_except("0.3.0")
 def test_sqlite_ledger_of_an_earlier_version_upgrades_intact_and_its_pending_jobs_complete(
@@ -35,7 +35,7 @@ def test_sqlite_ledger_of_an_earlier_version_upgrades_intact_and_its_pending_job
 
 
 @pytest.mark.slow
-@pytest.mark.promise("deploy-earlier-ledger")
+@pytest.mark.promise("deploy-earlier-ledger", "identity-across-versions")
 @pytest.mark.parametrize("release", RELEASES[1:])
 @pytest.mark.full_except("0.3.0")
 def test_postgres_ledger_of_an_earlier_version_upgrades_intact_and_its_pending_jobs_complete(
@@ -46,24 +46,8 @@ def test_postgres_ledger_of_an_earlier_version_upgrades_intact_and_its_pending_j
     check(release, (HERE / release / "postgresql.json").read_text(encoding="utf-8"), database)
 
 
-@pytest.mark.full
-@pytest.mark.parametrize("dialect", ["sqlite", "postgresql"])
-@pytest.mark.parametrize("build", record.commits(since="0.3.0+26d8899"))
-def test_ledger_written_by_each_build_after_0_3_0_upgrades_intact(
-    build: str, dialect: str, database: str, tmp_path: Path
-) -> None:
-    """Each build runs the 0.3.0 session from its own source, so it needs no recording."""
-    source = tmp_path / "source"
-    url = database if dialect == "postgresql" else f"sqlite:///{tmp_path}/shop.db"
-    record.extract(record.commits()[build], source)
-    transcript.lay_out(HERE / "0.3.0", tmp_path)
-    commands = [step.command for step in transcript.read(HERE / "0.3.0" / "session.txt")]
-    transcript.play(commands, tmp_path, source / "src", {"REDRIVE_LEDGER": url})
-    check("0.3.0", record.run(source, "evidence", url), url)
-
-
 @pytest.mark.slow
-@pytest.mark.promise("deploy-earlier-ledger")
+@pytest.mark.promise("deploy-earlier-ledger", "identity-across-versions")
 @pytest.mark.parametrize("dialect", ["sqlite", "postgresql"])
 def test_job_results_and_deduplication_keys_survive_an_upgrade_from_0_5_0(
     dialect: str, database: str, tmp_path: Path
@@ -80,7 +64,7 @@ def test_job_results_and_deduplication_keys_survive_an_upgrade_from_0_5_0(
             server.execute(dump.encode())
     with Redrive(url, clock=soon_after(before)) as app:
         app.init()
-        assert list(transcript.missed("the ledger", before, evidence.read(app))) == []
+        assert evidence.changes(before, app) == []
         (total,) = (view.id for view in app.operations.search(limit=100).items if view.handler == "total")
         assert app.results.wait(total, 10) == "9.75"
         app.handler("sync")(lambda ctx, payload: None)

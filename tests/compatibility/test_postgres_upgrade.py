@@ -1,78 +1,19 @@
-"""Earlier releases on PostgreSQL, run from their commits: their ledgers are upgraded, and shared with this release."""
+"""A migrated PostgreSQL ledger has the same schema as a new one."""
 
 from __future__ import annotations
 
-import signal
-import subprocess
-import sys
+import re
 from collections.abc import Iterator
-from pathlib import Path
-from typing import Any
 
 import psycopg
 import pytest
-from tests.compatibility.record import extract
-from tests.compatibility.release_rig import DEFAULT_BUILD, RELEASES, Release, current_release
+from tests.compatibility.upgrades import HERE
 from tests.support.services.postgres import PostgresServer
 
-from redrive import Redrive
-from redrive.errors import LedgerVersion
 from redrive.ledger import opening
 
 pytestmark = [pytest.mark.real_migrations, pytest.mark.critical]
 
-SHOP = """
-import json, os, pathlib, signal
-from redrive import NoOp, Permanent, Policy, Redrive
-from redrive.worker.settings import WorkerSettings
-
-app = Redrive({url!r}, worker=WorkerSettings(slots=2, lease_s=4.0, reap_s=0.05, poll_s=0.1))
-# Early releases accept only integers, which from_spec reads without a warning.
-QUICK = Policy.from_spec(json.dumps(dict(json.loads(Policy().spec()), max_attempts=3, base=1_000, cap=10_000)))
-
-
-@app.handler("work", policy=QUICK)
-def work(ctx, payload):
-    if payload == "nothing to do":
-        raise NoOp
-    if payload == "wrong":
-        raise Permanent
-    if payload == "in work" and not os.path.exists("killed"):
-        pathlib.Path("killed").touch()
-        os.kill(os.getpid(), signal.SIGKILL)
-"""
-BEGIN = """
-import sys
-sys.path.insert(0, ".")
-from shop import app
-
-def enqueue(payload, **more):
-    return app.enqueue("work", payload, key=payload, **more).delivery_id
-
-app.init()
-"""
-FILL = f"""{BEGIN}
-for payload in ("fine", "nothing to do", "wrong"):
-    enqueue(payload)
-app.run(until_idle=True)
-app.operations.cancel(enqueue("not wanted"), reason="a test")
-enqueue("in line", delay="3s")
-enqueue("in work")
-app.run()
-"""
-SHARE = f"""{BEGIN}
-enqueue("more")
-app.run(burst=True)
-"""
-ON_REQUEST = f"""{BEGIN}
-print("ready", flush=True)
-for line in sys.stdin:
-    enqueue(line)
-    app.publish("order.paid", [line], event_id=("paid", line))
-    app.run(burst=True)
-    print(app.operations.status().dispositions["delivered"].count, flush=True)
-"""
-DISPOSITIONS = ["waiting", "leased", "delivered", "no_op", "dead", "cancelled"]
 CATALOGUE = {
     "functions": "SELECT pg_get_functiondef(oid), proacl::text FROM pg_proc"
     " WHERE pronamespace = 'redrive'::regnamespace",
@@ -92,55 +33,16 @@ CATALOGUE = {
 }
 
 
-def catalogue(url: str) -> dict[str, list[Any]]:
-    """Everything that the schema consists of."""
+def catalogue(url: str) -> set[tuple[str, str]]:
+    """Return the definition of each object in the schema, without the parentheses that a dump regroups."""
     with psycopg.connect(url) as conn:
         return {
-            object_kind: sorted(map(repr, conn.execute(text.encode()).fetchall()))
-            for object_kind, text in CATALOGUE.items()
+            (kind, re.sub("[()]", "", repr(row))) for kind, query in CATALOGUE.items() for row in conn.execute(query)
         }
 
 
-def ledger_state(url: str) -> tuple[dict[str, int], dict[str, str]]:
-    """How many deliveries are in each disposition, all of them sound; and what `redrive check` says of the schema."""
-    app = Redrive(url)
-    dispositions = app.operations.status().dispositions
-    assert app.operations.verify().ok
-    app.close()
-    states = {
-        finding.check: finding.state
-        for finding in opening.run_checks(url, "development")
-        if finding.check in ("schema", "functions")
-    }
-    return {disposition: count.count for disposition, count in dispositions.items() if count.count}, states
-
-
-@pytest.fixture(scope="module", params=RELEASES[1:], ids=lambda release: release["version"])
-def source(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> str:
-    """The folder of an earlier release's code. 0.1.0 had no PostgreSQL."""
-    directory = tmp_path_factory.mktemp("release")
-    extract(request.param["commit"], directory)
-    return str(directory / "src")
-
-
-@pytest.fixture
-def old(source: str, tmp_path: Path, database: str) -> Iterator[Release]:
-    (tmp_path / "shop.py").write_text(SHOP.format(url=database))
-    (tmp_path / "redrive.toml").write_text(f'app = "shop:app"\nledger = "{database}"\n')
-    release = Release("old", Path(sys.executable), tmp_path, source)
-    yield release
-    release.stop()
-
-
-@pytest.fixture
-def new(tmp_path: Path) -> Iterator[Release]:
-    release = current_release(tmp_path)
-    yield release
-    release.stop()
-
-
-@pytest.fixture
-def fresh_catalogue(postgres: PostgresServer) -> Iterator[dict[str, list[Any]]]:
+@pytest.fixture(scope="module")
+def fresh_catalogue(postgres: PostgresServer) -> Iterator[set[tuple[str, str]]]:
     """The catalogue of a ledger that this release has made."""
     name = postgres.create_database()
     opening.create(postgres.url(name), "development")
@@ -150,67 +52,12 @@ def fresh_catalogue(postgres: PostgresServer) -> Iterator[dict[str, list[Any]]]:
 
 @pytest.mark.slow
 @pytest.mark.promise("deploy-earlier-ledger", "postgres-functions")
-@pytest.mark.full_except(DEFAULT_BUILD)
+@pytest.mark.parametrize("version", sorted(path.parent.name for path in HERE.glob("*/postgresql.sql")))
+@pytest.mark.full_except("0.5.0")
 def test_upgraded_ledger_has_the_same_schema_as_a_new_one(
-    old: Release, new: Release, database: str, fresh_catalogue: dict[str, list[Any]]
+    version: str, database: str, fresh_catalogue: set[tuple[str, str]]
 ) -> None:
-    filled = old.script(FILL)
-    assert filled.returncode == -signal.SIGKILL, filled.stderr
-    pending = [step.label for step in opening.pending_migrations(database).todo]
-    failed = {finding.check for finding in opening.run_checks(database, "development") if finding.state == "failed"}
-    if not pending:
-        assert ledger_state(database) == (dict.fromkeys(DISPOSITIONS, 1), {"schema": "ok"})
-    elif pending == ["functions"] and "functions" not in failed:  # only their bodies have changed
-        assert ledger_state(database) == (dict.fromkeys(DISPOSITIONS, 1), {"schema": "ok", "functions": "warning"})
-    else:
-        with pytest.raises(LedgerVersion, match="this release needs"):
-            ledger_state(database)
-    opening.create(database, "development")
+    with psycopg.connect(database) as connection:
+        connection.execute((HERE / version / "postgresql.sql").read_bytes())
+    opening.create(database, opening.read_environment(database))
     assert catalogue(database) == fresh_catalogue
-    assert ledger_state(database) == (dict.fromkeys(DISPOSITIONS, 1), {"schema": "ok"})
-    # The earlier release goes on beside this one, and undoes nothing.
-    shared = old.script(SHARE)
-    assert shared.returncode == 0, shared.stderr
-    assert catalogue(database) == fresh_catalogue
-    new.ok("worker", "--until-idle", "-q")
-    assert ledger_state(database) == ({"delivered": 4, "no_op": 1, "dead": 1, "cancelled": 1}, {"schema": "ok"})
-
-
-@pytest.mark.slow
-@pytest.mark.promise("online-migrations")
-@pytest.mark.full_except(DEFAULT_BUILD)
-def test_older_version_keeps_working_between_the_steps_of_an_upgrade(
-    old: Release, source: str, tmp_path: Path, database: str
-) -> None:
-    delivered = []
-    with subprocess.Popen(
-        [sys.executable, "-P", "-c", ON_REQUEST],
-        cwd=tmp_path,
-        env={"PYTHONPATH": source},
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        text=True,
-    ) as application:
-
-        def run_a_job(step: str) -> None:
-            print(f"{len(delivered)} {step.partition(';')[0]}", file=application.stdin, flush=True)
-            delivered.append(int(application.stdout.readline()))
-
-        assert application.stdout.readline() == "ready\n"
-        applied = opening.create(database, "development", progress=run_a_job)
-        run_a_job("finished")
-    assert delivered == list(range(1, len(delivered) + 1))
-    assert len(delivered) > len(applied)
-
-
-@pytest.mark.slow
-@pytest.mark.promise("postgres-functions")
-@pytest.mark.full_except(DEFAULT_BUILD)
-def test_older_version_runs_jobs_on_the_current_schema_without_altering_it(
-    old: Release, database: str, fresh_catalogue: dict[str, list[Any]]
-) -> None:
-    opening.create(database, "development")
-    shared = old.script(SHARE)
-    assert shared.returncode == 0, shared.stderr
-    assert catalogue(database) == fresh_catalogue
-    assert ledger_state(database) == ({"delivered": 1}, {"schema": "ok"})

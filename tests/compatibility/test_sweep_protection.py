@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
-import time
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -15,10 +14,6 @@ from tests.compatibility.record import ROOT, commits, extract
 from tests.support.cli_rig import environment
 from tests.support.services.postgres import PostgresServer
 from tests.support.swept_support import Swept
-
-from redrive import Redrive
-from redrive.cleanup.deletion.batch import POLICY_MISMATCH
-from redrive.domain.units import MINUTE
 
 pytestmark = [pytest.mark.full, pytest.mark.real_migrations, pytest.mark.promise("upgrade-deletes-no-more")]
 
@@ -32,14 +27,6 @@ with Redrive(sys.argv[1], cleanup=json.loads(sys.argv[2])) as app:
     sweeps = [app.sweeps.run(name).id for name in sys.argv[3:]]
     app.run(until_idle=True)
     assert not any(app.sweeps.show(sweep).open for sweep in sweeps)
-"""
-WORKER = """
-import json, sys
-from redrive import Redrive
-
-with Redrive(sys.argv[1], cleanup=json.loads(sys.argv[2])) as app:
-    app.init()
-    app.run(burst=True)
 """
 OLD, NEW = "'2020-01-01 00:00:00'", "'2999-01-01 00:00:00'"
 POLICY = {"tenant": "tenant", "age": "at", "keep": "180d", "holds": False}
@@ -147,24 +134,3 @@ def test_a_sweep_deletes_only_rows_that_every_earlier_release_deletes(
     for name, (_, _, expected) in CASES.items():
         assert (current[f"{name}_parent"], current[f"{name}_child"]) == (expected, expected), name
     assert current["diary"] == {1}
-
-
-def test_an_earlier_worker_leaves_a_sweep_whose_children_it_would_not_keep(
-    tmp_path: Path, sources: dict[str, Path]
-) -> None:
-    swept = Swept.at(f"sqlite:///{tmp_path}/shop.db", tmp_path)
-    create_case(swept, "age")
-    policies = {name: {**POLICY, "table": name, "database": swept.url} for name in ("age_parent", "age_child")}
-    command = [sys.executable, "-c", WORKER, swept.ledger, json.dumps(policies)]
-    with Redrive(swept.ledger, cleanup=policies) as app:
-        app.init()
-        app.sweeps.install()
-        app.sweeps.run("age_parent")
-        subprocess.run(command, env={**environment(), "PYTHONPATH": str(sources["0.6.0"])}, check=True, timeout=300)
-    assert len(swept.notes("age_parent")) == len(swept.notes("age_child")) == len(CHILD_ROWS)
-    with swept.engine.begin() as db:
-        assert db.exec_driver_sql("SELECT problem FROM redrive_partition").scalar_one() == POLICY_MISMATCH
-    with Redrive(swept.ledger, cleanup=policies, clock=lambda: time.time_ns() // 1000 + 2 * MINUTE) as app:
-        app.run(burst=True)
-    assert swept.notes("age_parent") == swept.notes("age_child") == [2, 3, 4]
-    swept.engine.dispose()

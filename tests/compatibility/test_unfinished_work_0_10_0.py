@@ -10,7 +10,7 @@ from typing import Any
 
 import psycopg
 import pytest
-from tests.compatibility import evidence, record, transcript
+from tests.compatibility import evidence, record
 from tests.compatibility.upgrades import migrate_and_copy, restore, soon_after
 from tests.support.cli_rig import Receiver, receiver
 from tests.support.raw_sql import execute
@@ -39,7 +39,7 @@ def check_upgrade(url: str, description: str, monkeypatch: pytest.MonkeyPatch, s
         app, mail, _ = shop["build"](clock=soon_after(before))
         with app:
             app.init()
-            assert list(transcript.missed("the ledger", before, evidence.read(app))) == []
+            assert evidence.changes(before, app) == []
             check_limits(app)
             check_services(app, server)
             assert shop["exported_pages"] == [{"page": 1, "saved": 1}, {"page": 2, "saved": 1}]

@@ -12,8 +12,8 @@ from uuid import UUID
 
 import psycopg
 import pytest
-from tests.compatibility import evidence, record, transcript
-from tests.compatibility.upgrades import finish_replay, is_ambiguity_correction, migrate_and_copy, restore, soon_after
+from tests.compatibility import evidence, record
+from tests.compatibility.upgrades import finish_replay, migrate_and_copy, restore, soon_after
 from tests.support.cli_rig import receiver
 from tests.support.raw_sql import execute
 
@@ -59,8 +59,7 @@ def check_upgrade(url: str, description: str, folder: Path, monkeypatch: pytest.
                 policy["database"] = shop_url
         with shop["build"](clock=clock)[0] as app:
             app.init()
-            differences = transcript.missed("the ledger", before, evidence.read(app))
-            assert [text for text in differences if not is_ambiguity_correction(text, before)] == []
+            assert evidence.changes(before, app) == []
             checkpoint = app.audit.verify().checkpoint
             ((token,),) = execute(shop_url, "SELECT secret FROM api_token")
             customer = app.tokens.actor(token)

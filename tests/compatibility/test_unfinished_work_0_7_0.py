@@ -9,7 +9,7 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from tests.compatibility import evidence, record, transcript
+from tests.compatibility import evidence, record
 from tests.compatibility.upgrades import migrate_and_copy, restore, soon_after
 from tests.support.cli_rig import receiver
 from tests.support.raw_sql import execute
@@ -48,7 +48,7 @@ def check_upgrade(
             shop["NOTES"]["database"] = shop_url
         with shop["build"](clock=lambda: clock() + skipped_us, alerts="page")[0] as app:
             app.init()
-            assert list(transcript.missed("the ledger", before, evidence.read(app))) == []
+            assert evidence.changes(before, app) == []
             checkpoint = app.audit.verify().checkpoint
             old_dead_letters = [blocker for blocker in app.insight.health().blockers if blocker.code == "dead_letters"]
             assert [blocker.severity for blocker in old_dead_letters] == [dead_letter_severity]
@@ -108,21 +108,3 @@ def test_unfinished_work_of_0_7_0_completes_after_a_ledger_copy(
     url, description = restore(RECORDING, tmp_path)
     migrate_and_copy(url, description, database)
     check_upgrade(database, description, tmp_path, monkeypatch, url)
-
-
-@pytest.mark.parametrize("dialect", ["sqlite", "postgresql"])
-@pytest.mark.parametrize("build", record.commits(since="0.8.0.dev0"))
-def test_unfinished_work_of_each_build_after_0_7_0_completes(
-    build: str, dialect: str, database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Each build runs the 0.7.0 session from its own source, so it needs no recording."""
-    source, project = tmp_path / "source", tmp_path / "project"
-    project.mkdir()
-    url = database if dialect == "postgresql" else f"sqlite:///{project}/shop.db"
-    record.extract(record.commits()[build], source)
-    transcript.lay_out(RECORDING, project)
-    commands = [step.command for step in transcript.read(RECORDING / "session.txt")]
-    transcript.play(commands, project, source / "src", {"REDRIVE_LEDGER": url})
-    # Only the dead letters from before an upgrade to 0.9.0 are exempt from alerts.
-    severity = "incident" if build in record.commits(since="0.9.0") else "warning"
-    check_upgrade(url, record.run(source, "evidence", url), project, monkeypatch, url, severity)

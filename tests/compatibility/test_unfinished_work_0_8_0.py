@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 import psycopg
 import pytest
-from tests.compatibility import evidence, record, transcript
+from tests.compatibility import evidence, record
 from tests.compatibility.upgrades import migrate_and_copy, restore, soon_after
 from tests.support.cli_rig import receiver
 from tests.support.raw_sql import execute
@@ -42,7 +42,7 @@ def check_upgrade(url: str, description: str, folder: Path, monkeypatch: pytest.
             shop["NOTES"]["database"] = shop_url
         with shop["build"](clock=clock)[0] as app:
             app.init()
-            assert list(transcript.missed("the ledger", before, evidence.read(app))) == []
+            assert evidence.changes(before, app) == []
             audit_report = app.audit.verify()
             assert audit_report.ok, "the audit log spans two changes of the environment"
             session = app.tokens.sign_in(link.partition("token=")[2], source="portal")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from tests.compatibility import evidence, record, transcript
+from tests.compatibility import evidence, record
 from tests.compatibility.upgrades import migrate_and_copy, restore, soon_after
 from tests.support.cli_rig import receiver
 from tests.support.raw_sql import execute
@@ -39,7 +39,7 @@ def check_upgrade(url: str, description: str, monkeypatch: pytest.MonkeyPatch, s
             shop["NOTES"]["database"] = shop_url
         with shop["build"](clock=soon_after(before))[0] as app:
             app.init()
-            assert list(transcript.missed("the ledger", before, evidence.read(app))) == []
+            assert evidence.changes(before, app) == []
             assert app.tokens.actor(secret).role is Role.PORTAL
             assert app.publish("export.library", {}, tenant="acme").warning
             assert not app.publish("export.client", {}, tenant="acme").warning

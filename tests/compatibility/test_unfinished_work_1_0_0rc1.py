@@ -11,7 +11,7 @@ from typing import Any
 
 import psycopg
 import pytest
-from tests.compatibility import evidence, record, transcript
+from tests.compatibility import evidence, record
 from tests.compatibility.upgrades import migrate_and_copy, restore, soon_after
 from tests.support.raw_sql import execute
 
@@ -22,7 +22,7 @@ from redrive.ledger.tables import message_tombstones, schedule_definitions
 
 pytestmark = [pytest.mark.full, pytest.mark.real_migrations, pytest.mark.promise("deploy-earlier-ledger")]
 RECORDING = record.HERE / "1.0.0rc1"
-ANSWERS = {step.command: step.answer for step in transcript.read(RECORDING / "session.txt")}
+ERASED_MESSAGE_ID = "dlv_0vx7y183wft33cxe800r0rkmxn"
 
 
 def check_upgrade(url: str, description: str, monkeypatch: pytest.MonkeyPatch, shop_url: str) -> None:
@@ -38,7 +38,7 @@ def check_upgrade(url: str, description: str, monkeypatch: pytest.MonkeyPatch, s
     app.handler("report")(lambda ctx, payload: shop["calls"].append(["report", ctx.tenant]))
     with app:
         app.init()
-        assert list(transcript.missed("the ledger", before, evidence.read(app))) == []
+        assert evidence.changes(before, app) == []
         check_tombstone(app, shop["MESSAGE"])
         (alert,) = app.ledger.read_sync(lambda tx: read_open_alerts(tx, clock()))
         assert not reindex.using(key=9, debounce="5s").enqueue(9).created
@@ -64,7 +64,7 @@ def check_upgrade(url: str, description: str, monkeypatch: pytest.MonkeyPatch, s
 
 def check_tombstone(app: Redrive, body: bytes) -> None:
     """Check that an import would recognise the erased tenant's message."""
-    message_id = from_text("dlv", ANSWERS["python calls.py tombstone -o json"]["id"])
+    message_id = from_text("dlv", ERASED_MESSAGE_ID)
     tenant = app.ledger.read_sync(lambda tx: message_tombstones.find_tenant(tx, message_id, body))
     assert tenant == message_tombstones.ERASED
 

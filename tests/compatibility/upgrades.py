@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import re
 import runpy
 import sqlite3
 import time
@@ -16,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.compatibility import evidence, transcript
+from tests.compatibility import evidence
 from tests.support.cli_rig import receiver
 from tests.support.waiting import until
 from tests.support.worker_time import LeaseClock
@@ -59,8 +58,7 @@ def check(release: str, description: str, url: str) -> None:
             )
         with app:
             app.init()
-            differences = transcript.missed("the ledger", before, evidence.read(app))
-            assert [text for text in differences if not is_ambiguity_correction(text, before)] == []
+            assert evidence.changes(before, app) == []
             assert app.operations.verify().problems == ()
             audit_report = app.audit.verify()
             assert (audit_report.ok, audit_report.entries > 5) == (True, True)
@@ -83,20 +81,10 @@ def check(release: str, description: str, url: str) -> None:
     for delivery_id in before.keys() & after.keys() - live:
         if delivery_id.startswith("dlv_"):
             assert (
-                list(transcript.missed("attempts", before[delivery_id]["attempts"], after[delivery_id]["attempts"]))
+                list(evidence.compare("attempts", before[delivery_id]["attempts"], after[delivery_id]["attempts"]))
                 == []
             )
             assert after[delivery_id]["disposition"] == before[delivery_id]["disposition"]
-
-
-def is_ambiguity_correction(text: str, before: dict[str, Any]) -> bool:
-    """Earlier releases said wrongly that no exception which nobody classified had taken effect."""
-    became_ambiguous = text.endswith("ambiguous was False, and is True")
-    match = re.match(r"the ledger\.(?:dead\[(\d+)\]|(dlv_\w+))\.", text) if became_ambiguous else None
-    if match is None:
-        return False
-    outcomes = before[match[2]]["attempts"] if match[2] else [before["dead"][int(match[1])]]
-    return any(outcome["category"] == "handler_error" for outcome in outcomes)
 
 
 def finish_replay(app: Redrive, replay_id: str) -> None:
@@ -149,7 +137,7 @@ def check_upgrade(
     app.schedule("hourly", every="1h")(lambda ctx, job: hourly.append(job["due"]))
     with app:
         app.init()
-        assert list(transcript.missed("the ledger", before, evidence.read(app))) == []
+        assert evidence.changes(before, app) == []
         checkpoint = app.audit.verify().checkpoint
 
         admin, revoked, scoped = (

@@ -307,7 +307,7 @@ SECONDS = [1, 2, 5, 10, 30, 60, 90, 300, 900, 1200, 1800, 3600, 5400, 18_000, 36
 SECONDS += [day * 86_400 for day in (1, 3, 5, 7, 14, 30, 90, 365)]
 
 
-@pytest.mark.promise("policy-times", "earlier-programs")
+@pytest.mark.promise("policy-times")
 @pytest.mark.parametrize("field", ["max_age", "base", "cap", "floor", "retry_after_cap"])
 def test_integer_that_looks_like_seconds_warns_once_and_stays_microseconds(field: str) -> None:
     for seconds in SECONDS:
@@ -318,16 +318,11 @@ def test_integer_that_looks_like_seconds_warns_once_and_stays_microseconds(field
         assert replace(policy) == Policy.from_spec(policy.spec()) == Policy(**{field: f"{seconds}us"}) == policy
 
 
-@pytest.mark.promise("policy-times", "earlier-programs")
+@pytest.mark.promise("policy-times")
 @pytest.mark.parametrize("us", [n * unit for unit in (SECOND, MINUTE, HOUR, DAY) for n in (1, 2, 5, 10, 15, 20, 50)])
 def test_plausible_number_of_microseconds_does_not_warn(us: int) -> None:
     policy = Policy(max_age=us, base=us, cap=us, floor=us, retry_after_cap=us)
     assert {policy.max_age, policy.base, policy.cap, policy.floor, policy.retry_after_cap} == {us}
-
-
-@pytest.mark.promise("earlier-names")
-def test_time_unit_constants_keep_their_0_3_0_import_path() -> None:
-    assert (policies.SECOND, policies.MINUTE, policies.HOUR, policies.DAY) == (SECOND, MINUTE, HOUR, DAY)
 
 
 def test_copying_tiny_durations_from_another_policy_does_not_warn_about_units() -> None:

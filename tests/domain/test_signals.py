@@ -124,7 +124,6 @@ def test_permanent_exception_derives_its_category_and_reason_from_any_arguments(
     assert (signal.category, signal.reason) == (category, reason)
 
 
-@pytest.mark.promise("earlier-programs")
 def test_retry_and_permanent_exception_messages_are_unchanged_since_0_3_0() -> None:
     assert [str(signal) for signal in (Retry(), Retry("5m"))] == ["retry"] * 2
     assert [str(signal) for signal in (Permanent(), Permanent("gone"))] == ["permanent"] * 2

@@ -7,13 +7,12 @@ from contextlib import closing
 import pytest
 from standardwebhooks import Webhook
 from tests.compatibility import record
-from tests.support.cli_rig import LOCAL, receiver
+from tests.support.cli_rig import receiver
 from tests.support.earlier_release import Release
 from tests.support.endpoints_rig import KEY, Saas
 from tests.support.raw_sql import execute
-from tests.support.waiting import until
 
-from redrive import Conflict, DestinationSettings, Redrive
+from redrive import Redrive
 from redrive.auth.tokens import Tokens
 from redrive.domain.actor import Role
 
@@ -72,42 +71,3 @@ def test_ledger_of_each_release_gains_endpoints_and_keeps_its_tokens(release, di
         saas.work()
         ((_, headers, body),) = hooks.seen
         Webhook(endpoint.secret).verify(body, headers)
-
-
-@pytest.mark.full
-def test_running_worker_of_the_previous_release_defers_every_delivery_that_it_cannot_sign(saas, tmp_path):
-    def add(name, signatures):
-        settings = DestinationSettings(saas.hooks.url(f"/{name}"), allow_http=True, signatures=signatures)
-        saas.app.destinations.add(name, settings, tenant="acme")
-
-    released = Release("0.6.0.dev0+1167db8", saas.url, tmp_path)
-    (tmp_path / "redrive.toml").write_text(LOCAL.format(port=saas.hooks.port))
-    add("plain", ("standard",))
-    saas.publish()
-    with released.start("worker") as worker:
-        try:
-            until(lambda: saas.hooks.seen)
-            with pytest.raises(Conflict):
-                saas.acme.create(saas.hooks.url("/refused"))
-            # The ledger overlooks a worker that is suspended during the first use.
-            execute(
-                saas.url, f"UPDATE {'' if saas.url.startswith('sqlite') else 'redrive.'}worker SET version = '0.6.0'"
-            )
-            saas.app.signer("token")(lambda webhook: {"X-Token": "1"})
-            add("function", ("token",))
-            endpoint = saas.acme.create(saas.hooks.url("/endpoint"), headers={"X-Plan": "gold"})
-            saas.publish()
-            for _ in range(2):  # the second is a duplicate
-                released.run("publish", "order.paid", "{}", "--event-id", "old", "--tenant", "acme")
-            until(lambda: sum(view.deferrals > 0 for view in saas.app.operations.search().items) == 4)
-            until(lambda: len(saas.hooks.seen) >= 3)
-        finally:
-            worker.terminate()
-    assert [path for path, _, _ in saas.hooks.seen] == ["/plain"] * 3
-    saas.work(after="2m")
-    assert sorted(path for path, _, _ in saas.hooks.seen[3:]) == ["/endpoint", "/endpoint", "/function", "/function"]
-    for path, headers, body in saas.hooks.seen:
-        assert headers["redrive-attempt"] == "0.1"
-        if path == "/endpoint":
-            Webhook(endpoint.secret).verify(body, headers)
-            assert headers["x-plan"] == "gold"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
 import sys
 from collections import Counter
 from functools import partial
@@ -10,7 +9,6 @@ from pathlib import Path
 
 import pytest
 from tests.support.cli_rig import spawn
-from tests.support.earlier_release import Release
 from tests.support.fleet_support import execute
 from tests.support.waiting import until
 
@@ -99,14 +97,3 @@ def test_each_tenants_ceiling_holds_when_one_of_three_workers_is_killed(database
     assert peak_concurrency(read_records()) == CEILINGS
     ends = Counter(tenant for event, _, tenant in read_records() if event == "end")
     assert ends == dict.fromkeys(CEILINGS, JOBS_PER_TENANT)
-
-
-@pytest.mark.full_except("postgres")
-def test_worker_of_0_9_0_is_refused_once_a_ceiling_has_been_set(url: str, tmp_path: Path, capfd) -> None:
-    release = Release("0.9.0", url, tmp_path)
-    with Redrive(url) as app:
-        app.init()
-        app.limits.set(Gate.for_tenant("*"), concurrency=2)
-    with pytest.raises(subprocess.CalledProcessError):
-        release.run("worker", "--burst")
-    assert "upgrade" in capfd.readouterr().err

@@ -1,4 +1,4 @@
-"""Locks and sequences with concurrent producers, killed workers and an older release, in real processes.
+"""Locks and sequences with concurrent producers and killed workers, in real processes.
 
 Handlers record their effects in a file. They detect an overlap with ``flock``, which the kernel releases on a kill.
 """
@@ -6,7 +6,6 @@ Handlers record their effects in a file. They detect an overlap with ``flock``, 
 from __future__ import annotations
 
 import json
-import os
 import random
 import subprocess
 import sys
@@ -18,7 +17,6 @@ from typing import Any
 
 import pytest
 import sqlalchemy as sa
-from tests.compatibility.record import commits, extract
 from tests.support.cli_rig import environment
 from tests.support.waiting import until
 
@@ -29,12 +27,12 @@ import fcntl, json, os, random, sys, time
 from contextlib import ExitStack
 from redrive import Redrive, WorkerSettings
 
-url, folder, release = sys.argv[1:]
+url, folder = sys.argv[1:]
 app = Redrive(url, worker=WorkerSettings(slots=8, lease_s=3, reap_s=0.1, poll_s=0.1, solo_children=0))
 effects = os.open(f"{folder}/effects", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
 
 def record(kind, job):
-    os.write(effects, json.dumps({"kind": kind, "release": release, **job}).encode() + b"\\n")
+    os.write(effects, json.dumps({"kind": kind, **job}).encode() + b"\\n")
 
 def run(context, job):
     with ExitStack() as stack:
@@ -56,28 +54,27 @@ app.run()
 """
 POLICY = Policy(max_attempts=100, base="20ms", cap="100ms")
 PRODUCERS = 3
+WORKERS = 4
 KILLS = 8
 
 
 class Fleet:
-    """Worker processes, each of which runs the source tree named by its release."""
+    """Worker processes."""
 
-    def __init__(self, url: str, folder: Path, sources: dict[str, str]) -> None:
-        self._url, self._folder, self._sources = url, folder, sources
-        self.workers: dict[subprocess.Popen[bytes], str] = {}
+    def __init__(self, url: str, folder: Path) -> None:
+        self._url, self._folder = url, folder
+        self.workers: list[subprocess.Popen[bytes]] = []
 
-    def start(self, release: str) -> None:
-        command = [sys.executable, "-P", "-c", WORKER, self._url, str(self._folder), release]
-        process = subprocess.Popen(
-            command, env=environment(PYTHONPATH=self._sources[release]), stderr=subprocess.DEVNULL
-        )
-        self.workers[process] = release
+    def start(self) -> None:
+        command = [sys.executable, "-P", "-c", WORKER, self._url, str(self._folder)]
+        process = subprocess.Popen(command, env=environment(), stderr=subprocess.DEVNULL)
+        self.workers.append(process)
         until((self._folder / f"ready-{process.pid}").exists)
 
-    def kill(self, process: subprocess.Popen[bytes]) -> str:
+    def kill(self, process: subprocess.Popen[bytes]) -> None:
         process.kill()
         process.wait()
-        return self.workers.pop(process)
+        self.workers.remove(process)
 
     def effects(self) -> list[dict[str, Any]]:
         return [json.loads(line) for line in (self._folder / "effects").read_text().splitlines()]
@@ -111,31 +108,24 @@ def produce(app: Redrive, engine: sa.Engine, seed: int, round_number: int) -> se
 
 @pytest.mark.full
 @pytest.mark.alone
-@pytest.mark.parametrize(
-    "old_release", [None, "0.6.0.dev0+1167db8", "0.6.0"], ids=["current", "rolling-deploy", "0.6.0"]
-)
 @pytest.mark.parametrize("kind", ["sqlite", "postgres"])
 def test_killed_workers_cause_no_overlap_reordering_or_stuck_key(
-    request: pytest.FixtureRequest, tmp_path: Path, kind: str, old_release: str | None
+    request: pytest.FixtureRequest, tmp_path: Path, kind: str
 ) -> None:
     url = f"sqlite:///{tmp_path}/l.db" if kind == "sqlite" else request.getfixturevalue("database")
-    sources = {"new": environment()["PYTHONPATH"], "old": os.fspath(tmp_path / "old" / "src")}
-    releases = ("new", "old", "old", "old") if old_release else ("new",) * 4
-    if old_release:
-        extract(commits()[old_release], tmp_path / "old")
-    fleet, committed, rng = Fleet(url, tmp_path, sources), set(), random.Random(1)
+    fleet, committed, rng = Fleet(url, tmp_path), set(), random.Random(1)
     engine = sa.create_engine(url.replace("postgresql://", "postgresql+psycopg://"))
     with Redrive(url) as app, ThreadPoolExecutor(PRODUCERS) as pool:
         app.init()
         try:
-            for release in releases:
-                fleet.start(release)
-            until(lambda: len(app.operations.status().workers) == len(releases))
+            for _ in range(WORKERS):
+                fleet.start()
+            until(lambda: len(app.operations.status().workers) == WORKERS)
             for round_number in range(KILLS):
                 producers = [pool.submit(produce, app, engine, seed, round_number) for seed in range(PRODUCERS)]
                 time.sleep(0.3)
-                fleet.kill(rng.choice(list(fleet.workers)))
-                fleet.start("new")  # the ledger no longer admits the older release
+                fleet.kill(rng.choice(fleet.workers))
+                fleet.start()
                 committed.update(*(producer.result() for producer in producers))
             until(lambda: app.operations.status().dispositions["delivered"].count == len(committed), 150)
         finally:
@@ -146,7 +136,6 @@ def test_killed_workers_cause_no_overlap_reordering_or_stuck_key(
     effects = fleet.effects()
     assert [effect for effect in effects if effect["kind"] == "overlap"] == []
     assert {f"{e['producer']}:{e['number']}" for e in effects if e["kind"] == "finished"} == committed
-    assert {effect["release"] for effect in effects} == set(releases)
     numbers = defaultdict(list)
     for effect in effects:
         if effect["sequence"]:

@@ -595,7 +595,6 @@ def test_pages_join_without_a_gap_or_a_repeat_while_rows_arrive(with_deliveries:
         assert found_keys == expected_keys
 
 
-@pytest.mark.promise("earlier-programs")
 def test_cursor_from_0_3_0_still_works(with_deliveries: LedgerHarness) -> None:
     operations, delivery_cursor, dead_letter_cursor = (
         Operations(with_deliveries.ledger),

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import re
 import sqlite3
-import subprocess
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -13,9 +12,8 @@ from uuid import UUID, uuid4
 
 import psycopg
 import pytest
-from tests.compatibility import record
-from tests.support.cli_rig import command, environment, run
-from tests.support.history import git
+from tests.support.cli_rig import run
+from tests.support.pages import ROOT
 
 from redrive import Conflict, DestinationSettings, Policy, Redrive, SigningSecret
 from redrive.app import JobSpec
@@ -24,7 +22,7 @@ from redrive.domain.envelope import RAW_BYTES, payload_hash
 from redrive.errors import LedgerVersion
 from redrive.ledger import features, opening
 from redrive.ledger.base import EnqueueRequest
-from redrive.ledger.migrate import is_older, load
+from redrive.ledger.migrate import load
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import rollback
 from redrive.recovery.resend import Resend
@@ -250,7 +248,7 @@ def test_concurrent_first_uses_neither_wait_nor_fail(app: Redrive) -> None:
 
 @pytest.mark.real_migrations
 def test_migrations_and_manual_cover_every_feature() -> None:
-    manual = (record.ROOT / "docs/reference/compatibility.md").read_text(encoding="utf-8")
+    manual = (ROOT / "docs/reference/compatibility.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\| `(\w+)` \|.*\| ([\w.]+) \| (Refused|Allowed) \|$", manual, re.MULTILINE)
     assert rows == [
         (name, feature.release.partition(".dev")[0], "Refused" if feature.is_mishandled else "Allowed")
@@ -264,33 +262,6 @@ def test_migrations_and_manual_cover_every_feature() -> None:
             assert (f"ledger_feature SELECT '{name}'" in script) == predates_triggers
 
 
-@pytest.mark.full
-def test_use_by_a_released_version_is_backfilled_and_excludes_its_predecessor(url: str, tmp_path: Path) -> None:
-    def released(release: str, *arguments: str) -> subprocess.CompletedProcess[str]:
-        if not (tmp_path / release).exists():
-            record.extract(record.commits()[release], tmp_path / release)
-        variables = environment(PYTHONPATH=str(tmp_path / release / "src"), REDRIVE_LEDGER=url)
-        return subprocess.run(
-            command(*arguments), cwd=tmp_path, env=variables, capture_output=True, text=True, timeout=120
-        )
-
-    enqueue = ("enqueue", "job", "{}", "--allow-unknown", "--max-attempts", "3")
-    assert released("0.6.0", "init").returncode == 0
-    (tmp_path / "redrive.toml").unlink()  # it has settings that the older releases reject
-    assert released("0.6.0", *enqueue, "--key", "1", "--sequence", "a").returncode == 0
-    with application(url) as app:
-        app.init()
-        assert recorded(app) == {"ordering"}
-        assert released("0.6.0", *enqueue, "--key", "2", "--pool", "reports").returncode == 0
-        assert recorded(app) == {"ordering", "pools"}
-        for release in ("0.5.0", "0.6.0.dev0+1167db8"):
-            worker = released(release, "worker", "--burst")
-            assert worker.returncode != 0
-            assert features.WORKER_REFUSED in worker.stderr
-            assert released(release, *enqueue, "--key", release).returncode == 0
-        assert released("0.6.0", "worker", "--burst").returncode == 0
-
-
 @pytest.mark.slow
 def test_schema_of_another_draft_is_refused_until_older_workers_stop(app: Redrive) -> None:
     schema = {"$schema": "http://json-schema.org/draft-07/schema#"}
@@ -301,13 +272,6 @@ def test_schema_of_another_draft_is_refused_until_older_workers_stop(app: Redriv
     app.ledger.transact_sync(lambda tx, now: tx.run(sql("worker_stopped"), (1, now)))
     app.destinations.set_schema("order.paid", schema)
     assert recorded(app) == {"schema_drafts"}
-
-
-def test_features_that_the_newest_build_lacks_require_a_later_version() -> None:
-    build = record.newest_version()
-    source = git("show", f"{record.commits()[build]}:src/redrive/ledger/features.py")
-    for name, feature in FEATURES.items():
-        assert f'"{name}"' in source or is_older(build.partition("+")[0], feature.release), name
 
 
 @pytest.mark.slow

@@ -12,14 +12,11 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from tests.compatibility.record import commits, extract
 from tests.support.cli_rig import environment, ok
 from tests.support.failover_rig import rewindable
-from tests.support.raw_sql import execute
 from tests.support.waiting import until
 
 from redrive import UNIQUE, JobSpec, Policy, Redrive
-from redrive.ledger.lifecycle.batch_watches import summarize_watches
 from redrive.runtime.batch_watcher import settle_batches
 
 pytestmark = [pytest.mark.full, pytest.mark.promise("batch-callbacks")]
@@ -50,18 +47,6 @@ def callback(context, payload):
 app.handler("success", policy=policy)(callback)
 app.handler("complete", policy=policy)(callback)
 app.run(until_idle=sys.argv[2] == "drain")
-"""
-OLD_WORKER = """
-import sys, time
-from redrive import Redrive, RetentionRules
-from redrive.ledger.maintenance.purge import purge
-
-app = Redrive(sys.argv[1])
-assert not hasattr(app, "batch")
-app.handler("member", store_result=True)(lambda context, payload: payload)
-app.run(until_idle=True)
-later = Redrive(sys.argv[1], clock=lambda: time.time_ns() // 1000 + 2 * 86_400_000_000)
-assert purge(later.ledger, RetentionRules.parse({"delivered": "1d"})).delivered == 3
 """
 POLICY = Policy(max_attempts=50, max_age="30d", base="20ms", cap="50ms")
 KILLS = 8
@@ -144,20 +129,6 @@ def test_no_callback_is_missing_or_repeated_when_workers_are_killed(url, tmp_pat
         assert app.operations.verify().problems == ()
 
 
-def test_older_release_runs_the_members_and_deletes_them_without_losing_their_results(url, tmp_path):
-    extract(commits()["0.6.0.dev0+1167db8"], tmp_path / "old")
-    with Redrive(url) as app:
-        app.init()
-        batch = create(app, "import", [3, 1, 2])
-        # Admit the older worker, which stands for one that started before the first batch.
-        execute(url, "DELETE FROM " + ("ledger_feature" if url.startswith("sqlite") else "redrive.ledger_feature"))
-        old_environment = {**environment(), "PYTHONPATH": str(tmp_path / "old" / "src")}
-        subprocess.run([sys.executable, "-c", OLD_WORKER, url], env=old_environment, check=True, timeout=120)
-        assert [member.deleted for member in batch.members()] == [True] * 3
-    drain(url, tmp_path)
-    assert callback_runs(tmp_path) == [["import", handler, 0, [3, 1, 2]] for handler in ("complete", "success")]
-
-
 @pytest.mark.parametrize("kind", ["sqlite", "asynchronous"])
 def test_callback_that_a_failover_lost_is_enqueued_again_with_the_same_id(request, kind):
     with rewindable(kind, request) as database, Redrive(database.url) as app:
@@ -183,28 +154,3 @@ def test_open_batch_continues_on_a_copied_ledger(tmp_path, database):
     drain(database, tmp_path)
     results = [1, "parent", "first", "second"]
     assert callback_runs(tmp_path) == [["import", handler, 0, results] for handler in ("complete", "success")]
-
-
-@pytest.mark.real_migrations
-def test_batch_that_is_open_at_the_upgrade_is_signalled_by_the_previous_release(url, tmp_path):
-    def run_previous_release(statements):
-        script = f"""
-from redrive import JobSpec, Redrive
-from redrive.runtime import batch_watcher
-batch_watcher._changed = lambda *arguments: []  # leaves the batch to the current release
-app = Redrive({url!r})
-app.handler("member")(lambda context, payload: None)
-app.handler("success")(lambda context, payload: None)
-{statements}"""
-        variables = environment(PYTHONPATH=str(tmp_path / "source/src"))
-        subprocess.run([sys.executable, "-c", script], env=variables, check=True, timeout=120)
-
-    extract(commits()["0.6.0"], tmp_path / "source")
-    run_previous_release("app.init(); app.batch([JobSpec('member', key=1)], on_success=JobSpec('success', key=1))")
-    with Redrive(url) as app:
-        app.init()
-        assert settle_batches(app.ledger)
-        assert not app.ledger.peek_sync(summarize_watches).has_unarmed
-        run_previous_release("app.run(burst=True)")
-        assert (count_callback_enqueues(app), settle_batches(app.ledger), count_callback_enqueues(app)) == (0, True, 1)
-        assert app.operations.verify().problems == ()

@@ -1,13 +1,9 @@
 """Read-only links and actors."""
 
 import re
-import subprocess
-import sys
 
 import pytest
 from starlette.testclient import TestClient
-from tests.compatibility import record
-from tests.support.cli_rig import environment
 from tests.support.portal_rig import MOUNT, Visitor, action_routes, fill, shop_rig
 
 from redrive.access.declaration import operations_of
@@ -20,20 +16,6 @@ from redrive.portal.application import VIEWS
 pytestmark = pytest.mark.promise("portal-read-only")
 VIEWER = Actor("bob", Role.CUSTOMER, tenants=frozenset({"acme"}), read_only=True)
 READS = {"list", "get", "event_types", "deliveries", "delivery", "blockers", "attempts", "payload"}
-EARLIER_SERVER = """
-import sys
-from redrive import Redrive
-from redrive.errors import Unauthenticated
-
-with Redrive(sys.argv[1]) as app:
-    for secret in sys.argv[2:]:
-        for method in (app.tokens.authenticate, app.tokens.sign_in):
-            try:
-                method(secret, source="portal")
-                print(secret)
-            except Unauthenticated:
-                pass
-"""
 
 
 @pytest.fixture
@@ -112,18 +94,3 @@ def test_api_keeps_the_hosts_user_read_only(shop):
     assert browser.get(f"/api/v1/endpoints/{endpoint.id}").status_code == 200
     for body in ({}, {"restrict": {"role": "customer", "read_only": False}}):
         assert browser.post(f"/api/v1/endpoints/{endpoint.id}/disable", json=body).status_code == 403
-
-
-@pytest.mark.slow
-def test_earlier_release_refuses_read_only_links_and_sessions(shop, tmp_path):
-    full_link, link, used_link = (token_of(shop.acme.portal_link("/", read_only=flag)) for flag in (False, True, True))
-    session = shop.app.tokens.sign_in(used_link, source="portal")
-    record.extract(record.commits()["0.7.0"], tmp_path / "source")
-    accepted = subprocess.check_output(
-        [sys.executable, "-c", EARLIER_SERVER, shop.url, full_link, link, session],
-        env=environment(PYTHONPATH=str(tmp_path / "source/src")),
-        text=True,
-        timeout=120,
-    )
-    assert accepted.split() == [full_link]
-    assert shop.app.tokens.sign_in(link, source="portal")

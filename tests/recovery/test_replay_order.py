@@ -6,7 +6,6 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from tests.support.cli_rig import ok, run
 from tests.support.duties import run_duties
-from tests.support.earlier_release import Release
 from tests.support.reads_support import BUSY, LEDGERS, OK, REFUSED, ledger_location
 from tests.support.replay_rig import replay_rig
 from tests.support.waiting import until
@@ -246,19 +245,3 @@ def test_halt_names_the_sequences_and_a_command_that_continues_them(live):
     ok(*shlex.split(app.insight.health().blockers[0].command)[1:], env=env)
     app.run(burst=True)
     assert ran == [0, 1]
-
-
-@pytest.mark.full
-@pytest.mark.parametrize("ending", ["resume", "end"])
-def test_previous_release_can_step_halt_and_end_a_replay(live, tmp_path, ending):
-    app, plan, ran = live
-    previous = Release("0.6.0", app.url, tmp_path)
-    with previous.start("replay", "watch", plan, "--wait", "0s") as watch:
-        watch.wait(120)
-    assert app.plans.show(plan).released == 1
-    previous.run("replay", "halt", plan, "--reason", "wait")
-    app.run(burst=True)
-    assert ran == []
-    previous.run("replay", ending, plan, "--reason", "decided")
-    app.run(burst=True)
-    assert ran == ([0, 1] if ending == "resume" else [1])

@@ -7,14 +7,12 @@ import contextlib
 import os
 import signal
 import subprocess
-import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree as ET
 
 import pytest
-from tests.compatibility.record import ROOT, extract
 from tests.support import cli_rig
 from tests.support.cli_rig import LOCAL, CliResult, alive, children, command, environment, ok, run, wait_for_exit
 from tests.support.mechanism_rig import mechanism as mechanism
@@ -156,22 +154,6 @@ def test_self_test_passes_with_every_broker_and_leaves_waiting_jobs_alone(
     ] == before
     assert not crm.seen
     assert mechanism == "database" or on_queue(mechanism, lambda broker: broker.depth()) == 3
-    assert_clean(app)
-
-
-@pytest.mark.full
-@pytest.mark.parametrize("url", ["postgres"], indirect=True)
-def test_self_test_passes_alongside_a_worker_of_an_earlier_release(
-    app: Redrive, crm: cli_rig.Receiver, tmp_path: Path
-) -> None:
-    releases = tomllib.loads((ROOT / "releases.toml").read_text())["release"]
-    extract(next(release["commit"] for release in releases if release["version"] == "0.4.0"), tmp_path / "earlier")
-    app.publish("order.paid", {}, event_id="real")
-    with start_cli("worker", PYTHONPATH=str(tmp_path / "earlier" / "src")):
-        until(lambda: crm.seen)
-        assert_passed(rehearse())
-        assert [worker.version for worker in app.operations.workers()] == ["0.4.0"]
-    assert_separate_workers(app)
     assert_clean(app)
 
 

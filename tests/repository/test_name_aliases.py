@@ -41,7 +41,7 @@ def source_nodes() -> Iterator[ast.AST]:
 def test_every_alias_is_the_same_object_as_its_new_name() -> None:
     for module_name, old, new in ROWS:
         if module_name.startswith("redrive.contrib.django"):
-            continue  # needs a configured project; tests/compatibility/test_surface.py imports these modules
+            continue  # needs a configured project
         module = import_module(module_name)
         owner, _, old = old.rpartition(".")
         if owner:

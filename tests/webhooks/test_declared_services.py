@@ -18,7 +18,6 @@ from tests.support.cli_rig import call, ok, run
 from tests.support.console_forms import form
 from tests.support.console_rig import SAME_ORIGIN
 from tests.support.copies import copy_of
-from tests.support.earlier_release import Release
 from tests.support.endpoints_rig import add_internal, concurrently
 from tests.support.engine_support import SECRET, Receiver
 from tests.support.waiting import until
@@ -241,20 +240,6 @@ def test_service_without_success_options_has_the_stored_form_of_0_9_0():
     assert set(stored) == {"job_types", "timeout_s", "concurrency", "types", "is_declared", "long_type_count"}
 
 
-@on_postgres
-def test_worker_of_0_9_0_honours_the_success_status(saas, cli, tmp_path, monkeypatch):
-    with Receiver(lambda *request: OK) as service, psycopg.connect(saas.url, autocommit=True) as conn:
-        monkeypatch.setenv("JOBS_URL", service.url("/jobs"))
-        cli(JOBS + "success_status = 204\nallow_html = true")
-        saas.publish("jobs.a")
-        with Release("0.9.0", saas.url, tmp_path).start("worker") as old:
-            try:
-                until(lambda: conn.execute("SELECT 1 FROM redrive.attempt").fetchall())
-            finally:
-                old.terminate()
-        assert set(conn.execute("SELECT category, status FROM redrive.attempt")) == {("bad_response", 200)}
-
-
 @on_sqlite
 def test_adoption_must_state_customised_settings(saas, cli, tmp_path):
     add_internal(saas, timeouts=Timeouts(total=120), policy=replace(WEBHOOKS, max_attempts=7, jitter="none"))
@@ -473,26 +458,6 @@ def test_open_breaker_probes_with_a_short_job(saas, cli):
         saas.clock.advance(2)
     write(partial(search_probe, BreakerRules(), jobs, 0))
     assert saas.app.ledger.read_sync(lambda tx: gates.load_row(tx, Gate(GateKind.DESTINATION, jobs))).probe_seq == 2
-
-
-@pytest.mark.full
-@on_postgres
-def test_running_older_worker_leaves_the_jobs_to_a_newer_one(saas, cli, tmp_path):
-    with (
-        Release("0.8.0", saas.url, tmp_path).start("worker") as old,
-        psycopg.connect(saas.url, autocommit=True) as conn,
-    ):
-        try:
-            until(lambda: conn.execute("SELECT 1 FROM redrive.worker").fetchall())
-            cli(JOBS + "max_attempts = 1")
-            saas.publish("jobs.a")
-            until(
-                lambda: conn.execute("SELECT 1 FROM redrive.delivery_state WHERE fence > 0 AND attempt = 0").fetchall()
-            )
-        finally:
-            old.terminate()
-    saas.work(after=3600)
-    assert received(saas) == ["jobs.a"]
 
 
 @pytest.mark.parametrize(

@@ -3,16 +3,14 @@
 import base64
 import json
 import shlex
-from contextlib import closing, suppress
+from contextlib import closing
 from dataclasses import replace
-from subprocess import CalledProcessError
 
 import psycopg
 import pytest
 from standardwebhooks import Webhook, WebhookVerificationError
 from tests.support.cli_rig import ok
 from tests.support.copies import copy_of
-from tests.support.earlier_release import Release
 from tests.support.endpoints_rig import CUSTOMER, add_internal
 from tests.support.engine_support import SECRET, drain
 
@@ -125,20 +123,6 @@ def test_subscription_that_keeps_published_jobs_from_tenants_is_not_dropped_by_a
     successor = add_internal(saas, "successor")
     saas.app.destinations.remove("jobs", reason="replaced")
     assert recipients(saas, saas.publish("jobs.reset")) == {successor.destination_id}
-
-
-@on_sqlite
-@pytest.mark.promise("internal-isolation")
-def test_older_producer_cannot_send_a_job_to_an_endpoint(saas, tmp_path):
-    endpoint = saas.acme.create(saas.hooks.url("/acme"))
-    add_internal(saas, event_types=("jobs.**", "task.*", "app.*.job.**"))
-    release = Release("0.7.0", saas.url, tmp_path)
-    customer_types = {"task.user.created", "jobs", "app.eu.west.job.done"}
-    for event_type in ("jobs.user.reset", "task.reset", "app.eu.job.user.reset", *customer_types):
-        with suppress(CalledProcessError):
-            release.run("publish", event_type, "--event-id", event_type, "--tenant", "acme")
-    deliveries = saas.acme.deliveries(endpoint, actor=CUSTOMER).items
-    assert {delivery.event_type for delivery in deliveries} == customer_types
 
 
 @on_sqlite

@@ -5,8 +5,6 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 
-import pytest
-
 from redrive.webhooks.settings import DestinationSettings
 
 
@@ -17,7 +15,6 @@ def test_stored_header_that_is_now_reserved_is_dropped_on_load() -> None:
     assert settings.headers == (("X-Shop", "7"), ("x_shop_2", "8"))
 
 
-@pytest.mark.promise("earlier-programs")
 def test_stored_header_that_only_resembles_a_reserved_one_is_kept() -> None:
     """0.3.0 took ``Webhook_Token``, which a receiver may ask for, and sent it."""
     text = json.loads(DestinationSettings("https://a.example/").to_json())

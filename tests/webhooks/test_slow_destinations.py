@@ -130,7 +130,7 @@ def test_slow_destination_does_not_block_the_handlers_other_destinations(tmp_pat
 
 
 @pytest.mark.slow
-@pytest.mark.promise("slow-destinations-leave-room", "earlier-programs")
+@pytest.mark.promise("slow-destinations-leave-room")
 def test_running_handlers_never_exceed_the_slot_count_while_webhooks_are_still_sent(tmp_path: Path) -> None:
     """Each may take a connection of a pool that has as many as there are slots. A slow webhook takes none."""
     release, running, peak = threading.Event(), 0, 0

@@ -70,7 +70,7 @@ def test_the_class_of_an_exception_is_kept_and_its_message_is_not(
 
 
 @pytest.mark.slow
-@pytest.mark.promise("job-error-class", "effect-judged", "earlier-programs")
+@pytest.mark.promise("job-error-class", "effect-judged")
 def test_cli_views_show_the_exception_class_and_possible_side_effects(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

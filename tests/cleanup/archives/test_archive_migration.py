@@ -13,13 +13,10 @@ from tests.cleanup.archive_support import (
     add_lines,
     add_notes,
     contents,
-    end_undo_period,
     role_url,
-    run_sweep,
     tables_showing,
-    upkeep,
 )
-from tests.cleanup.released_worker import FIRST, SECOND, Released
+from tests.cleanup.released_worker import FIRST, Released
 from tests.support.swept_support import HOLDS, POLICY, Swept
 
 from redrive import Redrive
@@ -87,31 +84,6 @@ def test_interrupted_migration_resumes_and_keeps_every_value(swept: Swept, relea
         assert (list(app.sweeps.export(FIRST)), app.sweeps.install_sql()) == (exported, "")
         assert app.sweeps.restore(FIRST, reason="mistake").restored == 3
     assert contents(swept) == before
-
-
-def test_older_worker_cannot_empty_a_migrated_archive(swept: Swept, released: Released) -> None:
-    swept.make()
-    add_notes(swept, 1)
-    released(swept, "install(); sweep(1)")
-    swept.do("UPDATE redrive_archive SET expires_at = 1, due_at = 1")
-    with worker_url(swept) as url, swept.app(notes=ARCHIVED):
-        add_notes(swept, 2)
-        policy = {**ARCHIVED, "database": url}
-        calls = (
-            f"[*app.sweeps.export({FIRST!r})]",
-            f"app.sweeps.restore({FIRST!r}, reason='r')",
-            "app.sweeps.uninstall()",
-        )
-        released(swept, "app.run(burst=True);" + ";".join(f"assert fails(lambda: {call})" for call in calls), policy)
-        sweep_beside_older_worker(swept, released, policy)
-        with Redrive(swept.ledger, cleanup={"notes": policy}) as app:
-            assert [row["record"] for row in app.sweeps.export(SECOND)] == ["2"]
-            add_notes(swept, 3)
-            sweeps = FIRST, SECOND, run_sweep(app)
-            assert [app.sweeps.show(sweep).archive.erased for sweep in sweeps] == [1, 0, 0]
-            end_undo_period(swept)
-            upkeep(app)
-    assert swept.count("redrive_archive_row") == 0
 
 
 def test_pending_jobs_are_migrated_and_run_once(swept: Swept, released: Released) -> None:

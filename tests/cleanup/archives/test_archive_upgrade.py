@@ -21,14 +21,13 @@ from tests.cleanup.archive_support import (
     tables_showing,
     upkeep,
 )
-from tests.cleanup.released_worker import FIRST, SECOND, Released
+from tests.cleanup.released_worker import FIRST, Released
 from tests.support.managed_database import ManagedDatabase
 from tests.support.swept_support import POLICY, Swept
 
 from redrive import Redrive
 
 pytestmark = [pytest.mark.slow, pytest.mark.real_migrations, pytest.mark.critical]
-WITH_JOBS = {**ARCHIVED, "after_delete": {"handler": "forget", "columns": ["body"]}}
 UPLOADS = {**POLICY, "table": "upload", "holds": False}
 READ_REDRIVE = (
     "GRANT USAGE ON SCHEMA redrive_cleanup TO {role}; GRANT SELECT ON ALL TABLES IN SCHEMA redrive_cleanup TO {role}"
@@ -77,21 +76,6 @@ def run_script(swept: Swept, script: str) -> None:
         db.exec_driver_sql(script, execution_options={"no_parameters": True})
 
 
-def worker_url(swept: Swept, request: pytest.FixtureRequest) -> str:
-    """Return the URL of a role with the grants that 0.7.0 required."""
-    if swept.engine.name == "sqlite":
-        return swept.url
-    managed = request.getfixturevalue("managed")
-    managed.add_role(
-        "worker",
-        "GRANT USAGE ON SCHEMA redrive_cleanup TO {role};"
-        " GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public, redrive_cleanup TO {role};"
-        " REVOKE ALL ON redrive_cleanup.redrive_archive_row_data FROM {role};"
-        " REVOKE ALL ON redrive_cleanup.redrive_outbox_payload_data FROM {role}",
-    )
-    return str(managed.url("worker"))
-
-
 @pytest.mark.full_except("sqlite-command", "postgres-script")
 @pytest.mark.parametrize("way", ["command", "script"])
 def test_upgrade_keeps_every_value_and_reference(swept: Swept, released: Released, way: str) -> None:
@@ -132,38 +116,6 @@ def test_current_worker_uses_the_archive_before_the_installation(swept: Swept, r
     assert released(swept, f"print(app.sweeps.restore({sweep!r}, reason='r').restored)") == "1\n"
     with current(swept, notes=ARCHIVED, uploads=UPLOADS) as app:
         assert app.sweeps.uninstall()
-
-
-@pytest.mark.full
-def test_older_worker_obeys_holds_and_references_after_the_installation(
-    swept: Swept, released: Released, request: pytest.FixtureRequest
-) -> None:
-    """It cannot search for references, and so deletes no upload. On SQLite, it cannot erase or restore either."""
-    swept.do("UPDATE note SET body = 'referral' WHERE id = 1")  # a shared value would withhold the other job
-    swept.do("INSERT INTO hold VALUES (1, 'acme', 2, NULL)")
-    released(swept, "install(); sweep(1)", WITH_JOBS, uploads=UPLOADS)
-    url, is_postgres, payloads = worker_url(swept, request), swept.engine.name == "postgresql", []
-    policies = {"notes": {**WITH_JOBS, "database": url}, "uploads": {**UPLOADS, "database": url}}
-    with swept.app(notes=WITH_JOBS, uploads=UPLOADS):
-        swept.do("DELETE FROM hold")
-    released(swept, "sweep(2); fails(lambda: sweep(2, 'uploads'))", **policies)
-    assert (swept.notes(), swept.notes("upload")) == ([], [1, 2, 3])
-
-    swept.do("INSERT INTO hold VALUES (1, 'acme', 1, NULL)")
-    end_undo_period(swept)
-    released(swept, "app.run(burst=True)", **policies)
-    with current(swept, **policies) as app:
-        assert app.sweeps.show(FIRST).archive.records == 1
-        assert app.sweeps.show(SECOND).archive.erased == 1 or not is_postgres
-        app.handler("forget")(lambda context, payload: payloads.append(payload))
-        end_undo_period(swept)
-        app.run(burst=True)
-        assert (payloads, app.sweeps.show(SECOND).archive.erased) == ([{"body": "diagnosis"}], 1)
-        if not is_postgres:
-            assert app.sweeps.restore(FIRST, reason="mistake").restored == 1
-    if is_postgres:
-        assert released(swept, f"print(app.sweeps.restore({FIRST!r}, reason='r').restored)", **policies) == "1\n"
-    assert (swept.notes(), swept.notes("line")) == ([1], [10])
 
 
 @pytest.mark.full

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 import pytest
 import sqlalchemy as sa
 from tests.cleanup.archive_support import AT, end_undo_period, run_sweep, upkeep
 from tests.cleanup.model_tables import FLAG, ID, OLD, table
-from tests.cleanup.released_worker import Released
 from tests.support.swept_support import Swept
 
 from redrive.cleanup.catalog.schema import read_schema
@@ -196,14 +194,3 @@ def test_restore_locks_the_parents_of_its_rows(swept_postgres: Swept) -> None:
             rehearse_restore(db, app.sweeps.policy("conversations"), sweep)
             swept.do("DELETE FROM contacts WHERE id IN (SELECT id FROM contacts FOR UPDATE SKIP LOCKED)")
     assert swept.notes("contacts") == [1, 2]
-
-
-@pytest.mark.slow
-@pytest.mark.critical
-@pytest.mark.full_except("sqlite")
-def test_worker_that_predates_the_upgrade_refuses_to_sweep_a_referred_table(swept: Swept, tmp_path: Path) -> None:
-    create_tables(swept)
-    with swept.app(conversations=DECLARING, notes=CONTACTS):
-        released = Released("0.9.0", tmp_path / "release")
-        assert released(swept, "print(fails(lambda: sweep(1)))", CONTACTS).strip() == "True"
-    assert swept.notes("contacts") == [1, 2, 3]

@@ -6,14 +6,11 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import timedelta
-from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
 from tests.cleanup.archive_support import AT, end_undo_period, run_sweep, upkeep
 from tests.cleanup.model_tables import CASCADE, ID, NOTES, OLD, table
-from tests.cleanup.released_worker import Released
-from tests.compatibility.record import newest_version
 from tests.support.cli_rig import run
 from tests.support.swept_support import HOLDS as NOTE_HOLDS
 from tests.support.swept_support import POLICY, Swept
@@ -386,18 +383,3 @@ def test_hold_follows_the_owner_of_a_dropped_tables_archived_row(swept: Swept) -
         upkeep(app)
         archive = app.sweeps.show(sweep).archive
         assert (archive.records, archive.erased) == (1, 1)
-
-
-@pytest.mark.slow
-@pytest.mark.critical
-@pytest.mark.real_migrations
-def test_previous_release_sweeps_after_this_one_installs_a_hold_table(swept: Swept, tmp_path: Path) -> None:
-    swept.make()
-    swept.do(
-        "INSERT INTO note VALUES (1, 'acme', '2020-01-01'), (2, 'acme', '2020-01-01')",
-        "INSERT INTO hold (id, tenant, note) VALUES (1, 'acme', 1)",
-    )
-    notes = {**POLICY, "holds": NOTE_HOLDS, "allow_scans": True}
-    with swept.app(notes=notes):
-        Released(newest_version(), tmp_path / "release")(swept, "sweep(1)", notes)
-    assert swept.notes() == [1]

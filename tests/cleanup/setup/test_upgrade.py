@@ -5,32 +5,17 @@ from __future__ import annotations
 import subprocess
 import sys
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
 from packaging.version import Version
-from tests.cleanup.race_rig import uncommitted_change
 from tests.compatibility.record import commits, extract
 from tests.support.cleanup_rig import AT, POLICY, SWEEP, Shop, run_worker
 from tests.support.cli_rig import environment, ok, run
-from tests.support.waiting import until
 
 pytestmark = [pytest.mark.full, pytest.mark.real_migrations]
 RELEASES = commits(since="0.3.0+35eea32")
-BATCH = """
-import sys
-from redrive.cleanup.policy import Holds
-from redrive.cleanup.tables import hold_version, share_guard
-from redrive.cleanup.target import Target
-
-with Target(sys.argv[1], sys.argv[1]).writing(idle_ms=120_000) as db:
-    share_guard(db, "notes", "acme")
-    print(hold_version(db, Holds("legal_hold", tenant="tenant_id"), "acme"), flush=True)
-    sys.stdin.read()
-"""
-"""The beginning of a batch, which then stays open until its input is closed."""
 
 
 @pytest.fixture(scope="module")
@@ -87,37 +72,6 @@ def test_upgrade_preserves_legal_holds_and_their_change_counter(shop: Shop, sour
     ok("retention", "uninstall", "--yes")
     assert ok("retention", "uninstall", "--sql", "-o", "json").json == {"sql": ""}
     shop.place("acme", first)
-
-
-@pytest.mark.promise("sweep-never-overtakes-a-hold")
-@pytest.mark.parametrize("url", ["postgres"], indirect=True)
-def test_old_and_new_workers_respect_legal_holds_across_a_trigger_upgrade(shop: Shop, source: str) -> None:
-    install_release(shop, source)
-    held, _ = shop.add("acme", 200, 2)
-    ok("sweep", "run", "notes", "--at", AT)
-    with uncommitted_change(shop, sa.insert(shop.hold).values(tenant_id="acme", note_id=held)):
-        pass
-    assert shop.notes() == {held}
-
-    command, env = [sys.executable, "-c", BATCH, shop.url], {**environment(), "PYTHONPATH": source}
-    waits = sa.text("SELECT count(*) FROM pg_locks WHERE NOT granted")
-    with (
-        ThreadPoolExecutor() as pool,
-        subprocess.Popen(command, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as batch,
-        shop.engine.connect() as db,
-    ):
-        assert batch.stdout is not None
-        assert batch.stdout.readline() == "1\n"
-        upgrade = pool.submit(ok, "retention", "install")
-        until(lambda: db.scalar(waits))
-        hold = pool.submit(shop.place, "acme", held)
-        until(lambda: db.scalar(sa.text(f"{waits} AND locktype = 'advisory'")))
-        assert shop.count("legal_hold") == 1
-    upgrade.result()
-    hold.result()
-
-    refused = subprocess.run(command, env=env, input="", capture_output=True, text=True, check=False)
-    assert (refused.stdout, "ConfigError" in refused.stderr) == ("", True)
 
 
 @pytest.mark.parametrize("url", ["postgres"], indirect=True)

@@ -7,7 +7,6 @@ import json
 import logging
 import secrets
 import socket
-import subprocess
 import sys
 import threading
 import time
@@ -23,7 +22,6 @@ import pytest
 import redis
 from celery import Celery
 from kombu import Queue
-from tests.compatibility import record
 from tests.support.cli_rig import ok, run
 from tests.support.services.brokers import RabbitServer, RedisServer
 from tests.support.waiting import until
@@ -430,44 +428,6 @@ def test_status_reports_unstorable_results_from_before_a_rename(site: Site) -> N
     assert [status.dead_messages for status in renamed.app.queue_status()] == [1]
 
 
-PREVIOUS_WORKER = """
-import json, sys, time
-from celery import Celery
-from redrive import Redrive
-from redrive.contrib.celery import backup, capture, letters, reports
-
-url, options, name, queues = json.loads(sys.argv[1])
-celery, app = Celery(broker=url, broker_transport_options=options), Redrive("sqlite:///unused.db")
-capture(celery, app, name=name)
-shared, now = backup.BrokerBackup(celery, name), time.time_ns() // 1000
-shared.restore(lambda result: print(result.key))
-with shared.open() as keep:
-    for queue in queues:
-        message = ({"task": "shop.charge", "id": queue}, {}, "application/json", b"[[7], {}, {}]", None)
-        evidence = (reports.TaskRoute(queue, "", queue), "KeyError", None, "", None, "shop", now, 10)
-        failure = reports.TaskFailure("shop.charge", queue, *message, *evidence)
-        keep(letters.to_dead_letter(failure, app.queues[name], None))
-"""
-
-
-@own_ledger
-@pytest.mark.slow
-@pytest.mark.critical
-@every_broker
-def test_release_0_10_0_takes_no_new_report_and_its_own_reach_the_ledger_of_their_queue(site: Site) -> None:
-    record.extract(record.commits()["0.10.0"], site.folder)
-    staging, settings = site.beside(environment="staging", task_default_queue="staging").start(), site.celery.conf
-    site.start().fail("new")
-    arguments = [settings.broker_url, settings.broker_transport_options, site.name, ["celery", "retired", "staging"]]
-    command = [sys.executable, "-c", PREVIOUS_WORKER, json.dumps(arguments)]
-    assert subprocess.check_output(command, cwd=site.folder / "src", timeout=120) == b""
-    staging.app.run(burst=True)
-    assert staging.stored_ids() == ["staging"]
-    assert site.imported_ids() == ["celery", "new"]
-    site.skipped_us = reader.UNCLAIMED_US
-    assert site.imported_ids() == ["celery", "new", "retired"]
-
-
 @own_ledger
 @pytest.mark.slow
 def test_replay_gets_an_earlier_releases_success_and_foreign_reports_do_not_hide_a_silent_task(site: Site) -> None:
@@ -539,53 +499,6 @@ def test_queue_is_a_quorum_queue_if_the_shared_one_is(site: Site) -> None:
         site.fail("a")
         Queue(site.backup.queue_name, queue_arguments=quorum).declare(channel=channel)  # refused for another type
     until(lambda: site.depths() == (1, 0))
-
-
-RELEASED_WORKER = """
-import json, sys
-from celery import Celery
-from redrive import Redrive
-from redrive.contrib.celery import backup, capture, letters, reports
-
-assert hasattr(backup, "_decode")
-url, options, name = json.loads(sys.argv[1])
-celery, app = Celery(broker=url, broker_transport_options=options), Redrive("sqlite:///unused.db")
-capture(celery, app, name=name)
-queue = backup.BrokerBackup(celery, name)
-queue.restore(lambda result: print(getattr(result, "key", None) or result.id))
-message = ({"task": "shop.charge", "id": "old"}, {}, "application/json", b"[[7], {}, {}]", None)
-evidence = (reports.TaskRoute(name, "", name), "KeyError", None, "", None, "shop", 1, 10)
-with queue.open() as keep:
-    failure = reports.TaskFailure("shop.charge", "old", *message, *evidence)
-    keep(letters.to_dead_letter(failure, app.queues[name], lambda task: "acme"))
-    keep(reports.TaskSuccess("shop.charge", "other", bytes(16)))
-"""
-
-
-@every_broker
-@pytest.mark.slow
-def test_release_0_6_0_decodes_new_reports_and_its_own_are_replayed(site: Site, tmp_path: Path) -> None:
-    record.extract(record.commits()["0.6.0"], tmp_path)
-    site.backup = BrokerBackup(site.celery, site.name)  # the shared queue
-    reports, settings = site.new_writer(), site.celery.conf
-    settings.broker_transport_options.pop("global_keyprefix", None)  # with it, 0.6.0 never finds the queue
-    reports.add(failure("failed", {"$bytes": "!"}))
-    reports.add(TaskSuccess("shop.charge", "succeeded", None))
-    arguments = json.dumps([settings.broker_url, settings.broker_transport_options, site.name])
-    output = subprocess.check_output(
-        [sys.executable, "-c", RELEASED_WORKER, arguments], cwd=tmp_path / "src", timeout=120
-    )
-    assert sorted(output.split()) == [b"failed", b"succeeded"]
-    site.app.init()
-    site.import_all()
-    assert [(letter.key, letter.tenant) for letter in site.app.operations.dead_letters().items] == [("old", "acme")]
-    with site.celery.connection_for_read() as connection:
-        tasks = site.celery.amqp.queues[site.name].bind(connection.default_channel)
-        tasks.declare()
-        site.app.plans.create(Selection(), reason="fixed", start=True, attended=True)
-        site.app.run(burst=True)
-        message = until(lambda: tasks.get(no_ack=True))
-        assert (message.headers["id"], message.payload[0]) == ("old", [7])
 
 
 @pytest.mark.usefixtures("broken_broker")

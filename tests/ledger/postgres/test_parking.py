@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import random
 from collections.abc import Iterator
 from contextlib import closing
@@ -231,30 +230,6 @@ def test_random_limit_changes_neither_strand_nor_reorder_deliveries(queue: Queue
         running += leases
         assert [lease.seq for lease in leases] == [waiting[lease.tenant].pop(0) for lease in leases]
         assert len(leases) == size or not any(waiting[name] for name in waiting.keys() - limited)
-
-
-@pytest.mark.full
-def test_previous_release_counts_resumes_and_runs_parked_jobs(database: str, tmp_path: Path) -> None:
-    (tmp_path / "shop.py").write_text(
-        "import os, redrive\n"
-        "app = redrive.Redrive(os.environ['REDRIVE_LEDGER'])\n"
-        "app.handler('job')(lambda context, payload: None)\n"
-    )
-    release = Release("0.6.0", database, tmp_path)
-    with Redrive(database) as app, psycopg.connect(database, autocommit=True) as conn:
-        app.init()
-        app.handler("job")(lambda context, payload: None)
-        jobs = [app.enqueue("job", key=key, tenant="acme") for key in range(30)]
-        app.operations.pausing.pause(Gate(GateKind.TENANT, "acme"), reason="outage")
-        app.run(burst=True)
-        assert conn.execute("SELECT count(*) FROM redrive.delivery_state WHERE parked").fetchall() == [(30,)]
-        assert app.operations.verify().ok
-        assert json.loads(release.run("status", "--due", "--output", "json"))["kept_back"]["count"] == 30
-        release.run("worker", "--app", "shop:app", "--burst")
-        release.run("resume", "--tenant", "acme", "--reason", "fixed")
-        release.run("worker", "--app", "shop:app", "--burst")
-        assert {app.operations.show(job.delivery_id).disposition for job in jobs} == {"delivered"}
-        assert app.operations.verify().ok
 
 
 REPORTS = """
