@@ -36,7 +36,6 @@ def build(after_page=lambda ctx: None, **options):
     app = Redrive(
         address_policy=AddressPolicy.build(["127.0.0.0/8"], [PORT], allow_http=True),
         endpoint_address_policy=AddressPolicy(),
-        inherit_tenant=True,
         alert_error_message=True,
         public_url="https://redrive.example.com",
         log_url="https://logs.example.com/?q={delivery_id}&from={start_ms}",
