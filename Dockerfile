@@ -12,12 +12,10 @@ RUN python -m compileall -q /opt/redrive
 
 FROM python:3.13-slim
 COPY --from=build /opt/redrive/ /opt/redrive/
-# A sign-in link would put an admin credential in the container's log.
 ENV PATH=/opt/redrive/bin:$PATH \
     PYTHONUNBUFFERED=1 \
     REDRIVE_CONSOLE=0.0.0.0:8787 \
-    REDRIVE_PROBE=0.0.0.0:8790 \
-    REDRIVE_SIGN_IN_LINK=false
+    REDRIVE_PROBE=0.0.0.0:8790
 WORKDIR /srv/redrive
 # This is the user "nobody". Kubernetes needs the number to enforce runAsNonRoot.
 USER 65534:65534

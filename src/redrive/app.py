@@ -19,6 +19,7 @@ from redrive.errors import LedgerVersion, NotFound
 from redrive.ledger.base import PublishRequest
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.retention import RetentionRules, read_default_rules
+from redrive.log_redaction import redact_own_logs
 from redrive.process.argument_types import constructor_reports_wrong_types, require_type
 from redrive.process.deferred_import import DeferredModule
 from redrive.producer.inheritance import require_tenant
@@ -91,6 +92,7 @@ _PLUMBING = (
     "set_default_retention signing"
 )
 """Members for redrive's own packages. They keep working, but completion and the reference omit them."""
+redact_own_logs()
 
 
 @constructor_reports_wrong_types

@@ -13,7 +13,9 @@ from typing import Any, Final, NamedTuple
 from redrive.domain.delivery import Lease, ReapedAttempt
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import ExceptionText
+from redrive.domain.redaction import redact_credentials
 from redrive.errors import RedriveError
+from redrive.log_redaction import LOGGERS
 from redrive.process.running_job import running_job
 
 
@@ -82,8 +84,8 @@ class JsonFormatter(logging.Formatter):
     """Formats log records as JSON lines. Use ``{"()": "redrive.logs.JsonFormatter"}`` in ``dictConfig``.
 
     Records from any logger during an attempt include ``delivery_id``, ``handler``, ``tenant``, ``destination``,
-    ``generation`` and ``attempt``. Exceptions are logged by class and location. Their messages may contain payloads or
-    passwords, so they appear only in the text log format.
+    ``generation`` and ``attempt``. Exceptions are logged by class and location. Their messages may contain payloads,
+    so they appear only in the text log format. Credentials in log messages become ``***``.
     """
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
@@ -96,7 +98,8 @@ class JsonFormatter(logging.Formatter):
         args = record.args
         if isinstance(args, tuple):
             args = tuple(_redacted(arg) for arg in args)
-        return str(record.msg) % args if args else str(record.msg)
+        message = str(record.msg) % args if args else str(record.msg)
+        return message if record.name in LOGGERS else redact_credentials(message)
 
     def format(self, record: logging.LogRecord) -> str:
         """Return the record as one line of JSON."""

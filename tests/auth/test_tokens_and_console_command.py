@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
+import pty
 import re
 import signal
 import socket
+import sqlite3
+import subprocess
 import sys
 import urllib.error
 import urllib.request
 from pathlib import Path
 
 import pytest
-from tests.support.cli_rig import ok, run, spawn, wait_for_exit
+from tests.support.cli_rig import command, environment, ok, run, spawn, wait_for_exit
 from tests.support.waiting import DEADLINE_S, until
 
 
@@ -30,14 +35,19 @@ def wait_for_stderr_line(process: object, text: str) -> str:
 
 @pytest.mark.slow
 @pytest.mark.promise("console-beside-up", "console-closed")
-def test_up_serves_the_console_and_prints_a_sign_in_link(folder: Path) -> None:
+def test_up_serves_the_console_and_prints_a_sign_in_link_to_a_terminal(folder: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as busy_socket:  # somebody has the usual address: another one is told
         setting = f"127.0.0.1:{busy_socket.getsockname()[1]}"
         refused = run("up", "--console", setting)
         assert (refused.code, "cannot listen on" in refused.err) == (2, True)
-    process = spawn("up", cwd=folder)
+    reader, terminal = pty.openpty()
+    process = subprocess.Popen(command("up"), cwd=folder, env=environment(COLUMNS="300"), stderr=terminal)
+    os.close(terminal)
+    screen = os.fdopen(reader)
     try:
-        (link,) = re.findall(r"http://127\.0\.0\.1:\d+/sign-in/\S+", wait_for_stderr_line(process, "console: "))
+        (link,) = re.findall(
+            r"http://127\.0\.0\.1:\d+/sign-in/\S+", next(line for line in screen if "console: " in line)
+        )
         with urllib.request.urlopen(link, timeout=DEADLINE_S) as response:
             assert b"You are signed in" in response.read()
         with pytest.raises(urllib.error.HTTPError, match="401") as refused:
@@ -46,8 +56,21 @@ def test_up_serves_the_console_and_prints_a_sign_in_link(folder: Path) -> None:
         until(lambda: "running" in ok("worker", "list").out)
     finally:
         process.send_signal(signal.SIGTERM)
-    result = wait_for_exit(process)
-    assert (result.code, "drained and stopped" in result.err) == (0, True)
+    with screen:
+        assert any("drained and stopped" in line for line in screen)
+        assert process.wait(DEADLINE_S) == 0
+
+
+@pytest.mark.slow
+@pytest.mark.promise("logs-redacted")
+def test_redirected_up_creates_no_sign_in_link(folder: Path) -> None:
+    process = spawn("up", "--console", "127.0.0.1:0", cwd=folder, FORCE_COLOR="1", TTY_COMPATIBLE="1")
+    line = wait_for_stderr_line(process, "console: ")
+    until(lambda: "running" in ok("worker", "list").out)
+    process.send_signal(signal.SIGTERM)
+    assert "/sign-in/" not in line + wait_for_exit(process).err
+    with contextlib.closing(sqlite3.connect(folder / "redrive.db")) as ledger:
+        assert ledger.execute("SELECT count(*) FROM operator_token").fetchone() == (0,)
 
 
 @pytest.mark.promise("console-beside-up")

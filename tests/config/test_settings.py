@@ -64,7 +64,6 @@ VALUES: dict[str, list[tuple[str, Any]]] = {
     "log_url": [(f"https://{c}/?q={{delivery_id}}",) * 2 for c in "abcde"],
     "public_url": [(f"HTTPS://Ops.example.com:443/{c}/", f"https://ops.example.com/{c}") for c in "ABcde"],
     "trusted_proxies": [(f"10.{n}.0.0/16,::1", (f"10.{n}.0.0/16", "::1/128")) for n in range(5)],
-    "sign_in_link": [("false", False), ("true", True), ("false", False), ("true", True), ("false", False)],
     "handler": [(f"{c},x.*", (c, "x.*")) for c in "abcde"],
     "exclude_handler": [(f"{c},x.*", (c, "x.*")) for c in "abcde"],
     "max_jobs": [(str(n), n) for n in (1, 2, 3, 4, 5)],

@@ -125,7 +125,7 @@ def test_the_log_contains_no_sign_in_link(site: Deployment) -> None:
 
 
 def test_http_server_options_are_not_passed_to_worker_subprocesses() -> None:
-    flags = {"console": "off", "public_url": "/redrive", "trusted_proxies": ["127.0.0.2"], "sign_in_link": False}
+    flags = {"console": "off", "public_url": "/redrive", "trusted_proxies": ["127.0.0.2"]}
     assert child_arguments(CliSession(flags), False) == child_arguments(CliSession({}), False)
 
 

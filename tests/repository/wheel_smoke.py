@@ -42,11 +42,11 @@ def wait_for(description: str, condition: Callable[[], T | None]) -> T:
 
 @contextmanager
 def worker_with_console() -> Iterator[str]:
-    """Run ``redrive up`` and yield its sign-in link."""
+    """Run ``redrive up`` and yield the console's URL."""
     log = Path("up.log")
     with log.open("w") as output, subprocess.Popen([REDRIVE, "up", "--console", "127.0.0.1:0"], stderr=output) as up:
         try:
-            yield wait_for("the console", lambda: re.search(r"(http://\S+/sign-in/\S+)\s", log.read_text()))[1]
+            yield wait_for("the console", lambda: re.search(r"console: (http://\S+)/ ", log.read_text()))[1]
         finally:
             up.kill()
 
@@ -84,14 +84,14 @@ def send_rejected_webhook(inbox: SandboxReceiver) -> None:
 def replay_from_console(inbox: SandboxReceiver) -> None:
     browser = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPCookieProcessor())
     (first,) = inbox.requests
-    with worker_with_console() as link:
-        browser.addheaders.append(("Origin", link.partition("/sign-in/")[0]))
+    with worker_with_console() as origin:
+        browser.addheaders.append(("Origin", origin))
 
         def fetch(path: str, body: bytes | None = None) -> str:
-            with browser.open(urljoin(link, path), body, timeout=60) as response:
+            with browser.open(urljoin(origin, path), body, timeout=60) as response:
                 return response.read().decode()
 
-        fetch(link)
+        fetch("/sign-in", urlencode({"token": cli("token", "create", "--role", "admin").strip()}).encode())
         assert "shop" in fetch("/")
         preview = f"/redrives/new?delivery={first.delivery_id}"
         pattern = re.compile(r'method="post" action="(/redrives\?[^"]*)"(.*?)</form>', re.DOTALL)

@@ -26,6 +26,7 @@ from redrive.cli.help_text import GLOBAL_PANEL, SETTINGS_PANEL, format_help
 from redrive.cli.output import Output, OutputMode
 from redrive.errors import CREATE_LEDGER_HINT, RUN_INIT_HINT, InvalidInput, NotFound, RedriveError
 from redrive.hints import use_hints
+from redrive.log_redaction import format_traceback
 
 if TYPE_CHECKING:
     from redrive.cli.session import CliSession
@@ -376,7 +377,7 @@ def _run_command(ctx: typer.Context, session: CliSession, function: Callable[[],
         exc.hint = exc.hint and offer_other_ledger(exc.hint)
         output.error(exc)
         if output.verbosity > 0 and exc.__cause__ is not None and output.is_table:
-            traceback.print_exception(exc.__cause__)
+            sys.stderr.write(format_traceback(exc.__cause__))
         return exc.exit_status
     except KeyboardInterrupt:
         output.failure({"code": "interrupted", "message": "interrupted", "param": None, "hint": None})
@@ -428,6 +429,6 @@ def report_unexpected_error(out: Output, exc: Exception) -> int:
         }
     )
     if out.verbosity > 0 and out.is_table:
-        traceback.print_exception(exc)
+        sys.stderr.write(format_traceback(exc))
     logging.getLogger("redrive.cli").debug("unexpected", exc_info=exc)
     return 1

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import sys
 from collections.abc import Iterator
 from importlib.util import find_spec
 from typing import Final
@@ -49,7 +50,7 @@ def serve_console(session: CliSession) -> Iterator[None]:
     server = AsgiServer(under_prefix(site, prefix), *address, only=fixed_port, trusted_proxies=settings.trusted_proxies)
     try:
         url = (origin or server.address) + prefix
-        if settings.sign_in_link:
+        if sys.stderr.isatty():  # anything else may be a log
             link = app.tokens.create_sign_in_link(settings.actor, Role.ADMIN)
             session.out.note(f"console: {url}/sign-in/{link} (single-use link, valid for one hour)")
         else:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import enum
 import json
 import logging
@@ -16,12 +17,14 @@ from rich.table import Table
 from rich.text import Text
 
 from redrive.domain.hints import HintBuilder, find_commands
+from redrive.domain.redaction import redact_credentials
 from redrive.domain.text import escape_controls as escape_controls
 from redrive.domain.text import indent_escaped
 from redrive.domain.text import plural as plural
 from redrive.errors import RedriveError
 from redrive.ledger.times import format_ago as format_ago
 from redrive.ledger.times import format_utc as format_utc
+from redrive.log_redaction import LOGGERS, redact_own_logs, redact_traceback
 from redrive.process.dry_run import current_dry_run, describe_change
 from redrive.process.running_job import running_job
 
@@ -108,17 +111,26 @@ def format_count(count: Count, noun: str) -> str:
 
 
 class TextFormatter(logging.Formatter):
-    """A log formatter that stops names and exceptions from injecting terminal escapes or forging log lines."""
+    """A log formatter that removes credentials, and stops user text from injecting escapes or forging log lines."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        """Format a copy of the record, because the record caches the traceback of whichever formatter ran first."""
+        record = copy.copy(record)
+        if record.exc_info:
+            record.exc_text = None
+        return super().format(record)
 
     def formatMessage(self, record: logging.LogRecord) -> str:  # noqa: N802 - overrides the base class
         """Format the message as one escaped line that names the running job."""
+        if record.name not in LOGGERS:
+            record.message = redact_credentials(record.message)
         if (job := running_job()) is not None and job.delivery_id not in record.message:
-            record = logging.makeLogRecord({**vars(record), "message": f"{job.delivery_id}: {record.message}"})
+            record.message = f"{job.delivery_id}: {record.message}"
         return escape_controls(super().formatMessage(record))
 
     def formatException(self, ei: Any) -> str:  # noqa: N802
         """Escape and indent the traceback, so that none of its lines looks like a log record."""
-        return indent_escaped(super().formatException(ei))
+        return indent_escaped(redact_traceback(super().formatException(ei)))
 
 
 class Output:
@@ -358,6 +370,7 @@ class Output:
         level = {-1: logging.ERROR, 0: logging.WARNING, 1: logging.INFO}.get(self.verbosity, logging.DEBUG)
         if not self.is_table and self.verbosity < 1:
             level = logging.CRITICAL
+        redact_own_logs()
         log = logging.getLogger("redrive")
         # Django and Flask configure logging before a command starts. Keep their handlers for files and services.
         app_handlers = [handler for handler in log.handlers if type(handler) is not logging.StreamHandler]

@@ -258,11 +258,6 @@ class Settings:
         "Proxy addresses or networks whose ``X-Forwarded-For`` and ``X-Forwarded-Proto`` headers are accepted.",
         default_text="``FORWARDED_ALLOW_IPS``, or else 127.0.0.1",
     )
-    sign_in_link: bool = setting(
-        True,
-        types.BOOLEAN,
-        "Print an admin sign-in link when ``redrive up`` starts. Turn this off if output is logged.",
-    )
     handler: tuple[str, ...] = setting(
         (),
         types.HANDLERS,

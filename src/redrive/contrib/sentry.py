@@ -10,6 +10,7 @@ import sentry_sdk
 from sentry_sdk.scope import add_global_event_processor
 from sentry_sdk.utils import current_stacktrace
 
+from redrive.domain.redaction import redact_credentials
 from redrive.domain.signals import Signal
 from redrive.worker.context import HANDLER, Context
 
@@ -105,6 +106,15 @@ def _remove_local_variables(event: Any, hint: object) -> Any:
     return event
 
 
+def _redact_messages(event: Any, hint: object) -> Any:
+    """Remove credentials from the exception messages in a job's event."""
+    if HANDLER.get():
+        for exception in event.get("exception", {}).get("values", ()):
+            exception["value"] = redact_credentials(exception.get("value") or "")
+    return event
+
+
 # This is global because errors are also logged outside the middleware, such as those of confirm functions.
 add_global_event_processor(_remove_local_variables)
+add_global_event_processor(_redact_messages)
 add_global_event_processor(_drop_repeated_report)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any, Final
 
-from redrive.domain.redaction import redact_credentials
+from redrive.domain.redaction import blank_controls, redact_credentials
 
 PREFIX_BYTES: Final = 2048
 """Number of bytes at the start of a payload from which its summary is built."""
@@ -19,7 +19,7 @@ def summarize_arguments(prefix: bytes) -> str:
     try:
         arguments = [_format_argument(name, value) for name, value in split_arguments(json.loads(text))]
     except (ValueError, RecursionError):  # the payload is longer than the prefix
-        return _shorten(redact_credentials(text) + "…", MAX_LENGTH)
+        return _shorten(_redact(text) + "…", MAX_LENGTH)
     if len(arguments) > 1:
         arguments = [_shorten(argument, _MAX_ARGUMENT_LENGTH) for argument in arguments]
     return _shorten(", ".join(arguments), MAX_LENGTH)
@@ -42,9 +42,13 @@ def split_arguments(payload: Any) -> list[tuple[str | None, Any]]:
 
 def _format_argument(name: str | None, value: Any) -> str:
     label = "" if name is None else f"{name}="
-    if (masked := redact_credentials(f"{label}0")).endswith("***"):  # covers a list or an object as a whole
+    if (masked := _redact(f"{label}0")).endswith("***"):  # covers a list or an object as a whole
         return masked
-    return redact_credentials(label + json.dumps(value, ensure_ascii=False))
+    return _redact(label + json.dumps(value, ensure_ascii=False))
+
+
+def _redact(text: str) -> str:
+    return redact_credentials(blank_controls(text))
 
 
 def _shorten(text: str, length: int) -> str:

@@ -32,6 +32,7 @@ from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.ledger.queries.search import search_deliveries
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.pools import pool_of
+from redrive.log_redaction import RedactedError
 from redrive.process.argument_types import ReportsWrongTypes, read_signature
 from redrive.process.shared_loop import run_in_shared_loop
 from redrive.process.unix import require_unix
@@ -548,8 +549,8 @@ class _ExceptionRecorder(logging.Handler):
         self.last: BaseException | None = None
 
     def emit(self, record: logging.LogRecord) -> None:
-        if record.exc_info and record.exc_info[1] is not None:
-            self.last = record.exc_info[1]
+        if record.exc_info and (exc := record.exc_info[1]) is not None:
+            self.last = exc.original if isinstance(exc, RedactedError) else exc
 
     def __enter__(self) -> Self:
         logging.getLogger("redrive").addHandler(self)

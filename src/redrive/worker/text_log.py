@@ -1,6 +1,6 @@
 """Shortens a worker's records in plain text logs, whether the CLI or the application has configured them.
 
-Records are never changed, so JSON logs, error trackers and handlers with custom code receive each one in full.
+It works on copies, so JSON logs, error trackers and handlers with custom code receive each one in full.
 """
 
 from __future__ import annotations
@@ -13,8 +13,10 @@ from collections.abc import Iterator
 from typing import Final
 
 from redrive.domain.outcome import ExceptionText
+from redrive.domain.redaction import redact_credentials
 from redrive.domain.text import escape_controls, indent_escaped
 from redrive.hints import current_hints
+from redrive.log_redaction import redact_traceback
 from redrive.logs import EXCEPTION_TEXT, FAILURE_LOGGER, IS_SUPERSEDED, may_suggest_commands
 from redrive.worker.stack_capture import capture, is_framework_frame
 
@@ -49,7 +51,7 @@ def describe_exception(exc: BaseException) -> ExceptionText:
     while entry is not None and is_framework_frame(entry.tb_frame):
         entry = entry.tb_next
     try:
-        message = str(exc)
+        message = redact_credentials(str(exc))  # before the cut, which could split a URL from its password
     except Exception:  # a broken __str__ must not change the attempt's outcome
         message = ""
     if len(message) > _MAX_MESSAGE:
@@ -89,7 +91,7 @@ class _TextLogFilter(logging.Filter):
             line = current_hints().apply(line)
         exception = EXCEPTION_TEXT.get() if record.name == FAILURE_LOGGER else None
         if exception is not None and exception.message:
-            line += f": {exception.message}"
+            line += f": {redact_credentials(exception.message)}"
         repeat_note = "traceback above"
         if record.name in _USER_CODE_LOGGERS and record.exc_info and (exc := record.exc_info[1]) is not None:
             exception = describe_exception(exc)
@@ -97,7 +99,7 @@ class _TextLogFilter(logging.Filter):
         if exception is not None and exception.traceback:
             record.exc_info = record.exc_text = None
             if _should_print(_file_of(self._handler), exception.stack):
-                record.exc_text = indent_escaped(exception.traceback)
+                record.exc_text = indent_escaped(redact_traceback(exception.traceback))
             else:
                 line += f" ({repeat_note})"
         vars(record).update(msg=escape_controls(line), args=(), _is_copy=True)
@@ -144,7 +146,7 @@ def _is_plain_text(handler: logging.Handler) -> bool:
         isinstance(handler, logging.StreamHandler)
         and type(handler).__module__ in ("logging", "logging.handlers")
         and issubclass(formatter, logging.Formatter)
-        and formatter.format is logging.Formatter.format
+        and formatter.format.__module__ in _FORMATTER_MODULES
         and formatter.formatException.__module__ in _FORMATTER_MODULES
         and all(getattr(log_filter, "__module__", None) in _FILTER_MODULES for log_filter in handler.filters)
     )

@@ -51,7 +51,7 @@ _WORKER_SETTINGS: Final = (
     "log_format",
     *_HANDLER_SETTINGS,
 )
-_SERVER_SETTINGS: Final = ("console", "public_url", "portal", "portal_url", "trusted_proxies", "sign_in_link", "probe")
+_SERVER_SETTINGS: Final = ("console", "public_url", "portal", "portal_url", "trusted_proxies", "probe")
 _MAX_LISTED_HANDLERS = 8
 
 UntilIdle = Annotated[

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from redrive.errors import RedriveError
 from redrive.ledger.maintenance.election import try_acquire_turn
+from redrive.log_redaction import redact_record
 
 if TYPE_CHECKING:
     from redrive.app import Redrive
@@ -19,6 +20,8 @@ QUIET_S: Final = 15 * 60
 _MAX_EXCEPTIONS: Final = 100
 _KEEP_S: Final = 60.0
 _log = logging.getLogger("django.tasks")
+_log.addFilter(redact_record)
+logging.getLogger("django_tasks").addFilter(redact_record)  # the backport logs the same exceptions
 
 
 class FailureReports:
