@@ -53,6 +53,7 @@ from redrive.console.pages import (
 from redrive.console.request_context import SEEN_FIELD_PREFIX, THEME_COOKIE, THEMES, RequestContext, UserContext, assets
 from redrive.domain.actor import Actor, Role, require_permission
 from redrive.errors import Forbidden, LedgerError, NotFound, RedriveError, Unauthenticated
+from redrive.log_redaction import redact_access_logs
 from redrive.process.argument_types import constructor_reports_wrong_types
 
 if TYPE_CHECKING:
@@ -234,6 +235,7 @@ class Console:
         if read_config:
             app._is_hosted = True
             app.recovery = with_file_rules(app.recovery, app.url, app.environment)
+        redact_access_logs()
         self._app = app
         self._access = Access(app, resolve_actor, origin)
         self._denials = DenialRecorder(app)

@@ -35,6 +35,7 @@ from redrive.errors import (
     RedriveError,
     Unauthenticated,
 )
+from redrive.log_redaction import redact_access_logs
 from redrive.portal import actions, messages, pages
 from redrive.portal.access import Customer, PortalAccess, ResolveTenant
 from redrive.portal.brand import DEFAULT_COLOR, Brand
@@ -138,6 +139,7 @@ class Portal:
         self._access = PortalAccess(app, resolve_tenant, origin)
         self._embedding = Embedding(embed_origins)
         app._is_hosted = True
+        redact_access_logs()
         folder = files("redrive.portal") / "static"
         self._assets = {
             "portal.css": ("text/css", self._brand.stylesheet(folder).encode()),

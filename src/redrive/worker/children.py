@@ -7,10 +7,10 @@ import os
 import signal
 import sys
 import threading
-import traceback
 from collections.abc import Callable, Iterator
 from typing import Any, Final, NoReturn
 
+from redrive.log_redaction import format_traceback
 from redrive.process.unix import IS_UNIX
 
 STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT)
@@ -55,7 +55,7 @@ def exit_child(exc: BaseException | None = None) -> NoReturn:
         if exc is None:
             status = 0
         elif not isinstance(exc, SystemExit):
-            traceback.print_exception(exc)
+            sys.stderr.write(format_traceback(exc))
         elif exc.code is None or isinstance(exc.code, int):
             status = (exc.code or 0) & 0xFF
         else:
