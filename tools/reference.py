@@ -11,7 +11,6 @@ import dataclasses
 import enum
 import functools
 import importlib
-import inspect
 import json
 import re
 import subprocess
@@ -38,7 +37,7 @@ from redrive.config.settings import DECLARATIONS, env_var_name, flag_name
 from redrive.domain.gates import Rate
 from redrive.domain.options import Option, options_of
 from redrive.domain.outcome import Category
-from redrive.domain.policy import Policy
+from redrive.domain.policy import JOBS, Policy, policy_table
 from redrive.domain.recovery_rules import RecoveryRules, ReplayLimit
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.scheduling import definition as schedule_definition
@@ -526,11 +525,8 @@ def literal(value: Any, *, duration: bool = False) -> str:
     if value is ...:
         return "..."
     if isinstance(value, Policy):
-        names = [
-            name for name in inspect.signature(Policy).parameters if getattr(value, name) != getattr(Policy(), name)
-        ]
-        arguments = [f"{name}={literal(getattr(value, name), duration=name != 'max_attempts')}" for name in names]
-        return f"Policy({', '.join(arguments)})"
+        fields = [(name, field) for name, field in policy_table(value).items() if field != policy_table(JOBS)[name]]
+        return f"Policy({', '.join(f'{name}={literal(field)}' for name, field in fields)})"
     if isinstance(value, enum.Enum):
         return f"{type(value).__name__}.{value.name}"
     if isinstance(value, ReplayLimit):
@@ -561,6 +557,7 @@ def fields(cls: Any) -> str:
         is_field = "dataclass" in cls.labels or "__init__" not in cls.all_members
         if member.is_attribute and (text or (is_field and member.name not in arguments)):
             hint = f": {member.annotation}".replace("_Tenant", "str | int") if member.annotation else ""
+            hint = hint.replace("PolicyField", "Policy")
             has_default = (
                 member.value and is_field and member.name not in declared and not str(member.value).startswith("field(")
             )

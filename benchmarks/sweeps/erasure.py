@@ -13,9 +13,10 @@ from statistics import median
 import sqlalchemy as sa
 
 from benchmarks.scenario import Context, Figures
-from redrive import AddressPolicy, JobSpec, Policy, Redrive
+from redrive import AddressPolicy, JobSpec, Redrive
 from redrive.cleanup.database.archive_tables import ARCHIVE, ARCHIVE_PART, ARCHIVE_ROW
 from redrive.cleanup.database.tables import PARTITION
+from redrive.domain.policy import JOBS
 from redrive.webhooks.publish import Event
 
 SIZES = (1_000, 10_000)
@@ -55,11 +56,10 @@ def fill(app: Redrive, tenant_count: int) -> tuple[str, list[str]]:
         copy_archive(db, measured[0], sorted(set(tenants) - set(measured)))
     for tenant in sorted({*tenants[::5], *measured}):
         app.endpoints(tenant).create("https://127.0.0.1/hooks")  # no worker runs, so nothing is sent
-    policy = Policy()
     for start in range(0, tenant_count, 100):
         page = tenants[start : start + 100]
         app.publish_many(Event("order.paid", {}, 1, tenant) for tenant in page)
-        jobs = (JobSpec("mail", {}, key, tenant, policy=policy) for tenant in page for key in range(5))
+        jobs = (JobSpec("mail", {}, key, tenant, policy=JOBS) for tenant in page for key in range(5))
         app.enqueue_many(jobs, allow_unknown=True)
     with target.write_transaction(statement_ms=120_000) as db:
         if db.dialect.name == "postgresql":

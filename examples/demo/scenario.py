@@ -49,7 +49,7 @@ ANSWERS: dict[str, Any] = {
 }
 """Responses by path. Each share is a fraction of deliveries, chosen by a hash of the delivery ID."""
 
-POLICY = Policy(max_attempts=5, max_age="1m", base="200ms", cap="2s", jitter="equal")
+POLICY = Policy(max_attempts=5, max_age="1m", base="200ms", factor=2, cap="2s", floor="0s")
 TIMEOUTS = Timeouts(connect=2, first_byte=0.8, total=2)
 
 INVOICE_SCHEMA = {

@@ -16,7 +16,7 @@ try {
   await client.query('INSERT INTO payments VALUES ($1, $2) ON CONFLICT (id) DO NOTHING', [order, amount])
 
   // Use JSON.stringify for every JSON argument, or pg sends arrays as PostgreSQL arrays and strings unquoted.
-  // The policy is only needed until a worker has registered the handler and its policy.
+  // A job gets the retry policy that its handler's worker registered, and `policy` changes single fields.
   const job = await client.query(
     `SELECT * FROM redrive.enqueue('invoice', payload => $1, key => $2, tenant => 'acme',
                                    policy => '{"max_attempts": 5}')`,
@@ -29,7 +29,7 @@ try {
   const batch = await client.query(
     'SELECT * FROM redrive.enqueue_many($1) ORDER BY n',
     [JSON.stringify(['pack', 'ship'].map((step) => (
-      { handler: step, key: ['order', order], payload: { order }, tenant: 'acme', policy: {}, delay: '5 minutes' })))])
+      { handler: step, key: ['order', order], payload: { order }, tenant: 'acme', delay: '5 minutes' })))])
 
   // A conflict does not abort the transaction. The caller decides whether to roll back.
   const conflict = [...job.rows, ...event.rows, ...batch.rows].some((row) => row.decided === 'conflict')

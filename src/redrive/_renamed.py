@@ -689,7 +689,6 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     },
     "redrive.domain.outcome": {"confirmed": "outcome_from_confirmation", "ruled_out": "mark_no_effect"},
     "redrive.domain.pending": {"Mode": "MergeMode", "Timing": "PendingTiming"},
-    "redrive.domain.policy": {"Policy.ceiling": "max_delay"},
     "redrive.domain.ports": {
         "Claimed": "ClaimResult",
         "Extended": "RenewalResult",

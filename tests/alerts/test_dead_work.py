@@ -14,10 +14,11 @@ from tests.support.cli_rig import ok, run
 from tests.support.duties import run_duties
 from tests.support.engine_support import running_worker
 from tests.support.exposition import read
+from tests.support.policies import full_policy
 from tests.support.reads_support import REFUSED
 from tests.support.waiting import NEVER_S, until_async
 
-from redrive import DestinationSettings, Permanent, Policy, Redrive, WorkerSettings, __version__
+from redrive import DestinationSettings, Permanent, Redrive, WorkerSettings, __version__
 from redrive.domain.delivery import AttemptCompletion
 from redrive.domain.units import SECOND
 from redrive.insight.health import dead_work
@@ -52,7 +53,7 @@ class Shop:
             raise self.error("declined")
 
     def enqueue(self, count=1, tenant="acme", **policy):
-        options = {"tenant": tenant, "policy": Policy(**policy)}
+        options = {"tenant": tenant, "policy": full_policy(**policy)}
         return [self.app.enqueue("charge", key=next(self._keys), **options).delivery_id for _ in range(count)]
 
     def run(self, count=0, **policy):

@@ -15,6 +15,7 @@ from tests.alerts.rig import SECRET_PATH, blocker, received, stop_sequence, surv
 from tests.support.cli_rig import ok, receiver
 from tests.support.console_forms import form, link, press, visible
 from tests.support.fleet_support import execute
+from tests.support.policies import full_policy
 from tests.support.waiting import DEADLINE_S
 
 from redrive import DestinationSettings, JobSpec, Permanent, Policy, Redrive
@@ -24,6 +25,7 @@ from redrive.alerts.notices import opened_notice, resolved_notice
 from redrive.console import Console
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.policy import JOBS
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.recovery import steps
 from redrive.recovery.plans import Pacing
@@ -292,7 +294,7 @@ def test_unsent_digest_keeps_its_own_command_after_an_erasure(app, clock, notice
     app.handler("other")(lambda context, payload: 1 / 0)
     kill_job(app)
     kill_job(app, key=1)
-    app.enqueue("other", key=0, tenant="globex", policy=Policy(max_attempts=1))
+    app.enqueue("other", key=0, tenant="globex", policy=full_policy(max_attempts=1))
     app.run(burst=True)
     survey_after(app, clock, 40, 40)
     clock.advance("1d")
@@ -336,9 +338,9 @@ def test_surge_of_exceptions_has_a_message_and_a_command_that_recovers_it(app, c
 @pytest.mark.parametrize(
     ("option", "error", "policy"),
     [
-        ("--allow-in-doubt", KeyError, Policy(max_attempts=1)),
-        ("--include-retryable", KeyError, Policy(max_attempts=2, base="1ms", cap="1ms")),
-        ("--include-retryable", Permanent, Policy()),
+        ("--allow-in-doubt", KeyError, full_policy(max_attempts=1)),
+        ("--include-retryable", KeyError, full_policy(max_attempts=2, base="1ms", cap="1ms")),
+        ("--include-retryable", Permanent, JOBS),
     ],
 )
 @sqlite_only
@@ -407,7 +409,7 @@ def test_overview_starts_with_the_open_alerts_and_shows_none_to_restricted_users
     assert "alert" not in visible(browser.get("/").text)
     kill_job(app, "globex")
     survey_after(app, clock, 40, 40)
-    app.enqueue("renamed", tenant="acme", allow_unknown=True, policy=Policy())
+    app.enqueue("renamed", tenant="acme", allow_unknown=True, policy=JOBS)
     app.run(burst=True)
     survey_after(app, clock, 120, 40, 40)
     incidents = [notice["blockers"][0] for notice in reversed(notices)]

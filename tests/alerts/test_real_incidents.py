@@ -12,7 +12,8 @@ from tests.support.engine_support import loopback_policy
 from tests.support.services import python
 from tests.support.waiting import until
 
-from redrive import DestinationSettings, JobSpec, Policy, Redrive, WorkerSettings
+from redrive import DestinationSettings, JobSpec, Redrive, WorkerSettings
+from redrive.domain.policy import JOBS
 from redrive.insight.failures import snapshot
 from redrive.testing import Clock
 from redrive.webhooks.settings import SigningSecret
@@ -60,7 +61,7 @@ class Project:
         self.stack.callback(process.kill)
 
     def enqueue(self, handler, count, payload=0, **options):
-        specs = [JobSpec(handler, payload, key, "acme", policy=Policy(), **options) for key in range(count)]
+        specs = [JobSpec(handler, payload, key, "acme", policy=JOBS, **options) for key in range(count)]
         self.app.enqueue_many(specs, allow_unknown=True)
 
     def expire_secret(self):

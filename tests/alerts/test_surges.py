@@ -12,9 +12,10 @@ import pytest
 from tests.alerts.rig import plan_command, survey_after
 from tests.support.cli_rig import run
 from tests.support.failing_jobs import BUG
+from tests.support.policies import full_policy
 from tests.support.reads_support import BUSY, OK, REFUSED
 
-from redrive import DestinationSettings, Event, JobSpec, Policy, Redrive, __version__
+from redrive import DestinationSettings, Event, JobSpec, Redrive, __version__
 from redrive.alerts.surges import history
 from redrive.domain.delivery import AttemptCompletion
 from redrive.domain.units import HOUR, MINUTE, SECOND
@@ -47,7 +48,7 @@ class Mailer:
         )[0][0]
 
     def send(self, tenants, outcome=OK, handler="mail", **options):
-        options["policy"] = Policy(base="1h", cap="1h")
+        options["policy"] = full_policy(base="1h", cap="1h")
         self.app.enqueue_many(
             [JobSpec(handler, {}, next(self._keys), tenant, **options) for tenant in tenants], allow_unknown=True
         )
@@ -55,7 +56,7 @@ class Mailer:
 
     def run_minutes(self, minutes, failing, succeeding, attempts=3):
         """Send jobs each minute, of which some fail every attempt, and return the notices' codes."""
-        codes, policy = [], Policy(max_attempts=attempts, base="40s", cap="40s")
+        codes, policy = [], full_policy(max_attempts=attempts, base="40s", cap="40s")
         for _ in range(minutes):
             self.app.enqueue_many(
                 [
@@ -179,7 +180,7 @@ def test_expected_cause_appears_only_in_the_digest_until_it_surges(mailer, monke
 @sqlite_only
 def test_outage_with_retries_of_an_expected_cause_is_announced_before_its_jobs_die(mailer):
     mailer.send(TENANTS * 5)
-    mailer.app.enqueue("mail", key="once", policy=Policy(max_attempts=1), allow_unknown=True)
+    mailer.app.enqueue("mail", key="once", policy=full_policy(max_attempts=1), allow_unknown=True)
     asyncio.run(mailer._attempt(BUG))
     mailer.app.dead_letters.acknowledge(Selection(), reason="routine", expected=True)
     codes = mailer.news("1h")

@@ -15,10 +15,11 @@ from tests.support.api_rig import ApiRig, ApiUser
 from tests.support.api_routes import IDS, MISSING, VALUES, call_route, seed_work
 from tests.support.console_forms import link
 from tests.support.console_rig import BUSY, HOUR, INVALID, OK, console_rig
+from tests.support.policies import full_policy
 from tests.support.reads_support import START
 from tests.support.wording import mentions
 
-from redrive import Policy, Redrive
+from redrive import Redrive
 from redrive.api import Api
 from redrive.api.application import beside
 from redrive.api.router import ApiRoute, routes
@@ -297,7 +298,9 @@ def test_only_a_global_admin_can_start_a_sweep(access_rig: ApiRig) -> None:
                 operation("nightly", actor=ops)
         assert app.schedules.run("nightly", actor=Actor("ann", Role.ADMIN, "api")).decision == "requested"
     for handler in ("sweep", "cleanup"):
-        delivery = access_rig.night.desk.enqueue(handler, handler=handler, policy=Policy(max_attempts=1, max_age=HOUR))
+        delivery = access_rig.night.desk.enqueue(
+            handler, handler=handler, policy=full_policy(max_attempts=1, max_age=HOUR)
+        )
         access_rig.night.desk.attempt(INVALID, delivery.seq)
         path = f"/deliveries/{to_text('dlv', delivery.delivery_id)}/correct"
         notes = {"payload": {"policy": "notes"}, "reason": "a typo"}

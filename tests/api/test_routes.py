@@ -27,6 +27,7 @@ from redrive.api.application import beside
 from redrive.console import Console
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind, Limit
+from redrive.domain.policy import JOBS, policy_table
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.errors import Conflict
 from redrive.ledger.maintenance.purge import PURGED
@@ -63,7 +64,7 @@ def test_publish_is_idempotent_and_a_different_payload_conflicts(api_rig: ApiRig
 @pytest.mark.promise("api-accepts-once")
 def test_enqueue_is_idempotent_by_key_and_errors_name_the_invalid_job(api_rig: ApiRig) -> None:
     ada = api_rig.person()
-    job = {"handler": "mail", "key": 5, "payload": "text", "policy": {"max_attempts": 3, "max_age": "1d"}}
+    job = {"handler": "mail", "key": 5, "payload": "text", "policy": policy_table(JOBS) | {"max_attempts": 3}}
     first = ada.post("/jobs", jobs=[job], allow_unknown=True)["items"][0]
     second = ada.post("/jobs", jobs=[job, {**job, "key": "5"}], allow_unknown=True)["items"]
     assert [first["created"], *(enqueued["created"] for enqueued in second)] == [True, False, True]

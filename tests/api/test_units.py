@@ -10,8 +10,8 @@ from tests.support.console_rig import console_rig
 from redrive import DestinationSettings, Policy, SigningSecret
 from redrive.client import Client
 from redrive.console.server import AsgiServer
-from redrive.domain.policy import DURATION_FIELDS
-from redrive.domain.units import DAY, SECOND, Microseconds
+from redrive.domain.policy import DURATION_FIELDS, WEBHOOKS
+from redrive.domain.units import SECOND, Microseconds
 
 pytestmark = pytest.mark.promise("api-units")
 URL = "https://example.com/"
@@ -31,12 +31,12 @@ def address(rig):
 
 
 @pytest.mark.slow
-def test_seconds_and_milliseconds_are_refused_in_every_policy_duration(rig):
+def test_number_is_refused_in_every_policy_duration(rig):
     ada = rig.person()
     created = ada.post("/destinations", name="books", settings={"url": URL})
     path = f"/destinations/{created['destination_id']}"
     for name in DURATION_FIELDS:
-        for seconds in (5, 3600, 86_400, 5 * 86_400, 365 * 86_400):
+        for seconds in (5, 3600, 3_600_000, 3_600_000_000):
             policy = {name: seconds}
             errors = [
                 ada.post("/jobs", 422, jobs=[{"handler": "mail", "key": 1, "policy": policy}]),
@@ -44,12 +44,17 @@ def test_seconds_and_milliseconds_are_refused_in_every_policy_duration(rig):
                 ada.ask("PATCH", path, json={"settings": {"policy": {**created["policy"], **policy}}}).json()["error"],
             ]
             assert [error["param"] for error in errors] == [f"jobs[0].policy.{name}", *[f"settings.policy.{name}"] * 2]
-    for policy in ({"max_age": 18_000}, {"max_age": 300_000}, {"max_age": 1.5}, {"base": True}, 86_400, []):
+    for policy in (
+        {"max_age": 18_000},
+        {"max_age": 300_000},
+        {"max_age": 1.5},
+        {"base": True},
+        {"cap": None},
+        {"attempts": 3},
+        86_400,
+        [],
+    ):
         ada.post("/destinations", 422, name="new", settings={"url": URL, "policy": policy})
-    for name in ("max_age", "cap", "retry_after_cap"):
-        for milliseconds in (300_000, 3_600_000, 5 * 86_400_000):
-            error = ada.post("/destinations", 422, name="new", settings={"url": URL, "policy": {name: milliseconds}})
-            assert error["param"] == f"settings.policy.{name}"
     assert ada.get("/destinations")["items"] == [created]
 
 
@@ -63,14 +68,8 @@ def test_expiry_in_unix_seconds_or_milliseconds_is_refused(rig):
     assert add(UNIX_SECONDS * SECOND, 200)["secrets"][1]["until"] == UNIX_SECONDS * SECOND
 
 
-def test_plausible_microseconds_are_accepted(rig):
-    policy = {"max_age": DAY, "base": 250_000, "cap": 270 * SECOND, "floor": 0}
-    created = rig.person().post("/destinations", name="books", settings={"url": URL, "policy": policy})
-    assert created["policy"].items() >= policy.items()
-
-
 def test_any_stored_value_survives_a_round_trip(rig, address):
-    ada, policy = rig.person(), Policy(max_age="86400us", base="5us")
+    ada, policy = rig.person(), WEBHOOKS.overlay(Policy(max_age="86400us", base="5us"))
     with Client(address, rig.night.token("ada")) as client:
         client.destinations.add("books", DestinationSettings(URL, policy=policy))
         secrets = (SigningSecret("env:OLD", Microseconds(UNIX_SECONDS)),)

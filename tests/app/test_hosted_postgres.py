@@ -10,7 +10,8 @@ from psycopg.conninfo import conninfo_to_dict
 from tests.support.cli_rig import ok, run
 from tests.support.services.postgres import PostgresServer
 
-from redrive import UNIQUE, Policy, Redrive
+from redrive import UNIQUE, Redrive
+from redrive.domain.policy import JOBS
 from redrive.errors import ConfigError, RedriveError
 from redrive.ledger import opening
 from redrive.ledger.postgres import connect
@@ -132,7 +133,7 @@ def test_pooled_mode_sends_no_statement_that_pins_rds_proxy(database: str, postg
         with psycopg.connect(database, autocommit=True) as connection:
             connection.execute(f"ALTER DATABASE {connection.info.dbname} SET log_statement = 'all'".encode())
         log_start = len(postgres.log())
-        app.enqueue("note", key=UNIQUE, lock="account", policy=Policy(), allow_unknown=True)
+        app.enqueue("note", key=UNIQUE, lock="account", policy=JOBS, allow_unknown=True)
     ok("worker", "--burst", "--ledger", url)
     ok("status", "--ledger", url)
     statements = postgres.log()[log_start:]
@@ -149,7 +150,7 @@ def test_prismas_schema_parameter_does_not_move_a_new_ledger(database: str, has_
         with Redrive(f"{database}?schema=public") as app:
             app.init()
             with connection.transaction():
-                app.enqueue("mail", {}, key=UNIQUE, allow_unknown=True, policy=Policy(), connection=connection)
+                app.enqueue("mail", {}, key=UNIQUE, allow_unknown=True, policy=JOBS, connection=connection)
         assert connection.execute("SELECT count(*) FROM redrive.delivery").fetchone() == (1,)
         tables = connection.execute("SELECT count(*) FROM pg_tables WHERE schemaname = 'public'")
         assert tables.fetchone() == (int(has_tables),)
@@ -166,7 +167,7 @@ def test_ledger_that_is_already_in_the_public_schema_stays_there(
         app.init()
     with Redrive(url) as app, psycopg.connect(database) as connection:
         app.init()
-        app.enqueue("mail", {}, key=UNIQUE, allow_unknown=True, policy=Policy())
+        app.enqueue("mail", {}, key=UNIQUE, allow_unknown=True, policy=JOBS)
         query = "SELECT count(*), to_regnamespace('redrive') FROM public.delivery"
         assert connection.execute(query).fetchone() == (1, None)
 
@@ -187,5 +188,5 @@ def test_error_of_a_damaged_ledger_recommends_a_restore(database: str, damage: s
         app.init()
         connection.execute(damage.encode())
     with Redrive(database) as app, pytest.raises(RedriveError) as refused:
-        app.init(), app.enqueue("mail", {}, key=UNIQUE, allow_unknown=True, policy=Policy())
+        app.init(), app.enqueue("mail", {}, key=UNIQUE, allow_unknown=True, policy=JOBS)
     assert connect.RESTORE_HINT in str(refused.value.hint)

@@ -17,7 +17,8 @@ from tests.support.pages import ROOT
 from tests.support.services.postgres import PostgresServer
 from tests.support.waiting import until
 
-from redrive import UNIQUE, Policy, Redrive
+from redrive import UNIQUE, Redrive
+from redrive.domain.policy import JOBS
 
 pytestmark = [pytest.mark.promise("postgres-credentials"), pytest.mark.postgres]
 SECRET = "hunter2"
@@ -184,7 +185,7 @@ def test_password_file_is_read_for_each_connection(login: Login, tmp_path: Path)
     passfile.write_text(f"*:*:shop:shop:{login.change_password()}\n")
     with Redrive(f"postgresql://shop@127.0.0.1:{login.server.port}/shop?passfile={passfile}") as app:
         app.init()
-        app.enqueue("note", key=UNIQUE, policy=Policy(), allow_unknown=True)
+        app.enqueue("note", key=UNIQUE, policy=JOBS, allow_unknown=True)
         passfile.write_text(f"*:*:shop:shop:{login.change_password()}\n")
-        app.enqueue("note", key=UNIQUE, policy=Policy(), allow_unknown=True)
+        app.enqueue("note", key=UNIQUE, policy=JOBS, allow_unknown=True)
     assert login.column("SELECT count(*) FROM redrive.delivery") == [2]

@@ -21,6 +21,7 @@ from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
+from redrive.domain.policy import JOBS
 from redrive.testing import Sandbox
 
 ID = UUID(int=7)
@@ -134,7 +135,7 @@ def test_max_attempts_overrides_only_that_part_of_the_default_policy():
     app = Redrive(task_defaults={"policy": Policy(max_age="1h")})
     task = app.task(name="mail", max_attempts=3)(lambda: None)
     with Sandbox(app):
-        assert app.operations.policy(task.enqueue().id) == Policy(max_attempts=3, max_age="1h")
+        assert app.operations.policy(task.enqueue().id) == JOBS.overlay(Policy(max_attempts=3, max_age="1h"))
     with pytest.raises(ConfigError):
         app.handler("other", max_attempts=0)
 

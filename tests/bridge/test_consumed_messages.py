@@ -13,13 +13,14 @@ from typing import Any
 
 import pytest
 from tests.support.cli_rig import ok
+from tests.support.policies import full_policy
 from tests.support.source_rig import FIXTURES, Source, captured_log
 
-from redrive import InvalidInput, Permanent, Policy, Redrive, Retry
+from redrive import InvalidInput, Permanent, Redrive, Retry
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.message import MessageMetadata
 
-QUICK = Policy(max_attempts=3, base="1ms", cap="5ms")
+QUICK = full_policy(max_attempts=3, base="1ms", cap="5ms")
 
 
 @pytest.fixture(autouse=True)

@@ -10,8 +10,9 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from tests.support.policies import full_policy
 
-from redrive import Policy, Redrive
+from redrive import Redrive
 from redrive.bridge.adapters import open_broker
 from redrive.bridge.message import QueueMessage, TypedHeader, decode, encode
 from redrive.bridge.settings import parse_queues
@@ -124,7 +125,7 @@ def test_broker_message_body_and_headers_round_trip_through_storage_encoding(
 
 def test_bare_numbers_in_a_queue_retry_policy_are_seconds() -> None:
     settings = parse_queues({"orders": RABBIT | {"policy": {"max_age": 3600, "base": "2s"}}})["orders"]
-    assert settings.policy == Policy(max_age="1h", base="2s")
+    assert settings.policy == full_policy(max_age="1h", base="2s")
     assert "hunter2" not in repr(settings)
 
 

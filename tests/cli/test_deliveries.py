@@ -183,7 +183,18 @@ def test_enqueue_for_an_unknown_handler_requires_the_allow_unknown_flag_and_a_re
         assert (result.code, result.error["code"], result.error["param"]) == (2, "invalid_input", "policy")
         assert "--default-policy" in result.error["hint"]
     ok("enqueue", "other", "--key", "1", "--allow-unknown", "--default-policy")
-    ok("enqueue", "other", "--key", "2", "--allow-unknown", "--max-attempts", "2", "--unknown", "hold")
+    ok(
+        "enqueue",
+        "other",
+        "--key",
+        "2",
+        "--allow-unknown",
+        "--default-policy",
+        "--max-attempts",
+        "2",
+        "--unknown",
+        "hold",
+    )
     assert budgets() == [(24, "retry"), (2, "hold")]
     assert "webhooks are published" in run("enqueue", "webhook", "--key", "1", "--allow-unknown").err
 

@@ -16,11 +16,12 @@ from tests.support.cleanup_rig import AT, POLICY, SWEEP, Shop
 from tests.support.cli_rig import LOCAL, SECRET, CliResult, Receiver, ok, receiver, run
 from tests.support.raw_sql import dump
 
-from redrive import AddressPolicy, Policy, Redrive
+from redrive import AddressPolicy, Redrive
 from redrive.api import Api
 from redrive.cli.main import app as commands
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
+from redrive.domain.policy import JOBS
 from redrive.domain.units import HOUR
 from redrive.ledger.tables import stuck
 
@@ -183,7 +184,7 @@ def check_deliveries(cli: Operator) -> None:
     cli.work()
     cli("resend --destination hooks --since 1h --reason lost --wait 0s", yes=True, code=8)
     cli.work()
-    cli.app.enqueue("unhandled", key=1, allow_unknown=True, policy=Policy())
+    cli.app.enqueue("unhandled", key=1, allow_unknown=True, policy=JOBS)
     cli.hooks.answers["/hooks"] = 503
     cli.app.publish("order.paid", {}, event_id="retried")
     cli.work()

@@ -14,9 +14,10 @@ from tests.support.console_forms import page_text, press
 from tests.support.console_rig import SAME_ORIGIN
 from tests.support.endpoints_rig import add_internal
 from tests.support.fleet_support import execute
+from tests.support.policies import full_policy
 from tests.support.waiting import until
 
-from redrive import DestinationSettings, Policy
+from redrive import DestinationSettings
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console import Console
@@ -55,7 +56,7 @@ def add_crm(saas):
 @pytest.fixture
 def jobs(saas):
     """The ID of an internal destination at which ``jobs.order`` has failed, and ``jobs.mail`` has succeeded since."""
-    jobs = add_internal(saas, policy=Policy(max_attempts=1))
+    jobs = add_internal(saas, policy=full_policy(max_attempts=1))
     saas.hooks.answers["/jobs"] = 500
     for number in range(6):
         saas.publish("jobs.order", tenant=f"t{number}")

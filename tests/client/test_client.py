@@ -14,6 +14,7 @@ from uuid import uuid4
 
 import pytest
 from tests.support.console_rig import BUSY, OK, ConsoleRig, console_rig
+from tests.support.policies import UNUSUAL, full_policy
 from tests.support.waiting import DEADLINE_S
 
 from redrive import JobSpec, Policy
@@ -23,6 +24,7 @@ from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.identity import UNIQUE
+from redrive.domain.policy import JOBS, policy_table
 from redrive.errors import Conflict, Forbidden, LedgerUnavailable, NotFound, Unauthenticated
 from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.records import Count
@@ -59,7 +61,7 @@ def test_client_returns_the_same_results_as_the_library(testbed: ConsoleRig, add
                 publication.deliveries,
             )
         assert client.publish("order.paid", {}, event_id=UNIQUE).created
-        policy = Policy(max_attempts=2, max_age="1h")
+        policy = full_policy(max_attempts=2, max_age="1h")
         jobs = [
             JobSpec("mail", [1], key=b"k", policy=policy),
             JobSpec("mail", None, key=UNIQUE, policy=policy, delay=60),
@@ -242,33 +244,11 @@ def test_two_hundred_concurrent_clients_all_succeed(testbed: ConsoleRig, address
         assert all(pool.map(publish, range(200)))
 
 
-@pytest.mark.parametrize(("options", "expected"), [({}, "hold"), ({"on_unknown": "retry"}, "retry")])
-def test_only_an_explicit_on_unknown_replaces_the_handlers_hold(
-    testbed: ConsoleRig, address: str, options: dict[str, str], expected: str
-) -> None:
+@pytest.mark.promise("policy-overlay")
+def test_policy_of_a_call_changes_only_the_fields_that_it_sets(testbed: ConsoleRig, address: str) -> None:
     app = testbed.app
-    app.handler("pay", policy=Policy(count_throttled=True), unknown="hold")(lambda context, payload: None)
+    app.handler("pay", policy=UNUSUAL)(lambda context, payload: None)
     with Client(address, testbed.token("ada")) as client:
-        for producer in (app, client):
-            job = producer.enqueue("pay", policy=Policy(max_attempts=2, **options))
-            assert app.operations.policy(job.delivery_id) == Policy(max_attempts=2, on_unknown=expected)
-
-
-@pytest.mark.parametrize(
-    ("policy", "max_attempts", "on_unknown"),
-    [
-        (Policy(max_age="1h"), 1, "hold"),
-        (replace(Policy(), max_age="1h"), 1, "hold"),
-        (Policy(max_age="1h", max_attempts=24), 24, "hold"),
-        (replace(Policy(), max_age="1h", max_attempts=24, on_unknown="retry"), 24, "retry"),
-    ],
-)
-def test_policy_of_a_call_keeps_the_handlers_attempts_unless_it_sets_them(
-    testbed: ConsoleRig, address: str, policy: Policy, max_attempts: int, on_unknown: str
-) -> None:
-    app = testbed.app
-    app.handler("pay", max_attempts=1, unknown="hold")(lambda context, payload: None)
-    with Client(address, testbed.token("ada")) as client:
-        for producer in (app, client):
-            job = producer.enqueue("pay", policy=policy)
-            assert app.operations.policy(job.delivery_id) == Policy(max_attempts, "1h", on_unknown=on_unknown)
+        for name, value in policy_table(JOBS).items():
+            job = client.enqueue("pay", policy=Policy(**{name: value}))
+            assert app.operations.policy(job.delivery_id) == replace(UNUSUAL, **{name: value})

@@ -17,9 +17,10 @@ from starlette.testclient import TestClient
 from tests.support.api_rig import ApiRig
 from tests.support.console_forms import form, link, page_text, plan_replay, press, visible
 from tests.support.console_rig import HOUR, INVALID, SAME_ORIGIN, SECOND, UNSURE, ConsoleRig, console_rig
+from tests.support.policies import full_policy
 from tests.support.wording import mentions
 
-from redrive import JobSpec, Policy
+from redrive import JobSpec
 from redrive.auth.denials import DenialRecorder
 from redrive.console import Console
 from redrive.console.application import ACTIONS, PAGES
@@ -495,7 +496,7 @@ def test_theme_button_cycles_through_light_dark_and_system(testbed: ConsoleRig) 
 @pytest.mark.promise("console-tenants", "api-tenants")
 @pytest.mark.full
 def test_shared_destination_health_is_hidden_from_tenants(testbed: ConsoleRig) -> None:
-    once = Policy(max_attempts=1, max_age=HOUR)
+    once = full_policy(max_attempts=1, max_age=HOUR)
     jobs = [JobSpec("job", {}, key=key, tenant="acme", destination="far", policy=once) for key in (1, 2)]
     dead = testbed.app.enqueue_many(jobs[:1], allow_unknown=True)[0].delivery_id
     testbed.work(INVALID)

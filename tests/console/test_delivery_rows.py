@@ -12,9 +12,10 @@ import pytest
 from tests.support.cli_rig import ok, run
 from tests.support.console_forms import press, visible
 from tests.support.console_rig import ConsoleRig, console_rig
+from tests.support.policies import full_policy
 from tests.support.reads_support import ledger_location
 
-from redrive import UNIQUE, Policy
+from redrive import UNIQUE
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
@@ -35,7 +36,7 @@ def rig(request, tmp_path) -> Iterator[ConsoleRig]:
 
 
 def enqueue(rig: ConsoleRig, payload: object, tenant: str = "acme", **options) -> str:
-    once = Policy(max_attempts=1)
+    once = full_policy(max_attempts=1)
     return rig.app.enqueue(
         "job", payload, key=UNIQUE, tenant=tenant, policy=once, allow_unknown=True, **options
     ).delivery_id

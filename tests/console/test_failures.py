@@ -13,9 +13,9 @@ from tests.support.cli_rig import ok
 from tests.support.console_forms import form, link, page_text, press, visible
 from tests.support.console_rig import BUSY, HOUR, OK, SECOND, ConsoleRig, console_rig
 from tests.support.failing_jobs import ACME, BUG, enqueue, wait, work
+from tests.support.policies import full_policy
 from tests.support.wording import mentions
 
-from redrive import Policy
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
@@ -28,7 +28,7 @@ from redrive.webhooks.settings import DestinationSettings
 
 pytestmark = pytest.mark.slow
 
-RETRIES = Policy(max_attempts=8, max_age=24 * HOUR, base=HOUR, cap=HOUR)
+RETRIES = full_policy(max_attempts=8, max_age=24 * HOUR, base=HOUR, cap=HOUR)
 
 
 @pytest.fixture
@@ -85,7 +85,7 @@ def test_overview_counts_dead_letters_until_they_are_acknowledged(url: str) -> N
     with console_rig(url) as rig:
         outage(rig, "crm")
         for handler in ("mail", "job"):
-            work(rig, BUG, 1, handler=handler, policy=Policy(max_attempts=1))
+            work(rig, BUG, 1, handler=handler, policy=full_policy(max_attempts=1))
         ops = rig.browser()
         before = visible(ops.get("/").text)
         dead = next(group.example for group in rig.app.failures.list().groups if group.dead)

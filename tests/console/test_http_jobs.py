@@ -6,8 +6,8 @@ import pytest
 from starlette.testclient import TestClient
 from tests.support.cli_rig import run
 from tests.support.endpoints_rig import add_internal
+from tests.support.policies import full_policy
 
-from redrive import Policy
 from redrive.console import Console
 from redrive.domain.actor import Actor, Role
 
@@ -18,7 +18,7 @@ EMPTY_TENANT = re.compile(r"""--tenant (''|&#39;&#39;|--)|of tenant\s*([,.:;<]|$
 @pytest.fixture
 def failing(saas):
     """An internal destination with dead letters of several tenants. Returns its ID and one of the deliveries."""
-    jobs = add_internal(saas, policy=Policy(max_attempts=1))
+    jobs = add_internal(saas, policy=full_policy(max_attempts=1))
     saas.hooks.answers["/jobs"] = 500
     deliveries = [saas.publish("jobs.digest", tenant=f"t{number}").deliveries[0] for number in range(6)]
     saas.work()

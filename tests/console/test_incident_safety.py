@@ -12,8 +12,8 @@ from starlette.testclient import TestClient
 from tests.support.cli_rig import run
 from tests.support.console_forms import form, link
 from tests.support.console_rig import BUSY, HOUR, INVALID, SECOND, UNSURE, ConsoleRig, console_rig
+from tests.support.policies import full_policy
 
-from redrive import Policy
 from redrive.api import Api
 from redrive.console.application import PAGES
 from redrive.domain.policy import OnUnknown
@@ -23,7 +23,7 @@ from redrive.insight.situation import HealthLevel
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.recovery.preview import Selection
 
-HOLD = Policy(max_attempts=1, max_age=HOUR, on_unknown=OnUnknown.HOLD)
+HOLD = full_policy(max_attempts=1, max_age=HOUR, on_unknown=OnUnknown.HOLD)
 
 
 @pytest.fixture
@@ -74,7 +74,7 @@ def test_every_interface_refuses_an_empty_filter(testbed: ConsoleRig, name: str)
         result = run(*command, f"--{name}", "", "--reason", "x", "--ledger", testbed.desk.url)
         assert (result.code, "empty" in str(result)) == (2, True)
     ops = testbed.browser()
-    testbed.destination("bank", policy=Policy(max_attempts=5, max_age=HOUR, base=60 * SECOND, cap=60 * SECOND))
+    testbed.destination("bank", policy=full_policy(max_attempts=5, max_age=HOUR, base=60 * SECOND, cap=60 * SECOND))
     (waiting,) = testbed.publish()
     testbed.work(UNSURE)
     for path in ("/redrives", "/deliveries/hold"):

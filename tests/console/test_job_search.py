@@ -10,8 +10,9 @@ from playwright.sync_api import expect
 from tests.support.console_forms import press, visible
 from tests.support.console_people import PageDriver, launch_browser, serve_console, signed_in_page
 from tests.support.console_rig import HOUR, console_rig
+from tests.support.policies import full_policy
 
-from redrive import UNIQUE, Policy, Redrive
+from redrive import UNIQUE, Redrive
 from redrive.config.log_url import format_log_url
 from redrive.config.settings import load
 from redrive.domain.actor import Role
@@ -31,7 +32,7 @@ def rig(tmp_path, monkeypatch):
 
 
 def enqueue(rig, order, tenant="acme"):
-    options = {"key": UNIQUE, "tenant": tenant, "policy": Policy(max_attempts=4), "allow_unknown": True}
+    options = {"key": UNIQUE, "tenant": tenant, "policy": full_policy(max_attempts=4), "allow_unknown": True}
     return rig.app.enqueue("job", {"order_id": order}, **options).delivery_id
 
 
@@ -146,7 +147,7 @@ def test_run_that_stopped_at_a_checkpoint_is_not_shown_as_having_no_effect(rig):
 
 
 def test_dead_letter_with_a_checkpoint_can_be_recovered_and_its_correction_warns(rig):
-    job = rig.app.enqueue("job", {}, key=1, policy=Policy(max_age="1s"), allow_unknown=True).delivery_id
+    job = rig.app.enqueue("job", {}, key=1, policy=full_policy(max_age="1s"), allow_unknown=True).delivery_id
     (lease,) = rig.desk.reserve(1, routes=[("job", 1)])
     LedgerCheckpoints(rig.app).save(lease, "1", "null", None)
     rig.desk.pass_time(2_000_000)

@@ -7,10 +7,10 @@ import pytest
 from tests.support.console_forms import link
 from tests.support.console_rig import console_rig
 
-from redrive import Policy
 from redrive.app import JobSpec
 from redrive.console.key_search import look_up_key
 from redrive.domain.actor import Role
+from redrive.domain.policy import JOBS
 
 pytestmark = pytest.mark.slow
 
@@ -29,7 +29,7 @@ def rig(url, monkeypatch):
 
 
 def enqueue(rig, key, tenant="acme"):
-    spec = JobSpec("mail", {}, key=key, tenant=tenant, policy=Policy())
+    spec = JobSpec("mail", {}, key=key, tenant=tenant, policy=JOBS)
     return rig.app.enqueue_many([spec], allow_unknown=True)[0].delivery_id
 
 

@@ -19,9 +19,9 @@ from tests.support.cleanup_rig import SWEEP
 from tests.support.console_forms import BlockedPlans
 from tests.support.console_people import launch_browser, serve_console, signed_in_page
 from tests.support.console_rig import BUSY, HOUR, INVALID, SECOND, UNAUTHORISED, ConsoleRig, console_rig, swept_app
+from tests.support.policies import full_policy
 from tests.support.source_rig import Source
 
-from redrive import Policy
 from redrive.alerts.duty import survey_for_alerts
 from redrive.alerts.store import record_survey
 from redrive.app import JobSpec
@@ -120,7 +120,7 @@ def seed(rig: ConsoleRig) -> None:
     """Create healthy, failing and paused destinations, failed jobs and replays, and name them in ``rig.ids``."""
     rig.destination("accounting", secrets=(SigningSecret("env:ACCOUNTING_SECRET"),))
     rig.destination("portal")
-    rig.destination("crm", policy=Policy(max_attempts=8, max_age=24 * HOUR, base=HOUR, cap=HOUR))
+    rig.destination("crm", policy=full_policy(max_attempts=8, max_age=24 * HOUR, base=HOUR, cap=HOUR))
     rig.destination("bank", "a-customer-with-a-rather-long-name")
     for number in range(52):
         rig.destination(f"hooks-{number:02}", f"tenant-{number:02}")
@@ -136,7 +136,7 @@ def seed(rig: ConsoleRig) -> None:
 
     rig.desk.register("jobs", '[["mail", 1], ["report", 1]]')
     returned = Outcome(OutcomeKind.DELIVERED, Category.OK, result=EncodedResult('{"rows": 3}'))
-    once = Policy(max_attempts=1, max_age=HOUR)
+    once = full_policy(max_attempts=1, max_age=HOUR)
 
     def new_batch(key: str, count: int) -> str:
         members = [JobSpec("parse", {}, key=(key, n), policy=once) for n in range(count)]

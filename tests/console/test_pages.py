@@ -33,11 +33,12 @@ from tests.support.console_rig import (
     console_rig,
     swept_app,
 )
+from tests.support.policies import full_policy
 from tests.support.reads_support import LEDGERS, ledger_location
 from tests.support.waiting import until
 from tests.support.wording import mentions
 
-from redrive import AddressPolicy, DestinationSettings, Policy, Redrive
+from redrive import AddressPolicy, DestinationSettings, Redrive
 from redrive.app import JobSpec
 from redrive.console import Console
 from redrive.domain.actor import Actor, Role
@@ -54,7 +55,7 @@ from redrive.webhooks.settings import SigningSecret
 pytestmark = pytest.mark.slow
 
 RAISED = Outcome(OutcomeKind.RETRYABLE, Category.HANDLER_ERROR)
-ONCE = Policy(max_attempts=1, max_age=HOUR)
+ONCE = full_policy(max_attempts=1, max_age=HOUR)
 
 
 @pytest.fixture
@@ -223,7 +224,7 @@ def test_backlog_beyond_the_scan_limit_is_shown_as_not_counted_instead_of_empty(
     monkeypatch.setattr("redrive.ledger.stats.load.MAX_SCANNED", 5)
     testbed.destination("portal")
     testbed.publish(9)
-    jobs = [JobSpec("job", {}, key=1, destination="far", policy=Policy(max_age="30d"))]
+    jobs = [JobSpec("job", {}, key=1, destination="far", policy=full_policy(max_age="30d"))]
     testbed.app.enqueue_many(jobs, allow_unknown=True)
     testbed.app.operations.pausing.pause(Gate(GateKind.DESTINATION, "far"), reason="moving", actor="ann")
     ops = testbed.browser()
@@ -705,8 +706,8 @@ def test_replay_plan_page_can_check_for_matching_dead_letters_added_since_the_pl
 def test_delivery_page_shows_what_happens_next_and_whether_a_replay_could_duplicate_side_effects(
     testbed: ConsoleRig,
 ) -> None:
-    testbed.destination("bank", policy=Policy(max_attempts=3, max_age=HOUR, on_unknown=OnUnknown.HOLD))
-    testbed.destination("portal", policy=Policy(max_attempts=3, max_age=HOUR, base=60 * SECOND, cap=60 * SECOND))
+    testbed.destination("bank", policy=full_policy(max_attempts=3, max_age=HOUR, on_unknown=OnUnknown.HOLD))
+    testbed.destination("portal", policy=full_policy(max_attempts=3, max_age=HOUR, base=60 * SECOND, cap=60 * SECOND))
     bank, portal = testbed.to("bank", "portal")
     ops = testbed.browser()
     assert "queued for a worker" in page_text(ops, f"/deliveries/{portal}")
@@ -734,7 +735,7 @@ def test_delivery_page_shows_what_happens_next_and_whether_a_replay_could_duplic
 @pytest.mark.full
 def test_resume_warns_about_unknown_outcomes(testbed: ConsoleRig) -> None:
     bank = testbed.destination(
-        "bank", policy=Policy(max_attempts=5, max_age=24 * HOUR, base=60 * SECOND, cap=60 * SECOND)
+        "bank", policy=full_policy(max_attempts=5, max_age=24 * HOUR, base=60 * SECOND, cap=60 * SECOND)
     )
     unknown_ids = testbed.publish(3)
     testbed.work(UNSURE)
@@ -772,7 +773,7 @@ def test_resume_warns_about_unknown_outcomes(testbed: ConsoleRig) -> None:
 @pytest.mark.promise("console-doubts")
 def test_unknown_outcome_can_be_held_then_released_or_cancelled(testbed: ConsoleRig) -> None:
     """The delivery would retry automatically, so an operator must be able to hold it while checking."""
-    testbed.destination("bank", policy=Policy(max_attempts=5, max_age=24 * HOUR, base=SECOND, cap=SECOND))
+    testbed.destination("bank", policy=full_policy(max_attempts=5, max_age=24 * HOUR, base=SECOND, cap=SECOND))
     unpaid, paid = testbed.publish(2)
     testbed.work(UNSURE)
     ops = testbed.browser("ops", Role.OPERATOR)
@@ -801,7 +802,7 @@ def test_unknown_outcome_can_be_held_then_released_or_cancelled(testbed: Console
 def test_unknown_outcomes_are_found_behind_a_large_backlog(
     testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    bank = testbed.destination("bank", policy=Policy(max_attempts=5, max_age=24 * HOUR, base=HOUR, cap=HOUR))
+    bank = testbed.destination("bank", policy=full_policy(max_attempts=5, max_age=24 * HOUR, base=HOUR, cap=HOUR))
     unknown_ids = testbed.publish(2)
     testbed.work(UNSURE)
     testbed.publish(20)
@@ -823,7 +824,7 @@ def test_bulk_hold_affects_exactly_the_matching_deliveries(
     monkeypatch.setattr("redrive.insight.bounded_queries._CHUNK_ROWS", 3)
     monkeypatch.setattr("redrive.ledger.queries.builder.LIVE_DRIVES", 5)
     monkeypatch.setattr("redrive.console.pages.deliveries._MAX_HOLDS", 5)
-    testbed.destination("bank", event_types=("lease.*",), policy=Policy(max_attempts=5, max_age=24 * HOUR))
+    testbed.destination("bank", event_types=("lease.*",), policy=full_policy(max_attempts=5, max_age=24 * HOUR))
     testbed.destination("portal", event_types=("other.*",))
     later = testbed.publish(2)
     testbed.work(BUSY)
@@ -862,7 +863,7 @@ def test_pages_explain_pauses_final_attempts_and_policy_changes(testbed: Console
 
 
 def test_cancelling_a_running_delivery_takes_effect_when_its_current_attempt_fails(testbed: ConsoleRig) -> None:
-    testbed.destination("bank", policy=Policy(max_attempts=5, max_age=24 * HOUR))
+    testbed.destination("bank", policy=full_policy(max_attempts=5, max_age=24 * HOUR))
     (delivery_id,) = testbed.publish()
     (lease,) = testbed.desk.reserve(1)
     ops = testbed.browser("ops", Role.OPERATOR)
@@ -874,7 +875,7 @@ def test_cancelling_a_running_delivery_takes_effect_when_its_current_attempt_fai
 
 @pytest.mark.full
 def test_dead_letter_can_be_discarded_or_replayed_after_review(testbed: ConsoleRig) -> None:
-    testbed.destination("bank", policy=Policy(max_attempts=3, max_age=HOUR, on_unknown=OnUnknown.HOLD))
+    testbed.destination("bank", policy=full_policy(max_attempts=3, max_age=HOUR, on_unknown=OnUnknown.HOLD))
     first, second = testbed.publish(2)
     testbed.work(UNSURE)
     ops = testbed.browser()
@@ -925,7 +926,9 @@ def test_replay_preview_warns_of_duplicates_unless_the_receiver_is_known_to_dedu
 def test_every_kind_of_pause_can_be_resumed(testbed: ConsoleRig) -> None:
     testbed.destination("portal")
     testbed.publish(2)
-    bank = testbed.destination("bank", "zoe", policy=Policy(max_attempts=5, max_age=24 * HOUR, base=HOUR, cap=HOUR))
+    bank = testbed.destination(
+        "bank", "zoe", policy=full_policy(max_attempts=5, max_age=24 * HOUR, base=HOUR, cap=HOUR)
+    )
     unknown_ids = testbed.publish(2, "zoe")
     testbed.work({"bank": UNSURE})
     testbed.publish(2)
@@ -1344,7 +1347,7 @@ def test_search_keeps_the_selected_tab(testbed: ConsoleRig) -> None:
 def test_delivery_tabs_show_counts_and_the_time_filter_tells_dead_letter_time_from_enqueue_time(
     testbed: ConsoleRig,
 ) -> None:
-    testbed.destination("portal", policy=Policy(max_attempts=2, max_age=24 * HOUR, base=HOUR, cap=HOUR))
+    testbed.destination("portal", policy=full_policy(max_attempts=2, max_age=24 * HOUR, base=HOUR, cap=HOUR))
     testbed.publish(4)
     testbed.work(INVALID)
     testbed.publish(3)

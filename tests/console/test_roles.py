@@ -11,9 +11,10 @@ from starlette.testclient import TestClient
 from tests.support.cli_rig import SECRET, Receiver, receiver
 from tests.support.console_rig import INVALID, ConsoleRig, console_rig
 
-from redrive import JobSpec, Policy
+from redrive import JobSpec
 from redrive.console.application import ACTIONS, EVENT_SCOPED_VIEWS
 from redrive.domain.actor import Role
+from redrive.domain.policy import JOBS
 from redrive.recovery.preview import Selection
 
 FORMS: Final[tuple[tuple[str, Mapping[str, str], Role], ...]] = (
@@ -85,7 +86,7 @@ class FormRig:
         (delivery,) = rig.publish()
         rig.work(INVALID)
         plan = rig.app.plans.create(Selection(deliveries=(delivery,)), reason="mended", actor="dev")
-        member = JobSpec("parse", key=1, delay="1d", policy=Policy())
+        member = JobSpec("parse", key=1, delay="1d", policy=JOBS)
         rig.app.schedule("report", every="1h", tenant="acme")(lambda context, payload: None)
         rig.app.tenant_schedules.set("digest", "report", tenant="acme", every="1h")
         self.ids = {

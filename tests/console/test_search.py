@@ -15,8 +15,8 @@ from starlette.testclient import TestClient
 from tests.support.cleanup_rig import SWEEP
 from tests.support.console_forms import form, link, visible
 from tests.support.console_rig import INVALID, ConsoleRig, console_rig, swept_app
+from tests.support.policies import full_policy
 
-from redrive import Policy
 from redrive.app import JobSpec
 from redrive.console import Console, filters
 from redrive.domain.actor import Actor, Role
@@ -27,7 +27,7 @@ from redrive.ledger.queries.criteria import PARAMETERS
 from redrive.recovery.preview import Selection
 
 RAISED = Outcome(OutcomeKind.PERMANENT, Category.REJECTED, error="KeyError", location="app.py:12 in send")
-ONCE = Policy(max_attempts=1, max_age=HOUR)
+ONCE = full_policy(max_attempts=1, max_age=HOUR)
 SELECTION_PAGES = ["/deliveries", "/errors", "/redrives/new", "/resends/new"]
 
 

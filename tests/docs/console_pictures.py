@@ -28,8 +28,8 @@ from tests.support.console_rig import (
     console_rig,
     swept_app,
 )
+from tests.support.policies import full_policy
 
-from redrive import Policy
 from redrive.domain.actor import Role
 from redrive.errors import LedgerUnavailable
 from redrive.insight.bounded_queries import BoundedQueries
@@ -138,7 +138,7 @@ def recover(rig: ConsoleRig, album: Screenshots, ops_page: Page, approver_page: 
 
 def capture_other_pages(rig: ConsoleRig, album: Screenshots, page: Page, address: str) -> None:
     """Capture the pages that the recovery does not visit."""
-    rig.destination("locks", "marlow", policy=Policy(max_attempts=8, max_age=24 * HOUR, base=MINUTE, cap=HOUR))
+    rig.destination("locks", "marlow", policy=full_policy(max_attempts=8, max_age=24 * HOUR, base=MINUTE, cap=HOUR))
     delivery_ids = rig.publish(1, "marlow", "viewing.booked")
     rig.work({"locks": BUSY})
     retried = next(

@@ -70,7 +70,7 @@ def test_documented_worker_concurrency_matches_the_default_settings() -> None:
 
 def test_retry_policy_named_short_in_the_docs_equals_the_default_of_version_0_3_0() -> None:
     (text,) = (line.partition(" = ")[2] for line in PAGE.splitlines() if line.startswith("SHORT = "))
-    short = eval(text, {"Policy": Policy})
+    short = JOBS.overlay(eval(text, {"Policy": Policy}))
     assert short.version == 2839974666849960895, "as 0.3.0 stored its default"
     assert retry_span_us(short, 1) < 64 * SECOND
     assert "give destinations `--max-attempts 4`" in PAGE
@@ -84,5 +84,5 @@ def test_documented_command_upgrades_a_0_3_0_destination_to_the_current_retry_po
         name.removeprefix("--").replace("-", "_"): value for name, value in zip(words[::2], words[1::2], strict=True)
     }
     policy_options = options | {"max_attempts": int(options["max_attempts"])}
-    old_policy = Policy(8, 3 * DAY, 5 * SECOND, 4.0, 8 * HOUR, SECOND, Jitter.EQUAL)
+    old_policy = JOBS.overlay(Policy(8, "3d", "5s", 4.0, "8h", "1s", Jitter.EQUAL))
     assert with_options(old_policy, policy_options) == WEBHOOKS

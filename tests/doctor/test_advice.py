@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from tests.doctor.histories import HOOK, job
 from tests.support.commands import unknown_commands
+from tests.support.policies import full_policy
 
 from redrive import Policy
 from redrive.doctor.advice import AdviceTarget, chosen_again, with_advice
@@ -97,5 +98,5 @@ def test_advice_never_lowers_a_budget_that_was_raised_after_the_failures(entries
         suspects = [with_advice(suspect, WEBHOOK._replace(policy=policy)) for suspect in examine(entries).suspects]
         return [finding.advice for suspect in suspects for finding in suspect.findings if "change" in finding.advice]
 
-    assert changes(Policy(max_attempts=3, max_age="1m"))
-    assert not changes(Policy(max_attempts=24, max_age="7d"))
+    assert changes(full_policy(max_attempts=3, max_age="1m"))
+    assert not changes(full_policy(max_attempts=24, max_age="7d"))

@@ -8,10 +8,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.support.policies import full_policy
 from tests.support.reads_support import BUSY, LEDGERS, OK, POLICY, REFUSED, LedgerHarness, ledger_location, opened
 from tests.support.redrive_support import attempt_all, create_dead_letters, selection_of, start_replay, step_replay
 
-from redrive import UNIQUE, Policy, Redrive, Retry
+from redrive import UNIQUE, Redrive, Retry
 from redrive.doctor import ledger
 from redrive.doctor.ledger import examine_ledger
 from redrive.doctor.rules import ADVICE, Rule
@@ -23,7 +24,7 @@ from redrive.recovery.plans import Plans
 from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases
 
-QUICK = Policy(max_attempts=2, base="1ms", cap="1ms")
+QUICK = full_policy(max_attempts=2, base="1ms", cap="1ms")
 
 
 @pytest.fixture(params=["sqlite", "postgresql"])
@@ -111,7 +112,7 @@ def test_doctor_reports_a_replay_of_a_replay(app: Redrive) -> None:
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.full_except("sqlite")
 def test_max_age_shorter_than_the_retry_delay_is_reported(app: Redrive) -> None:
-    short_policy = Policy(max_attempts=5, base="1h", cap="1h", max_age="1m")
+    short_policy = full_policy(max_attempts=5, base="1h", cap="1h", max_age="1m")
     app.enqueue("pay", {"fails": True}, key="a", policy=short_policy)
     app.run(until_idle=True)
     assert triggered_rules(app) == [[Rule.AGE_TOO_SHORT]]

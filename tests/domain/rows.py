@@ -6,16 +6,17 @@ from datetime import timedelta
 from typing import Any
 
 from hypothesis import strategies as st
+from tests.support.policies import full_policy
 
 from redrive.domain.decide import OWN_FAULTS_PER_ATTEMPT
 from redrive.domain.delivery import DeliverySnapshot, Disposition
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
-from redrive.domain.policy import Jitter, OnUnknown, Policy
+from redrive.domain.policy import Jitter, OnUnknown
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 
 NOW = 1_800_000_000 * SECOND
 FAR_DEADLINE = NOW + 30 * DAY
-SIX_ATTEMPT_POLICY = Policy(max_attempts=6, base=4 * SECOND, jitter=Jitter.NONE)
+SIX_ATTEMPT_POLICY = full_policy(max_attempts=6, base=4 * SECOND, jitter=Jitter.NONE)
 RETRYABLE = Outcome(OutcomeKind.RETRYABLE, Category.HTTP_5XX, status=503)
 PERMANENT = Outcome(OutcomeKind.PERMANENT, Category.HTTP_4XX, status=400)
 UNKNOWN = Outcome(OutcomeKind.UNKNOWN, Category.TIMEOUT_SENT)
@@ -37,12 +38,11 @@ UNIT = st.floats(0, 1) | st.floats(allow_nan=True, allow_infinity=True)
 
 
 def times(min_us: int, max_us: int) -> st.SearchStrategy[timedelta]:
-    """Microseconds; as plain numbers some of them would read as seconds."""
     return st.integers(min_us, max_us).map(lambda us: timedelta(microseconds=us))
 
 
 POLICIES = st.builds(
-    Policy,
+    full_policy,
     max_attempts=st.integers(1, 1000),
     base=times(0, HOUR),
     factor=st.sampled_from([1.0, 1.5, 2.0, 1000.0]),

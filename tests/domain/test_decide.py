@@ -27,6 +27,7 @@ from tests.domain.rows import (
     UNKNOWN,
     leased,
 )
+from tests.support.policies import full_policy
 
 from redrive.domain import outcome as outcomes
 from redrive.domain.decide import MIN_DEFERRAL, OWN_FAULTS_PER_ATTEMPT, Decision, EntryKind, decide
@@ -221,7 +222,7 @@ def test_stored_attempt_limit_overrides_the_policy() -> None:
 
 @pytest.mark.promise("policy-age-bound")
 def test_retries_stop_at_max_attempts_or_max_age_whichever_comes_first() -> None:
-    policy = Policy(max_attempts=5, max_age=6 * HOUR, base=30 * SECOND, cap=30 * MINUTE, jitter=Jitter.NONE)
+    policy = full_policy(max_attempts=5, max_age=6 * HOUR, base=30 * SECOND, cap=30 * MINUTE, jitter=Jitter.NONE)
     for duration_us, expected_cause in (
         (0, DeadLetterCause.ATTEMPTS_EXHAUSTED),
         (2 * HOUR, DeadLetterCause.AGE_EXHAUSTED),
@@ -301,7 +302,7 @@ def test_a_retry_lands_strictly_before_the_deadline(margin_us: int, waits: bool)
 @pytest.mark.parametrize("retry_after_us", [31 * DAY, 9_999_999_999 * SECOND, 10**20 * SECOND])
 def test_retry_after_beyond_the_deadline_dead_letters_the_delivery_as_expired(retry_after_us: int) -> None:
     outcome = replace(RETRYABLE, retry_after_us=retry_after_us)
-    policy = replace(SIX_ATTEMPT_POLICY, retry_after_cap=100 * DAY)
+    policy = full_policy(SIX_ATTEMPT_POLICY, retry_after_cap=100 * DAY)
     decision = decide(leased(), outcome, policy, NOW, 0.5)
     assert (decision.disposition, decision.cause) == (Disposition.DEAD, DeadLetterCause.AGE_EXHAUSTED)
     clamped = decide(leased(), outcome, SIX_ATTEMPT_POLICY, NOW, 0.5)

@@ -23,7 +23,7 @@ from redrive.domain.delivery import (
     PublishResult,
 )
 from redrive.domain.outcome import CONFIRMED, Category, Flag, Outcome, OutcomeKind, outcome_from_confirmation
-from redrive.domain.policy import Policy
+from redrive.domain.policy import JOBS
 
 KINDS = ("delivered", "no_op", "retryable", "permanent", "unknown", "interrupted", "deferred")
 CATEGORIES = {
@@ -181,7 +181,7 @@ def test_records_passed_to_enqueue_and_publish_cannot_preset_attempt_count_or_de
 
 
 def test_enqueue_and_publish_inputs_and_results_are_immutable_and_have_empty_defaults() -> None:
-    new = NewDelivery(b"d" * 16, "invoice", "acme", "", Policy(), b"h" * 32, b"{}")
+    new = NewDelivery(b"d" * 16, "invoice", "acme", "", JOBS, b"h" * 32, b"{}")
     assert (new.envelope_version, new.delay_us, new.available_at, new.hold) == (1, 0, None, HoldReason.NONE)
     for record, name in (
         (new, "delay_us"),

@@ -8,20 +8,22 @@ from collections import Counter
 from dataclasses import replace
 from datetime import timedelta
 from fractions import Fraction
+from functools import partial
 from typing import Any
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from tests.support.policies import full_policy
 
 from redrive.domain import policy as policies
-from redrive.domain.policy import Jitter, OnUnknown, Policy
+from redrive.domain.policy import JOBS, Jitter, OnUnknown, Policy, ResolvedPolicy
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND, TEN_YEARS
 from redrive.errors import ConfigError
 
-ISSUE_FULL = Policy(max_attempts=7, base=SECOND, cap=15 * MINUTE, jitter=Jitter.FULL)
-ISSUE_EQUAL = Policy(max_attempts=6, base=2 * SECOND, cap=15 * MINUTE, jitter=Jitter.EQUAL)
-ISSUE_SIX_HOURS = Policy(max_attempts=5, max_age=6 * HOUR, base=30 * SECOND, cap=30 * MINUTE)
+ISSUE_FULL = full_policy(max_attempts=7, base=SECOND, cap=15 * MINUTE, jitter=Jitter.FULL)
+ISSUE_EQUAL = full_policy(max_attempts=6, base=2 * SECOND, cap=15 * MINUTE, jitter=Jitter.EQUAL)
+ISSUE_SIX_HOURS = full_policy(max_attempts=5, max_age=6 * HOUR, base=30 * SECOND, cap=30 * MINUTE)
 MS = SECOND // 1000
 TIMES = st.timedeltas(timedelta(0), timedelta(days=3650))
 UNIT = st.floats(0, 1, exclude_max=True)
@@ -31,7 +33,7 @@ HUGE = st.integers(-(10**30), 10**30)
 @st.composite
 def any_policy(draw: st.DrawFn) -> Policy:
     floor, cap = sorted((draw(TIMES), draw(TIMES)))
-    return Policy(
+    return full_policy(
         max_attempts=draw(st.integers(1, policies.MAX_ATTEMPTS)),
         max_age=draw(TIMES) or "1us",
         base=draw(TIMES),
@@ -71,9 +73,8 @@ def test_backoff_doubles_from_30_seconds_to_a_30_minute_cap() -> None:
     assert sum(ISSUE_SIX_HOURS.max_delay(n) for n in range(1, 5)) < ISSUE_SIX_HOURS.max_age
 
 
-def test_default_policy_is_the_job_policy_and_webhook_delays_are_at_least_a_second() -> None:
+def test_webhook_delays_are_at_least_a_second() -> None:
     """See also test_defaults_page.py."""
-    assert Policy() == policies.JOBS, "who writes one field of a policy changes that one alone"
     webhooks = policies.WEBHOOKS
     assert min(webhooks.delay(n, 0.0) for n in range(1, webhooks.max_attempts)) >= SECOND
 
@@ -85,7 +86,7 @@ def test_default_policy_is_the_job_policy_and_webhook_delays_are_at_least_a_seco
 @pytest.mark.parametrize("jitter", Jitter)
 @pytest.mark.parametrize("u", [0.0, 0.25, 0.5, 0.875, 1.0])
 def test_jittered_delay_never_exceeds_the_cap(jitter: Jitter, u: float) -> None:
-    policy = Policy(base=SECOND, cap=60 * SECOND, floor=2 * SECOND, jitter=jitter)
+    policy = full_policy(base=SECOND, cap=60 * SECOND, floor=2 * SECOND, jitter=jitter)
     for attempt in range(1, 40):
         assert 2 * SECOND <= policy.delay(attempt, u) <= 60 * SECOND
     expected = {
@@ -129,19 +130,19 @@ def test_delay_grows_with_the_random_value_and_max_delay_with_the_attempt(
 def test_max_delay_follows_the_capped_exponential_formula(base: int, factor: float, cap: int, attempt: int) -> None:
     """Against exact fractions, rounded down to a microsecond once, at the end."""
     exact = min(Fraction(base) * Fraction(factor) ** (attempt - 1), Fraction(cap))
-    assert Policy(base=f"{base}us", factor=factor, cap=f"{cap}us").max_delay(attempt) == int(exact)
+    assert full_policy(base=f"{base}us", factor=factor, cap=f"{cap}us").max_delay(attempt) == int(exact)
 
 
 @pytest.mark.parametrize("jitter", Jitter)
 def test_random_value_outside_the_unit_range_is_clamped(jitter: Jitter) -> None:
-    policy = Policy(base=8 * SECOND, jitter=jitter)
+    policy = full_policy(base=8 * SECOND, jitter=jitter)
     for u, clamped in ((float("nan"), 0.0), (-1.0, 0.0), (float("-inf"), 0.0), (7.5, 1.0), (float("inf"), 1.0)):
         assert policy.delay(3, u) == policy.delay(3, clamped)
         assert policy.delay(3, u, MINUTE) == policy.delay(3, clamped, MINUTE)
 
 
 def test_full_equal_and_no_jitter_give_their_expected_delay_ranges() -> None:
-    full, equal, none = (Policy(base=8 * SECOND, factor=1, jitter=j) for j in Jitter)
+    full, equal, none = (full_policy(base=8 * SECOND, factor=1, jitter=j) for j in Jitter)
     assert [full.delay(1, u) // MS for u in (0.0, 0.25, 1.0)] == [0, 2000, 8000]
     assert [equal.delay(1, u) // MS for u in (0.0, 0.25, 1.0)] == [4000, 5000, 8000]
     assert [none.delay(1, u) // MS for u in (0.0, 0.25, 1.0)] == [8000, 8000, 8000]
@@ -154,16 +155,16 @@ def test_full_equal_and_no_jitter_give_their_expected_delay_ranges() -> None:
 @pytest.mark.parametrize("attempt", [0, 1, 63, 64, 1017, 1024, 10**6, 10**18])
 @pytest.mark.parametrize("factor", [1.0, 1.5, 2.0, 10.0, 1000.0])
 def test_delay_is_computed_without_overflow_for_any_attempt_number(attempt: int, factor: float) -> None:
-    policy = Policy(max_attempts=1000, base=300 * SECOND, cap=HOUR, factor=factor, jitter=Jitter.NONE)
+    policy = full_policy(max_attempts=1000, base=300 * SECOND, cap=HOUR, factor=factor, jitter=Jitter.NONE)
     expected = 300 * SECOND if attempt <= 1 or factor == 1.0 else HOUR
     assert policy.max_delay(attempt) == policy.delay(attempt, 0.5) == expected
 
 
 def test_delay_respects_the_cap_with_tiny_growth_factors_and_base_delays() -> None:
-    slow = Policy(base="1us", factor=1.001, cap="500us", jitter=Jitter.NONE)
+    slow = full_policy(base="1us", factor=1.001, cap="500us", jitter=Jitter.NONE)
     assert [slow.max_delay(n) for n in (1, 2, 500, 1000, 10**6)] == [1, 1, 1, 2, 500]
-    assert [Policy(base=0).max_delay(n) for n in (1, 64, 10**6)] == [0, 0, 0]
-    assert Policy(base=HOUR, cap=MINUTE).max_delay(1) == MINUTE
+    assert [full_policy(base=0).max_delay(n) for n in (1, 64, 10**6)] == [0, 0, 0]
+    assert full_policy(base=HOUR, cap=MINUTE).max_delay(1) == MINUTE
 
 
 # ---- a thousand deliveries that failed together -----------------------------------------------
@@ -177,7 +178,7 @@ def per_second(policy: Policy, attempt: int, retry_after: int | None = None) -> 
 @pytest.mark.promise("policy-bounds")
 @pytest.mark.parametrize(("jitter", "max_share"), [(Jitter.FULL, 0.10), (Jitter.EQUAL, 0.17)])
 def test_jitter_spreads_retries_evenly_over_seconds(jitter: Jitter, max_share: float) -> None:
-    policy = Policy(base=SECOND, cap=15 * MINUTE, jitter=jitter)
+    policy = full_policy(base=SECOND, cap=15 * MINUTE, jitter=jitter)
     seconds = per_second(policy, attempt=5)
     assert policy.max_delay(5) == 16 * SECOND
     assert max(seconds.values()) <= max_share * 1000
@@ -187,7 +188,7 @@ def test_jitter_spreads_retries_evenly_over_seconds(jitter: Jitter, max_share: f
 
 def test_retries_with_the_same_retry_after_are_spread_out() -> None:
     for jitter in (Jitter.FULL, Jitter.EQUAL):
-        seconds = per_second(Policy(jitter=jitter), attempt=5, retry_after=30 * SECOND)
+        seconds = per_second(full_policy(jitter=jitter), attempt=5, retry_after=30 * SECOND)
         assert min(seconds) == 30, "never before what was asked"
         assert max(seconds.values()) <= 100
 
@@ -197,17 +198,17 @@ def test_retries_with_the_same_retry_after_are_spread_out() -> None:
 
 @pytest.mark.promise("policy-retry-after-floor")
 def test_retry_after_is_the_minimum_delay_and_jitter_is_added_to_it() -> None:
-    policy = Policy(base=4 * SECOND, jitter=Jitter.FULL)
+    policy = full_policy(base=4 * SECOND, jitter=Jitter.FULL)
     assert policy.delay(1, 0.0, 30 * SECOND) == 30 * SECOND
     assert policy.delay(1, 0.5, 30 * SECOND) == 32 * SECOND
-    assert Policy(base=4 * SECOND, jitter=Jitter.NONE).delay(1, 0.5, 30 * SECOND) == 30 * SECOND
+    assert full_policy(base=4 * SECOND, jitter=Jitter.NONE).delay(1, 0.5, 30 * SECOND) == 30 * SECOND
 
 
 @pytest.mark.promise("policy-retry-after-floor")
 @pytest.mark.parametrize("jitter", Jitter)
 @pytest.mark.parametrize("retry_after_us", [-5, 0, 1, SECOND])
 def test_retry_after_never_brings_a_retry_forward(jitter: Jitter, retry_after_us: int) -> None:
-    policy = Policy(base=5 * MINUTE, jitter=jitter)
+    policy = full_policy(base=5 * MINUTE, jitter=jitter)
     for u in (0.0, 0.3, 0.99):
         assert policy.delay(1, u, retry_after_us) >= policy.delay(1, u)
 
@@ -215,7 +216,7 @@ def test_retry_after_never_brings_a_retry_forward(jitter: Jitter, retry_after_us
 @pytest.mark.promise("policy-retry-after-floor")
 @pytest.mark.parametrize("retry_after_us", [9_999_999_999 * SECOND, 10**20 * SECOND, 10**400])
 def test_huge_retry_after_is_clamped(retry_after_us: int) -> None:
-    policy = Policy(base=SECOND, cap=MINUTE, retry_after_cap=2 * HOUR, jitter=Jitter.FULL)
+    policy = full_policy(base=SECOND, cap=MINUTE, retry_after_cap=2 * HOUR, jitter=Jitter.FULL)
     assert policy.delay(1, 0.0, retry_after_us) == 2 * HOUR
     assert policy.delay(30, 0.5, retry_after_us) == 2 * HOUR + 30 * SECOND
     assert replace(policy, retry_after_cap=0).delay(1, 0.5, retry_after_us) == SECOND // 2
@@ -246,7 +247,6 @@ def test_delay_with_retry_after_stays_within_its_bounds(policy: Policy, attempt:
         ("max_attempts", True),
         ("max_attempts", 3.0),
         ("max_attempts", "3"),
-        ("max_attempts", None),
         ("max_age", 0),
         ("max_age", TEN_YEARS + 1),
         ("max_age", 10**30),
@@ -256,7 +256,7 @@ def test_delay_with_retry_after_stays_within_its_bounds(policy: Policy, attempt:
         ("cap", -1),
         ("cap", TEN_YEARS + 1),
         ("floor", -1),
-        ("floor", Policy().cap + 1),
+        ("floor", JOBS.cap + 1),
         ("retry_after_cap", -1),
         ("retry_after_cap", TEN_YEARS + 1),
         ("factor", 0.99),
@@ -268,9 +268,7 @@ def test_delay_with_retry_after_stays_within_its_bounds(policy: Policy, attempt:
         ("factor", float("inf")),
         ("factor", True),
         ("factor", "2"),
-        ("factor", None),
         ("jitter", "sometimes"),
-        ("jitter", None),
         ("jitter", []),
         ("on_unknown", "guess"),
         ("on_unknown", True),
@@ -278,15 +276,15 @@ def test_delay_with_retry_after_stays_within_its_bounds(policy: Policy, attempt:
 )
 def test_invalid_policy_values_are_refused(field: str, value: Any) -> None:
     with pytest.raises(ConfigError) as caught:
-        Policy(**{field: value})
+        full_policy(**{field: value})
     assert caught.value.param in (field, "cap" if field == "floor" else field)
     assert field in str(caught.value)
 
 
 def test_minimum_and_maximum_policy_values_are_accepted() -> None:
-    Policy(max_attempts=1, max_age="1us", base=0, cap=0, floor=0, retry_after_cap=0, factor=1)
-    Policy(max_attempts=1000, max_age=TEN_YEARS, base=TEN_YEARS, cap=TEN_YEARS, factor=1000)
-    assert Policy(floor=15 * MINUTE).delay(1, 0.5) == 15 * MINUTE
+    full_policy(max_attempts=1, max_age="1us", base=0, cap=0, floor=0, retry_after_cap=0, factor=1)
+    full_policy(max_attempts=1000, max_age=TEN_YEARS, base=TEN_YEARS, cap=TEN_YEARS, factor=1000)
+    assert full_policy(floor=15 * MINUTE).delay(1, 0.5) == 15 * MINUTE
 
 
 # ---- times as people write them ----------------------------------------------------------------
@@ -294,47 +292,33 @@ def test_minimum_and_maximum_policy_values_are_accepted() -> None:
 
 @pytest.mark.promise("policy-times")
 @pytest.mark.parametrize("field", ["max_age", "base", "cap", "floor", "retry_after_cap"])
-@pytest.mark.parametrize("time", ["5m", "300s", "300", timedelta(minutes=5), 5 * MINUTE], ids=repr)
-def test_duration_fields_accept_text_timedelta_and_microseconds(field: str, time: Any) -> None:
-    policy = Policy(**{field: time})
+@pytest.mark.parametrize("time", ["5m", "300s", "300", timedelta(minutes=5)], ids=repr)
+def test_duration_fields_accept_text_and_timedeltas(field: str, time: Any) -> None:
+    policy = full_policy(**{field: time})
     assert getattr(policy, field) == 5 * MINUTE
-    plain = Policy(**{field: 5 * MINUTE})
+    plain = full_policy(**{field: 5 * MINUTE})
     assert (policy, policy.spec(), policy.version) == (plain, plain.spec(), plain.version)
-
-
-SECONDS = [1, 2, 5, 10, 30, 60, 90, 300, 900, 1200, 1800, 3600, 5400, 18_000, 36_000, 100_000]
-"""1 s, ..., a minute and a half, 20 min, 1 h, 1.5 h, 5 h, 10 h, a day and some more."""
-SECONDS += [day * 86_400 for day in (1, 3, 5, 7, 14, 30, 90, 365)]
 
 
 @pytest.mark.promise("policy-times")
 @pytest.mark.parametrize("field", ["max_age", "base", "cap", "floor", "retry_after_cap"])
-def test_integer_that_looks_like_seconds_warns_once_and_stays_microseconds(field: str) -> None:
-    for seconds in SECONDS:
-        with pytest.warns(UserWarning, match=f'{field}="{seconds}s"') as caught:
-            policy = Policy(**{field: seconds})
-        assert [warning.filename for warning in caught] == [__file__]
-        assert getattr(policy, field) == seconds
-        assert replace(policy) == Policy.from_spec(policy.spec()) == Policy(**{field: f"{seconds}us"}) == policy
+def test_duration_without_a_unit_is_refused(field: str) -> None:
+    for number in (1, 0.5, 3600, 3_600_000_000):
+        for build in (Policy, partial(replace, JOBS)):
+            with pytest.raises(ConfigError, match="needs a unit") as caught:
+                build(**{field: number})
+            assert caught.value.param == field
 
 
-@pytest.mark.promise("policy-times")
-@pytest.mark.parametrize("us", [n * unit for unit in (SECOND, MINUTE, HOUR, DAY) for n in (1, 2, 5, 10, 15, 20, 50)])
-def test_plausible_number_of_microseconds_does_not_warn(us: int) -> None:
-    policy = Policy(max_age=us, base=us, cap=us, floor=us, retry_after_cap=us)
-    assert {policy.max_age, policy.base, policy.cap, policy.floor, policy.retry_after_cap} == {us}
-
-
-def test_copying_tiny_durations_from_another_policy_does_not_warn_about_units() -> None:
-    """Nobody means these as seconds, though they are numbers that people write for seconds."""
-    tiny = Policy(max_age="90ms", base="5us", cap=timedelta(microseconds=1800))
-    assert replace(tiny, max_attempts=tiny.max_attempts) == Policy.from_spec(tiny.spec()) == tiny
-    assert Policy(base=tiny.base, cap=tiny.cap, max_age=tiny.max_age) == tiny
+def test_durations_can_be_copied_from_another_policy() -> None:
+    tiny = full_policy(max_age="90ms", base="5us", cap=timedelta(microseconds=1800))
+    assert replace(tiny, max_attempts=tiny.max_attempts) == ResolvedPolicy.from_spec(tiny.spec()) == tiny
+    assert full_policy(base=tiny.base, cap=tiny.cap, max_age=tiny.max_age) == tiny
 
 
 # ---- the stored form --------------------------------------------------------------------------
 
-GOLDEN = Policy(
+GOLDEN = full_policy(
     max_attempts=6,
     max_age=6 * HOUR,
     base=2 * SECOND,
@@ -356,14 +340,14 @@ def test_serialized_policy_and_its_hash_match_golden_values() -> None:
     """Frozen: rows on every ledger name their policy by this number."""
     assert GOLDEN.spec() == GOLDEN_SPEC
     assert GOLDEN.version == GOLDEN_VERSION
-    assert Policy.from_spec(GOLDEN_SPEC) == GOLDEN
+    assert ResolvedPolicy.from_spec(GOLDEN_SPEC) == GOLDEN
 
 
 @pytest.mark.slow
 @settings(deadline=None)
 @given(any_policy())
 def test_policy_round_trips_through_serialization(policy: Policy) -> None:
-    restored = Policy.from_spec(policy.spec())
+    restored = ResolvedPolicy.from_spec(policy.spec())
     assert restored == policy
     assert restored.spec() == policy.spec()
     assert restored.version == policy.version
@@ -374,9 +358,9 @@ def test_policy_round_trips_through_serialization(policy: Policy) -> None:
 
 def test_equal_policies_have_equal_versions() -> None:
     text_fields: Any = {"jitter": "equal", "on_unknown": "retry"}
-    for equivalent in (Policy(factor=2), Policy(factor=2.0), Policy(**text_fields)):
-        assert equivalent == Policy()
-        assert equivalent.version == Policy().version
+    for equivalent in (full_policy(factor=2), full_policy(factor=2.0), full_policy(**text_fields)):
+        assert equivalent == JOBS
+        assert equivalent.version == JOBS.version
 
 
 def test_changing_any_policy_field_changes_its_version_hash() -> None:
@@ -391,8 +375,8 @@ def test_changing_any_policy_field_changes_its_version_hash() -> None:
         "retry_after_cap": "1us",
         "on_unknown": OnUnknown.CONFIRM,
     }
-    assert changed.keys() == json.loads(Policy().spec()).keys()
-    versions = {Policy().version} | {Policy(**{name: value}).version for name, value in changed.items()}
+    assert changed.keys() == json.loads(JOBS.spec()).keys()
+    versions = {JOBS.version} | {full_policy(**{name: value}).version for name, value in changed.items()}
     assert len(versions) == 10
 
 
@@ -415,4 +399,4 @@ def test_changing_any_policy_field_changes_its_version_hash() -> None:
 )
 def test_malformed_or_invalid_stored_retry_policy_raises_config_error(text: str) -> None:
     with pytest.raises(ConfigError):
-        Policy.from_spec(text)
+        ResolvedPolicy.from_spec(text)

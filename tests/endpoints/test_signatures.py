@@ -17,9 +17,10 @@ import stripe
 import svix.webhooks
 from tests.endpoints.worker_thread import running
 from tests.support.cli_rig import SECRET
+from tests.support.policies import full_policy
 from tests.support.waiting import until
 
-from redrive import ConfigError, DestinationSettings, InvalidInput, Policy, SignatureFormat, SigningSecret, Timeouts
+from redrive import ConfigError, DestinationSettings, InvalidInput, SignatureFormat, SigningSecret, Timeouts
 from redrive.rehearsal.deduplication import send_twice
 from redrive.testing.inbox import SandboxReceiver
 from redrive.webhooks.scheme_signer import THREADS_PER_TENANT
@@ -27,7 +28,7 @@ from redrive.webhooks.secrets import SecretUnavailable
 
 pytestmark = pytest.mark.promise("signature-formats")
 on_sqlite = pytest.mark.parametrize("saas", ["sqlite"], indirect=True)
-ONE_ATTEMPT = Policy(max_attempts=1, max_age="5d")
+ONE_ATTEMPT = full_policy(max_attempts=1, max_age="5d")
 
 
 def deliver(saas):
@@ -265,7 +266,7 @@ def test_function_that_fails_after_a_confirm_function_uses_no_attempt(saas):
     async def lookup(delivery):
         return False
 
-    policy = Policy(max_attempts=2, on_unknown="confirm")
+    policy = full_policy(max_attempts=2, on_unknown="confirm")
     saas.app.destinations.add(
         "crm", ordinary(saas, signatures=("token",), policy=policy, confirm="lookup"), tenant="acme"
     )

@@ -11,10 +11,11 @@ from tests.support.cli_rig import ok
 from tests.support.duties import run_duties
 from tests.support.endpoints_rig import add_internal
 from tests.support.import_rig import Sqs
+from tests.support.policies import full_policy
 from tests.support.portal_rig import Visitor
 from tests.support.waiting import until
 
-from redrive import UNIQUE, Conflict, DestinationSettings, JobSpec, NoOp, Permanent, Policy
+from redrive import UNIQUE, Conflict, DestinationSettings, JobSpec, NoOp, Permanent
 from redrive.contrib.celery import capture
 from redrive.contrib.celery.backup import BrokerBackup
 from redrive.contrib.celery.reports import TaskFailure, TaskRoute
@@ -116,7 +117,7 @@ class Planter:
         self.enqueue({"no_op": text("no_op")})
         self.retrying = self.enqueue(
             {"error": text("error"), "progress": text("progress"), "checkpoint": text("checkpoint")},
-            policy=Policy(base="1h"),
+            policy=full_policy(base="1h"),
         )
         self.dead = [self.enqueue({"permanent": text(f"failure_{name}")}) for name in "abcde"]
         sequence, pending_key = text("sequence"), text("pending_key")

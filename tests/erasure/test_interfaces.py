@@ -10,15 +10,16 @@ from tests.support.table_scan import find_text, read_tables
 from tests.support.waiting import until
 from tests.support.world import world as open_world
 
-from redrive import JobSpec, NotFound, Policy, Redrive, RedriveError
+from redrive import JobSpec, NotFound, Redrive, RedriveError
 from redrive.domain.actor import Role
+from redrive.domain.policy import JOBS
 from redrive.errors import Forbidden
 
 ERASE = ("ledger", "erase-tenant", "acme", "--reason", "account closed", "--yes", "-o", "json")
 
 
 def enqueue(app, tenant, count):
-    jobs = (JobSpec("mail", f"private-{tenant}", number, tenant, policy=Policy()) for number in range(count))
+    jobs = (JobSpec("mail", f"private-{tenant}", number, tenant, policy=JOBS) for number in range(count))
     app.enqueue_many(jobs, allow_unknown=True)
 
 

@@ -19,13 +19,14 @@ import psycopg
 import pytest
 from tests.support.cli_rig import ok, spawn, wait_for_exit
 from tests.support.node_package import TSC, link_node_modules, run_program
+from tests.support.policies import register_handlers
 from tests.support.services.needs import required
 from tests.support.services.nginx import MAIN
 from tests.support.services.process import free_port
 from tests.support.waiting import until
 from tests.support.wording import mentions
 
-from redrive import Conflict, Policy, Redrive
+from redrive import Conflict, Redrive
 from redrive.domain.delivery import Disposition
 from redrive.receiver import sign
 
@@ -66,6 +67,7 @@ def decisions(process: subprocess.CompletedProcess[str]) -> tuple[bool, list[str
 def test_node_example_enqueues_jobs_idempotently_through_sql(example: Path, database: str) -> None:
     with Redrive(database) as app:
         app.init()
+        register_handlers(app, "invoice", "pack", "ship")
         committed, decided, first = decisions(run(example, database, "1001", "129.5"))
         assert (committed, decided) == (True, ["created"] * 4)
         committed, decided, second = decisions(run(example, database, "1001", "129.5"))
@@ -79,7 +81,7 @@ def test_node_example_enqueues_jobs_idempotently_through_sql(example: Path, data
 
         # Python names the same work alike.
         payload = {"order": 1001, "amount": 129.5}
-        options = {"key": ("order", 1001), "tenant": "acme", "policy": Policy(), "allow_unknown": True}
+        options = {"key": ("order", 1001), "tenant": "acme", "allow_unknown": True}
         job = app.enqueue("invoice", payload, **options)  # type: ignore[arg-type]
         assert (job.delivery_id, job.created) == (first["job"]["delivery_id"], False)
         event = app.publish("order.paid", payload, event_id="order-1001-paid", tenant="acme")
@@ -100,6 +102,7 @@ def test_node_example_enqueues_jobs_idempotently_through_sql(example: Path, data
 def test_node_example_errors_are_actionable(example: Path, database: str) -> None:
     with Redrive(database) as app:
         app.init()
+        register_handlers(app, "invoice")
     process = run(example, database, "0.5")
     assert process.returncode == 1
     assert process.stdout == ""

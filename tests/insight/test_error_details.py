@@ -13,11 +13,11 @@ from tests.support.console_rig import BUSY, HOUR, INVALID, OK, SECOND, UNSURE, C
 from tests.support.failing_deploy import api as api
 from tests.support.failing_deploy import deploy, invoice
 from tests.support.failing_deploy import scenario as scenario
+from tests.support.policies import full_policy
 
-from redrive import Policy
 from redrive.client import Client
 from redrive.domain.actor import Role
-from redrive.domain.policy import WEBHOOKS
+from redrive.domain.policy import JOBS, WEBHOOKS
 from redrive.errors import ConfigError, Forbidden, NotFound
 from redrive.insight.bounded_queries import BoundedQueries
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
@@ -168,7 +168,7 @@ def test_marking_a_handler_idempotent_affects_only_later_attempts_and_is_reversi
 
 
 def test_missing_response_and_error_response_are_shown_as_different_duplicate_risks(scenario: ConsoleRig) -> None:
-    scenario.destination("crm", policy=Policy(max_attempts=2))
+    scenario.destination("crm", policy=full_policy(max_attempts=2))
     (lost,) = scenario.publish()
     scenario.work(UNSURE)
     failed = scenario.publish(2)
@@ -192,7 +192,7 @@ def test_missing_response_and_error_response_are_shown_as_different_duplicate_ri
 
 
 def test_bulk_retry_preview_warns_about_possible_duplicates(scenario: ConsoleRig, api: str) -> None:
-    slow_policy = Policy(max_attempts=3, max_age=24 * HOUR, base=8 * HOUR, cap=8 * HOUR)
+    slow_policy = full_policy(max_attempts=3, max_age=24 * HOUR, base=8 * HOUR, cap=8 * HOUR)
     ids = {
         "exception": deploy(scenario, [{}], policy=slow_policy),
         "idempotent": deploy(scenario, [{}], policy=slow_policy, idempotent=True),
@@ -212,8 +212,8 @@ def test_bulk_retry_preview_warns_about_possible_duplicates(scenario: ConsoleRig
 
 @pytest.mark.promise("count-throttled")
 def test_rate_limited_requests_are_shown_and_can_count_against_max_attempts(scenario: ConsoleRig) -> None:
-    scenario.destination("default", policy=Policy(max_attempts=3))
-    metered = scenario.destination("capped", policy=Policy(max_attempts=3))
+    scenario.destination("default", policy=full_policy(max_attempts=3))
+    metered = scenario.destination("capped", policy=full_policy(max_attempts=3))
     settings_digest = scenario.app.destinations.get(metered).settings.digest()
     form = {"count_throttled": "yes", "reason": "billed per request", "seen-edition": settings_digest}
     browser = scenario.browser()
@@ -234,10 +234,10 @@ def test_rate_limited_requests_are_shown_and_can_count_against_max_attempts(scen
 def test_client_and_cli_accept_the_option_to_count_throttled_requests_as_attempts(
     scenario: ConsoleRig, api: str
 ) -> None:
-    capped = Policy(count_throttled=True)
+    capped = full_policy(count_throttled=True)
     scenario.app.handler("invoice", policy=capped)(invoice)
     with Client(api, scenario.token("ada")) as client:
-        for policy in (capped, Policy()):
+        for policy in (capped, JOBS):
             job = client.enqueue("invoice", {}, key=str(policy.version), policy=policy)
             assert scenario.app.operations.policy(job.delivery_id) == policy
     crm = scenario.destination("crm")
@@ -246,4 +246,4 @@ def test_client_and_cli_accept_the_option_to_count_throttled_requests_as_attempt
 
 
 def test_default_retry_policy_hashes_match_earlier_releases() -> None:
-    assert (Policy().version, WEBHOOKS.version) == (7880047832668983803, 2973221980644504153)
+    assert (JOBS.version, WEBHOOKS.version) == (7880047832668983803, 2973221980644504153)

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 from tests.support.exposition import Page, read
 from tests.support.fair_support import QueueHarness
+from tests.support.policies import full_policy
 from tests.support.reads_support import (
     BUSY,
     LEDGERS,
@@ -202,7 +202,7 @@ def test_attempt_durations_are_counted_in_histogram_buckets(harness: LedgerHarne
 
 @pytest.mark.promise("metrics-outcomes")
 def test_completion_time_metric_spans_from_due_time_to_success_across_retries(harness: LedgerHarness) -> None:
-    job = harness.enqueue("late", delay_us=HOUR, policy=replace(POLICY, max_age=DAY))
+    job = harness.enqueue("late", delay_us=HOUR, policy=full_policy(POLICY, max_age=DAY))
     harness.pass_time(HOUR)
     harness.attempt(BUSY, job.seq)
     harness.pass_time(30 * SECOND)

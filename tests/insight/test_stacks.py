@@ -12,6 +12,7 @@ import pytest
 from tests.support.cli_rig import ok
 from tests.support.console_rig import BUSY, HOUR, OK, SECOND, ConsoleRig
 from tests.support.failing_deploy import api, deploy, scenario
+from tests.support.policies import full_policy
 
 from redrive import Context, Policy, Redrive, Snooze
 from redrive.client import Client
@@ -28,7 +29,7 @@ from redrive.ledger.transfer.copy import copy_ledger
 
 __all__ = ["api", "scenario"]
 FILE = f"{__name__.replace('.', '/')}.py"
-PATIENT = Policy(max_attempts=20, max_age=30 * DAY, base=SECOND, cap=SECOND)
+PATIENT = full_policy(max_attempts=20, max_age=30 * DAY, base=SECOND, cap=SECOND)
 
 
 def look_up(order: dict[str, Any]) -> None:

@@ -9,6 +9,7 @@ from dataclasses import replace
 import pytest
 from tests.support.cli_rig import ok, run
 from tests.support.console_rig import console_rig
+from tests.support.policies import full_policy
 from tests.support.reads_support import BUSY, LEDGERS, OK, OWN_FAULT, UNSURE, ledger_location
 
 from redrive import DestinationSettings, Permanent, Policy, Retry
@@ -23,8 +24,8 @@ from redrive.rehearsal.names import TENANT
 from redrive.simulation.scenario import load
 
 STEP = 10 * MINUTE
-STEADY = Policy(max_attempts=8, base=STEP, factor=1, jitter="none")
-QUICK = Policy(max_attempts=8, jitter="none")
+STEADY = full_policy(max_attempts=8, base=STEP, factor=1, jitter="none")
+QUICK = full_policy(max_attempts=8, jitter="none")
 """Survives an outage of 127 seconds."""
 on_sqlite = pytest.mark.parametrize("deployment", ["sqlite"], indirect=True)
 
@@ -101,7 +102,7 @@ def test_retry_tuning_recommends_enough_attempts_to_cover_transient_failures(dep
 @on_sqlite
 @pytest.mark.promise("tune-keeps-recoveries")
 def test_real_workers_lose_no_recovery_under_the_recommended_policy(deployment, tmp_path):
-    policy = Policy(max_attempts=24, base=STEP, factor=1)
+    policy = full_policy(max_attempts=24, base=STEP, factor=1)
     batches = [[1, 99 if step % 4 == 0 else 1, 2] for step in range(42)]
 
     def delivered(rig):

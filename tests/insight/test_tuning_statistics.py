@@ -8,10 +8,12 @@ import tomllib
 from dataclasses import replace
 
 import pytest
+from tests.support.policies import full_policy
 
 from redrive import DestinationSettings, Policy, Redrive
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.delivery import Disposition
+from redrive.domain.policy import JOBS
 from redrive.domain.units import HOUR, SECOND
 from redrive.insight.tuning.advice import advise
 from redrive.insight.tuning.history import RetryHistory
@@ -24,7 +26,7 @@ from redrive.simulation.tuning.export import scenario_text
 from redrive.simulation.tuning.finding import TuningFinding
 from redrive.webhooks.model import Destination
 
-POLICY = Policy(max_attempts=10, jitter="none")
+POLICY = full_policy(max_attempts=10, jitter="none")
 OUTCOMES = {"+": "delivered", "-": "retryable", "x": "permanent"}
 
 
@@ -142,7 +144,7 @@ def test_failures_that_never_recover_give_no_retry_recommendation():
 @pytest.mark.promise("tune-age-floor")
 @pytest.mark.parametrize("max_age", ["2d", "90s"])
 def test_recommendation_leaves_max_age_and_the_backoff_ceiling_alone(max_age):
-    policy = replace(POLICY, max_age=max_age)
+    policy = full_policy(POLICY, max_age=max_age)
     recovery = RecoveryEstimate(HistoryBuilder(["-+"] * 40 + ["-" * 10] * 5).history, policy)
     assert advise(recovery, survive_us=0).recommendation.applied_to(policy) == replace(policy, max_attempts=2)
 
@@ -189,10 +191,12 @@ def test_suggested_command_sets_only_the_attempt_cap_and_is_not_offered_for_an_e
 
 
 def test_suggested_code_and_config_preserve_the_other_retry_policy_fields():
-    policy = Policy(5, "90m", base="1500ms", factor=3, cap="41s", floor="1s", jitter="full", on_unknown="hold")
+    policy = full_policy(
+        max_attempts=5, max_age="90m", base="1500ms", factor=3, cap="41s", floor="1s", jitter="full", on_unknown="hold"
+    )
     names = {"Policy": Policy}
     exec(change.for_handler("export", [""], policy).text, names)
-    assert names["policy"] == policy
+    assert JOBS.overlay(names["policy"]) == policy
     setting = tomllib.loads(change.for_handler("queue.orders", ["orders"], policy).text)
     queue = {"kind": "rabbitmq", "url": "env:ORDERS_URL", **setting}
     assert Redrive(queues={"orders": queue}).job_handlers["queue.orders"].policy == policy

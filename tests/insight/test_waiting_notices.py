@@ -11,6 +11,7 @@ from tests.support.blocked_work import blocked_world
 from tests.support.cli_rig import ok, run
 from tests.support.duties import run_duties
 from tests.support.failing_jobs import ACME, BUG, RETRIES, enqueue, work
+from tests.support.policies import full_policy
 from tests.support.reads_support import BUSY, LEDGERS, OK, REFUSED, ledger_location
 
 from redrive import Redrive, Retry, Snooze
@@ -28,7 +29,7 @@ from redrive.worker.outcomes import outcome_of
 
 pytestmark = pytest.mark.slow
 JOB, EACH_TENANT = Gate(GateKind.HANDLER, "job"), Gate(GateKind.TENANT, "*")
-TWO_DAYS = replace(RETRIES, max_age=2 * DAY)
+TWO_DAYS = full_policy(RETRIES, max_age=2 * DAY)
 REJECTED = Outcome(OutcomeKind.PERMANENT, Category.REJECTED, error="Permanent")
 WAITS = {
     "snooze": outcome_of(Snooze("6h")),

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.support.policies import full_policy
 from tests.support.reads_support import (
     BUSY,
     LEDGERS,
@@ -147,7 +148,7 @@ def test_explanation_says_deliveries_do_not_expire_in_a_pause_that_freezes_expir
 
 @pytest.mark.promise("why")
 def test_retry_explanation_shows_time_attempt_jitter_and_last_error(harness: LedgerHarness) -> None:
-    policy = replace(POLICY, max_attempts=7, jitter=Jitter.FULL, base=4 * SECOND)
+    policy = full_policy(POLICY, max_attempts=7, jitter=Jitter.FULL, base=4 * SECOND)
     delivery = enqueue_one(harness, policy=policy)
     harness.kill([BUSY, BUSY])
     ((due,),) = harness.ask("SELECT available_at FROM @delivery_state")

@@ -8,9 +8,10 @@ from collections.abc import Iterator
 from typing import Any
 
 import psycopg
+from tests.support.policies import full_policy
 from tests.support.waiting import DEADLINE_S
 
-from redrive import Policy, Redrive
+from redrive import Redrive
 from redrive.domain import identity
 from redrive.webhooks.settings import DestinationSettings
 
@@ -18,7 +19,7 @@ Conn = psycopg.Connection[tuple[Any, ...]]
 FACTS = """d.handler, d.tenant, d.scope, d.destination, d.content_type, d.envelope_version, d.policy_version, d.payload,
     d.payload_hash, d.max_attempts, d.deadline_at - d.first_due_at AS age, d.first_hold, s.route, s.flow, s.priority,
     s.lane, s.attempt, s.hold, s.available_at - d.first_due_at AS early"""
-RETRIED = Policy(max_attempts=3, factor=1.5)
+RETRIED = full_policy(max_attempts=3, factor=1.5)
 
 
 class Ledger:

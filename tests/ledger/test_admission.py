@@ -10,13 +10,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.support.policies import full_policy
 from tests.support.reads_support import BUSY, LEDGERS, OK, POLICY, LedgerHarness, ledger_location, opened
 from tests.support.wording import mentions
 
 from redrive.domain import identity
 from redrive.domain.delivery import AcceptResult, EnqueueResult, NewDelivery
 from redrive.domain.gates import Gate, GateKind, Limit, WhenFull
-from redrive.domain.policy import Policy
 from redrive.domain.units import HOUR, SECOND
 from redrive.errors import LedgerError
 from redrive.ledger.base import EnqueueRequest
@@ -148,7 +148,7 @@ def test_batch_over_the_queue_depth_limit_stores_no_job_and_is_counted_as_one_re
     set_depth_limit(harness, ACME, 2)
     harness.enqueue("a")
     before = row_counts(harness)
-    other_policy = Policy(max_attempts=9, max_age=HOUR)
+    other_policy = full_policy(max_attempts=9, max_age=HOUR)
     results = accept_batch(
         harness, harness.item("a"), harness.item("b", policy=other_policy), harness.item("c", policy=other_policy)
     )
@@ -382,7 +382,7 @@ def test_of_enqueues_batched_together_only_those_over_the_depth_limit_are_reject
     set_depth_limit(harness, ACME, 3)
     set_depth_limit(harness, Gate(GateKind.DESTINATION, "bank"), 1)
     harness.enqueue("a")
-    strict = Policy(max_attempts=7, max_age=HOUR)
+    strict = full_policy(max_attempts=7, max_age=HOUR)
     calls = [
         [harness.item("b1"), harness.item("b2"), harness.item("b3", policy=strict)],
         [harness.item("c1", destination="bank")],

@@ -17,6 +17,7 @@ import pytest
 from tests.ledger.sql_rig import Ledger, open_sql_ledger, subscribe
 from tests.support.cli_rig import ok, run
 from tests.support.engine_support import make_app
+from tests.support.policies import full_policy
 from tests.support.postgres_callers import (
     CONNECTION_KINDS,
     application,
@@ -30,7 +31,7 @@ from tests.support.services.postgres import PostgresServer
 from tests.support.waiting import DEADLINE_S
 from tests.support.wording import mentions
 
-from redrive import Conflict, Context, Policy, Redrive
+from redrive import Conflict, Context, Redrive
 from redrive.app import JobSpec
 from redrive.domain.gates import Gate, GateKind, Limit, WhenFull
 from redrive.errors import TooMuchWaiting
@@ -350,7 +351,7 @@ def test_custom_retry_policy_is_not_stored_when_the_queue_rejects_its_job(url: s
     with application(url) as app:
         set_max_waiting(app, tenant("default"), 1)
         app.enqueue("job", 1, key=1)
-        policy = Policy(max_attempts=17)
+        policy = full_policy(max_attempts=17)
         with pytest.raises(TooMuchWaiting):
             app.enqueue("job", 2, key=2, policy=policy)
         assert query(url, "SELECT count(*) FROM redrive.policy WHERE version = %s", policy.version) == [(0,)]

@@ -8,9 +8,10 @@ from itertools import pairwise
 import pytest
 from tests.support.cli_rig import run
 from tests.support.fleet_support import execute
+from tests.support.policies import full_policy
 from tests.support.tenant_traffic import FAULTS, tenant_traffic
 
-from redrive import DestinationSettings, Policy
+from redrive import DestinationSettings
 from redrive.domain.units import HOUR, SECOND
 from redrive.ledger.lifecycle import slowing
 from redrive.ledger.lifecycle.reschedule import reschedule
@@ -143,7 +144,7 @@ def test_jobs_that_could_not_reach_a_service_are_retried_when_it_returns(traffic
 @pytest.mark.parametrize(("fault", "budget", "attempts"), [("refused", 9, 2), ("refused", 2, 1), ("error", 9, 1)])
 def test_other_jobs_successes_do_not_use_up_a_failing_jobs_budget(traffic, fault, budget, attempts):
     traffic.fault = fault
-    policy = Policy(max_attempts=budget, base="1h", cap="1h", jitter="equal")
+    policy = full_policy(max_attempts=budget, base="1h", cap="1h", jitter="equal")
     traffic.app.destinations.update("jobs", DestinationSettings("https://127.0.0.1/jobs", ("jobs.**",), policy=policy))
     jobs = break_tenants(traffic, ["acme"], count=6)
     for _ in range(4):
@@ -243,7 +244,7 @@ def test_job_that_fails_once_is_retried_before_its_tenants_failing_backlog(traff
 
 @pytest.mark.full_except("postgres")
 def test_first_retries_precede_repeated_failures_without_adding_load(traffic):
-    traffic.way, policy = "task", Policy(base="1s", cap="1s")
+    traffic.way, policy = "task", full_policy(base="1s", cap="1s")
     break_tenants(traffic, ["acme"], count=12, policy=policy)
     traffic.run(10)
     for _ in range(3):
@@ -275,7 +276,7 @@ def test_slowed_jobs_resume_after_their_reason_is_reworded_but_not_a_users_with_
 @pytest.mark.full_except("sqlite")
 def test_slowed_jobs_are_attempted_before_they_expire(traffic):
     traffic.way = "task"
-    jobs = break_tenants(traffic, ["acme"], policy=Policy(max_age="5m"))
+    jobs = break_tenants(traffic, ["acme"], policy=full_policy(max_age="5m"))
     run_healthy_jobs(traffic, 200, step_s=5)
     assert set(jobs) <= {request.job for request in traffic.requests}
 

@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 from tests.ledger.breaker_reports import RETRY_AFTER, RULES, TOO_MANY, report, retry_outcome, tally
 from tests.support.fair_support import JOB, LONG_LIVED_POLICY, QueueHarness
+from tests.support.policies import full_policy
 from tests.support.reads_support import BUSY, LEDGERS, OK, SECOND, START, ledger_location, opened
 from tests.support.wording import mentions
 
@@ -500,7 +501,7 @@ def test_jitter_is_added_to_retry_after(queue: QueueHarness, u: float, jitter_us
 
 
 def test_jitter_and_retry_after_are_capped(queue: QueueHarness) -> None:
-    policy = replace(LONG_LIVED_POLICY, retry_after_cap=10 * MINUTE)
+    policy = full_policy(LONG_LIVED_POLICY, retry_after_cap=10 * MINUTE)
     attempt_once(queue, retry_outcome(Category.HTTP_429, 429, 24 * HOUR), 0.999, policy=policy)
     assert blocked_gates(queue)[0][2] == START + 10 * MINUTE + int(0.999 * gates.MAX_JITTER_US)
 

@@ -11,9 +11,10 @@ from pathlib import Path
 import pytest
 from tests.support.cli_rig import command, environment
 from tests.support.failover_rig import rewindable
+from tests.support.policies import full_policy
 from tests.support.waiting import until
 
-from redrive import Policy, Redrive
+from redrive import Redrive
 
 pytestmark = pytest.mark.critical
 
@@ -85,7 +86,7 @@ def states(app: Redrive, deliveries: list[str]) -> Counter[str]:
 def test_every_job_accepted_after_a_failover_runs(
     kind: str, registration: str, tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:
-    policy = Policy(max_attempts=3, base="10ms", cap="10ms")
+    policy = full_policy(max_attempts=3, base="10ms", cap="10ms")
     with rewindable(kind, request) as database, Redrive(database.url) as app, ExitStack() as workers:
         app.init()
         (tmp_path / "shop.py").write_text(APP.format(url=database.url))

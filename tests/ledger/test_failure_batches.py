@@ -7,8 +7,8 @@ from dataclasses import asdict, is_dataclass, replace
 
 import pytest
 from tests.support.harness import LEASE, work
+from tests.support.policies import full_policy
 
-from redrive import Policy
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Disposition
 from redrive.domain.outcome import DELIVERED, OWN_FAULT, Category, Flag, Outcome, OutcomeKind
 from redrive.domain.units import SECOND
@@ -29,9 +29,9 @@ OUTCOMES = [
     DELIVERED,
 ]
 POLICIES = [
-    Policy(max_attempts=3, base="2s", cap="8s"),
-    Policy(max_attempts=2, base="2s", cap="8s", on_unknown="hold"),
-    Policy(max_attempts=9, base="8s", cap="8s", max_age="30s"),
+    full_policy(max_attempts=3, base="2s", cap="8s"),
+    full_policy(max_attempts=2, base="2s", cap="8s", on_unknown="hold"),
+    full_policy(max_attempts=9, base="8s", cap="8s", max_age="30s"),
 ]
 
 

@@ -10,16 +10,17 @@ from pathlib import Path
 import pytest
 from tests.support.cli_rig import spawn
 from tests.support.fleet_support import execute
+from tests.support.policies import full_policy
 from tests.support.waiting import until
 
-from redrive import JobSpec, Policy, Redrive
+from redrive import JobSpec, Redrive
 from redrive.domain.gates import Gate
 from redrive.ledger.lifecycle.reap import reap_lease
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("limits-inherited")]
 CEILINGS = {"acme": 2, "globex": 2, "gold": 3, "late": 2}
 JOBS_PER_TENANT = 12
-POLICY = Policy(max_attempts=5, base="1ms", cap="10ms")
+POLICY = full_policy(max_attempts=5, base="1ms", cap="10ms")
 APP = """
 import asyncio, os
 from redrive import Redrive, WorkerSettings

@@ -17,9 +17,10 @@ from pathlib import Path
 import pytest
 from tests.support.cli_rig import environment, ok, spawn, wait_for_exit
 from tests.support.fleet_support import execute
+from tests.support.policies import full_policy
 from tests.support.waiting import until
 
-from redrive import Policy, Redrive
+from redrive import Redrive
 from redrive.app import JobSpec
 from redrive.domain.gates import Gate, GateKind
 from redrive.ledger.integrity.verify import verify
@@ -27,7 +28,7 @@ from redrive.ledger.integrity.verify import verify
 CONCURRENCY, WORKERS, DISRUPTIONS = 5, 3, 6
 BACKLOG = 60
 LEASE_S = 0.6
-POLICY = Policy(max_attempts=20, base="1ms", cap="10ms")
+POLICY = full_policy(max_attempts=20, base="1ms", cap="10ms")
 DEPENDENCY = Gate(GateKind.DESTINATION, "dependency")
 APP = f"""
 import asyncio

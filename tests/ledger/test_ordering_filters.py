@@ -11,9 +11,9 @@ import pytest
 from tests.support.cli_rig import ok, run
 from tests.support.console_forms import link, press
 from tests.support.console_rig import REFUSED, ConsoleRig, console_rig
+from tests.support.policies import full_policy
 from tests.support.reads_support import ledger_location
 
-from redrive import Policy
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
@@ -44,7 +44,9 @@ JOBS = {
 def rig(request, tmp_path) -> Iterator[ConsoleRig]:
     with console_rig(ledger_location(request, tmp_path)) as rig:
         for key, options in JOBS.items():
-            job = rig.app.enqueue("job", key=key, policy=Policy(), allow_unknown=True, **{"tenant": "acme", **options})
+            job = rig.app.enqueue(
+                "job", key=key, policy=full_policy(), allow_unknown=True, **{"tenant": "acme", **options}
+            )
             rig.ids[key] = job.delivery_id
         rig.app.ledger.transact_sync(turns.advance)
         leases = rig.desk.reserve(len(JOBS))

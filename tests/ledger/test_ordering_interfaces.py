@@ -16,12 +16,13 @@ from tests.support.engine_support import assert_verified, drain
 from tests.support.postgres_callers import CONNECTION_KINDS, application, caller_transaction, drive, ledger
 from tests.support.services.postgres import PostgresServer
 
-from redrive import UNIQUE, Context, JobSpec, Policy, Redrive
+from redrive import UNIQUE, Context, JobSpec, Redrive
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.policy import JOBS
 from redrive.ledger.transfer.copy import copy_ledger
 from redrive.testing import Sandbox
 
@@ -164,7 +165,7 @@ def test_copied_ledger_continues_its_sequences(tmp_path: Path, database: str) ->
     source = f"sqlite:///{tmp_path}/l.db"
     with Redrive(source, environment="test") as app:
         app.init()
-        specs = [JobSpec("record", n, n, sequence=1, lock=1, policy=Policy()) for n in range(5)]
+        specs = [JobSpec("record", n, n, sequence=1, lock=1, policy=JOBS) for n in range(5)]
         app.enqueue_many(specs, allow_unknown=True)
     copy_ledger(source, database, "test", actor="ann")
     with Redrive(database, environment="test") as app:

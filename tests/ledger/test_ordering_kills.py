@@ -18,9 +18,10 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 from tests.support.cli_rig import environment
+from tests.support.policies import full_policy
 from tests.support.waiting import until
 
-from redrive import UNIQUE, JobSpec, Policy, Redrive
+from redrive import UNIQUE, JobSpec, Redrive
 
 WORKER = """
 import fcntl, json, os, random, sys, time
@@ -52,7 +53,7 @@ app.handler("second")(run)
 open(f"{folder}/ready-{os.getpid()}", "w").close()
 app.run()
 """
-POLICY = Policy(max_attempts=100, base="20ms", cap="100ms")
+POLICY = full_policy(max_attempts=100, base="20ms", cap="100ms")
 PRODUCERS = 3
 WORKERS = 4
 KILLS = 8

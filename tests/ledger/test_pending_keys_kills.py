@@ -13,8 +13,9 @@ from typing import Any
 
 import pytest
 import sqlalchemy as sa
+from tests.support.policies import full_policy
 
-from redrive import Policy, Redrive
+from redrive import Redrive
 
 WORKER = """
 import os, signal, sys, time
@@ -44,7 +45,7 @@ OPTIONS: list[dict[str, Any]] = [
     {"if_pending": "reschedule", "delay": "20ms"},
     {"debounce": "50ms"},
 ]
-POLICY = Policy(max_attempts=20, base="50ms", cap="100ms")
+POLICY = full_policy(max_attempts=20, base="50ms", cap="100ms")
 KILLS = 6
 KEYS = 1000
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from tests.support.fair_support import LEASE, LONG_LIVED_POLICY, QueueHarness
+from tests.support.policies import full_policy
 from tests.support.reads_support import BUSY, LEDGERS, REFUSED, SHUTDOWN, ledger_location, opened
 
 from redrive import Redrive
@@ -58,14 +59,14 @@ def add_probe(queue: QueueHarness) -> None:
 
 
 UNSAFE: dict[str, Callable[[QueueHarness], object]] = {
-    "only-attempt": lambda queue: queue.add(policy=Policy(max_attempts=1)),
-    "last-attempt": lambda queue: add_attempted(queue, BUSY, Policy(max_attempts=2)),
-    "hold": lambda queue: queue.add(policy=Policy(on_unknown="hold")),
-    "confirm": lambda queue: queue.add(policy=Policy(on_unknown="confirm")),
-    "expires-with-lease": lambda queue: queue.add(policy=Policy(max_age="80s")),
-    "expires-in-backoff": lambda queue: queue.add(policy=Policy(max_age="1h", base="1h")),
-    "expires-in-floor": lambda queue: queue.add(policy=Policy(max_age="1h", floor="1h")),
-    "expires-in-later-backoff": lambda queue: add_attempted(queue, BUSY, Policy(max_age="10m", factor=1000)),
+    "only-attempt": lambda queue: queue.add(policy=full_policy(max_attempts=1)),
+    "last-attempt": lambda queue: add_attempted(queue, BUSY, full_policy(max_attempts=2)),
+    "hold": lambda queue: queue.add(policy=full_policy(on_unknown="hold")),
+    "confirm": lambda queue: queue.add(policy=full_policy(on_unknown="confirm")),
+    "expires-with-lease": lambda queue: queue.add(policy=full_policy(max_age="80s")),
+    "expires-in-backoff": lambda queue: queue.add(policy=full_policy(max_age="1h", base="1h")),
+    "expires-in-floor": lambda queue: queue.add(policy=full_policy(max_age="1h", floor="1h")),
+    "expires-in-later-backoff": lambda queue: add_attempted(queue, BUSY, full_policy(max_age="10m", factor=1000)),
     "lock": lambda queue: add_ordered(queue, lock="account"),
     "sequence": lambda queue: add_ordered(queue, sequence="account"),
     "rate": lambda queue: add_limited(queue, GateKind.TENANT, rate="1/h"),
@@ -95,14 +96,14 @@ def test_first_attempts_and_retries_are_prefetched_beside_unrelated_limits(queue
     queue.limit(GateKind.TENANT, "idle", rate="1/s")
     queue.limit(GateKind.TENANT, "acme", weight=2)
     queue.pause(GateKind.TENANT, "paused")
-    queue.add(tenant="paused", policy=Policy(max_attempts=1))
-    fresh = queue.add(2, policy=Policy(max_attempts=2, max_age="2m"))
+    queue.add(tenant="paused", policy=full_policy(max_attempts=1))
+    fresh = queue.add(2, policy=full_policy(max_attempts=2, max_age="2m"))
     assert {lease.seq for lease in prefetch(queue).leases} == {retry, *fresh}
     assert not prefetch(queue).refused
 
 
 def test_prefetched_job_survives_the_loss_of_its_worker(queue: QueueHarness) -> None:
-    queue.add(policy=Policy(max_attempts=2))
+    queue.add(policy=full_policy(max_attempts=2))
     assert len(prefetch(queue).leases) == 1
     queue.desk.pass_time(LEASE)
     queue.desk.reap()
@@ -122,7 +123,7 @@ def test_refused_claims_cost_no_tenant_or_destination_its_turn(queue: QueueHarne
 
 
 def test_webhooks_with_their_own_slots_only_have_to_fit_into_them(queue: QueueHarness) -> None:
-    queue.desk.publish("paid", ["a", "b"], policy=Policy(max_attempts=1))
+    queue.desk.publish("paid", ["a", "b"], policy=full_policy(max_attempts=1))
     queue.add(3)
     assert prefetch(queue, webhook_room=None).refused
     assert prefetch(queue, webhook_room=1).refused

@@ -10,9 +10,10 @@ from tests.support.page_reads import measure
 from tests.support.repairs import delete_wakeup_records, repair, take_repairs
 from tests.support.services import python
 
-from redrive import JobSpec, Policy, Redrive, WorkerSettings
+from redrive import JobSpec, Redrive, WorkerSettings
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.policy import JOBS
 from redrive.insight.metrics import parse_metrics
 from redrive.ledger.lifecycle import turns, unreachable
 from redrive.runtime.wakeup_repairer import WakeupRepairer
@@ -198,7 +199,7 @@ def test_search_reads_few_pages_per_batch_and_ignores_the_depth_of_queues(app):
 def test_repair_in_a_subprocess_reaches_the_test(tmp_path):
     with Redrive(f"sqlite:///{tmp_path}/ledger.db") as app:
         app.init()
-        app.enqueue("job", sequence=1, policy=Policy(), allow_unknown=True)
+        app.enqueue("job", sequence=1, policy=JOBS, allow_unknown=True)
         delete_wakeup_records(app.ledger)
         python.run([sys.executable, "-m", "redrive", "worker", "--burst", "--ledger", app.url], check=True, timeout=120)
     assert len(take_repairs()) == 1

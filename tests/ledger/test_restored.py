@@ -17,13 +17,15 @@ import pytest
 from tests.support.engine_support import Receiver, loopback_policy, make_app, running_worker, settings
 from tests.support.failover_rig import Rewindable, rewindable
 from tests.support.harness import DELIVERED, PERMANENT, RETRYABLE
+from tests.support.policies import full_policy
 from tests.support.waiting import DEADLINE_S, until_async
 
-from redrive import Policy, Redrive
+from redrive import Redrive
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import INTERRUPTED
+from redrive.domain.policy import JOBS
 from redrive.domain.ports import LaneDemand, Unregistered
 from redrive.domain.results import JobProgress, encode_result
 from redrive.errors import Conflict, EnvironmentMismatch, LedgerVersion
@@ -54,7 +56,7 @@ def contents(app: Redrive) -> dict[str, list[tuple[Any, ...]]]:
 
 
 def claim(app: Redrive, worker: int, key: str, lease_us: int = LEASE_US) -> Lease:
-    app.enqueue("job", key=key, policy=Policy(), allow_unknown=True)
+    app.enqueue("job", key=key, policy=JOBS, allow_unknown=True)
     (lease,) = asyncio.run(app.ledger.claim(worker, ROUTES, LaneDemand(1), lease_us)).leases
     return lease
 
@@ -93,7 +95,7 @@ class Reissued:
         app.operations.cancel(to_text("dlv", cancelling.delivery_id), reason="test")
         retrying = claim(app, self.worker, "retrying")
         self.close([AttemptCompletion.of(retrying, replace(RETRYABLE, retry_after_us=LEASE_US), 0.5, 1)])
-        app.enqueue("job", key="waiting", delay="1h", policy=Policy(), allow_unknown=True)
+        app.enqueue("job", key="waiting", delay="1h", policy=JOBS, allow_unknown=True)
         for stale, lease in zip(self.stale, (self.running, cancelling, retrying), strict=False):
             assert (stale.seq, stale.fence) == (lease.seq, lease.fence)
 
@@ -189,7 +191,7 @@ def test_pre_restore_worker_cannot_act_as_a_new_worker_with_the_same_id(ledger: 
         lost = asyncio.run(app.ledger.register_worker("wrk_lost", ROUTES))
         ledger.rewind()
         assert asyncio.run(app.ledger.register_worker("wrk_new", ROUTES)) == lost
-        app.enqueue("job", key=1, policy=Policy(), allow_unknown=True)
+        app.enqueue("job", key=1, policy=JOBS, allow_unknown=True)
         before = contents(app), rows(app, "SELECT * FROM @worker")
         for without in ([], [("job", "slow")]):
             with pytest.raises(Unregistered):
@@ -244,13 +246,13 @@ def test_producer_stores_retry_policies_again_after_a_database_restore(ledger: R
 
         def enqueue_all() -> None:
             enqueue = partial(app.enqueue, "job", allow_unknown=True)
-            enqueue(key=1, policy=Policy(max_attempts=11))
-            enqueue(key=2, policy=Policy(max_attempts=12), if_pending="keep")
+            enqueue(key=1, policy=full_policy(max_attempts=11))
+            enqueue(key=2, policy=full_policy(max_attempts=12), if_pending="keep")
             for key, isolation in enumerate(["READ COMMITTED", "REPEATABLE READ"], 3):
                 with transaction(ledger.url) as connection:
                     if isinstance(connection, psycopg.Connection):
                         connection.execute(f"SET TRANSACTION ISOLATION LEVEL {isolation}")
-                    enqueue(key=key, policy=Policy(max_attempts=10 + key), connection=connection)
+                    enqueue(key=key, policy=full_policy(max_attempts=10 + key), connection=connection)
 
         ledger.mark()
         enqueue_all()
@@ -300,7 +302,7 @@ def test_running_processes_refuse_a_restored_ledger_of_another_environment(
     with rewindable(kind, request) as database:
         with Redrive(database.url, environment="production") as production:
             production.init()
-            job = production.enqueue("job", key="charge", policy=Policy(), allow_unknown=True)
+            job = production.enqueue("job", key="charge", policy=JOBS, allow_unknown=True)
             database.mark()
             production.operations.cancel(job.id, reason="test")
         with Redrive(database.url, environment="staging", worker=WorkerSettings(lease_s=3)) as staging:
@@ -321,7 +323,7 @@ def test_running_processes_refuse_a_restored_ledger_of_another_environment(
             with pytest.raises(EnvironmentMismatch):
                 staging.pause(everything=True, reason="test")
             with pytest.raises(EnvironmentMismatch):
-                staging.enqueue("job", key="new", policy=Policy())
+                staging.enqueue("job", key="new", policy=JOBS)
             assert staging.operations.show(job.id).disposition == "waiting"
 
 
@@ -340,7 +342,7 @@ def test_replacing_the_sqlite_file_stops_workers_and_producers(tmp_path: Path) -
         with pytest.raises(LedgerVersion):
             asyncio.run(main())
         with pytest.raises(LedgerVersion):
-            app.enqueue("job", key=1, policy=Policy(), allow_unknown=True)
+            app.enqueue("job", key=1, policy=JOBS, allow_unknown=True)
 
 
 @pytest.mark.slow
@@ -372,7 +374,7 @@ def test_preview_made_before_a_database_restore_cannot_discard_or_replay_a_diffe
 @pytest.mark.parametrize("by", ["filter", "id"])
 def test_a_bulk_cancellation_across_a_restore_cancels_no_other_delivery(ledger, monkeypatch, by) -> None:
     with Redrive(ledger.url) as app:
-        enqueue = partial(app.enqueue, "job", policy=Policy(), allow_unknown=True)
+        enqueue = partial(app.enqueue, "job", policy=JOBS, allow_unknown=True)
         ledger.mark()
         lost, select = enqueue(key="lost", tenant="acme"), bulk.batches
 

@@ -21,6 +21,7 @@ import pytest
 from tests.support.duties import hurry_duties
 from tests.support.engine_support import running_worker
 from tests.support.harness import NO_OP
+from tests.support.policies import full_policy
 from tests.support.reads_support import (
     BUSY,
     LEDGERS,
@@ -39,7 +40,6 @@ from tests.support.waiting import DEADLINE_S, NEVER_S, until, until_async
 from redrive import UNIQUE, Redrive
 from redrive.domain.delivery import AcceptResult
 from redrive.domain.identity import to_text
-from redrive.domain.policy import Policy
 from redrive.domain.units import DAY, HOUR, SECOND
 from redrive.errors import ConfigError, InvalidInput, NotFound, RedriveError
 from redrive.ledger.base import EnqueueRequest
@@ -965,7 +965,7 @@ def test_scheduled_purge_job_waits_for_a_worker_that_has_retention_rules_configu
             retention={"delivered": "1d"},
         ) as app,
     ):
-        job = other_app.enqueue("sweep", {"policy": "ledger"}, key="run", policy=Policy(max_attempts=2))
+        job = other_app.enqueue("sweep", {"policy": "ledger"}, key="run", policy=full_policy(max_attempts=2))
         other_app.run(burst=True)
         assert other_app.operations.show(job.delivery_id).disposition == "waiting"
         ledger_harness.pass_time(HOUR)

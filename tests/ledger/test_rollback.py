@@ -14,11 +14,13 @@ import psycopg
 import pytest
 from tests.support.cli_rig import run
 from tests.support.pages import ROOT
+from tests.support.policies import full_policy
 
-from redrive import Conflict, DestinationSettings, Policy, Redrive, SigningSecret
+from redrive import Conflict, DestinationSettings, Redrive, SigningSecret
 from redrive.app import JobSpec
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.envelope import RAW_BYTES, payload_hash
+from redrive.domain.policy import JOBS
 from redrive.errors import LedgerVersion
 from redrive.ledger import features, opening
 from redrive.ledger.base import EnqueueRequest
@@ -30,11 +32,9 @@ from redrive.recovery.resend import Resend
 pytestmark = pytest.mark.promise("deploy-rollback-limit")
 HOOK = "https://example.com/"
 QUEUES = {"orders": {"kind": "rabbitmq", "url": "amqp://127.0.0.1:1/", "exchange": "shop"}}
-RAW_MESSAGE = NewDelivery(
-    bytes(16), "job", "default", "", Policy(), payload_hash(RAW_BYTES, b"\xff"), b"\xff", RAW_BYTES
-)
+RAW_MESSAGE = NewDelivery(bytes(16), "job", "default", "", JOBS, payload_hash(RAW_BYTES, b"\xff"), b"\xff", RAW_BYTES)
 USES = {
-    "count_throttled": lambda app: app.enqueue("job", key=1, policy=Policy(count_throttled=True)),
+    "count_throttled": lambda app: app.enqueue("job", key=1, policy=full_policy(count_throttled=True)),
     "endpoints": lambda app: app.endpoints("acme").create(HOOK),
     "signatures": lambda app: app.destinations.add(
         "signed", DestinationSettings(HOOK, secrets=(SigningSecret("env:ROLLBACK_KEY"),), signatures=("github",))
@@ -214,7 +214,7 @@ def test_refused_or_rolled_back_use_in_an_application_transaction_leaves_nothing
         app.enqueue("job", key=1, lock="a", connection=conn)
         conn.rollback()
         tagged = {"value": "x", "**": ["types", {"value": "uuid"}]}
-        for options in ({"metadata": {"user": 7}}, {"policy": Policy(count_throttled=True)}, {"payload": tagged}):
+        for options in ({"metadata": {"user": 7}}, {"policy": full_policy(count_throttled=True)}, {"payload": tagged}):
             with pytest.raises(Conflict):
                 app.enqueue("job", key=2, connection=conn, **options)
             conn.commit()

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 from tests.operations.batch_support import POLICY, spec
+from tests.support.policies import full_policy
 from tests.support.reads_support import BUSY, LEDGERS, OK, REFUSED, LedgerHarness, ledger_location, opened
 
 from redrive import AddressPolicy, DestinationSettings, Event, Permanent, Redrive, RetentionRules
@@ -121,7 +122,7 @@ def test_identical_callbacks_of_one_batch_are_one_job_that_no_other_enqueue_repl
 @pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_corrected_callback_reads_its_batch_although_retention_ran(rig: Rig) -> None:
-    callback = spec("report", "report", payload="bad", policy=replace(POLICY, max_age=9 * DAY))
+    callback = spec("report", "report", payload="bad", policy=full_policy(POLICY, max_age=9 * DAY))
     batch = rig.app.batch([spec(1, payload=1)], on_success=callback)
     rig.work()
     corrected = rig.app.dead_letters.correct(batch.status().callbacks[0].delivery, "good", reason="typo")

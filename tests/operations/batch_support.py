@@ -6,14 +6,15 @@ from collections.abc import Iterable
 from typing import Any
 
 from tests.support.console_rig import HOUR, SECOND, ConsoleRig
+from tests.support.policies import full_policy
 
-from redrive import Batch, JobSpec, Policy
+from redrive import Batch, JobSpec
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
 from redrive.runtime.batch_watcher import settle_batches
 
-POLICY = Policy(max_attempts=2, max_age=HOUR, base=SECOND)
+POLICY = full_policy(max_attempts=2, max_age=HOUR, base=SECOND)
 
 
 def spec(key: Any, handler: str = "job", **options: Any) -> JobSpec:

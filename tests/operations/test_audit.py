@@ -15,6 +15,7 @@ from typing import Any
 
 import pytest
 from tests.support.cli_rig import receiver
+from tests.support.policies import full_policy
 from tests.support.reads_support import LEDGERS, OK, LedgerHarness, ledger_location, opened
 from tests.support.wording import mentions
 
@@ -78,7 +79,7 @@ def perform_every_action(app: Redrive, harness: LedgerHarness) -> str:
     changed = replace(
         settings,
         url="https://hooks.example.com/t1ken",
-        policy=replace(settings.policy, max_attempts=99, base=7 * SECOND),
+        policy=full_policy(settings.policy, max_attempts=99, base=7 * SECOND),
     )
     registry.update("books", changed, tenant="acme", actor=ANN, reason="they moved")
     registry.update("books", replace(changed, headers=(("X-Shop", "e1ght"),)), tenant="acme", actor=ANN)

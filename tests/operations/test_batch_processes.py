@@ -14,9 +14,10 @@ from pathlib import Path
 import pytest
 from tests.support.cli_rig import environment, ok
 from tests.support.failover_rig import rewindable
+from tests.support.policies import full_policy
 from tests.support.waiting import until
 
-from redrive import UNIQUE, JobSpec, Policy, Redrive
+from redrive import UNIQUE, JobSpec, Redrive
 from redrive.runtime.batch_watcher import settle_batches
 
 pytestmark = [pytest.mark.full, pytest.mark.promise("batch-callbacks")]
@@ -48,7 +49,7 @@ app.handler("success", policy=policy)(callback)
 app.handler("complete", policy=policy)(callback)
 app.run(until_idle=sys.argv[2] == "drain")
 """
-POLICY = Policy(max_attempts=50, max_age="30d", base="20ms", cap="50ms")
+POLICY = full_policy(max_attempts=50, max_age="30d", base="20ms", cap="50ms")
 KILLS = 8
 
 

@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 from tests.support.cli_rig import ok
 from tests.support.console_rig import HOUR, ConsoleRig, console_rig
+from tests.support.policies import full_policy
 
-from redrive import Policy, Redrive
+from redrive import Redrive
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
@@ -53,7 +54,7 @@ def lift(backend: Backend) -> None:
 
 def add_job(rig: ConsoleRig) -> None:
     rig.app.enqueue(
-        "job", {}, key="1", destination="billing", allow_unknown=True, policy=Policy(max_attempts=1, max_age=HOUR)
+        "job", {}, key="1", destination="billing", allow_unknown=True, policy=full_policy(max_attempts=1, max_age=HOUR)
     )
 
 

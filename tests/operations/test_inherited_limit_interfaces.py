@@ -13,12 +13,13 @@ from tests.support.console_forms import form, link, page_text, press, visible
 from tests.support.console_rig import console_rig
 from tests.support.wording import mentions
 
-from redrive import Policy, Redrive
+from redrive import Redrive
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind, Limit, Rate
+from redrive.domain.policy import JOBS
 from redrive.domain.units import SECOND
 from redrive.errors import InvalidInput
 from redrive.ledger.limits import gates
@@ -43,7 +44,7 @@ def rig(tmp_path, monkeypatch):
 def enqueue(rig, *tenants):
     for tenant in tenants:
         rig.events += 1
-        rig.app.enqueue("export", {}, key=rig.events, tenant=tenant, policy=Policy(), allow_unknown=True)
+        rig.app.enqueue("export", {}, key=rig.events, tenant=tenant, policy=JOBS, allow_unknown=True)
 
 
 def own_limits(rig):

@@ -12,10 +12,9 @@ from pathlib import Path
 import pytest
 from tests.support.cli_rig import APP, ok, run, spawn, wait_for_exit
 from tests.support.console_rig import HOUR, UNSURE, console_rig
+from tests.support.policies import full_policy
 from tests.support.waiting import until
 from tests.support.wording import mentions
-
-from redrive import Policy
 
 
 @pytest.fixture(autouse=True)
@@ -186,7 +185,7 @@ def test_pause_all_is_shown_in_status_and_expires(folder: Path) -> None:
 @pytest.mark.full
 def test_resume_warns_about_possible_duplicates(folder: Path) -> None:
     with console_rig(folder / "night.db") as rig:
-        rig.destination("bank", policy=Policy(max_attempts=5, max_age=24 * HOUR, base=HOUR, cap=HOUR))
+        rig.destination("bank", policy=full_policy(max_attempts=5, max_age=24 * HOUR, base=HOUR, cap=HOUR))
         rig.publish(2)
         rig.work(UNSURE)
         rig.publish()

@@ -11,13 +11,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.support.policies import full_policy
 from tests.support.reads_support import BUSY, LEDGERS, OK, POLICY, REFUSED, START, LedgerHarness, ledger_location
 from tests.support.waiting import DEADLINE_S, until
 from tests.support.wording import mentions
 
 from redrive.domain.delivery import Disposition, HoldReason
 from redrive.domain.gates import Gate, GateKind
-from redrive.domain.policy import Jitter, Policy
+from redrive.domain.policy import Jitter
 from redrive.domain.ports import LaneDemand
 from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.errors import Conflict, InvalidInput, NotFound
@@ -35,7 +36,7 @@ from redrive.operations.pausing import Pausing
 TENANT, OTHER = Gate(GateKind.TENANT, "acme"), Gate(GateKind.TENANT, "other")
 DESTINATION, HANDLER = Gate(GateKind.DESTINATION, "job"), Gate(GateKind.HANDLER, "job")
 ALL = Gate(GateKind.ALL)
-LONG = Policy(max_attempts=3, max_age=HOUR, base=30 * MINUTE, cap=HOUR, jitter=Jitter.NONE)
+LONG = full_policy(max_attempts=3, max_age=HOUR, base=30 * MINUTE, cap=HOUR, jitter=Jitter.NONE)
 
 
 class PauseHarness(LedgerHarness):
@@ -372,7 +373,8 @@ def test_time_in_pauses_that_freeze_expiry_does_not_count_towards_max_age(harnes
     rng = random.Random(seed)
     gates = [ALL, HANDLER, DESTINATION, TENANT, OTHER]
     ages = {
-        harness.enqueue(f"k{n}", policy=Policy(max_age=age * MINUTE)).seq: age for n, age in enumerate((5, 20, 60, 999))
+        harness.enqueue(f"k{n}", policy=full_policy(max_age=age * MINUTE)).seq: age
+        for n, age in enumerate((5, 20, 60, 999))
     }
     active_pauses: dict[Gate, tuple[bool, int | None]] = {}
     minute = aged_min = 0
@@ -473,7 +475,7 @@ def test_background_task_finishes_adding_paused_time_to_expiry_deadlines_after_a
 @pytest.mark.slow
 def test_delivery_claimed_right_after_a_pause_still_gets_its_deadline_extension(harness: PauseHarness) -> None:
     """A claim may come between the end of a pause and the giving back; what comes of it is as if it had not."""
-    policy = Policy(max_attempts=3, max_age=HOUR, base=20 * MINUTE, cap=HOUR, jitter=Jitter.NONE)
+    policy = full_policy(max_attempts=3, max_age=HOUR, base=20 * MINUTE, cap=HOUR, jitter=Jitter.NONE)
     short, long = harness.enqueue("a", policy=policy).seq, harness.enqueue("b", policy=LONG).seq
     harness.pause(TENANT, stop_age=True, for_us=35 * MINUTE)
     harness.pass_time(35 * MINUTE)

@@ -15,6 +15,7 @@ import pytest
 import sqlalchemy
 from tests.support.cli_rig import ok
 from tests.support.console_rig import HOUR, SECOND, ConsoleRig, console_rig
+from tests.support.policies import full_policy
 from tests.support.reads_support import LEDGERS, ledger_location
 from tests.support.waiting import DEADLINE_S, until_async
 
@@ -262,7 +263,7 @@ def test_progress_counts_must_be_storable_integers(count: Any) -> None:
 def test_snoozed_job_is_delayed_without_jitter_uses_no_attempt_and_is_dead_lettered_at_max_age(
     scenario: ConsoleRig, app: Redrive
 ) -> None:
-    policy = Policy(max_attempts=1, max_age=7 * HOUR, retry_after_cap=HOUR, count_throttled=True)
+    policy = full_policy(max_attempts=1, max_age=7 * HOUR, retry_after_cap=HOUR, count_throttled=True)
     app.handler("job", policy=policy)(lambda ctx, payload: Snooze("2h"))
     job = app.enqueue("job", 0, key=1, destination="crm").delivery_id
     for _ in range(3):

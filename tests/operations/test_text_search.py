@@ -8,8 +8,9 @@ import httpx2
 import pytest
 from tests.support.cli_rig import ok
 from tests.support.console_rig import INVALID, console_rig
+from tests.support.policies import full_policy
 
-from redrive import UNIQUE, Policy
+from redrive import UNIQUE
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
@@ -32,7 +33,7 @@ def rig(url, monkeypatch):
 
 
 def enqueue(rig, payload, tenant="acme", key=UNIQUE, **options):
-    options |= {"policy": Policy(max_attempts=1), "allow_unknown": True}
+    options |= {"policy": full_policy(max_attempts=1), "allow_unknown": True}
     return rig.app.enqueue("job", payload, key=key, tenant=tenant, **options).delivery_id
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.support.policies import full_policy
 from tests.support.reads_support import BUSY, OK, REFUSED, START, LedgerHarness
 
 from redrive import JobSpec, Policy, Redrive
@@ -23,7 +24,7 @@ OPTIONS: dict[str, tuple[Any, ...]] = {
     "scope": ("eu",),
     "destination": ("crm", NAMES[2]),
     "priority": (1,),
-    "policy": (Policy(max_attempts=3, max_age="10m"),),
+    "policy": (full_policy(max_attempts=3, max_age="10m"),),
     "lock": NAMES,
     "sequence": NAMES,
     "pool": ("reports", "default"),

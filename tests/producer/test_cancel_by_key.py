@@ -10,11 +10,13 @@ import psycopg
 import pytest
 from tests.support.api_rig import ApiUser
 from tests.support.endpoints_rig import add_internal
+from tests.support.policies import full_policy
 from tests.support.waiting import DEADLINE_S
 
-from redrive import Permanent, Policy
+from redrive import Permanent
 from redrive.api import Api
 from redrive.domain.actor import Role
+from redrive.domain.policy import JOBS
 from redrive.recovery.preview import Selection
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("cancel-by-key")]
@@ -42,7 +44,7 @@ def create_producer_role(conn):
 @pytest.fixture
 def cancel(request, saas):
     """Return a function that cancels through one interface, and returns (cancelled, running, finished)."""
-    add_internal(saas, policy=Policy(max_attempts=3))
+    add_internal(saas, policy=full_policy(max_attempts=3))
     user = ApiUser(Api(saas.app, read_config=False), saas.app.tokens.create("ada", Role.OPERATOR)[0])
 
     def through_sql(tenant, key, handler=None):
@@ -81,7 +83,7 @@ def test_cancels_one_key_of_one_tenant_and_lets_its_sequence_continue(saas, canc
 
 @on_both_interfaces
 def test_cancels_a_job_also_if_it_was_merged(saas, cancel):
-    options = {"tenant": "acme", "policy": Policy(), "allow_unknown": True, "delay": "1h"}
+    options = {"tenant": "acme", "policy": JOBS, "allow_unknown": True, "delay": "1h"}
     saas.app.enqueue("mail", key=1, **options)
     saas.app.enqueue("mail", key=2, if_pending="replace", **options)
     assert [cancel("acme", 1), cancel("acme", 1, "other")] == [(0, 0, 0)] * 2
@@ -132,7 +134,7 @@ def test_cancellation_rolls_back_with_the_transaction_and_needs_the_documented_g
 
 @on_postgres
 def test_sql_and_python_publish_into_the_same_sequence(saas):
-    add_internal(saas, policy=Policy(max_attempts=1))
+    add_internal(saas, policy=full_policy(max_attempts=1))
     event = {"event_type": "jobs.step", "payload": {}, "tenant": "acme"}
     items = [
         event | {"event_id": "b", "sequence": 7},
@@ -181,7 +183,7 @@ def test_closes_the_dead_letters_of_a_key_even_after_a_newer_job(saas, cancel, o
 
 @on_postgres
 def test_documented_grants_suffice_to_close_a_dead_letter_and_other_roles_cannot(saas):
-    add_internal(saas, policy=Policy(max_attempts=1))
+    add_internal(saas, policy=full_policy(max_attempts=1))
     saas.hooks.answers["/jobs"] = 500
     saas.app.publish("jobs.remind", {}, event_id=1, tenant="acme", sequence="a", on_dead="block")
     saas.work()

@@ -1,14 +1,14 @@
-"""A job's own policy: instead of its handler's, and needed where the handler is another application's."""
+"""A retry policy overlays the one that would otherwise apply."""
 
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 from tests.support.engine_support import (
-    FAST,
     assert_verified,
     dead_letters,
     drain,
@@ -16,9 +16,13 @@ from tests.support.engine_support import (
     query,
     show_delivery,
 )
+from tests.support.policies import UNUSUAL
 
-from redrive import Context, InvalidInput, OnUnknown, Policy, Redrive, Unknown
+from redrive import Context, DestinationSettings, EndpointTemplate, InvalidInput, OnUnknown, Policy, Redrive, Unknown
 from redrive.app import JobSpec
+from redrive.domain.policy import JOBS, WEBHOOKS, policy_table
+
+FAST = Policy(max_attempts=3, base="1ms", cap="5ms")
 
 
 async def noop_handler(context: Context, payload: Any) -> None:
@@ -42,7 +46,7 @@ def budgets(app: Redrive) -> list[tuple[Any, ...]]:
 
 @pytest.mark.slow
 def test_per_job_retry_policy_overrides_the_handlers_policy(tmp_path: Path) -> None:
-    job_policy = Policy(max_attempts=2, max_age=3_600_000_000, on_unknown=OnUnknown.HOLD)
+    job_policy = Policy(max_attempts=2, max_age="1h", on_unknown=OnUnknown.HOLD)
     runs: list[tuple[int, int]] = []
     with make_app(tmp_path) as app:
 
@@ -55,7 +59,7 @@ def test_per_job_retry_policy_overrides_the_handlers_policy(tmp_path: Path) -> N
         app.enqueue_many([JobSpec("job", key=2, policy=job_policy), JobSpec("job", key=3)])
         asyncio.run(app.enqueue_async("job", key=4, policy=job_policy))
         job_budget = (job_policy.max_attempts, job_policy.max_age)
-        assert budgets(app) == [job_budget, job_budget, (FAST.max_attempts, FAST.max_age), job_budget]
+        assert budgets(app) == [job_budget, job_budget, (FAST.max_attempts, JOBS.max_age), job_budget]
         drain(app)
         # Held after the first unknown, where the handler's own policy would have tried again.
         assert sum(1 for run in runs if run == (1, 2)) == 3
@@ -90,39 +94,73 @@ def test_overriding_a_policy_keeps_its_rule_for_unknown_outcomes(
         assert show_delivery(app, job.delivery_id).disposition == final_state
 
 
+@pytest.mark.promise("policy-overlay")
+def test_each_layer_changes_only_the_fields_that_it_sets(tmp_path: Path) -> None:
+    with make_app(tmp_path, task_defaults={"policy": UNUSUAL, "max_attempts": 2}) as app:
+        task = app.task(name="pay", policy=Policy(base="1m"))(lambda: None)
+        of_task = replace(UNUSUAL, max_attempts=2, base="1m")
+        for name, value in policy_table(JOBS).items():
+            job = task.using(policy=Policy(**{name: value})).enqueue()
+            assert app.operations.policy(job.id) == replace(of_task, **{name: value})
+        job = task.using(policy=Policy(max_attempts=3)).using(policy=Policy(cap="5m")).enqueue()
+        assert app.operations.policy(job.id) == replace(of_task, max_attempts=3, cap="5m")
+
+
+@pytest.mark.promise("policy-overlay")
+def test_policies_of_webhooks_and_queues_overlay_their_own_defaults() -> None:
+    policy = Policy(max_attempts=50)
+    assert DestinationSettings("https://example.com/", policy=policy).policy == replace(WEBHOOKS, max_attempts=50)
+    assert EndpointTemplate(policy=policy).policy == replace(WEBHOOKS, max_attempts=50)
+    queues = {"orders": {"kind": "redis-stream", "url": "env:ORDERS_URL", "policy": policy}}
+    app = Redrive(task_defaults={"policy": UNUSUAL}, queues=queues)
+    assert app.job_handlers["queue.orders"].policy == replace(JOBS, max_attempts=50)
+
+
+@pytest.mark.promise("policy-overlay")
+def test_floor_above_an_inherited_cap_is_refused(tmp_path: Path) -> None:
+    with make_job_app(tmp_path) as app:
+        with pytest.raises(InvalidInput, match=r"floor \(1s\).* cap \(5ms\)"):
+            app.enqueue("job", policy=Policy(floor="1s"))
+        with pytest.raises(InvalidInput, match="floor"):
+            app.handler("slow", policy=Policy(floor="4h"))
+        assert delivery_count(app) == 0
+
+
 @pytest.mark.slow
 @pytest.mark.promise("job-unknown-handler-enqueue")
-def test_enqueue_for_an_unregistered_handler_requires_a_retry_policy_which_the_worker_then_uses(tmp_path: Path) -> None:
-    hold = Policy(max_attempts=2, base="1ms", cap="1ms", on_unknown=OnUnknown.HOLD)
-    runs: list[tuple[int, int]] = []
-    with make_app(tmp_path) as worker, make_app(tmp_path, init=False) as producer:
+def test_job_for_another_application_gets_the_policy_that_its_worker_registered(url: str) -> None:
+    charges: list[str] = []
+    longer = Policy(max_age="1h")
+    with Redrive(url) as worker, Redrive(url) as producer:
+        worker.init()
 
-        @worker.handler("pay", policy=hold)
+        @worker.handler("pay", max_attempts=1, unknown="hold")
         async def pay(context: Context, payload: Any) -> None:
-            runs.append((context.attempt, context.max_attempts))
+            charges.append(payload)
             raise Unknown
 
-        for refused in (
-            lambda: producer.enqueue("pay", key=1, allow_unknown=True),
-            lambda: producer.enqueue_many([JobSpec("pay", key=1)], allow_unknown=True),
-            lambda: asyncio.run(producer.enqueue_async("pay", key=1, allow_unknown=True)),
-        ):
-            with pytest.raises(InvalidInput) as caught:
-                refused()
-            assert (caught.value.param, caught.value.code) == ("policy", "invalid_input")
-            assert "policy=Policy(" in (caught.value.hint or "")
-        assert delivery_count(worker) == 0
-        # What the application does have keeps its handler's, flag or no flag.
-        worker.enqueue("pay", key=0, allow_unknown=True)
-        job = producer.enqueue("pay", key=1, policy=hold, allow_unknown=True)
+        calls = {
+            "plain": lambda: producer.enqueue("pay", "plain", allow_unknown=True),
+            "many": lambda: producer.enqueue_many([JobSpec("pay", "many", policy=longer)], allow_unknown=True),
+            "async": lambda: asyncio.run(producer.enqueue_async("pay", "async", policy=longer, allow_unknown=True)),
+            "batch": lambda: producer.batch([JobSpec("pay", "batch", policy=longer)], allow_unknown=True),
+        }
+        for call in calls.values():
+            with pytest.raises(InvalidInput, match="no worker has registered") as caught:
+                call()
+            assert caught.value.param == "policy"
+            assert "on_unknown" in (caught.value.hint or "")
+        producer.enqueue("pay", "complete", policy=replace(JOBS, on_unknown="hold"), allow_unknown=True)
         drain(worker)
-        assert runs == [(1, 2), (1, 2)]
-        assert show_delivery(producer, job.delivery_id).disposition == "dead"
-        assert [dead_letter.cause for dead_letter in dead_letters(worker)] == ["ambiguous", "ambiguous"]
-        assert_verified(worker)
+        for call in calls.values():
+            call()
+        job = producer.enqueue("pay", "last", policy=longer, allow_unknown=True)
+        drain(worker)
+        assert sorted(charges) == sorted([*calls, "complete", "last"])
+        assert producer.operations.policy(job.delivery_id) == worker.job_handlers["pay"].policy.overlay(longer)
 
 
-@pytest.mark.parametrize("policy", ["hold", 5, {"max_attempts": 2}, FAST.spec()])
+@pytest.mark.parametrize("policy", ["hold", 5, {"max_attempts": 2}, JOBS.spec()])
 def test_enqueue_rejects_a_retry_policy_argument_of_the_wrong_type(tmp_path: Path, policy: Any) -> None:
     with make_job_app(tmp_path) as app, pytest.raises(InvalidInput) as caught:
         app.enqueue("job", key=1, policy=policy)

@@ -11,11 +11,12 @@ from typing import Any
 
 import psycopg
 import pytest
+from tests.support.policies import full_policy
 from tests.support.postgres_callers import CONNECTION_KINDS, application, caller_transaction, count, drive
 from tests.support.services.postgres import PostgresServer
 from tests.support.services.proxy import Proxy
 
-from redrive import UNIQUE, DestinationSettings, JobSpec, Policy, Redrive
+from redrive import UNIQUE, DestinationSettings, JobSpec, Redrive
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import Conflict, LedgerBusy, NotFound, TooMuchWaiting
 from redrive.ledger.postgres.connect import get_sqlstate
@@ -26,7 +27,7 @@ from redrive.webhooks.publish import Event
 pytestmark = [pytest.mark.slow, pytest.mark.promise("enqueue-round-trips")]
 PAST = datetime(2020, 1, 1, tzinfo=UTC)
 SEQUENCE = {"sequence": "order", "on_dead": "block"}
-COMMON = {"tenant": "acme", "scope": "eu", "priority": 1, "policy": Policy(max_attempts=3)}
+COMMON = {"tenant": "acme", "scope": "eu", "priority": 1, "policy": full_policy(max_attempts=3)}
 STORED = {"pool": "reports", "timeout": 5, "retry_on": [OSError], "metadata": {"user": 7}}
 EVERYTHING = {**COMMON, **STORED, **SEQUENCE, "lock": "account", "destination": "crm", "debounce": 5, "max_wait": 60}
 JOB = {"handler": "job", "key": UNIQUE}

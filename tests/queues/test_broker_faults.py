@@ -17,13 +17,14 @@ import pytest
 import redis
 from tests.support.broker_rig import connect, new_queue
 from tests.support.cli_rig import run
+from tests.support.policies import full_policy
 from tests.support.services.brokers import RabbitServer, RedisServer
 from tests.support.services.needs import required
 from tests.support.services.process import free_port
 from tests.support.source_rig import captured_log, running_worker
 from tests.support.waiting import until
 
-from redrive import ConfigError, Policy, Redrive, RedriveError
+from redrive import ConfigError, Redrive, RedriveError
 from redrive.bridge.adapters import open_broker
 from redrive.bridge.broker import BrokerError
 from redrive.bridge.message import QueueMessage
@@ -163,7 +164,7 @@ def test_rabbitmq_memory_alarm_uses_no_attempts_and_leaks_no_connection(
         server.control("set_vm_memory_high_watermark", "0.0000001")
         until(lambda: "memory" in server.control("eval", "rabbit_alarm:get_alarms()."))
         jobs = [app.send("orders", number, key=number) for number in range(5)]
-        held = app.send("orders", "held", key="held", policy=Policy(on_unknown="hold"))
+        held = app.send("orders", "held", key="held", policy=full_policy(on_unknown="hold"))
         tickets = TicketBroker(server.url, "testing")
 
         def sends_ticket() -> bool:

@@ -11,10 +11,11 @@ from pathlib import Path
 import pytest
 from tests.support.cli_rig import ok
 from tests.support.console_rig import HOUR, INVALID, SECOND, UNSURE, ConsoleRig, console_rig
+from tests.support.policies import full_policy
 from tests.support.reads_support import LEDGERS, ledger_location
 from tests.support.redrive_support import assert_consistent
 
-from redrive import DestinationSettings, InvalidInput, Policy
+from redrive import DestinationSettings, InvalidInput
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
@@ -34,7 +35,7 @@ def scenario(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Console
 
 
 def add_destination(scenario: ConsoleRig, name: str, url: str = URL, tenant: str = "acme") -> None:
-    settings = DestinationSettings(url, policy=Policy(max_attempts=1))
+    settings = DestinationSettings(url, policy=full_policy(max_attempts=1))
     scenario.ids[name] = scenario.app.destinations.add(name, settings, tenant=tenant).destination_id
 
 

@@ -11,6 +11,7 @@ from threading import Event
 from typing import Any
 
 import pytest
+from tests.support.policies import full_policy
 from tests.support.reads_support import (
     BUSY,
     LEDGERS,
@@ -41,7 +42,7 @@ from redrive.operations.operator_api import Operations
 from redrive.recovery import bulk_selection
 from redrive.recovery.bulk import Bulk
 
-SLOW = replace(POLICY, base=HOUR, cap=HOUR, max_age=DAY, max_attempts=2)
+SLOW = full_policy(POLICY, base=HOUR, cap=HOUR, max_age=DAY, max_attempts=2)
 JOBS = DeliveryFilter(handler="job")
 ONLY_POSTGRES = pytest.mark.parametrize("harness", LEDGERS[1:], indirect=True)
 
@@ -210,7 +211,7 @@ def test_bulk_cancel_handles_a_locked_delivery_after_the_rest_of_its_batch(harne
 @pytest.mark.slow
 def test_integrity_check_accepts_deliveries_rescheduled_earlier_or_later(harness: LedgerHarness) -> None:
     rng = random.Random(1)
-    seq = harness.enqueue("a", policy=replace(SLOW, max_attempts=50, max_age=7 * DAY), delay_us=DAY).seq
+    seq = harness.enqueue("a", policy=full_policy(SLOW, max_attempts=50, max_age=7 * DAY), delay_us=DAY).seq
     move(harness, seq, harness.now)
     for outcome in [*rng.choices([BUSY, OWN_FAULT], k=14), OK]:
         for _ in range(rng.randrange(3)):

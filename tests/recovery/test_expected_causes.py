@@ -9,8 +9,8 @@ from tests.support.cli_rig import ok, run
 from tests.support.console_rig import INVALID, ConsoleRig, console_rig
 from tests.support.failing_jobs import BUG, work
 from tests.support.fleet_support import execute
+from tests.support.policies import full_policy
 
-from redrive import Policy
 from redrive.domain.actor import Actor, Role
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.units import MINUTE
@@ -102,7 +102,7 @@ def test_background_duty_acknowledges_expected_dead_letters_for_earlier_releases
 
 @sqlite_only
 def test_retries_of_an_expected_cause_are_not_failing(rig):
-    work(rig, BUG, 5, policy=Policy(max_attempts=1))
+    work(rig, BUG, 5, policy=full_policy(max_attempts=1))
     work(rig, BUG, 1)
     assert "failing" in [blocker.code for blocker in rig.app.insight.health().blockers]
     expect(rig)

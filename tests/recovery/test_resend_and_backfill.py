@@ -14,10 +14,11 @@ from unittest import mock
 import pytest
 from tests.support.cli_rig import LOCAL, ok, receiver, run
 from tests.support.console_rig import BUSY, HOUR, INVALID, OK, SECOND, ConsoleRig, console_rig
+from tests.support.policies import full_policy
 from tests.support.reads_support import LEDGERS, ledger_location
 from tests.support.redrive_support import assert_consistent
 
-from redrive import DestinationSettings, Policy
+from redrive import DestinationSettings
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
@@ -38,7 +39,7 @@ from redrive.webhooks import removal
 FAST = Pacing(rate=Rate.parse("100/s"), canary=2)
 CRM = Resend(destination="crm")
 BACKFILL = Resend(destination="new", backfill=True)
-RETRYING = Policy(max_attempts=5, max_age=24 * HOUR)
+RETRYING = full_policy(max_attempts=5, max_age=24 * HOUR)
 THROTTLED = Outcome(OutcomeKind.RETRYABLE, Category.HTTP_429, status=429, retry_after_us=600 * SECOND)
 sqlite_only = pytest.mark.parametrize("scenario", ["sqlite"], indirect=True)
 

@@ -7,10 +7,11 @@ from contextlib import suppress
 
 import pytest
 from tests.support.endpoints_rig import KEY
+from tests.support.policies import full_policy
 from tests.support.reads_support import BUSY, LEDGERS, OK, REFUSED, ledger_location
 from tests.support.replay_rig import replay_rig
 
-from redrive import UNIQUE, AddressPolicy, Conflict, InvalidInput, JobSpec, NotFound, Policy, RetentionRules
+from redrive import UNIQUE, AddressPolicy, Conflict, InvalidInput, JobSpec, NotFound, RetentionRules
 from redrive.domain.units import DAY, MINUTE
 from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, DeliveryFilter
 from redrive.recovery.preview import Selection
@@ -255,7 +256,7 @@ def test_key_cancels_only_its_tenants_dead_letter_and_counts_a_correction_once(r
 
 @pytest.mark.slow
 def test_cancellation_does_not_claim_a_dead_letter_that_succeeded_late(rig):
-    job = rig.enqueue("paid", key="k", policy=Policy(max_attempts=1))
+    job = rig.enqueue("paid", key="k", policy=full_policy(max_attempts=1))
     (lease,) = rig.claim()
     rig.harness.pass_time(DAY)
     rig.harness.reap()
@@ -304,7 +305,7 @@ def test_holding_an_unsent_item_names_its_replay_instead_of_a_recovery(rig):
 
 
 def expire_on_hold(rig, *, is_released=False, **options):
-    job = rig.enqueue("held", policy=Policy(max_age=DAY), **options)
+    job = rig.enqueue("held", policy=full_policy(max_age=DAY), **options)
     rig.app.pause(job, reason="suspected fraud")
     rig.pass_turns()
     if is_released:

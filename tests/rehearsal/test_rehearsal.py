@@ -17,9 +17,10 @@ from tests.support import cli_rig
 from tests.support.cli_rig import LOCAL, CliResult, alive, children, command, environment, ok, run, wait_for_exit
 from tests.support.mechanism_rig import mechanism as mechanism
 from tests.support.mechanism_rig import new_queue, on_queue, rows
+from tests.support.policies import full_policy
 from tests.support.waiting import until
 
-from redrive import Conflict, Policy, Redrive
+from redrive import Conflict, Redrive
 from redrive.domain.actor import Role
 from redrive.domain.gates import Rate
 from redrive.domain.recovery_rules import RecoveryRules
@@ -146,7 +147,7 @@ def test_self_test_passes_with_every_broker_and_leaves_waiting_jobs_alone(
     if mechanism != "database":
         on_queue(mechanism, lambda broker: broker.send(3))
     app.publish("order.paid", {}, event_id="due")
-    app.enqueue("job", {}, key="expired", policy=Policy(max_age="1s"), allow_unknown=True)
+    app.enqueue("job", {}, key="expired", policy=full_policy(max_age="1s"), allow_unknown=True)
     before = app.operations.search().items
     assert_passed(rehearse())
     assert [
@@ -174,8 +175,8 @@ def test_self_test_is_inconclusive_if_its_sqs_queue_is_missing_or_metrics_have_t
 
 FAULTS = {
     "retry": """
-from redrive.domain.policy import Policy
-Policy.delay = lambda *arguments: 0
+from redrive.domain.policy import ResolvedPolicy
+ResolvedPolicy.delay = lambda *arguments: 0
 """,
     "approval": """
 from redrive.recovery import plans

@@ -8,12 +8,14 @@ from typing import NamedTuple
 
 from tests.support.cli_rig import receiver
 from tests.support.fleet_support import claim_count, execute, register_worker
+from tests.support.policies import full_policy
 from tests.support.repairs import delete_wakeup_records
 from tests.support.swept_support import HOLDS, POLICY, Swept
 
-from redrive import AddressPolicy, JobSpec, Permanent, Policy, Redrive, WorkerSettings
+from redrive import AddressPolicy, JobSpec, Permanent, Redrive, WorkerSettings
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.policy import JOBS
 from redrive.domain.units import MINUTE
 from redrive.domain.values import duration_us
 from redrive.domain.worker_report import DestinationTally, WorkerReport
@@ -184,7 +186,7 @@ def replays(scene):
 
 def _lose_a_lease(scene):
     app, routes = scene.open(), [("job", 1)]
-    app.enqueue("job", key=1, policy=Policy(max_attempts=1))
+    app.enqueue("job", key=1, policy=full_policy(max_attempts=1))
     assert claim_count(app, register_worker(app, *routes), routes, 1) == 1
     scene.monkeypatch.setattr(Heartbeat, "loss_cutoff", lambda heartbeat, now: now)  # no grace period in real time
     scene.pass_time("1h")
@@ -202,7 +204,7 @@ def statistics(scene):
 
 def breakers(scene):
     app = scene.open()
-    app.enqueue("unserved", key=1, destination="crm", policy=Policy(), allow_unknown=True)
+    app.enqueue("unserved", key=1, destination="crm", policy=JOBS, allow_unknown=True)
     report = WorkerReport(destinations=[DestinationTally("crm", 0, 50, None, scene.clock(), failed_types=["job"])])
     for _ in range(2):
         scene.pass_time("5s")

@@ -9,14 +9,15 @@ from contextvars import ContextVar
 from dataclasses import replace
 
 import pytest
+from tests.support.policies import full_policy
 from tests.support.waiting import DEADLINE_S, NEVER_S, until_async
 from tests.support.worker_time import record_calls
 
-from redrive import ConfigError, NoOp, Permanent, Policy, Redrive, RedriveError, WorkerSettings
+from redrive import ConfigError, NoOp, Permanent, Redrive, RedriveError, WorkerSettings
 from redrive.runtime import hook_runner
 from redrive.worker.claim_planner import ClaimPlanner
 
-ONCE = Policy(max_attempts=1)
+ONCE = full_policy(max_attempts=1)
 both_ledgers = pytest.mark.parametrize("app", ["sqlite", "postgres"], indirect=True)
 
 
@@ -195,7 +196,7 @@ def test_dead_letter_hooks_see_committed_failures_and_expiries(app):
         app.enqueue("work", key=letter.delivery)
 
     app.enqueue("work", "fail", key=1)
-    app.enqueue("absent", key=1, allow_unknown=True, policy=Policy(max_age="1ms", base="1ms", cap="1ms"))
+    app.enqueue("absent", key=1, allow_unknown=True, policy=full_policy(max_age="1ms", base="1ms", cap="1ms"))
     run(app)
     assert sorted(notifications) == [("age_exhausted", "dead"), ("attempts_exhausted", "dead")]
     assert states(app) == {"dead": 2, "delivered": 2}

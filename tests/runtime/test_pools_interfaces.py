@@ -13,10 +13,11 @@ from tests.support.engine_support import assert_verified
 from tests.support.postgres_callers import CONNECTION_KINDS, application, caller_transaction, drive, ledger
 from tests.support.services.postgres import PostgresServer
 
-from redrive import JobSpec, Policy, Redrive
+from redrive import JobSpec, Redrive
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
+from redrive.domain.policy import JOBS
 
 SHOP = """
 import time
@@ -95,7 +96,7 @@ def test_worker_warns_only_about_a_pool_without_tasks_or_jobs(tmp_path: Path, mo
     (tmp_path / "shop.py").write_text(SHOP)
     with Redrive() as app:
         app.init()
-        app.enqueue("report", 0, pool="adhoc", delay="1h", policy=Policy(), allow_unknown=True)
+        app.enqueue("report", 0, pool="adhoc", delay="1h", policy=JOBS, allow_unknown=True)
     pools = [f"--pool={name}" for name in ("default", "reports", "adhoc", "reprots")]
     result = call("worker", "--app", "shop:app", "--burst", *pools, cwd=tmp_path)
     (warning,) = (line for line in result.err.splitlines() if line.startswith("warning") and "pool " in line)

@@ -17,6 +17,7 @@ from typing import Any
 import pytest
 from tests.support.engine_support import query
 from tests.support.fleet_support import execute
+from tests.support.policies import full_policy
 from tests.support.services import python
 from tests.support.services.process_table import alive
 from tests.support.waiting import DEADLINE_S, until, until_async
@@ -67,7 +68,7 @@ class Shop:
         self.app.init()
 
     def enqueue(self, payloads: list[dict[str, Any]]) -> None:
-        policy = Policy(max_attempts=3, base="20ms", cap="50ms")
+        policy = full_policy(max_attempts=3, base="20ms", cap="50ms")
         specs = [
             JobSpec("job", payload, key=payload["n"], tenant=payload.get("tenant", "default"), policy=policy)
             for payload in payloads

@@ -12,6 +12,7 @@ from itertools import takewhile
 from typing import Any
 
 import pytest
+from tests.support.policies import full_policy
 from tests.support.reads_support import LEDGERS, OK, POLICY, REFUSED, LedgerHarness, ledger_location
 
 from redrive.domain.actor import Actor, Role
@@ -38,7 +39,7 @@ from redrive.scheduling.schedules import Schedules
 HOURLY = build("report", cron="0 * * * *", handler="job")
 """The desk begins at 08:00:00Z."""
 SCHEDULE_VARIANTS = (("0 * * * *", "latest"), ("*/20 * * * *", "all"), ("30 1,13 * * *", "skip"))
-LONG_LIVED = replace(POLICY, max_age=3650 * DAY)
+LONG_LIVED = full_policy(POLICY, max_age=3650 * DAY)
 """What waits does not expire."""
 SWEEPS = (("sweep", 1), ("cleanup", 1))
 

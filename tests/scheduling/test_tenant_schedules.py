@@ -23,6 +23,7 @@ from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
+from redrive.domain.policy import JOBS
 from redrive.domain.schedule import format_due_time
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, UnknownHandler
@@ -335,9 +336,9 @@ def test_check_reports_jobs_and_schedules_of_a_renamed_task(
 
     with Redrive(url, environment="test") as app:
         app.init()
-        app.enqueue("billing.invoice", key=UNIQUE, allow_unknown=True, policy=Policy())
+        app.enqueue("billing.invoice", key=UNIQUE, allow_unknown=True, policy=JOBS)
         assert warnings() == {}
-        app.enqueue("shop.invoice", key=UNIQUE, delay="1h", allow_unknown=True, policy=Policy())
+        app.enqueue("shop.invoice", key=UNIQUE, delay="1h", allow_unknown=True, policy=JOBS)
         app.tenant_schedules.set("monthly", "shop.invoice", cron="@monthly", allow_unknown=True)
         found = warnings()
         assert [(check["state"], check["value"].split(":")[0]) for check in found.values()] == [

@@ -16,9 +16,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.support.policies import full_policy
 from tests.support.virtual_time import VirtualLoop, open_app, run, virtual_time
 
-from redrive import Permanent, Policy, Redrive, Retry
+from redrive import Permanent, Redrive, Retry
 from redrive.app import JobSpec
 from redrive.domain.gates import Gate, GateKind
 from redrive.ledger.limits import gates
@@ -39,7 +40,7 @@ PARTITIONS = 120
 REFUSED = 12
 WORKERS = 3
 DEPENDENCY = Gate(GateKind.DESTINATION, "dependency")
-POLICY = Policy(max_attempts=5, base=SECOND, cap=10 * SECOND)
+POLICY = full_policy(max_attempts=5, base=SECOND, cap=10 * SECOND)
 
 
 class Dependency:

@@ -8,8 +8,8 @@ from functools import cache
 
 import pytest
 from tests.simulation.tuning_traffic import Fault, play, succeeds, traffic
+from tests.support.policies import full_policy
 
-from redrive import Policy
 from redrive.domain.policy import JOBS, WEBHOOKS
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.insight.tuning.advice import advise
@@ -70,9 +70,9 @@ def test_attempt_cap_is_lowered_if_that_saves_many_attempts(outage_us, attempts)
 @pytest.mark.parametrize(
     ("policy", "attempts", "max_age_us"),
     [
-        (Policy(max_attempts=40, max_age="6h"), 30, 27 * HOUR),
-        (Policy(max_attempts=2, cap="1s"), None, None),
-        (Policy(jitter="full"), None, None),
+        (full_policy(max_attempts=40, max_age="6h"), 30, 27 * HOUR),
+        (full_policy(max_attempts=2, cap="1s"), None, None),
+        (full_policy(jitter="full"), None, None),
     ],
 )
 def test_no_budget_is_recommended_if_more_attempts_cannot_survive_the_outage(policy, attempts, max_age_us):
@@ -98,7 +98,7 @@ def test_advice_restores_a_budget_that_was_lowered_below_the_observed_recoveries
 
 
 def random_policy(rng):
-    return Policy(
+    return full_policy(
         max_attempts=rng.randint(8, 40),
         max_age=rng.choice(["12h", "2d", "7d"]),
         base=rng.choice(["1s", "5s", "1m"]),
@@ -146,7 +146,7 @@ def test_reported_outage_is_survived_with_any_jitter_and_the_named_settings_are_
         cases = [(policy, check.survives_us)]
         if check.attempts_needed:
             max_age = check.max_age_needed_us or policy.max_age
-            cases.append((replace(policy, max_attempts=check.attempts_needed, max_age=max_age), DAY))
+            cases.append((full_policy(policy, max_attempts=check.attempts_needed, max_age=max_age), DAY))
         for candidate, outage_us in cases:
             assert not lost([Fault(0, outage_us)], candidate), seed
             assert all(succeeds(Fault(0, outage_us), candidate, rng.random) for _ in range(3)), seed

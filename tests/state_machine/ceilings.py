@@ -11,10 +11,11 @@ from unittest import mock
 
 from tests.state_machine.ceiling_judge import Job, Judge, Rate, Scope, Setting
 from tests.state_machine.fleet import Fleet, Member
+from tests.support.policies import full_policy
 from tests.support.reads_support import BUSY, OK
 from tests.support.repairs import repair
 
-from redrive import DestinationSettings, JobSpec, Policy
+from redrive import DestinationSettings, JobSpec
 from redrive.domain import gates
 from redrive.domain.delivery import Lease
 from redrive.domain.identity import to_text
@@ -35,7 +36,7 @@ ADAPTIVE_RATES = (Rate(0.5, 1), Rate(2, 1))
 LEASE_S, BACKOFF_S, MAX_STEPS, MAX_BACKLOG = 10, 1, 1000, 40
 MAX_OVERDUE_S = 2
 """A free permit can be reserved for another route for one second."""
-POLICY = Policy(max_attempts=100, max_age=DAY, base=BACKOFF_S * SECOND, cap=BACKOFF_S * SECOND, jitter=Jitter.NONE)
+POLICY = full_policy(max_attempts=100, max_age=DAY, base=BACKOFF_S * SECOND, cap=BACKOFF_S * SECOND, jitter=Jitter.NONE)
 
 
 def _to_gate(scope: Scope) -> gates.Gate:

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import random
 from collections import Counter, defaultdict
-from dataclasses import replace
 
 from tests.state_machine.machine import TENANTS
 from tests.state_machine.system import POLICY, to_gate
+from tests.support.policies import full_policy
 
 from redrive import Context, Unknown
 from redrive.domain.units import SECOND
@@ -34,7 +34,7 @@ class Shop:
         self.import_order: defaultdict[str, list[int]] = defaultdict(list)
         self.attempt_count = self.timeout_count = 0
         self._is_failing = True
-        policy = replace(POLICY, max_attempts=MAX_ATTEMPTS, base=3 * SECOND)
+        policy = full_policy(POLICY, max_attempts=MAX_ATTEMPTS, base=3 * SECOND)
         task = self.app.task
         self.reindex = task(name="reindex", policy=policy, outcomes={TimeoutError: Unknown()})(self._reindex)
         self.record = task(name="record")(self._record)

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import json
-from dataclasses import replace
 from functools import lru_cache, partial
 from types import SimpleNamespace
 from typing import Any, NamedTuple
 
 from tests.state_machine.model import BACKOFF_S, DEBOUNCE_S, MAX_ATTEMPTS, Request, Scope
+from tests.support.policies import full_policy
 from tests.support.reads_support import START, LedgerHarness
 
-from redrive import Context, JobSpec, NotFound, Policy, Redrive
+from redrive import Context, JobSpec, NotFound, Redrive
 from redrive.domain.delivery import Disposition, Lease
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
@@ -23,7 +23,7 @@ from redrive.testing import Sandbox
 HANDLERS = ("sync", "mail")
 LEASE_S = 300
 OUTAGE_S = 12 * 3600
-POLICY = Policy(
+POLICY = full_policy(
     max_attempts=MAX_ATTEMPTS, max_age=30 * DAY, base=BACKOFF_S * SECOND, jitter=Jitter.NONE, count_throttled=True
 )
 _STATES = {state: state.label for state in Disposition}
@@ -36,7 +36,7 @@ def to_gate(scope: Scope) -> Gate:
 
 
 def to_spec(request: Request) -> JobSpec:
-    policy = replace(POLICY, max_age=OUTAGE_S * SECOND // 2) if request.expires else POLICY
+    policy = full_policy(POLICY, max_age=OUTAGE_S * SECOND // 2) if request.expires else POLICY
     options: dict[str, Any] = {"tenant": request.tenant, "lock": request.lock, "sequence": request.sequence}
     options |= {"destination": request.destination, "pool": request.pool, "priority": request.priority}
     if request.blocks:

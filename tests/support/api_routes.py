@@ -8,10 +8,11 @@ from typing import Any, Final
 from tests.support.api_rig import ApiRig, ApiUser
 from tests.support.console_rig import BUSY, OK
 
-from redrive import JobSpec, Policy
+from redrive import JobSpec
 from redrive.api.router import ApiRoute
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.policy import JOBS, policy_table
 
 MISSING: Final = "00000000000000000000000000"
 IDS: Final = {"delivery": "dlv", "deliveries": "dlv", "destination": "dst", "redrive": "rdr", "batch": "bch"}
@@ -21,7 +22,7 @@ VALUES: Final[Mapping[str, Any]] = {
     "rate": "1/s",
     "payload": {"n": 1},
     "events": [{"event_type": "order.paid", "event_id": "E", "payload": {}}],
-    "jobs": [{"handler": "mail", "key": "K", "policy": {}}],
+    "jobs": [{"handler": "mail", "key": "K", "policy": policy_table(JOBS)}],
     "handler": "mail",
     "name": "hooks-2",
     "settings": {"url": "https://example.com/2"},
@@ -72,7 +73,7 @@ def seed_work(desk: ApiRig, tenant: str, family: str | None = None) -> dict[str,
     console.app.operations.pausing.pause(gate, reason=f"{prefix} moves", actor=f"{prefix}-boss")
     held = console.publish(1, tenant, f"{prefix}.paid")[0]
     console.app.operations.pausing.hold(held, reason=f"{prefix} asked", actor=f"{prefix}-boss")
-    member = JobSpec("parse", key=prefix, delay="1d", policy=Policy())
+    member = JobSpec("parse", key=prefix, delay="1d", policy=JOBS)
     batch = console.app.batch([member], key=prefix, tenant=tenant, allow_unknown=True)
     schedule = console.app.tenant_schedules.set("digest", "report", tenant=tenant, every="1d", allow_unknown=True)
     ids = {"delivery": dead[0], "deliveries": dead[2], "destination": destination, "redrive": redrive}

@@ -11,12 +11,12 @@ from typing import Any
 import pytest
 from starlette.testclient import TestClient
 from tests.support.console_rig import HOUR, ConsoleRig, console_rig
+from tests.support.policies import full_policy
 
-from redrive import Policy
 from redrive.api import Api
 from redrive.console.server import AsgiServer
 
-SLOW = Policy(max_attempts=3, max_age=24 * HOUR, base=HOUR, cap=HOUR)
+SLOW = full_policy(max_attempts=3, max_age=24 * HOUR, base=HOUR, cap=HOUR)
 CONFIRM = ("--reason", "fixed", "--yes")
 
 

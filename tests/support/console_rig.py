@@ -16,9 +16,10 @@ from unittest import mock
 from starlette.testclient import TestClient
 from tests.support.cleanup_rig import DUE, LINES, POLICY, Shop
 from tests.support.cli_rig import Receiver
+from tests.support.policies import full_policy
 from tests.support.reads_support import BUSY, OK, REFUSED, UNSURE, LedgerHarness
 
-from redrive import AddressPolicy, Policy, Redrive
+from redrive import AddressPolicy, Redrive
 from redrive.console import Console
 from redrive.console.background_queries import BackgroundQueries, BackgroundQuery
 from redrive.domain.actor import Role
@@ -47,7 +48,7 @@ class ConsoleRig:
 
     def destination(self, name: str, tenant: str = "acme", **settings: Any) -> str:
         """Register a destination and return its ID."""
-        options = {"policy": Policy(max_attempts=1, max_age=24 * HOUR), **settings}
+        options = {"policy": full_policy(max_attempts=1, max_age=24 * HOUR), **settings}
         destination_settings = DestinationSettings("https://example.com/hooks", **options)
         destination = self.app.destinations.add(name, destination_settings, tenant=tenant)
         self.ids[name] = destination.destination_id

@@ -16,9 +16,10 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
+from tests.support.policies import full_policy
 from tests.support.waiting import DEADLINE_S, until_async
 
-from redrive import Policy, Redrive
+from redrive import Redrive
 from redrive.app import JobSpec
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus
 from redrive.domain.ports import ClaimResult, RenewalResult
@@ -30,9 +31,9 @@ from redrive.worker.settings import WorkerSettings
 
 MS = 1000
 """Microseconds in a millisecond."""
-FAST = Policy(max_attempts=3, base="1ms", cap="5ms")
+FAST = full_policy(max_attempts=3, base="1ms", cap="5ms")
 """Three attempts, milliseconds apart."""
-ONCE = Policy(max_attempts=1)
+ONCE = full_policy(max_attempts=1)
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 
 
@@ -310,7 +311,7 @@ def loopback_policy(*ports: int) -> AddressPolicy:
     return AddressPolicy.build(["127.0.0.0/8"], ports, True)
 
 
-HOOK_POLICY = Policy(max_attempts=4, base="1ms", cap="5ms", retry_after_cap=60_000_000)
+HOOK_POLICY = full_policy(max_attempts=4, base="1ms", cap="5ms", retry_after_cap=60_000_000)
 
 
 def settings(url: str, **options: Any) -> DestinationSettings:

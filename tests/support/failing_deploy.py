@@ -9,9 +9,10 @@ from typing import Any
 
 import pytest
 from tests.support.console_rig import ConsoleRig, console_rig
+from tests.support.policies import full_policy
 from tests.support.reads_support import LEDGERS, ledger_location
 
-from redrive import UNIQUE, Context, Permanent, Policy, Redrive
+from redrive import UNIQUE, Context, Permanent, Redrive
 from redrive.api import Api
 from redrive.console.server import AsgiServer
 from redrive.ledger.integrity.verify import verify
@@ -24,7 +25,7 @@ def invoice(ctx: Context, order: dict[str, Any]) -> None:
         raise Permanent("no VAT number for ada@example.com")
 
 
-ONCE = Policy(max_attempts=1)
+ONCE = full_policy(max_attempts=1)
 
 
 @pytest.fixture(params=LEDGERS)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from tests.support.console_rig import ConsoleRig
+from tests.support.policies import full_policy
 
-from redrive import Policy
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.units import DAY
@@ -15,7 +15,7 @@ from redrive.ledger.base import EnqueueRequest
 BUG = Outcome(
     OutcomeKind.RETRYABLE, Category.HANDLER_ERROR, error="KeyError", location="shop.py:4 in bill", message="x"
 )
-RETRIES = Policy(max_attempts=24, max_age=7 * DAY, base="8s", jitter="none")
+RETRIES = full_policy(max_attempts=24, max_age=7 * DAY, base="8s", jitter="none")
 HANDLERS = ("job", "mail", "sync", "bill")
 ACME = Gate(GateKind.TENANT, "acme")
 

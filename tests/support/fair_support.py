@@ -7,18 +7,18 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
+from tests.support.policies import full_policy
 from tests.support.reads_support import OK, SECOND, LedgerHarness
 
 from redrive.domain.delivery import Lease
 from redrive.domain.gates import FOREVER, GateKind, Limit, Rate
-from redrive.domain.policy import Policy
 from redrive.domain.ports import ClaimResult, LaneDemand
 from redrive.domain.units import HOUR
 from redrive.ledger.base import EnqueueRequest
 
 JOB = ("job", 1)
 LEASE = 30 * SECOND
-LONG_LIVED_POLICY = Policy(max_attempts=5, max_age=24 * HOUR)
+LONG_LIVED_POLICY = full_policy(max_attempts=5, max_age=24 * HOUR)
 
 
 class QueueHarness:

@@ -11,15 +11,16 @@ from typing import Any
 from urllib.parse import parse_qsl
 
 import psycopg
+from tests.support.policies import full_policy
 from tests.support.waiting import DEADLINE_S
 
-from redrive import Context, Policy, Redrive
+from redrive import Context, Redrive
 from redrive.domain.ports import LaneDemand
 from redrive.runtime.runner import BurstResult
 from redrive.worker.settings import WorkerSettings
 
-POLICY = Policy(max_attempts=3, base="1ms", cap="5ms")
-HOUR_BACKOFF = Policy(max_attempts=2, base=3_600_000_000, cap=3_600_000_000)
+POLICY = full_policy(max_attempts=3, base="1ms", cap="5ms")
+HOUR_BACKOFF = full_policy(max_attempts=2, base=3_600_000_000, cap=3_600_000_000)
 FAST_WORKER = WorkerSettings(slots=10, reap_s=0.05, poll_s=0.5, drain_s=5.0)
 Route = tuple[str, int]
 

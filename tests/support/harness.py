@@ -11,6 +11,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol, TypeVar
 
+from tests.support.policies import full_policy
+
 from redrive.domain import identity
 from redrive.domain.delivery import (
     Disposition,
@@ -21,7 +23,7 @@ from redrive.domain.delivery import (
     PublishResult,
 )
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
-from redrive.domain.policy import Jitter, Policy
+from redrive.domain.policy import Jitter
 from redrive.domain.ports import WorkLedger
 from redrive.domain.units import DAY, SECOND
 
@@ -29,7 +31,7 @@ T = TypeVar("T")
 
 START = 1_800_000_000 * SECOND
 LEASE = 30 * SECOND
-PATIENT = Policy(max_attempts=3, max_age=DAY, base=4 * SECOND, jitter=Jitter.NONE)
+PATIENT = full_policy(max_attempts=3, max_age=DAY, base=4 * SECOND, jitter=Jitter.NONE)
 """Three attempts, 4 s and 8 s apart, within a day: no chance in it."""
 JOB = ("job", 1)
 

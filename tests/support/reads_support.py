@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 from tests.support.ledger_templates import new_ledger
+from tests.support.policies import full_policy
 
 from redrive import __version__
 from redrive.domain import identity
@@ -42,7 +43,7 @@ from redrive.ledger.tables.history import DeliveryStateRecord
 from redrive.ledger.tx import Tx
 
 START = 1_800_000_000 * SECOND
-POLICY = Policy(max_attempts=3, max_age=HOUR, base=2 * SECOND, jitter=Jitter.NONE)
+POLICY = full_policy(max_attempts=3, max_age=HOUR, base=2 * SECOND, jitter=Jitter.NONE)
 OK = Outcome(OutcomeKind.DELIVERED, Category.OK, status=200)
 BUSY = Outcome(OutcomeKind.RETRYABLE, Category.HTTP_5XX, status=503)
 REFUSED = Outcome(OutcomeKind.PERMANENT, Category.HTTP_4XX, status=400)

@@ -11,14 +11,15 @@ from typing import Any
 
 from starlette.testclient import TestClient
 from tests.support.console_rig import BUSY, INVALID, ConsoleRig
+from tests.support.policies import full_policy
 from tests.support.waiting import until
 
 from redrive import Policy
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 
-SLOW = Policy(max_attempts=3, max_age=DAY, base=8 * HOUR, cap=8 * HOUR, floor=HOUR)
-ONCE = Policy(max_attempts=1, max_age=DAY)
-TWICE = Policy(max_attempts=2, max_age=DAY, base=SECOND, cap=SECOND)
+SLOW = full_policy(max_attempts=3, max_age=DAY, base=8 * HOUR, cap=8 * HOUR, floor=HOUR)
+ONCE = full_policy(max_attempts=1, max_age=DAY)
+TWICE = full_policy(max_attempts=2, max_age=DAY, base=SECOND, cap=SECOND)
 
 
 def settled(browser: TestClient, page: Any) -> Any:

@@ -9,8 +9,9 @@ from typing import NamedTuple
 
 from tests.support.reads_support import BUSY, OK
 
-from redrive import DestinationSettings, Event, JobSpec, Policy, Redrive, __version__
+from redrive import DestinationSettings, Event, JobSpec, Redrive, __version__
 from redrive.domain.delivery import AttemptCompletion
+from redrive.domain.policy import JOBS
 from redrive.domain.units import SECOND
 from redrive.ledger.maintenance.breaker_probes import review_breakers
 from redrive.ledger.statements import sql
@@ -49,7 +50,7 @@ class SteppedTraffic:
     def enqueue(self, handler, count=1):
         """Enqueue jobs that share the destination, for five tenants."""
         keys = itertools.islice(self._keys, count)
-        jobs = [JobSpec(handler, {}, key, f"t{key % 5}", destination="crm", policy=Policy()) for key in keys]
+        jobs = [JobSpec(handler, {}, key, f"t{key % 5}", destination="crm", policy=JOBS) for key in keys]
         self.app.enqueue_many(jobs, allow_unknown=True)
         self.routes.add((handler, 1))
         self._due_s.setdefault(handler, []).extend([self.now_s] * count)

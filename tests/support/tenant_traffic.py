@@ -7,9 +7,10 @@ import random
 import threading
 from typing import NamedTuple
 
-from redrive import DestinationSettings, Event, JobSpec, Policy, Redrive
+from redrive import DestinationSettings, Event, JobSpec, Redrive
 from redrive.domain.delivery import AttemptCompletion
 from redrive.domain.outcome import DELIVERED, Category, Outcome, OutcomeKind
+from redrive.domain.policy import JOBS
 from redrive.domain.units import HOUR, SECOND
 from redrive.ledger.maintenance.breaker_probes import review_breakers
 from redrive.runtime.periodic import BREAKERS_INTERVAL_S
@@ -61,7 +62,7 @@ class TenantTraffic:
         if self.way == "http":
             self.app.publish_many([Event(name, {"n": n}, n, tenant=tenant, **options) for n, tenant in jobs.items()])
         else:
-            options = {"policy": Policy(), "destination": "crm" if self.way == "task" else "", **options}
+            options = {"policy": JOBS, "destination": "crm" if self.way == "task" else "", **options}
             specs = [JobSpec(name, {"n": n}, n, tenant, **options) for n, tenant in jobs.items()]
             self.app.enqueue_many(specs, allow_unknown=True)
         self._routes.add((f"http/{name}" if self.way == "http" else name, 1))

@@ -13,13 +13,15 @@ from pathlib import Path
 from tests.support.cleanup_rig import DUE, POLICY, Shop
 from tests.support.cli_rig import receiver
 from tests.support.console_rig import BUSY, OK, console_rig
+from tests.support.policies import full_policy
 
-from redrive import AddressPolicy, JobSpec, Policy
+from redrive import AddressPolicy, JobSpec
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.policy import JOBS
 from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.statements import sql
 from redrive.recovery.plans import Pacing
@@ -81,7 +83,7 @@ class World:
         self._stack, self._address = stack, None
         self.app.address_policy = AddressPolicy((ip_network("127.0.0.0/8"),), frozenset({hooks.port}), allow_http=True)
         self.settings = DestinationSettings(
-            hooks.url("/hooks"), policy=Policy(max_attempts=1, max_age="1d"), allow_http=True
+            hooks.url("/hooks"), policy=full_policy(max_attempts=1, max_age="1d"), allow_http=True
         )
         self.own, self.other = self._populate("acme"), self._populate("zenith")
         self._add_shop(folder)
@@ -110,7 +112,7 @@ class World:
         app.operations.pausing.hold(held, reason=f"{tenant} asked")
         names = (tenant, destination, f"{tenant}-hooks", event.event_id, f"{tenant}-event")
         failure = app.failures.list(tenant=tenant).groups[0].id
-        job = JobSpec("parse", key=f"{tenant}-file", delay="1d", policy=Policy())
+        job = JobSpec("parse", key=f"{tenant}-file", delay="1d", policy=JOBS)
         batch = app.batch([job], key=f"{tenant}-import", tenant=tenant, allow_unknown=True)
         mark = f"exp_{tenant.encode().hex():016}"  # of a cause that has no dead letters
         row = (mark, tenant, "parse", None, None, "rejected", None, "-", "-", 0, ledger.desk.now, "ann", "routine")

@@ -7,9 +7,9 @@ import pytest
 from tests.support.cleanup_rig import POLICY
 from tests.support.cli_rig import ok, run
 from tests.support.commands import all_commands
+from tests.support.policies import full_policy
 from tests.support.world import leaks
 
-from redrive import Policy
 from redrive.domain.actor import Role
 from redrive.domain.units import DAY
 
@@ -177,7 +177,7 @@ def test_new_work_belongs_to_the_selected_tenant(world, cli, monkeypatch):
     added = ok("destination", "add", "new", world.settings.url, "--allow-http", "--header", "X-A: b", "-o", "json")
     assert added.json["tenant"] == "acme"
     ok("publish", "order.paid", "{}", "--event-id", world.other.event_key)
-    job = ("enqueue", "mail", "{}", "--unique", "--allow-unknown", "--max-attempts", "1")
+    job = ("enqueue", "mail", "{}", "--unique", "--allow-unknown", "--default-policy", "--max-attempts", "1")
     ok(*job)
     assert run(*job, "--destination", world.other.destination).code != 0
     assert world.snapshot(world.other) == before
@@ -264,7 +264,7 @@ def test_resuming_a_schedule_missing_from_the_config_needs_all_tenants_if_a_tena
 
 
 def test_destination_filter_finds_jobs_even_if_a_tenants_webhook_has_the_same_name(world, cli):
-    policy = Policy(max_attempts=1, max_age="1d")
+    policy = full_policy(max_attempts=1, max_age="1d")
     job = world.app.enqueue(
         "mail", {}, key="welcome", destination="acme-hooks", policy=policy, allow_unknown=True
     ).delivery_id

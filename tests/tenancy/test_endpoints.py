@@ -13,7 +13,7 @@ from tests.support.endpoints_rig import saas_rig
 from tests.support.world import dump
 from tests.tenancy.cases import RESOLVED_BY_THE_SERVER, attempt, cases, find
 
-from redrive import DestinationSettings, Policy
+from redrive import DestinationSettings
 from redrive.access.declaration import declaration_of, operations_of
 from redrive.access.endpoint_routes import ENDPOINT_ROUTES
 from redrive.api import Api
@@ -24,6 +24,7 @@ from redrive.console import Console
 from redrive.console.application import ACTIONS, PAGES
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Actor, Role
+from redrive.domain.policy import JOBS
 from redrive.endpoints.service import Endpoints
 from redrive.errors import Forbidden, InvalidInput, NotFound, Unauthenticated
 from redrive.ledger.queries.filters import AuditFilter, DeliveryFilter
@@ -68,7 +69,7 @@ class Tenants:
             event = app.publish("order.paid", {"for": tenant}, event_id=key, tenant=tenant, destination=destination_id)
             targets.append(Target(destination_id, destination.name, event.deliveries[0], event.event_id, key))
         job = app.enqueue(
-            "bill", key=1, tenant=tenant, destination=endpoint.destination_id, policy=Policy(), allow_unknown=True
+            "bill", key=1, tenant=tenant, destination=endpoint.destination_id, policy=JOBS, allow_unknown=True
         )
         return *targets, dataclasses.replace(NOTHING, delivery=job.delivery_id)
 

@@ -7,11 +7,12 @@ from contextlib import closing
 import pytest
 from tests.support.reads_support import REFUSED, opened
 
-from redrive import JobSpec, Policy, Redrive
+from redrive import JobSpec, Redrive
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Actor, Role
+from redrive.domain.policy import JOBS
 from redrive.errors import Forbidden
 from redrive.recovery.preview import Selection
 
@@ -44,7 +45,7 @@ def test_restricted_token_sends_only_messages_that_stay_inside_its_tenants(app):
         Client(server.address, token) as client,
     ):
         for queue, tenant in (("inbox", "zenith"), ("alias", "zenith"), ("shared", "acme"), ("unknown", "acme")):
-            job = JobSpec(f"queue.{queue}", {"tenant": tenant}, "key", "acme", policy=Policy())
+            job = JobSpec(f"queue.{queue}", {"tenant": tenant}, "key", "acme", policy=JOBS)
             with pytest.raises(Forbidden):
                 client.enqueue_many([job], allow_unknown=True)
             with pytest.raises(Forbidden):

@@ -74,10 +74,10 @@ policy = Policy(
     max_age="6h",
     base=timedelta(seconds=2),
     factor=2.0,
-    cap=900_000_000,
+    cap="15m",
     floor=0,
     jitter=Jitter.EQUAL,
-    retry_after_cap=3_600_000_000,
+    retry_after_cap="1h",
     on_unknown=OnUnknown.CONFIRM,
 )
 

@@ -27,10 +27,11 @@ from tests.support.engine_support import (
     show_delivery,
 )
 from tests.support.fleet_support import execute
+from tests.support.policies import full_policy
 from tests.support.waiting import DEADLINE_S, until_async
 from tests.support.wording import mentions
 
-from redrive import Context, Policy, Redrive, Retry
+from redrive import Context, Redrive, Retry
 from redrive.app import JobSpec
 from redrive.domain.breaker import HEARD_US, BreakerRules
 from redrive.domain.gates import Gate, GateKind
@@ -44,7 +45,7 @@ from redrive.worker.settings import WorkerSettings
 
 pytestmark = pytest.mark.slow
 
-POLICY = Policy(max_attempts=7, base="1ms", cap="5ms")
+POLICY = full_policy(max_attempts=7, base="1ms", cap="5ms")
 QUICK = WorkerSettings(slots=20, reap_s=0.05, drain_s=5, poll_s=0.2)
 
 
@@ -206,7 +207,7 @@ def test_breaker_opens_probes_with_one_delivery_and_closes(url: str) -> None:
     def respond(request: ReceivedRequest, number: int) -> Reply:
         return 200 if healthy.is_set() else 500
 
-    clock, policy = ManualClock(), Policy(max_attempts=50, base="200ms", cap="300ms")
+    clock, policy = ManualClock(), full_policy(max_attempts=50, base="200ms", cap="300ms")
     with app_with_receiver(url, respond, worker=WorkerSettings(slots=5, breaker=RULES), clock=clock) as (app, receiver):
         destination = app.destinations.add("a", unsigned_settings(receiver, policy=policy))
         gate = Gate(GateKind.DESTINATION, destination.destination_id)
@@ -314,7 +315,7 @@ def test_manually_disabled_destination_gets_no_health_probe_and_emits_no_event(t
 @pytest.mark.full
 def test_destination_is_disabled_when_its_circuit_breaker_stays_open_too_long(url: str) -> None:
     rules = BreakerRules(volume=3, open_us=1_000_000, open_most_us=HOUR)
-    policy = Policy(max_attempts=100, base="200ms", cap="400ms")
+    policy = full_policy(max_attempts=100, base="200ms", cap="400ms")
     worker = WorkerSettings(slots=5, reap_s=0.05, poll_s=0.1, breaker=rules)
     with app_with_receiver(url, lambda request, number: 500, worker=worker) as (app, receiver):
         destination = app.destinations.add("a", unsigned_settings(receiver, policy=policy))
@@ -542,7 +543,7 @@ def test_enabling_a_destination_resets_its_breaker(url: str) -> None:
     worker = WorkerSettings(slots=5, reap_s=0.05, poll_s=0.1, breaker=rules)
     with app_with_receiver(url, lambda request, number: 500, worker=worker) as (app, receiver):
         destination = app.destinations.add(
-            "a", unsigned_settings(receiver, policy=Policy(max_attempts=100, base="200ms", cap="400ms"))
+            "a", unsigned_settings(receiver, policy=full_policy(max_attempts=100, base="200ms", cap="400ms"))
         )
         for n in range(6):
             app.publish("order.paid", {"n": n}, event_id=n)
@@ -632,7 +633,7 @@ def test_worker_disables_a_destination_whose_breaker_stays_open(url: str, monkey
         app,
         receiver,
     ):
-        policy = Policy(max_attempts=100, base="200ms", cap="400ms")
+        policy = full_policy(max_attempts=100, base="200ms", cap="400ms")
         destination = app.destinations.add("a", unsigned_settings(receiver, policy=policy, event_types=("order.**",)))
         app.destinations.add("ops", unsigned_settings(receiver, "/ops", event_types=("redrive.**",)))
 

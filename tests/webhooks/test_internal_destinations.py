@@ -13,8 +13,9 @@ from tests.support.cli_rig import ok
 from tests.support.copies import copy_of
 from tests.support.endpoints_rig import CUSTOMER, add_internal
 from tests.support.engine_support import SECRET, drain
+from tests.support.policies import full_policy
 
-from redrive import Conflict, DestinationSettings, InvalidInput, NotFound, Policy, Redrive
+from redrive import Conflict, DestinationSettings, InvalidInput, NotFound, Redrive
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
@@ -32,7 +33,7 @@ pytestmark = pytest.mark.slow
 
 on_sqlite = pytest.mark.parametrize("saas", ["sqlite"], indirect=True)
 on_postgres = pytest.mark.parametrize("saas", ["postgres"], indirect=True)
-ONCE = Policy(max_attempts=1)
+ONCE = full_policy(max_attempts=1)
 
 
 def jobs_received(saas):
@@ -255,7 +256,7 @@ def test_defaults_limit_concurrency_and_retry_certificate_errors(saas):
 
 @on_sqlite
 def test_neither_410_nor_a_week_of_failures_disables_it(saas):
-    add_internal(saas, policy=Policy(max_attempts=100, max_age="30d"))
+    add_internal(saas, policy=full_policy(max_attempts=100, max_age="30d"))
     for status in (410, 500):
         saas.hooks.answers["/jobs"] = status
         for _ in range(7):

@@ -12,8 +12,9 @@ from tests.alerts.rig import survey_after
 from tests.support.cli_rig import ok, run
 from tests.support.console_rig import SAME_ORIGIN
 from tests.support.engine_support import Receiver, loopback_policy
+from tests.support.policies import full_policy
 
-from redrive import DestinationSettings, InvalidInput, Policy, Redrive
+from redrive import DestinationSettings, InvalidInput, Redrive
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console import Console
@@ -161,7 +162,7 @@ def two_bugs(request, number):
 
 def add_jobs(app, service, **settings):
     app.init()
-    settings = {"allow_http": True, "reports_outcomes": True, "policy": Policy(max_attempts=1), **settings}
+    settings = {"allow_http": True, "reports_outcomes": True, "policy": full_policy(max_attempts=1), **settings}
     app.destinations.add("jobs", DestinationSettings(service.url("/jobs"), ("jobs.**",), **settings), internal=True)
     return [app.publish("jobs.mail", {"n": n}, event_id=n, tenant=f"t{n}").deliveries[0] for n in range(4)]
 

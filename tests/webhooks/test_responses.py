@@ -30,16 +30,16 @@ from tests.support.engine_support import (
     settings,
     show_delivery,
 )
+from tests.support.policies import full_policy
 from tests.support.waiting import until_async
 
-from redrive import Policy
 from redrive.domain.policy import OnUnknown
 from redrive.webhooks.handler import UnconfirmedDelivery
 from redrive.webhooks.sender.request import Timeouts
 from redrive.webhooks.settings import DestinationSettings
 
-HOLD = Policy(max_attempts=4, base="1ms", cap="5ms", on_unknown=OnUnknown.HOLD)
-CONFIRM = Policy(max_attempts=4, base="1ms", cap="5ms", on_unknown=OnUnknown.CONFIRM)
+HOLD = full_policy(max_attempts=4, base="1ms", cap="5ms", on_unknown=OnUnknown.HOLD)
+CONFIRM = full_policy(max_attempts=4, base="1ms", cap="5ms", on_unknown=OnUnknown.CONFIRM)
 SHORT_TIMEOUTS = Timeouts(first_byte=0.05)
 """Only for a receiver that never responds."""
 
@@ -98,7 +98,7 @@ def deliver(
 def test_http_status_determines_the_attempt_outcome_and_error_category(
     tmp_path: Path, status: int, outcome: str, category: str
 ) -> None:
-    recorded, final_state, _ = deliver(tmp_path, reply_sequence(status), policy=Policy(max_attempts=1))
+    recorded, final_state, _ = deliver(tmp_path, reply_sequence(status), policy=full_policy(max_attempts=1))
     assert recorded == [(outcome, category)]
     assert final_state == ("delivered" if outcome == "delivered" else "dead")
 
@@ -106,7 +106,7 @@ def test_http_status_determines_the_attempt_outcome_and_error_category(
 @pytest.mark.slow
 @pytest.mark.promise("told-to-wait")
 def test_429_does_not_count_as_an_attempt_and_is_retried_until_max_age(tmp_path: Path) -> None:
-    clock, policy = ManualClock(), Policy(max_attempts=1, base="1ms", max_age="150m")
+    clock, policy = ManualClock(), full_policy(max_attempts=1, base="1ms", max_age="150m")
     with rig(tmp_path, reply_sequence(429), clock=clock) as (app, receiver):
         app.destinations.add("a", unsigned_settings(receiver, policy=policy))
         delivery_id = app.publish("order.paid", {"n": 1}, event_id=1).deliveries[0]
@@ -134,7 +134,7 @@ def test_success_statuses_and_status_overrides_apply_per_destination(tmp_path: P
         return int(request.path[1:4])
 
     with rig(tmp_path, respond) as (app, receiver):
-        once = Policy(max_attempts=1)
+        once = full_policy(max_attempts=1)
         only_202 = app.destinations.add(
             "only202", unsigned_settings(receiver, "/200?only", acknowledge="202", policy=once)
         )
@@ -239,7 +239,7 @@ def test_next_request_waits_for_retry_after(tmp_path: Path, status: int) -> None
 def test_retry_after_may_be_a_date(tmp_path: Path) -> None:
     retry_at = datetime.now(UTC) + timedelta(hours=2)
     header = {"Retry-After": format_datetime(retry_at, usegmt=True)}
-    policy = Policy(max_attempts=3, base="1ms", retry_after_cap=86_400_000_000)
+    policy = full_policy(max_attempts=3, base="1ms", retry_after_cap=86_400_000_000)
     with rig(tmp_path, reply_sequence((503, header, b""))) as (app, receiver):
         app.destinations.add("a", unsigned_settings(receiver, policy=policy))
         delivery_id = app.publish("order.paid", 1, event_id=1).deliveries[0]
@@ -276,8 +276,8 @@ def test_malformed_retry_after_is_ignored(tmp_path: Path, text: str) -> None:
 def test_huge_retry_after_is_capped_and_dead_letters_past_max_age(tmp_path: Path, text: str) -> None:
     """Clamped before any arithmetic; past the age budget it is a dead letter, at once."""
     with rig(tmp_path, reply_sequence((429, {"Retry-After": text}, b""))) as (app, receiver):
-        patient = Policy(max_attempts=3, base="1ms", max_age=60_000_000, retry_after_cap=30_000_000)
-        short = Policy(max_attempts=3, base="1ms", max_age=60_000_000, retry_after_cap=90_000_000)
+        patient = full_policy(max_attempts=3, base="1ms", max_age=60_000_000, retry_after_cap=30_000_000)
+        short = full_policy(max_attempts=3, base="1ms", max_age=60_000_000, retry_after_cap=90_000_000)
         app.destinations.add("patient", unsigned_settings(receiver, "/p", policy=patient))
         app.destinations.add("short", unsigned_settings(receiver, "/s", policy=short))
         app.publish("order.paid", 1, event_id=1)
@@ -467,7 +467,7 @@ def test_a_compressed_body_is_never_decoded(tmp_path: Path) -> None:
         folder.mkdir()
         reply: Reply = (status, {"Content-Encoding": "gzip"}, body)
         with rig(folder, reply_sequence(reply)) as (app, receiver):
-            app.destinations.add("a", unsigned_settings(receiver, policy=Policy(max_attempts=1), excerpt=200))
+            app.destinations.add("a", unsigned_settings(receiver, policy=full_policy(max_attempts=1), excerpt=200))
             delivery_id = app.publish("order.paid", 1, event_id=1).deliveries[0]
             drain(app)
             (attempt,) = attempts(app, delivery_id)

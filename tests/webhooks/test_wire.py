@@ -28,9 +28,9 @@ from tests.support.engine_support import (
     settings,
     show_delivery,
 )
+from tests.support.policies import full_policy
 from tests.support.waiting import until_async
 
-from redrive import Policy
 from redrive.errors import RedriveError
 from redrive.webhooks.settings import SigningSecret
 from redrive.webhooks.signing import SignatureInvalid, generate_keypair, verify
@@ -321,7 +321,7 @@ def test_every_twentieth_consecutive_deferral_for_a_missing_secret_counts_as_an_
     monkeypatch.delenv("HOOK_SECRET")
     clock = ManualClock()
     with rig(tmp_path, clock=clock) as (app, receiver):
-        app.destinations.add("a", settings(receiver.url("/a"), policy=Policy(max_attempts=2, base="1ms")))
+        app.destinations.add("a", settings(receiver.url("/a"), policy=full_policy(max_attempts=2, base="1ms")))
         delivery_id = app.publish("order.paid", 1, event_id=1).deliveries[0]
         for _ in range(40):
             clock.now = show_delivery(app, delivery_id).available_at

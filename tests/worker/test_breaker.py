@@ -27,6 +27,7 @@ from tests.support.engine_support import (
     settings,
     show_delivery,
 )
+from tests.support.policies import full_policy
 from tests.support.waiting import until_async
 from tests.support.wording import mentions
 
@@ -41,7 +42,7 @@ from redrive.webhooks.sender import Sender
 from redrive.worker.settings import WorkerSettings
 
 RULES = BreakerRules(volume=5, open_us=300 * MS, open_most_us=300 * MS)
-POLICY = Policy(max_attempts=100, base="200ms", cap="300ms")
+POLICY = full_policy(max_attempts=100, base="200ms", cap="300ms")
 ACME = Gate(GateKind.DESTINATION, "acme")
 
 
@@ -194,7 +195,9 @@ def test_adaptive_rate_limit_delivers_everything_to_a_throttling_receiver(tmp_pa
         Receiver(respond) as receiver,
         make_breaker_app(tmp_path, address_policy=loopback_policy(receiver.port)) as app,
     ):
-        app.destinations.add("a", settings(receiver.url("/a"), secrets=(), policy=Policy(max_attempts=2, base="1ms")))
+        app.destinations.add(
+            "a", settings(receiver.url("/a"), secrets=(), policy=full_policy(max_attempts=2, base="1ms"))
+        )
         ids = [app.publish("order.paid", n, event_id=n).deliveries[0] for n in range(100)]
         drain(app)
         assert {show_delivery(app, delivery_id).disposition for delivery_id in ids} == {"delivered"}
@@ -264,7 +267,7 @@ def test_disabled_breaker_never_opens(tmp_path: Path) -> None:
 @pytest.mark.full_except("refused")
 def test_429_and_404_responses_do_not_open_the_breaker(tmp_path: Path, kind: str) -> None:
     responses: dict[str, Reply] = {"retry": 429, "refused": 404}
-    policy = Policy(max_attempts=3, base="1ms", cap="2ms", max_age="2s" if kind == "retry" else "1h")
+    policy = full_policy(max_attempts=3, base="1ms", cap="2ms", max_age="2s" if kind == "retry" else "1h")
     with Receiver(lambda request, number: responses[kind]) as receiver:
         rules = BreakerRules(volume=1, share=0.01)
         with make_breaker_app(tmp_path, rules, address_policy=loopback_policy(receiver.port)) as app:
@@ -356,7 +359,7 @@ def test_429_postpones_unsent_requests_to_destinations_that_share_the_credential
 def test_destination_backoff_after_a_retry_after_is_capped_by_the_retry_policy(tmp_path: Path) -> None:
     """A target that asks for an hour under a policy that grants 300 ms: soon tried again, by this worker too."""
     calls: list[float] = []
-    policy = Policy(max_attempts=5, base="1ms", cap="2ms", retry_after_cap="300ms")
+    policy = full_policy(max_attempts=5, base="1ms", cap="2ms", retry_after_cap="300ms")
     with make_breaker_app(tmp_path) as app:
 
         @app.handler("job", policy=policy)

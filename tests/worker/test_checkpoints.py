@@ -14,6 +14,7 @@ from tests.support.cli_rig import ok, run
 from tests.support.console_rig import SAME_ORIGIN
 from tests.support.copies import copy_of
 from tests.support.engine_support import assert_verified, attempt_outcomes, drain, running_worker, show_delivery
+from tests.support.policies import full_policy
 from tests.support.waiting import until, until_async
 
 from redrive import Context, InvalidInput, Permanent, Policy, Redrive, Retry, Snooze, WorkerSettings, current_context
@@ -31,7 +32,7 @@ FREE_STOP, COUNTED_STOP, DELIVERED = ("retryable", "shutdown"), ("unknown", "shu
 
 
 def quick(max_attempts):
-    return Policy(max_attempts=max_attempts, base="1ms", cap="1ms", floor="1ms")
+    return full_policy(max_attempts=max_attempts, base="1ms", cap="1ms", floor="1ms")
 
 
 @pytest.fixture

@@ -27,6 +27,7 @@ from tests.support.engine_support import (
     show_delivery,
 )
 from tests.support.fleet_support import burst
+from tests.support.policies import full_policy
 from tests.support.virtual_time import EPOCH_US, open_app, run, virtual_time
 from tests.support.waiting import DEADLINE_S, NEVER_S, until_async
 from tests.support.worker_time import LeaseClock, record_calls
@@ -261,7 +262,7 @@ def test_requeued_job_uses_an_attempt_only_if_its_handler_had_started(
         assert attempt_outcomes(app, delivery_id) == [*charged, ("delivered", "ok")]
 
 
-CONFIRM = Policy(max_attempts=3, base="1ms", cap="5ms", on_unknown=OnUnknown.CONFIRM)
+CONFIRM = full_policy(max_attempts=3, base="1ms", cap="5ms", on_unknown=OnUnknown.CONFIRM)
 
 
 def test_webhook_retry_is_postponed_without_calling_the_confirm_callback_if_its_secret_is_unavailable(
@@ -417,7 +418,7 @@ def test_job_enqueued_with_a_confirm_callback_is_not_rerun_by_a_deploy_that_remo
     tmp_path: Path, drains: list[Any]
 ) -> None:
     """A release that dropped ``unknown="confirm"`` does not run again what was promised to be asked about."""
-    policy = Policy(max_attempts=3, base="1ms", cap="1ms")
+    policy = full_policy(max_attempts=3, base="1ms", cap="1ms")
     calls: list[str] = []
     with make_app(tmp_path) as old, make_app(tmp_path, init=False) as new, make_app(tmp_path, init=False) as last:
 

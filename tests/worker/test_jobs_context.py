@@ -22,9 +22,10 @@ from tests.support.engine_support import (
     show_delivery,
     tamper,
 )
+from tests.support.policies import full_policy
 from tests.support.waiting import until_async
 
-from redrive import Context, InvalidInput, Policy, Redrive, Retry
+from redrive import Context, InvalidInput, Redrive, Retry
 from redrive.domain.policy import JOBS
 from redrive.domain.units import SECOND
 from redrive.errors import ConfigError, UnknownHandler
@@ -184,7 +185,7 @@ def test_job_with_an_unknown_handler_waits_without_using_attempts(tmp_path: Path
 
     with make_app(tmp_path) as old_app:
         old_app.handler("known")(record_call)
-        unhandled_job = old_app.enqueue("strange", {"n": 1}, key=1, policy=Policy(), allow_unknown=True)
+        unhandled_job = old_app.enqueue("strange", {"n": 1}, key=1, policy=JOBS, allow_unknown=True)
         old_app.enqueue("known", key=1)
         drain(old_app)
         view = show_delivery(old_app, unhandled_job.delivery_id)
@@ -203,7 +204,7 @@ def test_job_with_an_unknown_handler_waits_without_using_attempts(tmp_path: Path
 def test_job_with_an_unknown_handler_is_dead_lettered_at_max_age(tmp_path: Path) -> None:
     clock = ManualClock()
     with make_app(tmp_path, clock=clock) as app:
-        app.enqueue("strange", key=1, policy=Policy(), allow_unknown=True)
+        app.enqueue("strange", key=1, policy=JOBS, allow_unknown=True)
         clock.advance(JOBS.max_age // SECOND + 1)
 
         async def main() -> None:
@@ -265,7 +266,7 @@ def test_payload_version_without_a_decoder_is_dead_lettered_at_max_age(tmp_path:
     clock = ManualClock()
     with make_app(tmp_path, clock=clock) as old, make_app(tmp_path, init=False, clock=clock) as new:
         old.handler("job")(noop_handler)
-        new.handler("job", policy=Policy(max_age=60_000 * MS), decoders={2: decode_v2}, envelope_version=2)(
+        new.handler("job", policy=full_policy(max_age=60_000 * MS), decoders={2: decode_v2}, envelope_version=2)(
             noop_handler
         )
         new.enqueue("job", key=1)

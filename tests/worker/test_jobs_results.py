@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 from tests.support.engine_support import FAST, ONCE, attempt_outcomes, drain, make_app, rig, settings, show_delivery
+from tests.support.policies import full_policy
 from tests.support.waiting import NEVER_S
 
 from redrive import NoOp, OnUnknown, Permanent, Policy, Retry, Unknown
@@ -146,7 +147,7 @@ def test_invalid_return_value_from_a_webhooks_confirm_callback_is_a_retryable_fa
         async def ask(sent: Any) -> Any:
             return next(confirm_results)
 
-        policy = Policy(
+        policy = full_policy(
             max_attempts=len(INVALID_CONFIRM_RESULTS) + 1, base="1ms", cap="1ms", on_unknown=OnUnknown.CONFIRM
         )
         app.destinations.add("a", settings(receiver.url("/a"), secrets=(), policy=policy, confirm="ask"))

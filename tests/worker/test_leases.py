@@ -38,6 +38,7 @@ from tests.support.worker_time import LeaseClock
 
 from redrive import Context, Policy, Redrive
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.policy import JOBS
 from redrive.domain.ports import RenewalResult, Withdrawn
 from redrive.errors import LedgerUnavailable
 from redrive.webhooks.sender import Sender
@@ -495,7 +496,7 @@ print("done", flush=True)
 @pytest.mark.promise("worker-sync-in-threads")
 def test_stuck_thread_does_not_keep_the_process_alive_after_shutdown(tmp_path: Path) -> None:
     with make_app(tmp_path) as app:
-        app.enqueue("job", key=1, policy=Policy(), allow_unknown=True)
+        app.enqueue("job", key=1, policy=JOBS, allow_unknown=True)
         command = [sys.executable, "-c", STUCK, app.url]
         child = python.Popen(command, env=environ(), stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
         try:

@@ -24,6 +24,7 @@ from tests.support.engine_support import (
     running_worker,
     show_delivery,
 )
+from tests.support.policies import full_policy
 from tests.support.services import python
 from tests.support.waiting import DEADLINE_S, until_async
 from tests.support.worker_time import record_calls
@@ -196,9 +197,10 @@ def test_job_enqueued_in_the_same_process_starts_before_the_next_poll(
 
 PRODUCER = """
 import sys
-from redrive import Policy, Redrive
+from redrive import Redrive
+from redrive.domain.policy import JOBS
 with Redrive(sys.argv[1]) as app:
-    app.enqueue("job", key=1, policy=Policy(), allow_unknown=True)
+    app.enqueue("job", key=1, policy=JOBS, allow_unknown=True)
 """
 
 
@@ -399,7 +401,7 @@ def test_garbage_from_failed_jobs_is_collected(tmp_path: Path) -> None:
     """Exceptions that refer to themselves wait for the garbage collector, with all that they hold."""
     count = 4000
     with make_app(tmp_path) as app:
-        once = Policy(max_attempts=1)
+        once = full_policy(max_attempts=1)
         app.enqueue_many([JobSpec("job", n, n, policy=once) for n in range(count)], allow_unknown=True)
         command = [sys.executable, "-c", FAILING, app.url]
         process = python.run(command, env=environ(), capture_output=True, text=True, timeout=120, check=True)

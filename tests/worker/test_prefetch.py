@@ -23,15 +23,17 @@ from tests.support.engine_support import (
     running_worker,
     settings,
 )
+from tests.support.policies import full_policy
 from tests.support.services.postgres import PostgresServer
 from tests.support.services.proxy import Proxy
 from tests.support.waiting import NEVER_S, until_async
 from tests.support.worker_time import LeaseClock, record_calls
 from tests.worker.deliveries import count_deliveries
 
-from redrive import ConfigError, Context, Policy, Redrive, WorkerSettings
+from redrive import ConfigError, Context, Redrive, WorkerSettings
 from redrive.app import JobSpec
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.policy import JOBS
 from redrive.runtime import runner
 from redrive.worker import prefetch
 from redrive.worker.engine import Worker
@@ -232,7 +234,7 @@ def test_tenant_whose_jobs_cannot_be_prefetched_gets_its_share(app: Redrive) -> 
     async def job(context: Context, payload: None) -> None:
         tenants.append(context.tenant)
 
-    policies = {"plain": Policy(), "other": Policy(), "careful": Policy(on_unknown="hold")}
+    policies = {"plain": JOBS, "other": JOBS, "careful": full_policy(on_unknown="hold")}
     counts = {"plain": 200, "other": 200, "careful": 50}
     app.enqueue_many(
         [JobSpec("job", None, n, tenant=name, policy=policies[name]) for name in counts for n in range(counts[name])]
@@ -247,7 +249,7 @@ def test_webhooks_use_their_own_slots_beside_prefetched_jobs(tmp_path: Path, mon
     monkeypatch.setattr(prefetch, "MAX_WAIT_S", NEVER_S)
     batches, sent = record_calls(monkeypatch, Prefetcher, "add"), []
     with rig(tmp_path, worker=WorkerSettings(prefetch=True)) as (app, receiver):
-        app.destinations.add("shop", settings(receiver.url(), policy=Policy(max_attempts=1)))
+        app.destinations.add("shop", settings(receiver.url(), policy=full_policy(max_attempts=1)))
 
         @app.handler("job")
         def job(context: Context, number: int) -> None:

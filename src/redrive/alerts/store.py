@@ -24,7 +24,7 @@ from redrive.alerts.surges.own_work import find_own_surges
 from redrive.alerts.tracking import Alert, AlertTracker
 from redrive.domain.delivery import Lease
 from redrive.domain.handlers import ALERT, ALERT_TENANT
-from redrive.domain.policy import Policy
+from redrive.domain.policy import JOBS, Policy
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.insight.health.records import BlockerCode, HealthReport
 from redrive.ledger.base import Ledger
@@ -37,7 +37,7 @@ from redrive.producer.notices import enqueue_notice
 
 TENANT: Final = ALERT_TENANT
 """The tenant of the notices' jobs."""
-_POLICY: Final = Policy(max_attempts=1000, max_age="1d", base="5s", cap="2m", retry_after_cap="10m")
+_POLICY: Final = JOBS.overlay(Policy(max_attempts=1000, max_age="1d", base="5s", cap="2m", retry_after_cap="10m"))
 _TRACKER_ROW: Final = "tracker"
 _DIGEST_JOB: Final = "alert digest"
 _SURGE_JOB: Final = "alert surges"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import fields, replace
 from functools import cache
@@ -11,21 +10,19 @@ from typing import Annotated, Any, Final, get_type_hints
 
 from redrive._compat import lazy_names
 from redrive.api.authorization import Caller
-from redrive.api.durations import MILLISECOND, read_duration
+from redrive.api.durations import read_duration
 from redrive.api.requests import FieldFormat, FieldParser, RequestSchemas, field_doc
-from redrive.domain.policy import DURATION_FIELDS, Policy
-from redrive.domain.units import SECOND, Microseconds, looks_like_unix_seconds
+from redrive.domain.policy import DURATION_FIELDS, ResolvedPolicy, given_fields
+from redrive.domain.units import Microseconds, looks_like_unix_seconds
 from redrive.errors import ConfigError, Forbidden, InvalidInput
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 
-_LONG_DURATIONS: Final = ("max_age", "cap", "retry_after_cap")
-"""The policy fields for which a number that is not whole seconds is implausible."""
 _POLICY: Final = FieldParser(
     RequestSchemas().of(dict[str, Any]).read,
     {
         "type": "object",
         "description": "Retry policy with the fields of RetryPolicy. Responses give durations in microseconds. "
-        "In requests, use strings such as `5m`. A number that looks like seconds is refused.",
+        "To change one, send a string such as `5m`.",
     },
 )
 
@@ -130,16 +127,19 @@ def _check_expiries(stored_secrets: Sequence[SigningSecret], secrets: Sequence[S
             )
 
 
-def _merge_policy(base: Policy, overrides: Mapping[str, Any]) -> Policy:
-    stored_fields = json.loads(base.spec())
-    # Clients up to 0.6.0 send every field, with durations that they converted to microseconds themselves.
-    is_complete = overrides.keys() >= stored_fields.keys()
-    for name in DURATION_FIELDS:
-        if overrides.get(name) != stored_fields[name]:  # a response can always be sent back
-            resolution_us = SECOND if name in _LONG_DURATIONS and not is_complete else MILLISECOND
-            read_duration(overrides.get(name), f"settings.policy.{name}", resolution_us=resolution_us)
+def _merge_policy(base: ResolvedPolicy, overrides: Mapping[str, Any]) -> ResolvedPolicy:
+    stored = given_fields(base)
+    if unknown := sorted(overrides.keys() - stored.keys()):
+        hint = f"valid fields: {', '.join(stored)}"
+        raise InvalidInput(f"unknown policy field {unknown[0][:100]!a}", param="settings.policy", hint=hint)
+    changes = dict(overrides)
+    for name in sorted(changes.keys() & set(DURATION_FIELDS)):
+        if changes[name] == stored[name]:  # a response, which shows microseconds, can always be sent back
+            del changes[name]
+        else:
+            read_duration(changes[name], f"settings.policy.{name}")
     try:
-        return Policy.from_spec(json.dumps({**stored_fields, **overrides}))
+        return replace(base, **changes)
     except ConfigError as exc:
         param = "settings.policy" + (f".{exc.param}" if exc.param else "")
         raise InvalidInput(exc.message, param=param, hint=exc.hint) from None

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.options import boolean, errors_at, integer_in, one_of, option, options_of, read_table
-from redrive.domain.policy import JOBS, OnUnknown, Policy, policy_from_table
+from redrive.domain.policy import JOBS, OnUnknown, ResolvedPolicy, policy_from_table
 from redrive.domain.quantities import size_in
 from redrive.domain.values import check_label, check_slug, duration_us
 from redrive.errors import ConfigError, InvalidInput
@@ -81,7 +81,7 @@ def _read_bindings(raw: Any, key: str) -> tuple[tuple[str, str], ...]:
     return tuple((_read_name(exchange, key), pattern) for exchange, patterns in raw.items() for pattern in patterns)
 
 
-def _read_policy(raw: Any, key: str) -> Policy:
+def _read_policy(raw: Any, key: str) -> ResolvedPolicy:
     policy = policy_from_table(raw, JOBS)
     if policy.on_unknown is OnUnknown.CONFIRM:
         raise InvalidInput("policy on_unknown must be retry or hold, because a broker cannot confirm a past publish")
@@ -138,7 +138,7 @@ class QueueSettings:
         None, _read_text, "PEM file of the client certificate's unencrypted key, if separate."
     )
     timeout: float = option(10.0, _read_seconds, "Time limit for connecting and for each response.", unit="s")
-    policy: Policy = option(JOBS, _read_policy, "The retry policy for publishing.", default_text="as for jobs")  # noqa: RUF009
+    policy: ResolvedPolicy = option(JOBS, _read_policy, "The retry policy for publishing.", default_text="as for jobs")  # noqa: RUF009
     max_message: int | None = option(
         None, size_in(1, 2**63), "Message size limit, such as ``256KiB``.", default_text="the broker's default"
     )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import fields, replace
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, TypeVar
 
 import typer
 
@@ -13,6 +13,8 @@ from redrive.domain.policy import Jitter, OnUnknown, Policy
 from redrive.domain.quantities import parse_size
 from redrive.errors import ConfigError, InvalidInput
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
+
+P = TypeVar("P", bound=Policy)
 
 _EVENTS_PANEL: Final = "Events and signing"
 _RETRY_PANEL: Final = "Retry policy"
@@ -239,11 +241,10 @@ def settings_from_options(
     return replace(base, **changes)
 
 
-def with_options(base: Policy, options: Mapping[str, Any]) -> Policy:
+def with_options(base: P, options: Mapping[str, Any]) -> P:
     """Return ``base`` with the given :data:`POLICY_OPTIONS` options applied."""
-    overrides = {name: value for name, value in options.items() if value is not None}
     try:
-        return replace(base, **overrides)
+        return base.overlay(Policy(**options))
     except ConfigError as exc:
         raise InvalidInput(exc.message, param=exc.param, hint=exc.hint) from None
 

@@ -12,7 +12,6 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Self
 
 from redrive.client.http import Http
-from redrive.client.policies import encode_job_policy
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.channels import read_channels
 from redrive.domain.identity import UNIQUE, Key, Unique
@@ -21,7 +20,7 @@ from redrive.domain.key_json import write_key
 from redrive.domain.keyless import request_key
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.pending import IfPending
-from redrive.domain.policy import Policy
+from redrive.domain.policy import Policy, policy_table
 from redrive.domain.text_values import with_text_values
 from redrive.domain.values import check_event_version, duration_us, tenant_name
 from redrive.erasure.entry import EraseTenantMixin
@@ -206,8 +205,8 @@ class Client(EraseTenantMixin, VerbsMixin):
             delay: Time before the first attempt, as seconds, a timedelta or a string such as ``15m``.
             at: Timezone-aware earliest time of the first attempt.
             priority: 0 (highest) to 3, among the jobs of a handler or of a named pool. Defaults to the handler's, or 2.
-            policy: Retry policy. Defaults to the handler's.
-            allow_unknown: Accept a handler that the server does not define. Requires ``policy``.
+            policy: Changes to the handler's retry policy.
+            allow_unknown: Accept a handler that the server does not define.
             if_pending: Deduplicate only against a job with this key that is waiting to run. ``keep`` leaves that job
                 unchanged, ``replace`` gives it the new payload, and ``reschedule`` also gives it the new due time.
             debounce: Run with the newest payload once this key has not been enqueued for this long, such as ``"5s"``.
@@ -475,7 +474,7 @@ def _encode_event(event: Event) -> dict[str, Any]:
 
 
 def _encode_job(spec: JobSpec) -> dict[str, Any]:
-    policy = None if spec.policy is None else encode_job_policy(spec.policy)
+    policy = None if spec.policy is None else policy_table(spec.policy)
     timing = {"at": _encode_time(spec.at), "if_pending": spec.if_pending}
     for name in ("delay", "debounce", "max_wait", "timeout"):
         if (duration := getattr(spec, name)) is not None:

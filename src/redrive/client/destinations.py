@@ -9,12 +9,12 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from redrive.client.http import format_path
-from redrive.client.policies import encode_policy
 from redrive.client.remote import RemoteService, remote
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.etags import schema_etag
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
+from redrive.domain.policy import policy_table
 from redrive.domain.values import utc_us
 from redrive.webhooks.destinations import Destination, Destinations
 from redrive.webhooks.internal_settings import internal_settings
@@ -191,7 +191,7 @@ def _tenant_param(tenant: str) -> str | None:
 def _encode_settings(settings: DestinationSettings) -> dict[str, Any]:
     """Convert settings to request format, including those that storage omits when they are unset."""
     stored_fields = json.loads(settings.to_json())
-    stored_fields["policy"] = {**encode_policy(settings.policy), "count_throttled": settings.policy.count_throttled}
+    stored_fields["policy"] = policy_table(settings.policy)
     column_fields = {"url": settings.url, "scope": settings.scope, "event_types": list(settings.event_types)}
     return {"credential_scope": None, **stored_fields, **column_fields}
 

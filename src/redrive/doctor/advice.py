@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 from redrive.doctor.diagnosis import ProblemGroup
 from redrive.doctor.history import LoggedDelivery
 from redrive.doctor.rules import DoctorFinding, Rule, attempt_limit
-from redrive.domain.policy import MAX_ATTEMPTS, Policy
+from redrive.domain.policy import MAX_ATTEMPTS, ResolvedPolicy
 from redrive.domain.units import SECOND
 from redrive.ledger.queries.criteria import PARAMETERS
 
@@ -21,7 +21,7 @@ class AdviceTarget(NamedTuple):
     """``--handler pay``, or ``--destination accounting --tenant acme``."""
     registered: str = ""
     """Arguments for ``redrive destination``, such as ``accounting --tenant acme``; '' if unregistered."""
-    policy: Policy | None = None
+    policy: ResolvedPolicy | None = None
     """A registered destination's current policy, which may be more generous than an older delivery's."""
 
 

@@ -20,7 +20,7 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import SWEEPS, has_registered_destinations
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import SUCCESS, Flag
-from redrive.domain.policy import Policy
+from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.ports import LIVE_US
 from redrive.domain.rehearsal import REHEARSAL_TENANTS
 from redrive.domain.release import ReplayState
@@ -98,7 +98,7 @@ def _target(tx: Tx, names: ScopeFormatter, handler: str, destination: str) -> Ad
         return AdviceTarget(scope_options)
     row, policy = destinations.find(tx, destination), None
     with contextlib.suppress(ConfigError, KeyError):  # unreadable settings must not prevent a diagnosis
-        policy = None if row is None else Policy.from_spec(json.dumps(json.loads(row.settings)["policy"]))
+        policy = None if row is None else ResolvedPolicy.from_spec(json.dumps(json.loads(row.settings)["policy"]))
     return AdviceTarget(scope_options, scope_options.removeprefix("--destination "), policy)
 
 

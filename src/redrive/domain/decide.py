@@ -21,7 +21,7 @@ from redrive.domain.delivery import (
 from redrive.domain.effect import may_have_taken_effect
 from redrive.domain.gates import blocks_destination
 from redrive.domain.outcome import SUCCESS, UNCHARGED, Category, Flag, Outcome, OutcomeKind
-from redrive.domain.policy import OnUnknown, Policy
+from redrive.domain.policy import OnUnknown, ResolvedPolicy
 from redrive.domain.units import MINUTE, SECOND
 
 OWN_FAULTS_PER_ATTEMPT: Final = 20
@@ -85,7 +85,7 @@ class Decision:
 
 
 def decide(
-    delivery: DeliverySnapshot, outcome: Outcome, policy: Policy, now: int, u: float, min_delay_us: int = 0
+    delivery: DeliverySnapshot, outcome: Outcome, policy: ResolvedPolicy, now: int, u: float, min_delay_us: int = 0
 ) -> Decision:
     """Return the delivery's next state after ``outcome``. Never raises.
 
@@ -154,7 +154,7 @@ def _decide_deferral(delivery: DeliverySnapshot, outcome: Outcome, min_delay_us:
 
 
 def _decide_counted_attempt(
-    delivery: DeliverySnapshot, outcome: Outcome, policy: Policy, jitter_sample: float
+    delivery: DeliverySnapshot, outcome: Outcome, policy: ResolvedPolicy, jitter_sample: float
 ) -> Decision:
     """Schedule a retry if the outcome and retry budget allow it, otherwise dead-letter the delivery.
 

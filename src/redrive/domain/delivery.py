@@ -14,7 +14,7 @@ from redrive.domain.job_options import NO_OPTIONS, JobOptions
 from redrive.domain.ordering import Ordering
 from redrive.domain.outcome import SUCCESS, Outcome
 from redrive.domain.pending import Merge
-from redrive.domain.policy import Policy
+from redrive.domain.policy import ResolvedPolicy
 
 MAX_RECORDED_DUPLICATES: Final = 8
 """Duplicate and conflicting enqueues recorded individually per delivery. Further ones are only counted."""
@@ -189,7 +189,7 @@ class NewDelivery(NamedTuple):
     handler: str
     tenant: str
     destination: str
-    policy: Policy
+    policy: ResolvedPolicy
     payload_hash: bytes
     payload: bytes | None
     content_type: str = "application/json"

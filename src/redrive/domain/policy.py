@@ -8,18 +8,17 @@ from __future__ import annotations
 import enum
 import hashlib
 import json
-from collections.abc import Mapping
-from dataclasses import asdict, dataclass, fields, replace
-from datetime import timedelta
-from typing import Any, Final, Self
-from warnings import warn
+from collections.abc import Callable, Mapping
+from dataclasses import asdict, dataclass, replace
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from redrive.domain.units import DAY as DAY
 from redrive.domain.units import HOUR as HOUR
 from redrive.domain.units import MINUTE as MINUTE
 from redrive.domain.units import SECOND as SECOND
-from redrive.domain.units import TEN_YEARS, Microseconds, UnitWarning, looks_like_seconds
-from redrive.domain.values import duration_us
+from redrive.domain.units import Microseconds, duration_text
+from redrive.domain.values import Duration, duration_us, duration_with_unit
 from redrive.errors import ConfigError, InvalidInput
 
 MAX_ATTEMPTS: Final = 1000
@@ -49,123 +48,98 @@ class OnUnknown(enum.StrEnum):
     """Call a confirm function, and retry only if the earlier attempt did not take effect."""
 
 
-class _DefaultAttempts(int):
-    """Marks a ``max_attempts`` that the caller omitted. The mark survives ``dataclasses.replace``."""
-
-
-_DEFAULT_ATTEMPTS: Final = _DefaultAttempts(24)
-
-
-class _Arguments:
-    """Remembers whether the caller passed ``on_unknown``. That is not a field, so it is neither stored nor compared."""
-
-    __slots__ = ("_sets_on_unknown",)
-    _sets_on_unknown: bool
-
-    def __new__(cls, *args: Any, **kwargs: Any) -> Self:
-        policy = super().__new__(cls)
-        is_passed = "on_unknown" in kwargs or len(args) > 8  # it is the ninth
-        is_copied = len(kwargs) == 10 and kwargs.get("on_unknown") is OnUnknown.RETRY  # by dataclasses.replace
-        object.__setattr__(policy, "_sets_on_unknown", is_passed and not is_copied)
-        return policy
-
-
 @dataclass(frozen=True, slots=True, init=False)
-class Policy(_Arguments):
-    """A retry policy with exponential backoff. The defaults are those for jobs.
+class Policy:
+    """Changes to a retry policy with exponential backoff. A field that you omit is None, and is inherited.
+
+    A call's policy overlays its task's, which overlays the application's ``task_defaults`` and then the defaults below.
+    A destination's policy overlays the defaults for webhooks.
 
     The delay after attempt n is ``min(base * factor ** (n - 1), cap)``, with jitter, kept between ``floor`` and
-    ``cap``.
-
-    Give durations as strings or timedeltas: ``Policy(max_age="1d", base="10s")``. They are stored as microseconds, and
-    integers are read as microseconds. An integer that looks like seconds, such as ``base=10`` or ``max_age=3600``,
-    triggers a warning, because it would exhaust the retry budget almost at once.
+    ``cap``. Durations are strings or timedeltas, as in ``Policy(max_age="1d", base="10s")``.
 
     Args:
-        max_attempts: Maximum attempts including the first, from 1 to 1,000. Responses of 429, or 503 with Retry-After,
-            count only with ``count_throttled``. Otherwise only ``max_age`` limits them. If the policy of a single
-            job omits it, the handler's applies.
+        max_attempts: Maximum attempts including the first, from 1 to 1,000. Defaults to 24. Responses of 429, or 503
+            with Retry-After, count only with ``count_throttled``. Otherwise only ``max_age`` limits them.
         max_age: Time limit, measured from enqueuing or, for a delayed job, from its due time. Defaults to 2 days.
         base: Delay after the first attempt, before jitter. Defaults to 1 second.
-        factor: Multiplier for each further delay, from 1 to 1,000.
+        factor: Multiplier for each further delay, from 1 to 1,000. Defaults to 2.
         cap: Maximum backoff. Defaults to 3 hours.
         floor: Minimum backoff. Defaults to 0.
-        jitter: ``equal``, ``full`` or ``none``. See :class:`Jitter`.
+        jitter: ``equal`` (the default), ``full`` or ``none``. See :class:`Jitter`.
         retry_after_cap: Longest Retry-After to honour, which may exceed ``cap``. Defaults to 1 day.
-        on_unknown: ``retry``, ``hold`` or ``confirm``. See :class:`OnUnknown`. If the policy of a single job omits it,
-            the handler's applies.
-        count_throttled: Count throttled requests against ``max_attempts``, which makes it a hard cap on requests.
+        on_unknown: ``retry`` (the default), ``hold`` or ``confirm``. See :class:`OnUnknown`.
+        count_throttled: Count throttled requests against ``max_attempts``, which makes it a hard cap on requests. Off
+            by default.
 
     Raises:
-        ConfigError: A value is invalid or conflicts with another.
+        ConfigError: A value is invalid or conflicts with another, or a duration is a number without a unit.
     """
 
-    max_attempts: int
-    max_age: int
-    base: int
-    factor: float
-    cap: int
-    floor: int
-    jitter: Jitter
-    retry_after_cap: int
-    on_unknown: OnUnknown
-    count_throttled: bool
+    max_attempts: int | None
+    max_age: Microseconds | None
+    base: Microseconds | None
+    factor: float | None
+    cap: Microseconds | None
+    floor: Microseconds | None
+    jitter: Jitter | None
+    retry_after_cap: Microseconds | None
+    on_unknown: OnUnknown | None
+    count_throttled: bool | None
 
     def __init__(
         self,
-        max_attempts: int = _DEFAULT_ATTEMPTS,
-        max_age: int | timedelta | str = 2 * DAY,
-        base: int | timedelta | str = SECOND,
-        factor: float = 2.0,
-        cap: int | timedelta | str = 3 * HOUR,
-        floor: int | timedelta | str = 0,
-        jitter: Jitter | str = Jitter.EQUAL,
-        retry_after_cap: int | timedelta | str = DAY,
-        on_unknown: OnUnknown | str = OnUnknown.RETRY,
-        count_throttled: bool = False,
+        max_attempts: int | None = None,
+        max_age: Duration | None = None,
+        base: Duration | None = None,
+        factor: float | None = None,
+        cap: Duration | None = None,
+        floor: Duration | None = None,
+        jitter: Jitter | str | None = None,
+        retry_after_cap: Duration | None = None,
+        on_unknown: OnUnknown | str | None = None,
+        count_throttled: bool | None = None,
     ) -> None:
-        set_field = object.__setattr__  # the dataclass is frozen
-        set_field(self, "max_attempts", max_attempts)
-        set_field(self, "max_age", _parse_duration(max_age, "max_age"))
-        set_field(self, "base", _parse_duration(base, "base"))
-        set_field(self, "factor", factor)
-        set_field(self, "cap", _parse_duration(cap, "cap"))
-        set_field(self, "floor", _parse_duration(floor, "floor"))
-        set_field(self, "jitter", jitter)
-        set_field(self, "retry_after_cap", _parse_duration(retry_after_cap, "retry_after_cap"))
-        set_field(self, "on_unknown", on_unknown)
-        set_field(self, "count_throttled", count_throttled)
+        values = (max_attempts, max_age, base, factor, cap, floor, jitter, retry_after_cap, on_unknown, count_throttled)
+        for (name, read), value in zip(_READERS.items(), values, strict=True):
+            object.__setattr__(self, name, None if value is None else read(value, name))  # the dataclass is frozen
         self._validate()
 
     def _validate(self) -> None:
-        if isinstance(self.max_attempts, bool) or not isinstance(self.max_attempts, int):
-            type_name = type(self.max_attempts).__name__
-            raise ConfigError(f"policy max_attempts must be an integer, not {type_name}", param="max_attempts")
-        if not isinstance(self.count_throttled, bool):
-            raise ConfigError("policy count_throttled must be true or false", param="count_throttled")
-        for name, enum_type in (("jitter", Jitter), ("on_unknown", OnUnknown)):
-            try:
-                object.__setattr__(self, name, enum_type(getattr(self, name)))
-            except ValueError:
-                raise ConfigError(
-                    f"policy {name} must be one of {', '.join(member.value for member in enum_type)}", param=name
-                ) from None
-        if not 1 <= self.max_attempts <= MAX_ATTEMPTS:
-            raise ConfigError(f"policy max_attempts must be 1 to {MAX_ATTEMPTS}", param="max_attempts")
-        if not 1 <= self.max_age <= TEN_YEARS:
-            raise ConfigError("policy max_age must be more than zero and at most ten years", param="max_age")
-        if not 0 <= self.floor <= self.cap <= TEN_YEARS:
-            raise ConfigError("policy needs 0 <= floor <= cap <= ten years", param="cap")
-        if not 0 <= self.base <= TEN_YEARS:
-            raise ConfigError("policy base must be 0 to ten years", param="base")
-        if not 0 <= self.retry_after_cap <= TEN_YEARS:
-            raise ConfigError("policy retry_after_cap must be 0 to ten years", param="retry_after_cap")
-        if isinstance(self.factor, bool) or not isinstance(self.factor, int | float):
-            raise ConfigError(f"policy factor must be a number, not {type(self.factor).__name__}", param="factor")
-        if not 1.0 <= self.factor <= 1000.0:
-            raise ConfigError("policy factor must be 1 to 1000", param="factor")
-        # 2 and 2.0 must serialize identically, so that equal policies have the same version.
-        object.__setattr__(self, "factor", float(self.factor))
+        if self.max_age == 0:
+            raise ConfigError("policy max_age must be more than zero", param="max_age")
+        if self.floor is not None and self.cap is not None and self.floor > self.cap:
+            raise ConfigError(
+                f"policy floor ({duration_text(self.floor)}) must not be more than cap ({duration_text(self.cap)})",
+                param="cap",
+                hint="set both floor and cap, because an omitted field is inherited",
+            )
+
+    def overlay(self, changes: Policy) -> Self:
+        """Return this policy with the fields that ``changes`` sets. Raises ``ConfigError`` if they conflict."""
+        return type(self)(**given_fields(self) | given_fields(changes))
+
+
+class ResolvedPolicy(Policy):
+    """A :class:`Policy` in which every field has a value, as the ledger stores it. Durations are in microseconds."""
+
+    __slots__ = ()
+
+    max_attempts: int
+    max_age: Microseconds
+    base: Microseconds
+    factor: float
+    cap: Microseconds
+    floor: Microseconds
+    jitter: Jitter
+    retry_after_cap: Microseconds
+    on_unknown: OnUnknown
+    count_throttled: bool
+
+    def _validate(self) -> None:
+        if omitted := omitted_fields(self):
+            raise ConfigError(f"policy must set {', '.join(omitted)}", param=omitted[0])
+        super()._validate()
 
     def max_delay(self, attempt: int) -> int:
         """Return the capped backoff after ``attempt`` (1, 2, ...) in microseconds, before jitter.
@@ -213,7 +187,7 @@ class Policy(_Arguments):
         """Return the policy as canonical JSON, which the ledger stores and :attr:`version` hashes."""
         values = asdict(self)
         if not self.count_throttled:
-            del values["count_throttled"]  # keeps existing versions unchanged and readable by older releases
+            del values["count_throttled"]  # keeps the versions of stored policies unchanged
         return json.dumps(values, sort_keys=True, separators=(",", ":"))
 
     @property
@@ -222,65 +196,121 @@ class Policy(_Arguments):
         return int.from_bytes(hashlib.sha256(self.spec().encode()).digest()[:8], "big") >> 1
 
     @staticmethod
-    def from_spec(text: str) -> Policy:
+    def from_spec(text: str) -> ResolvedPolicy:
         """Load a policy from the output of :meth:`spec`.
 
         Raises :class:`~redrive.errors.ConfigError` for invalid text or unknown fields, rather than ignoring them.
         """
         try:
-            values: dict[str, Any] = json.loads(text, parse_int=Microseconds)
-            return Policy(**values)
+            values: dict[str, Any] = {"count_throttled": False, **json.loads(text, parse_int=Microseconds)}
+            return ResolvedPolicy(**values)
         except ValueError as exc:
             raise ConfigError("a stored policy is not valid JSON") from exc
         except TypeError as exc:
             raise ConfigError("a stored policy has fields that this version does not support") from exc
 
 
-def inherited_fields(policy: Policy) -> list[str]:
-    """Return the omitted fields that one job's policy takes from the handler. Defaults could repeat its effect."""
-    names = ["max_attempts"] if isinstance(policy.max_attempts, _DefaultAttempts) else []
-    return [*names, "on_unknown"] if policy.on_unknown is OnUnknown.RETRY and not policy._sets_on_unknown else names
+if TYPE_CHECKING:
+
+    class PolicyField:
+        """Tells type checkers that a dataclass field accepts any policy, and holds the resolved one."""
+
+        def __get__(self, instance: object, owner: object) -> ResolvedPolicy: ...
+        def __set__(self, instance: object, value: Policy) -> None: ...
+
+else:
+    PolicyField = Policy
 
 
-def _parse_duration(value: object, name: str) -> int:
-    """Convert a policy duration to microseconds."""
-    if isinstance(value, timedelta | str):
-        try:
-            return duration_us(value, name)
-        except InvalidInput as exc:
-            raise ConfigError(f"policy {exc.message}", param=name, hint=exc.hint) from None
-    if isinstance(value, bool) or not isinstance(value, int):
-        hint = f'for example {name}="5m" or {name}=timedelta(minutes=5)'
-        raise ConfigError(
-            f"policy {name} must be text or a timedelta, not {type(value).__name__}", param=name, hint=hint
-        )
-    if looks_like_seconds(value):
-        suggestion = f'write {name}="{value}s" for seconds, or "{value}us" for microseconds'
-        warn(f"policy {name}={value} is {value} microseconds: {suggestion}", UnitWarning, stacklevel=3)
-    return Microseconds(value)  # copies of this policy do not warn again
+def given_fields(policy: Policy) -> dict[str, Any]:
+    """Return the fields that a policy sets, by name."""
+    return {name: value for name in _READERS if (value := getattr(policy, name)) is not None}
 
 
-def policy_from_table(table: object, base: Policy) -> Policy:
-    """Return ``base`` with the values of a configuration table, where numbers are seconds. Also accepts a policy."""
+def omitted_fields(policy: Policy) -> list[str]:
+    """Return the names of the fields that a policy inherits."""
+    return [name for name in _READERS if getattr(policy, name) is None]
+
+
+def policy_table(policy: Policy) -> dict[str, Any]:
+    """Return the fields that a policy sets as requests and configuration tables take them, with durations as text."""
+    fields = given_fields(policy)
+    return {name: duration_text(value) if name in DURATION_FIELDS else value for name, value in fields.items()}
+
+
+def policy_from_table(table: object, base: ResolvedPolicy) -> ResolvedPolicy:
+    """Overlay ``base`` with a policy, or with a configuration table, where numbers are seconds."""
     if isinstance(table, Policy):
-        return table
-    names = [field.name for field in fields(Policy)]
-    if not isinstance(table, Mapping) or not table.keys() <= set(names):
-        raise InvalidInput(f"policy must be a table with any of: {', '.join(names)}")
+        return base.overlay(table)
+    if not isinstance(table, Mapping) or not table.keys() <= _READERS.keys():
+        raise InvalidInput(f"policy must be a table with any of: {', '.join(_READERS)}")
     durations = {name: duration_us(table[name], name) for name in table.keys() & set(DURATION_FIELDS)}
     return replace(base, **{**table, **durations})
 
 
-JOBS: Final = Policy(max_attempts=int(_DEFAULT_ATTEMPTS))  # a job that is given this policy does not inherit the limit
+def _read_attempts(value: object, name: str) -> int:
+    if isinstance(value, bool) or not isinstance(value, int):
+        raise ConfigError(f"policy {name} must be an integer, not {type(value).__name__}", param=name)
+    if not 1 <= value <= MAX_ATTEMPTS:
+        raise ConfigError(f"policy {name} must be 1 to {MAX_ATTEMPTS}", param=name)
+    return int(value)
+
+
+def _read_duration(value: object, name: str) -> Microseconds:
+    try:
+        return duration_with_unit(value, name)
+    except InvalidInput as exc:
+        raise ConfigError(f"policy {exc.message}", param=name, hint=exc.hint) from None
+
+
+def _read_factor(value: object, name: str) -> float:
+    if isinstance(value, bool) or not isinstance(value, int | float):
+        raise ConfigError(f"policy {name} must be a number, not {type(value).__name__}", param=name)
+    if not 1 <= value <= 1000:
+        raise ConfigError(f"policy {name} must be 1 to 1000", param=name)
+    return float(value)  # 2 and 2.0 must serialize identically, so that equal policies have the same version
+
+
+def _read_choice(choices: type[enum.StrEnum], value: Any, name: str) -> enum.StrEnum:
+    try:
+        return choices(value)
+    except ValueError:
+        raise ConfigError(f"policy {name} must be one of {', '.join(choices)}", param=name) from None
+
+
+def _read_flag(value: object, name: str) -> bool:
+    if not isinstance(value, bool):
+        raise ConfigError(f"policy {name} must be true or false", param=name)
+    return value
+
+
+_READERS: Final[Mapping[str, Callable[[Any, str], object]]] = {
+    "max_attempts": _read_attempts,
+    "max_age": _read_duration,
+    "base": _read_duration,
+    "factor": _read_factor,
+    "cap": _read_duration,
+    "floor": _read_duration,
+    "jitter": partial(_read_choice, Jitter),
+    "retry_after_cap": _read_duration,
+    "on_unknown": partial(_read_choice, OnUnknown),
+    "count_throttled": _read_flag,
+}
+"""The function that validates each field, in the order of the arguments of :class:`Policy`."""
+
+JOBS: Final = ResolvedPolicy(
+    max_attempts=24,
+    max_age="2d",
+    base="1s",
+    factor=2,
+    cap="3h",
+    floor="0s",
+    jitter=Jitter.EQUAL,
+    retry_after_cap="1d",
+    on_unknown=OnUnknown.RETRY,
+    count_throttled=False,
+)
 """Default for Python jobs: 24 attempts, the last of them 16 to 32 hours after the first."""
 
-WEBHOOKS: Final = Policy(
-    max_attempts=24,
-    max_age=7 * DAY,
-    base=5 * SECOND,
-    factor=4.0,
-    cap=8 * HOUR,
-    jitter=Jitter.EQUAL,
-    floor=SECOND,
-)
+WEBHOOKS: Final = JOBS.overlay(Policy(max_age="7d", base="5s", factor=4, cap="8h", floor="1s"))
 """Default for webhooks: 24 attempts over 2.8 to 5.6 days, which covers a weekend outage."""

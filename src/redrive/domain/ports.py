@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, Protocol
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease, LeaseKey, ReapedAttempt
 from redrive.domain.outcome import Outcome
-from redrive.domain.policy import OnUnknown, Policy
+from redrive.domain.policy import OnUnknown, ResolvedPolicy
 from redrive.domain.worker_report import WorkerReport
 from redrive.errors import LedgerCorrupt
 
@@ -137,7 +137,7 @@ class HandlerDefaults(NamedTuple):
 
     handler: str
     envelope_version: int
-    policy: Policy
+    policy: ResolvedPolicy
     idempotent: bool = False
 
 
@@ -367,7 +367,7 @@ class WorkLedger(Protocol):
         """Return the ledger's time in Unix microseconds."""
         ...
 
-    async def policy(self, version: int) -> Policy:
+    async def policy(self, version: int) -> ResolvedPolicy:
         """Return the stored retry policy with this version."""
         ...
 

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from redrive.domain.effect import Ambiguity, AttemptRecord, EffectVerdict, raised_unlisted, replay_needs_no_check
 from redrive.domain.handlers import runs_user_code
 from redrive.domain.outcome import Flag
-from redrive.domain.policy import OnUnknown, Policy
+from redrive.domain.policy import OnUnknown, ResolvedPolicy
 
 MAX_GENERATIONS: Final = 3
 """Maximum number of replays per delivery, unless an admin overrides it."""
@@ -129,7 +129,7 @@ def detects_duplicates(handler: str, ambiguity: str | None) -> bool:
     return not runs_user_code(handler) or ambiguity == Ambiguity.IDEMPOTENT
 
 
-def recovery_option(facts: ReplayEligibility, policy: Policy) -> RecoveryOption:
+def recovery_option(facts: ReplayEligibility, policy: ResolvedPolicy) -> RecoveryOption:
     """Return the option that a dead letter needs. Previews and printed commands both follow this rule.
 
     A delivery that may have taken effect needs none if its policy uses a confirm function, if its policy retries
@@ -152,7 +152,7 @@ def recovery_option(facts: ReplayEligibility, policy: Policy) -> RecoveryOption:
 
 
 def exclusion_reason(
-    facts: ReplayEligibility, policy: Policy, *, doubts_settled: bool = False, most: int = MAX_GENERATIONS
+    facts: ReplayEligibility, policy: ResolvedPolicy, *, doubts_settled: bool = False, most: int = MAX_GENERATIONS
 ) -> ExclusionReason | None:
     """Return the reason to exclude a dead letter from a replay plan, or None if it is eligible.
 
@@ -178,6 +178,6 @@ def exclusion_reason(
     return None if facts.served else ExclusionReason.NO_WORKER
 
 
-def replay_budget(policy: Policy, now: int, attempts: int = DEFAULT_REPLAY_ATTEMPTS) -> tuple[int, int]:
+def replay_budget(policy: ResolvedPolicy, now: int, attempts: int = DEFAULT_REPLAY_ATTEMPTS) -> tuple[int, int]:
     """Return (maximum attempts, deadline in microseconds) for a replay that starts at ``now``."""
     return min(attempts, policy.max_attempts), now + policy.max_age

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from redrive.domain.event_filter import filter_matches
 from redrive.domain.outcome import Category
-from redrive.domain.policy import Policy
+from redrive.domain.policy import ResolvedPolicy
 
 SERVICE_KEY: Final = "service"
 DEFAULT_TIMEOUT_S: Final = 30.0
@@ -39,7 +39,7 @@ class JobTypeRule:
 
     pattern: str
     timeout_s: float
-    policy: Policy
+    policy: ResolvedPolicy
     concurrency: int | None
 
 
@@ -106,7 +106,10 @@ def read_service(settings_json: str) -> ServiceRules | None:
         return None
     types = tuple(
         JobTypeRule(
-            rule["pattern"], rule["timeout_s"], Policy.from_spec(json.dumps(rule["policy"])), rule["concurrency"]
+            rule["pattern"],
+            rule["timeout_s"],
+            ResolvedPolicy.from_spec(json.dumps(rule["policy"])),
+            rule["concurrency"],
         )
         for rule in stored["types"]
     )
@@ -122,7 +125,7 @@ def read_service(settings_json: str) -> ServiceRules | None:
     )
 
 
-def type_policy(service: ServiceRules | None, event_type: str | None) -> Policy | None:
+def type_policy(service: ServiceRules | None, event_type: str | None) -> ResolvedPolicy | None:
     """Return a job type's own retry policy, or None if its destination's applies."""
     rule = None if service is None else service.rule_for(event_type)
     return None if rule is None else rule.policy

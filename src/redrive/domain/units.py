@@ -24,7 +24,7 @@ class UnitWarning(UserWarning):
 
 
 class Microseconds(int):
-    """An integer that is known to be in microseconds, and so never triggers a warning about its unit."""
+    """An integer that is known to be in microseconds, and so is accepted where a bare number is not."""
 
     __slots__ = ()
 

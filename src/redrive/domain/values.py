@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 import re
 from datetime import UTC, datetime, timedelta
-from typing import cast
+from typing import Literal, cast
 
 from redrive.domain.quantities import is_bare_number, parse_duration
 from redrive.domain.units import SECOND, TEN_YEARS, Microseconds
@@ -106,6 +106,8 @@ def check_event_type(value: object, param: str = "event_type") -> str:
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND = timedelta(microseconds=1)
+Duration = timedelta | str | Microseconds | Literal[0]
+"""A duration that shows its unit. :class:`Microseconds` is a value that was read from another setting."""
 
 
 def check_event_version(value: object, param: str = "version") -> int:
@@ -136,7 +138,7 @@ def utc_us(value: datetime, param: str = "at") -> int:
     return Microseconds((value - _EPOCH) // _MICROSECOND)
 
 
-def duration_us(value: timedelta | float | str, param: str = "duration") -> int:
+def duration_us(value: timedelta | float | str, param: str = "duration") -> Microseconds:
     """Convert a duration of up to ten years to microseconds.
 
     Accepts a timedelta, a number of seconds, or text such as ``15m``, ``1h30m``, ``90 days`` or ``PT15M``. Raises
@@ -162,6 +164,18 @@ def duration_us(value: timedelta | float | str, param: str = "duration") -> int:
     if total_us > TEN_YEARS:
         raise InvalidInput(f"{param} is longer than ten years", param=param)
     return Microseconds(total_us)
+
+
+def duration_with_unit(value: object, param: str) -> Microseconds:
+    """Read a duration that is kept in microseconds. Refuse a bare number except 0, because it could mean seconds."""
+    if isinstance(value, Microseconds):
+        value = timedelta(microseconds=min(max(value, -1), TEN_YEARS + 1))  # a larger value could overflow
+    elif type(value) is int and value == 0:
+        return Microseconds(0)
+    if not isinstance(value, timedelta | str):
+        problem = "needs a unit" if type(value) in (int, float) else "must be text or a timedelta"
+        raise InvalidInput(f"{param} {problem}", param=param, hint='write a duration such as "90s", "15m" or "2d"')
+    return duration_us(value, param)
 
 
 def long_duration_us(value: timedelta | float | str, param: str) -> int:

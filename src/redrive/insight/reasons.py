@@ -11,7 +11,7 @@ from redrive.domain.gates import FOREVER, Breaker, Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import from_text
 from redrive.domain.outcome import Category
-from redrive.domain.policy import Policy
+from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.ports import LIVE_US
 from redrive.domain.release import ReplayState
 from redrive.insight.blockers import describe_blocker, find_blocker
@@ -200,7 +200,7 @@ def _next_attempt_reason(tx: Tx, now: int, seq: int, view: DeliveryView) -> Stat
         return StateReason("not_due", text + postponement, None, view.available_at)
     last_attempt = attempts[-1]
     spec = tx.rows(sql("policy_find"), (int(view.policy_version),))
-    jitter_text = f"{Policy.from_spec(spec[0][0]).jitter.value} jitter, " if spec else ""
+    jitter_text = f"{ResolvedPolicy.from_spec(spec[0][0]).jitter.value} jitter, " if spec else ""
     jitter_text = "" if jitter_text.startswith("none") else jitter_text
     if last_attempt.next_at != view.available_at:
         jitter_text = "rescheduled, "

@@ -14,7 +14,7 @@ from redrive.domain.actor import Role, can_access, is_unrestricted_actor, tenant
 from redrive.domain.delivery import Disposition
 from redrive.domain.identity import Key, delivery_id, event_id, from_text, is_id, look_alikes, to_text
 from redrive.domain.job_options import metadata_of
-from redrive.domain.policy import Policy
+from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.results import JobProgress
 from redrive.domain.typed_keys import candidate_keys
 from redrive.domain.values import check_label, check_reason
@@ -227,10 +227,10 @@ class Operations:
         return self._ledger.read_sync(query)
 
     @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE)
-    def policy(self, delivery_id: str, *, actor: str = "library") -> Policy:
+    def policy(self, delivery_id: str, *, actor: str = "library") -> ResolvedPolicy:
         """Return the retry policy with which a delivery was enqueued or replayed."""
 
-        def query(tx: Tx) -> Policy:
+        def query(tx: Tx) -> ResolvedPolicy:
             view = timelines.load_delivery(tx, lookup.resolve_delivery(tx, actor, delivery_id))
             return load_policy(tx, int(view.policy_version))
 

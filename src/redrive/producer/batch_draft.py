@@ -29,7 +29,7 @@ from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.delivery import AcceptResult, EnqueueResult, NewDelivery
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.payload import canonical_json
-from redrive.domain.policy import Policy
+from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.values import check_label, tenant_name
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger import opening
@@ -93,7 +93,7 @@ class BatchDraft:
         self._callbacks: dict[str, EnqueueRequest] = {}
         self._new_batch: BatchToInsert | None = None
         self._webhook_targets: set[tuple[str, str]] = set()
-        self._policies: dict[int, Policy] = {}
+        self._policies: dict[int, ResolvedPolicy] = {}
         self._digest = hashlib.sha256()
         self._adding_job = running_job() if batch_id else None
         self._additions = _Additions()

@@ -20,7 +20,7 @@ from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn, UnsetPriority,
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.payload import canonical_json
 from redrive.domain.pending import IfPending, Merge, MergeMode
-from redrive.domain.policy import OnUnknown, Policy, inherited_fields
+from redrive.domain.policy import JOBS, OnUnknown, Policy, ResolvedPolicy, omitted_fields
 from redrive.domain.schedule import Overlap, Schedule, format_due_time
 from redrive.domain.values import MAX_NAME, check_label, check_slug, due_time_us, duration_us, tenant_name
 from redrive.errors import InvalidInput, PayloadTooLarge, UnknownHandler
@@ -28,6 +28,7 @@ from redrive.worker.jobs import JobHandler
 
 _JSON: Final = "application/json"
 _NOT_HELD: Final = HoldReason.NONE
+_NO_CHANGES: Final = Policy()
 _DEBOUNCE_PERIODS: Final = 10
 """The default ``max_wait``, as a multiple of ``debounce``."""
 
@@ -83,7 +84,7 @@ class JobSpec:
         delay: Time until the job is due: seconds, a timedelta or a string such as ``"15m"``, up to ten years.
         at: Timezone-aware due time, up to ten years ahead. Cannot be combined with ``delay``.
         priority: 0 (highest) to 3, among the jobs of a handler or of a named pool. Defaults to the handler's, or 2.
-        policy: Retry policy. Defaults to the handler's; required if the handler is not registered here.
+        policy: Changes to the handler's retry policy.
         if_pending: Deduplicate only against a job with this key that is waiting to run. ``keep`` leaves that job
             unchanged, ``replace`` gives it the new payload, and ``reschedule`` also gives it the new due time.
         debounce: Run with the newest payload once this key has not been enqueued for this long, such as ``"5s"``.
@@ -128,9 +129,17 @@ class JobSpec:
 
 
 def prepare_job(
-    spec: JobSpec, known: JobHandler | None, allow_unknown: bool, max_payload_bytes: int, clock: Callable[[], int]
+    spec: JobSpec,
+    known: JobHandler | None,
+    allow_unknown: bool,
+    max_payload_bytes: int,
+    clock: Callable[[], int],
+    registered_policy: Callable[[str], ResolvedPolicy | None] = lambda handler: None,
 ) -> NewDelivery:
-    """Validate a job and build its delivery. ``known`` is its handler, if registered in this application."""
+    """Validate a job and build its delivery.
+
+    ``known`` is its handler, if registered in this application. Otherwise, ``registered_policy`` looks up its policy.
+    """
     name = spec.handler
     tenant, scope, destination, key = spec.tenant, spec.scope, spec.destination, spec.key
     if tenant is DEFAULT_TENANT:
@@ -139,7 +148,7 @@ def prepare_job(
     are_strings = type(name) is type(tenant) is type(destination) is str and (scope is None or type(scope) is str)
     (_check_names_cached if are_strings else _check_names)(name, tenant, scope, destination)
     _check_handler(name, known, allow_unknown)
-    policy = _resolve_policy(spec, known)
+    policy = _resolve_policy(spec, known, registered_policy)
     if isinstance(spec.priority, bool) or spec.priority not in (0, 1, 2, 3):
         raise InvalidInput("priority must be 0, 1, 2 or 3", param="priority")
     if spec.delay is not None and spec.at is not None:
@@ -184,7 +193,7 @@ def _check_handler(name: str, known: JobHandler | None, allow_unknown: bool) -> 
         raise UnknownHandler(
             f"this application has no handler {name!r}",
             param="handler",
-            hint="register it, or pass allow_unknown=True and a policy if another application executes it",
+            hint="register it, or pass allow_unknown=True if another application executes it",
         )
 
 
@@ -264,25 +273,40 @@ _check_names_cached = lru_cache(maxsize=16_384)(_check_names)
 """Cached validation, since most jobs use the same few names. Only valid strings are cached."""
 
 
-def _resolve_policy(spec: JobSpec, handler: JobHandler | None) -> Policy:
-    policy = spec.policy
-    if policy is None:
-        if handler is None:
-            # Only the handler's application knows its policy. A default here would silently override it.
-            raise InvalidInput(
-                f"this application does not know the policy of handler {spec.handler!r}",
-                param="policy",
-                hint="pass policy=Policy(...) with the max_attempts and on_unknown of that handler",
-            )
+def _resolve_policy(
+    spec: JobSpec, handler: JobHandler | None, registered_policy: Callable[[str], ResolvedPolicy | None]
+) -> ResolvedPolicy:
+    """Overlay the handler's retry policy with the job's."""
+    changes = spec.policy
+    if changes is not None and not isinstance(changes, Policy):
+        raise InvalidInput(f"policy must be a Policy, not {type(changes).__name__}", param="policy")
+    if handler is None:
+        return _resolve_foreign_policy(spec.handler, changes or _NO_CHANGES, registered_policy)
+    if changes is None:
         return handler.policy
-    if not isinstance(policy, Policy):
-        raise InvalidInput(f"policy must be a Policy, not {type(policy).__name__}", param="policy")
-    if handler is not None and handler.confirm is None and policy.on_unknown is OnUnknown.CONFIRM:
+    if handler.confirm is None and changes.on_unknown is OnUnknown.CONFIRM:
         raise InvalidInput(
             f"unknown = confirm needs a confirm function, and handler {spec.handler!r} has none", param="policy"
         )
-    defaults = policy if handler is None else handler.policy
-    inherited = {name: getattr(defaults, name) for name in inherited_fields(policy)}
-    return (
-        policy if all(getattr(policy, name) == inherited[name] for name in inherited) else replace(policy, **inherited)
-    )
+    return _overlay_cached(handler.policy, changes)
+
+
+def _resolve_foreign_policy(
+    handler: str, changes: Policy, registered_policy: Callable[[str], ResolvedPolicy | None]
+) -> ResolvedPolicy:
+    """Resolve the policy for another application's handler. Defaults could repeat a job that must run only once."""
+    omitted = omitted_fields(changes)
+    base = registered_policy(handler) if omitted else JOBS
+    if base is None:
+        raise InvalidInput(
+            f"no worker has registered a handler {handler!r}, so its retry policy is unknown",
+            param="policy",
+            hint=f"check the name, start a worker that has this handler, or add to the policy: {', '.join(omitted)}",
+        )
+    return _overlay_cached(base, changes)
+
+
+@lru_cache(maxsize=1024)
+def _overlay_cached(base: ResolvedPolicy, changes: Policy) -> ResolvedPolicy:
+    """Merge two policies. The result is cached, since most jobs use the same few."""
+    return base.overlay(changes)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from redrive.domain.identity import UNIQUE
-from redrive.domain.policy import JOBS, Policy
+from redrive.domain.policy import JOBS, ResolvedPolicy
 from redrive.errors import NotFound
 from redrive.ledger.base import Ledger, PublishRequest
 from redrive.ledger.limits.admission import ENGINES_PATH
@@ -20,7 +20,14 @@ from redrive.worker.jobs import JobHandler
 
 
 def enqueue_notice(
-    ledger: Ledger, tx: Tx, now: int, *, handler: JobHandler | str, tenant: str, payload: Any, policy: Policy = JOBS
+    ledger: Ledger,
+    tx: Tx,
+    now: int,
+    *,
+    handler: JobHandler | str,
+    tenant: str,
+    payload: Any,
+    policy: ResolvedPolicy = JOBS,
 ) -> int:
     """Enqueue a notice's job regardless of queue depth limits, and return the job's sequence number.
 

@@ -22,7 +22,7 @@ from redrive.domain.identity import UNIQUE, Key, Unique, from_text
 from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn
 from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.pending import IfPending
-from redrive.domain.policy import Policy
+from redrive.domain.policy import Policy, ResolvedPolicy
 from redrive.domain.values import check_label, check_slug, tenant_name
 from redrive.errors import ConfigError, Conflict, InvalidInput, RedriveError
 from redrive.ledger import opening
@@ -40,6 +40,7 @@ from redrive.producer.hooks import Hooks
 from redrive.producer.inheritance import require_tenant, with_parent_tenant
 from redrive.producer.job_spec import EnqueueOptions, JobSpec, prepare_job
 from redrive.producer.large_batch import LARGE_BATCH, LargeBatch
+from redrive.producer.registered_policies import preload_policies, registered_policy
 from redrive.producer.rejections import RejectionCounter
 from redrive.producer.results import Job, Publication, has_conflict, to_jobs, to_publications
 from redrive.worker.middleware import Chain
@@ -390,10 +391,11 @@ class Producer(ReportsWrongTypes):
             delay: Time until the job is due: seconds, a timedelta or a string such as ``"15m"``, up to ten years.
             at: Timezone-aware due time, up to ten years ahead. Cannot be combined with ``delay``.
             priority: 0 (highest) to 3, among the jobs of a handler or of a named pool. Defaults to the handler's, or 2.
-            policy: Retry policy. Defaults to the handler's; required if the handler is not registered here.
+            policy: Changes to the handler's retry policy.
             connection: Your connection or session to the ledger's database. The write commits or rolls back with your
                 open transaction (the outbox pattern).
-            allow_unknown: Allow a handler that is not registered in this application. Requires ``policy``.
+            allow_unknown: Allow a handler that is not registered in this application. The job gets the retry policy
+                that the handler's newest worker registered. If there is none, ``policy`` must set every field.
             if_pending: Deduplicate only against a job with this key that is waiting to run. ``keep`` leaves that job
                 unchanged, ``replace`` gives it the new payload, and ``reschedule`` also gives it the new due time.
             debounce: Run with the newest payload once this key has not been enqueued for this long, such as ``"5s"``.
@@ -453,7 +455,7 @@ class Producer(ReportsWrongTypes):
             specs: The jobs to enqueue.
             connection: Your connection or session to the ledger's database. The write commits or rolls back with your
                 open transaction (the outbox pattern).
-            allow_unknown: Allow handlers that are not registered in this application. Their jobs need a ``policy``.
+            allow_unknown: Allow handlers that are not registered in this application.
 
         Returns:
             One result per job, in order.
@@ -508,7 +510,10 @@ class Producer(ReportsWrongTypes):
         return await self._after_write_async(jobs, connection)
 
     async def _enqueue_async(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> list[Job]:
-        request = self._job_request(with_parent_tenant(specs), allow_unknown, connection)
+        specs = with_parent_tenant(specs)
+        if allow_unknown:
+            await preload_policies(self.ledger, {spec.handler for spec in specs} - self._known_handlers.keys())
+        request = self._job_request(specs, allow_unknown, connection)
         results = await self._submit_async(request, connection)
         if has_conflict(results) and (earlier := unset_fields.earlier_request(request, results)):
             results = await self._submit_async(earlier, connection)
@@ -522,11 +527,17 @@ class Producer(ReportsWrongTypes):
     def _check_webhook_targets(self, targets: set[tuple[str, str]]) -> None:
         """Check the result of :func:`webhook_targets`, in an application that manages destinations."""
 
+    def _registered_policy(self, handler: str) -> ResolvedPolicy | None:
+        return registered_policy(self.ledger, handler)
+
     def _prepare_jobs(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> EnqueueRequest:
-        """Validate jobs and build their request, without accessing the ledger."""
+        """Validate jobs and build their request, without writing to the ledger."""
         clock, max_bytes, handlers = self._clock or wall_us, self.max_payload_bytes, self._known_handlers
+        lookup = self._registered_policy
         items = self.rejections.count_error(
-            lambda: [prepare_job(spec, handlers.get(spec.handler), allow_unknown, max_bytes, clock) for spec in specs]
+            lambda: [
+                prepare_job(spec, handlers.get(spec.handler), allow_unknown, max_bytes, clock, lookup) for spec in specs
+            ]
         )
         if (parent_job := running_job()) is not None:
             parent = from_text("dlv", parent_job.delivery_id)
@@ -701,7 +712,7 @@ class Producer(ReportsWrongTypes):
         """Return the JSON form of an object in an event's payload, in an application that has tasks."""
         return value
 
-    def correction(self, view: DeliveryView, payload: Any, policy: Policy) -> EnqueueRequest | PublishRequest:
+    def correction(self, view: DeliveryView, payload: Any, policy: ResolvedPolicy) -> EnqueueRequest | PublishRequest:
         """Build the enqueue or publish request that resends a dead letter with a corrected payload.
 
         A corrected webhook goes only to the dead letter's destination.

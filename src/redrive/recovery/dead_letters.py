@@ -19,7 +19,7 @@ from redrive.domain.effect import Ambiguity, EffectVerdict
 from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.identity import to_text
 from redrive.domain.message import decode
-from redrive.domain.policy import Policy
+from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.recovery import CHECKPOINT_DROPPED, ExclusionReason
 from redrive.domain.recovery_rules import RecoveryRules, is_same_person
 from redrive.domain.text import plural
@@ -64,7 +64,7 @@ _MARKING: Final = Operation(Role.OPERATOR, "mark causes as expected", BY_TENANT)
 """A mark covers every event type."""
 _BATCH_SIZE: Final = 500
 """Number of dead letters changed per transaction."""
-WorkOf = Callable[[DeliveryView, Any, Policy], EnqueueRequest | PublishRequest]
+WorkOf = Callable[[DeliveryView, Any, ResolvedPolicy], EnqueueRequest | PublishRequest]
 """Function that builds a request to enqueue a delivery again with a new payload, for the same destination only."""
 
 

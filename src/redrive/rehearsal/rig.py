@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Final, NamedTuple, TypeVar
 
 from redrive.app import Redrive
-from redrive.domain.policy import Policy
+from redrive.domain.policy import JOBS, Policy
 from redrive.errors import NotFound
 from redrive.ledger.base import PublishRequest
 from redrive.ledger.records import DeliveryView
@@ -30,7 +30,7 @@ from redrive.webhooks.settings import DestinationSettings, SigningSecret
 T = TypeVar("T")
 TIMEOUT_S: Final = 120.0
 """The limit on every wait. No check has a tighter deadline, so a busy machine only slows the rehearsal down."""
-POLICY: Final = Policy(max_attempts=3, max_age="5m", base="500ms", jitter="none")
+POLICY: Final = JOBS.overlay(Policy(max_attempts=3, max_age="5m", base="500ms", jitter="none"))
 _POLL_S: Final = 0.05
 _SIGNING_KEY: Final = "REHEARSAL_SIGNING_KEY"
 _AUTHORIZATION: Final = "REHEARSAL_AUTHORIZATION"

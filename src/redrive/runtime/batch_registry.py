@@ -48,7 +48,7 @@ class BatchRegistry(Producer):
             tenant: Tenant that owns the batch. Defaults to the first job's. Jobs of tenant ``default`` get this tenant.
             connection: Your connection or session to the ledger's database. The write commits or rolls back with your
                 open transaction (the outbox pattern).
-            allow_unknown: Allow handlers that are not registered in this application. Their jobs need a ``policy``.
+            allow_unknown: Allow handlers that are not registered in this application.
 
         Raises:
             Conflict: The batch's key was used with other jobs, or a member's key with another payload.

@@ -15,7 +15,7 @@ from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.payload import canonical_json
-from redrive.domain.policy import Policy
+from redrive.domain.policy import Policy, ResolvedPolicy
 from redrive.errors import ConfigError, InvalidInput, UnknownHandler
 from redrive.ledger.base import EnqueueRequest, PublishRequest
 from redrive.producer.inheritance import with_parent_tenant
@@ -117,7 +117,7 @@ class QueueRegistry(HandlerRegistry):
             delay: Time until the message is published: seconds, a timedelta or a string such as ``"15m"``.
             at: Timezone-aware time at which to publish. Cannot be combined with ``delay``.
             priority: 0 (highest) to 3, among the messages waiting to be published to this queue.
-            policy: Retry policy for publishing. Defaults to the queue's.
+            policy: Changes to the queue's retry policy for publishing.
             connection: Your connection or session to the ledger's database. The write commits or rolls back with your
                 open transaction (the outbox pattern).
             sequence: Key, such as an order ID. Messages with this sequence and tenant are published one at a
@@ -186,7 +186,7 @@ class QueueRegistry(HandlerRegistry):
 
         return replace(request, items=[self.rejections.count_error(prepare)])
 
-    def correction(self, view: DeliveryView, payload: Any, policy: Policy) -> EnqueueRequest | PublishRequest:
+    def correction(self, view: DeliveryView, payload: Any, policy: ResolvedPolicy) -> EnqueueRequest | PublishRequest:
         """Build the write that corrects a dead letter, unless a JSON payload cannot represent its message."""
         from redrive.bridge.message import CONTENT_TYPE
 

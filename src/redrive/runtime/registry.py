@@ -28,12 +28,12 @@ from redrive.producer.results import to_jobs
 from redrive.runtime.job_control import LedgerJobControl
 from redrive.runtime.job_ledger import JobLedger
 from redrive.runtime.pools import with_selected_pools
-from redrive.runtime.task_defaults import with_task_defaults
+from redrive.runtime.task_defaults import policy_of_options, with_task_defaults
 from redrive.tasks.schedules import check_scheduled
 from redrive.tasks.task import Task
 from redrive.worker import scopes
 from redrive.worker.context import current_context
-from redrive.worker.jobs import ConfirmFunction, HandlerOptions, JobHandler, check_function, is_async, with_unknown
+from redrive.worker.jobs import ConfirmFunction, HandlerOptions, JobHandler, check_function, is_async
 from redrive.worker.outcomes import check_outcomes
 from redrive.worker.settings import WorkerSettings
 from redrive.worker.threads import Threads
@@ -122,7 +122,7 @@ class HandlerRegistry(Producer):
         self,
         name: str,
         *,
-        policy: Policy = JOBS,
+        policy: Policy | None = None,
         max_attempts: int | None = None,
         timeout: float | timedelta | str | None = None,
         unknown: OnUnknown | str | None = None,
@@ -146,7 +146,7 @@ class HandlerRegistry(Producer):
 
         Args:
             name: The handler name to pass to ``enqueue``. ``webhook`` is reserved.
-            policy: The retry policy for new jobs. By default, up to 24 attempts with exponential backoff.
+            policy: Changes to the retry policy for new jobs. By default, up to 24 attempts with exponential backoff.
             max_attempts: Maximum number of attempts, including the first. Defaults to the policy's.
             timeout: Time limit per attempt: seconds, a timedelta or a string such as ``"30s"``. No limit by default. An
                 attempt that times out may have taken effect, so its outcome is unknown.
@@ -179,10 +179,7 @@ class HandlerRegistry(Producer):
         check_slug(name, "name")
         if name == WEBHOOK or name in self._handlers:
             raise ConfigError(f"there is already a handler {name!r}", param="name")
-        require_type(policy, Policy, "policy")
-        effective_policy = policy if unknown is None else with_unknown(policy, unknown)
-        if max_attempts is not None:
-            effective_policy = replace(effective_policy, max_attempts=max_attempts)
+        effective_policy = JOBS.overlay(policy_of_options(policy, max_attempts, unknown))
         if effective_policy.on_unknown is OnUnknown.CONFIRM and confirm is None:
             raise ConfigError('unknown="confirm" needs a confirm function', param="confirm")
         if confirm is not None:

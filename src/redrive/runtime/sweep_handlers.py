@@ -23,7 +23,7 @@ from redrive.cleanup.sweeps import Sweeps
 from redrive.cleanup.upkeep import SweepMaintenance
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.handlers import OWN_RETENTION, SWEEP
-from redrive.domain.policy import Policy
+from redrive.domain.policy import JOBS, Policy, ResolvedPolicy
 from redrive.domain.signals import Retry
 from redrive.domain.units import SECOND
 from redrive.domain.values import utc_us
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from redrive.erasure.engine import TenantEraser
     from redrive.runtime.application import Application
 
-SWEEP_RETRY_POLICY: Final = Policy(max_age="365d")
+SWEEP_RETRY_POLICY: Final = JOBS.overlay(Policy(max_age="365d"))
 """Retry policy for sweeps, which can take months if they are large, rate limited or paused.
 
 A failing partition still exhausts its attempts in about a day.
@@ -48,10 +48,10 @@ A failing partition still exhausts its attempts in about a day.
 _log = logging.getLogger("redrive.cleanup")
 
 
-def _retry_policy(policy: RetentionPolicy) -> Policy:
+def _retry_policy(policy: RetentionPolicy) -> ResolvedPolicy:
     """Return the retry policy of a cleanup policy's partitions."""
-    max_age_us = SWEEP_RETRY_POLICY.max_age if policy.max_age_us is None else policy.max_age_us
-    return Policy(policy.max_attempts or SWEEP_RETRY_POLICY.max_attempts, timedelta(microseconds=max_age_us))
+    max_age = None if policy.max_age_us is None else timedelta(microseconds=policy.max_age_us)
+    return SWEEP_RETRY_POLICY.overlay(Policy(policy.max_attempts, max_age))
 
 
 class RetentionNotSet(Retry):

@@ -9,13 +9,13 @@ from types import MappingProxyType
 from typing import Any, Final, TypedDict, TypeVar, cast
 
 from redrive.domain.job_options import RetryOn, check_priority, check_retry_on
-from redrive.domain.policy import JOBS, OnUnknown, Policy
+from redrive.domain.policy import JOBS, OnUnknown, Policy, ResolvedPolicy
 from redrive.domain.pools import check_pool
 from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.domain.spelling import did_you_mean
 from redrive.domain.values import duration_us
 from redrive.errors import ConfigError
-from redrive.worker.jobs import with_unknown
+from redrive.process.argument_types import require_type
 from redrive.worker.outcomes import check_outcomes
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -39,12 +39,13 @@ class TaskDefaults(TypedDict, total=False):
 
 
 _FLAGS: Final = ("idempotent", "store_error_message", "store_result", "isolate")
+_POLICY_OPTIONS: Final = ("policy", "max_attempts", "unknown")
 _BUILT_IN: Final[Mapping[str, Any]] = {
-    **dict.fromkeys(("timeout", "unknown", "outcomes", "pool", "retry_on")),
+    **dict.fromkeys(("timeout", "outcomes", "pool", "retry_on")),
     **dict.fromkeys(_FLAGS, False),
     "priority": 2,
 }
-"""The options of redrive's own handlers, which override every default except ``policy``."""
+"""The options of redrive's own handlers, which with a resolved ``policy`` override every default."""
 
 
 def check_task_defaults(defaults: object) -> Mapping[str, Any]:
@@ -60,10 +61,9 @@ def check_task_defaults(defaults: object) -> Mapping[str, Any]:
         if not isinstance(value, expected):
             raise ConfigError(f"{name} in task_defaults must be a {expected.__name__}", param=name)
     check_priority(defaults.get("priority", 2))
+    JOBS.overlay(policy_of_options(*map(defaults.get, _POLICY_OPTIONS)))
     for name, check in (
-        ("max_attempts", _check_max_attempts),
         ("timeout", _check_timeout),
-        ("unknown", functools.partial(with_unknown, JOBS)),
         ("outcomes", check_outcomes),
         ("pool", check_pool),
         ("retry_on", check_retry_on),
@@ -73,8 +73,15 @@ def check_task_defaults(defaults: object) -> Mapping[str, Any]:
     return MappingProxyType(dict(defaults))
 
 
-def _check_max_attempts(max_attempts: Any) -> None:
-    Policy(max_attempts=max_attempts)
+def policy_of_options(policy: Policy | None, max_attempts: int | None, unknown: OnUnknown | str | None) -> Policy:
+    """Combine the three options that set retry policy fields. The two shorthands overlay ``policy``."""
+    if unknown is not None and unknown not in list(OnUnknown):
+        raise ConfigError("unknown must be retry, hold or confirm", param="unknown")
+    shorthands = Policy(max_attempts=max_attempts, on_unknown=unknown)
+    if policy is None:
+        return shorthands
+    require_type(policy, Policy, "policy")
+    return policy.overlay(shorthands)
 
 
 def _check_timeout(timeout: Any) -> None:
@@ -86,19 +93,16 @@ def with_task_defaults(handler: F) -> F:
     """Make the ``handler`` method take its omitted options from the application's defaults.
 
     An option that is passed overrides the default even if it has the method's own default value, as in
-    ``timeout=None``.
+    ``timeout=None``. The exception is ``policy``, which overrides only the fields that it sets.
     """
 
     @functools.wraps(handler)
     def register(self: Any, *args: Any, **options: Any) -> Any:
-        defaults = dict(self._task_defaults)
-        if "policy" in options:
-            defaults.pop("max_attempts", None)  # the handler's own policy has a number of attempts
-            if defaults.get("policy", JOBS).on_unknown is OnUnknown.HOLD:
-                defaults.setdefault("unknown", OnUnknown.HOLD)
-        if getattr(options.get("policy"), "on_unknown", OnUnknown.RETRY) is not OnUnknown.RETRY:
-            defaults.pop("unknown", None)  # the handler's own policy has chosen
-        decorator = handler(self, *args, **{**defaults, **options})
+        overridden = options.keys() - {"policy"}
+        defaults = {name: value for name, value in self._task_defaults.items() if name not in overridden}
+        inherited = policy_of_options(*(defaults.pop(name, None) for name in _POLICY_OPTIONS))
+        own = policy_of_options(*(options.pop(name, None) for name in _POLICY_OPTIONS))
+        decorator = handler(self, *args, policy=inherited.overlay(own), **{**defaults, **options})
         if "store_error_message" in defaults | options:
             self._explicit_message_handlers.add(args[0] if args else options["name"])
         return decorator
@@ -118,6 +122,6 @@ def stores_error_messages(app: Any) -> bool:
     return bool(app._task_defaults.get("store_error_message"))
 
 
-def register_built_in(app: Any, name: str, policy: Policy, function: Callable[..., Any]) -> None:
+def register_built_in(app: Any, name: str, policy: ResolvedPolicy, function: Callable[..., Any]) -> None:
     """Register one of redrive's own handlers, to which the application's defaults do not apply."""
     app.handler(name, policy=policy, **_BUILT_IN)(function)

@@ -20,7 +20,7 @@ from redrive.worker.context import Context
 from redrive.worker.jobs import HandlerOptions
 
 if TYPE_CHECKING:
-    from redrive.domain.policy import Policy
+    from redrive.domain.policy import ResolvedPolicy
     from redrive.domain.schedule import Schedule
     from redrive.ledger.records import DeliveryView
 
@@ -99,7 +99,7 @@ class TaskRegistry(HandlerRegistry):
     def _dump_object(self, value: object) -> object:
         return dump_object(value)
 
-    def correction(self, view: DeliveryView, payload: Any, policy: Policy) -> EnqueueRequest | PublishRequest:
+    def correction(self, view: DeliveryView, payload: Any, policy: ResolvedPolicy) -> EnqueueRequest | PublishRequest:
         """Build the write that corrects a dead letter, unless the payload does not match its task's parameters."""
         request = super().correction(view, payload, policy)
         handler = self.job_handlers.get(view.handler)

@@ -17,7 +17,7 @@ from typing import Any, Final
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import MAX_CONCURRENCY, MAX_TOKENS, Limit, Rate
 from redrive.domain.options import errors_at
-from redrive.domain.policy import JOBS, MAX_ATTEMPTS, WEBHOOKS, Jitter, OnUnknown, Policy
+from redrive.domain.policy import DURATION_FIELDS, JOBS, MAX_ATTEMPTS, WEBHOOKS, Jitter, OnUnknown, ResolvedPolicy
 from redrive.domain.toml import decode_toml, parse_toml
 from redrive.domain.units import DAY, HOUR, SECOND
 from redrive.errors import InvalidInput
@@ -121,7 +121,7 @@ class Scenario:
     failures: FailureModel
     outages: tuple[Outage, ...]
     terminations: tuple[Termination, ...]
-    policies: Mapping[str, Policy]
+    policies: Mapping[str, ResolvedPolicy]
     source: str
     """The TOML text."""
 
@@ -292,7 +292,7 @@ def _parse_terminations(root: TomlTable, workers: Workers) -> tuple[Termination,
     return tuple(terminations)
 
 
-def _parse_policies(root: TomlTable) -> dict[str, Policy]:
+def _parse_policies(root: TomlTable) -> dict[str, ResolvedPolicy]:
     policies_table = root.table("policies", None)
     if len(policies_table.values) > MAX_POLICIES:
         root.fail("policies", f"has more than {MAX_POLICIES} entries", "move some policies to a copy of the scenario")
@@ -304,19 +304,15 @@ def _parse_policies(root: TomlTable) -> dict[str, Policy]:
                 name, "is not a valid name", "use up to 24 ASCII letters, digits and hyphens, such as retry-5"
             )
     return {
-        name: _parse_policy(policies_table.table(name, ["preset", *_field_names(Policy)]))
+        name: _parse_policy(policies_table.table(name, ["preset", *_field_names(ResolvedPolicy)]))
         for name in policies_table.values
     } or dict(PRESETS)
 
 
-def _parse_policy(table: TomlTable) -> Policy:
+def _parse_policy(table: TomlTable) -> ResolvedPolicy:
     preset = PRESETS[table.choice("preset", "jobs", list(PRESETS))]
-    # The explicit unit stops Policy from warning about integers that look like seconds.
-    durations = {
-        key: f"{table.duration(key, getattr(preset, key))}us"
-        for key in ("max_age", "base", "cap", "floor", "retry_after_cap")
-    }
-    policy: Policy = table.build(
+    durations = {key: f"{table.duration(key, getattr(preset, key))}us" for key in DURATION_FIELDS}
+    policy: ResolvedPolicy = table.build(
         replace,
         preset,
         max_attempts=table.integer("max_attempts", preset.max_attempts, 1, MAX_ATTEMPTS),

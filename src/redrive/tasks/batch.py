@@ -52,7 +52,7 @@ class Batch(ReportsWrongTypes):
             specs: The jobs to add. Those of tenant ``default`` get the batch's tenant.
             connection: Your connection or session to the ledger's database. The write commits or rolls back with your
                 open transaction.
-            allow_unknown: Allow handlers that are not registered in this application. Their jobs need a ``policy``.
+            allow_unknown: Allow handlers that are not registered in this application.
 
         Returns:
             The number of jobs that were not members already.

@@ -9,6 +9,7 @@ from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Final, Generic, ParamSpec, Self, TypeVar, Unpack, cast
 
 from redrive.domain.outcome import Category
+from redrive.domain.policy import Policy
 from redrive.errors import InvalidInput, PayloadInvalid
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import Producer
@@ -86,6 +87,9 @@ class Task(Generic[P, R]):
         check_options("using", options, _OPTIONS)
         task = copy.copy(self)
         task._options = {**self._options, **options}
+        earlier, changes = self._options.get("policy"), options.get("policy")
+        if isinstance(earlier, Policy) and isinstance(changes, Policy):
+            task._options["policy"] = earlier.overlay(changes)
         return task
 
     def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> TaskJob[R]:

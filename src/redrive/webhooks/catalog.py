@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.internal import NO_OWNER, delivery_handler
-from redrive.domain.policy import Policy
+from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.services import type_policy
 from redrive.errors import LedgerError
 from redrive.ledger.base import Ledger
@@ -44,7 +44,7 @@ class Subscriber:
 
     destination_id: str
     scope: str | None
-    policy: Policy
+    policy: ResolvedPolicy
     enabled: bool
     handler: str = WEBHOOK
     channels: tuple[str, ...] = ()

@@ -13,7 +13,15 @@ from typing import Any, Final, Self
 from redrive.domain.gates import Rate
 from redrive.domain.options import errors_at, integer_in, one_of, option, optional, options_of, read_table, string
 from redrive.domain.payload import canonical_json
-from redrive.domain.policy import DURATION_FIELDS, WEBHOOKS, OnUnknown, Policy, policy_from_table
+from redrive.domain.policy import (
+    DURATION_FIELDS,
+    WEBHOOKS,
+    OnUnknown,
+    Policy,
+    PolicyField,
+    ResolvedPolicy,
+    policy_from_table,
+)
 from redrive.domain.values import (
     check_event_type,
     check_event_version,
@@ -62,7 +70,7 @@ class CatalogEntry(Record):
     version: int | None = None
 
 
-def _read_policy(raw: Any, name: str) -> Policy:
+def _read_policy(raw: Any, name: str) -> ResolvedPolicy:
     policy = policy_from_table(raw, WEBHOOKS)
     if policy.on_unknown is OnUnknown.CONFIRM:
         raise InvalidInput("policy on_unknown must be retry or hold for endpoints", param=name)
@@ -171,7 +179,9 @@ class EndpointTemplate:
         "The event catalog: a ``description``, an ``example`` payload and a ``version`` for each event type.",
         default_text="none, so any filter is accepted",
     )
-    policy: Policy = option(WEBHOOKS, _read_policy, "Retry policy.", default_text="24 attempts over 2.8 to 5.6 days")
+    policy: PolicyField = option(
+        WEBHOOKS, _read_policy, "Retry policy.", default_text="24 attempts over 2.8 to 5.6 days"
+    )
     timeouts: Timeouts = option(
         Timeouts(),
         _read_timeouts,

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection
-from dataclasses import asdict
 from typing import NamedTuple
 
-from redrive.domain.policy import DURATION_FIELDS, WEBHOOKS, Policy
+from redrive.domain.policy import WEBHOOKS, ResolvedPolicy, policy_table
 from redrive.domain.services import DEFAULT_TIMEOUT_S, ServiceRules
 from redrive.domain.units import SECOND, duration_text
 from redrive.errors import ConfigError
@@ -70,9 +69,8 @@ class ServiceChange(NamedTuple):
         ]
 
 
-def _job_values(timeout_s: float, policy: Policy) -> dict[str, object]:
-    durations = {name: duration_text(getattr(policy, name)) for name in DURATION_FIELDS}
-    return {"timeout": duration_text(round(timeout_s * SECOND)), **asdict(policy), **durations}
+def _job_values(timeout_s: float, policy: ResolvedPolicy) -> dict[str, object]:
+    return {"timeout": duration_text(round(timeout_s * SECOND)), **policy_table(policy)}
 
 
 def _values(settings: DestinationSettings, rules: ServiceRules | None) -> dict[str, object]:

@@ -11,7 +11,7 @@ from redrive.domain.event_filter import EventFilter, filter_matches
 from redrive.domain.gates import Limit
 from redrive.domain.internal import DEFAULT_CONCURRENCY
 from redrive.domain.options import Option, Reader, boolean, errors_at, integer, integer_in, read_table, string
-from redrive.domain.policy import WEBHOOKS, OnUnknown, Policy, policy_from_table
+from redrive.domain.policy import WEBHOOKS, OnUnknown, ResolvedPolicy, policy_from_table
 from redrive.domain.services import DEFAULT_TIMEOUT_S, JobTypeRule, ServiceRules
 from redrive.domain.values import check_slug, duration_us
 from redrive.errors import InvalidInput
@@ -31,7 +31,7 @@ class ServiceDeclaration:
     url: str = field(repr=False)
     """A URL or ``env:NAME``."""
     secrets: tuple[str, ...]
-    policy: Policy
+    policy: ResolvedPolicy
     rules: ServiceRules
     keys: frozenset[str] = field(compare=False)
     """The settings that the table states, and so does not leave to their defaults."""
@@ -133,7 +133,7 @@ OPTIONS: Final = {
     "allow_html": Option(boolean, "Count a 2xx response as a success even if it is an HTML document.", False),
     "types": Option(_read_types, "A table of settings for each type or pattern.", default_text="none"),
 }
-_POLICY_READERS: Final[dict[str, Reader]] = {item.name: lambda raw, name: raw for item in fields(Policy)}
+_POLICY_READERS: Final[dict[str, Reader]] = {item.name: lambda raw, name: raw for item in fields(ResolvedPolicy)}
 _TYPE_READERS: Final[dict[str, Reader]] = {
     "timeout": _read_timeout,
     "concurrency": _read_concurrency,
@@ -182,7 +182,7 @@ def _build_rule(service: ServiceDeclaration, pattern: str, tables: Mapping[str, 
     return JobTypeRule(pattern, values.get("timeout", rules.timeout_s), policy, values.get("concurrency"))
 
 
-def _read_policy(values: Mapping[str, Any], base: Policy) -> Policy:
+def _read_policy(values: Mapping[str, Any], base: ResolvedPolicy) -> ResolvedPolicy:
     policy = policy_from_table({key: value for key, value in values.items() if key in _POLICY_READERS}, base)
     if policy.on_unknown is OnUnknown.CONFIRM:
         raise InvalidInput("on_unknown must be retry or hold, because a service has no confirm function")

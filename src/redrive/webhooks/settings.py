@@ -15,7 +15,7 @@ from typing import Any, Final, Self
 
 from redrive.domain.channels import read_channels
 from redrive.domain.event_filter import EventFilter
-from redrive.domain.policy import WEBHOOKS, OnUnknown, Policy
+from redrive.domain.policy import WEBHOOKS, OnUnknown, PolicyField, ResolvedPolicy
 from redrive.domain.services import SERVICE_KEY
 from redrive.domain.units import Microseconds, warn_of_unix_seconds
 from redrive.domain.values import check_label, check_slug
@@ -73,7 +73,7 @@ class DestinationSettings:
         event_types: Up to 64 filters, such as ``order.paid``, ``order.*`` or ``*``. Empty means all events or, for
             an internal destination, only those addressed to it.
         scope: Scope assigned to deliveries whose event has none.
-        policy: Retry policy. ``policy.on_unknown`` controls attempts that may have taken effect.
+        policy: Retry policy. Omitted fields have the defaults for webhooks.
         timeouts: Request timeouts, in seconds.
         headers: Custom headers as (name, value) pairs. Credentials must be secret references.
         secrets: Up to 8 signing secrets, newest first. Without any, requests are unsigned.
@@ -109,7 +109,7 @@ class DestinationSettings:
     url: str
     event_types: tuple[str, ...] = ()
     scope: str | None = None
-    policy: Policy = WEBHOOKS
+    policy: PolicyField = WEBHOOKS  # type: ignore[assignment]
     timeouts: Timeouts = field(default_factory=Timeouts)
     headers: tuple[tuple[str, str], ...] = ()
     secrets: tuple[SigningSecret, ...] = ()
@@ -151,6 +151,8 @@ class DestinationSettings:
             object.__setattr__(self, "signatures", read_signatures(self.signatures))
         object.__setattr__(self, "channels", read_channels(self.channels))
         self.table()
+        if type(self.policy) is not ResolvedPolicy:
+            object.__setattr__(self, "policy", WEBHOOKS.overlay(self.policy))
         if self.policy.on_unknown is OnUnknown.CONFIRM and self.confirm is None:
             raise InvalidInput(
                 "unknown = confirm needs the name of a confirm function",
@@ -291,8 +293,8 @@ def _shared_table(
 
 
 @lru_cache(maxsize=_MAX_SHARED)
-def _shared_policy(spec: str) -> Policy:
-    return Policy.from_spec(spec)
+def _shared_policy(spec: str) -> ResolvedPolicy:
+    return ResolvedPolicy.from_spec(spec)
 
 
 @lru_cache(maxsize=_MAX_SHARED)
@@ -309,6 +311,6 @@ def filters_of(event_types: Sequence[str]) -> tuple[EventFilter, ...]:
     return tuple(EventFilter.parse(text) for text in event_types or ("*",))
 
 
-def policy_of(settings: str) -> Policy:
+def policy_of(settings: str) -> ResolvedPolicy:
     """Extract the retry policy from stored settings, so that fields added by newer versions cannot break publishing."""
     return _shared_policy(json.dumps(json.loads(settings)["policy"]))

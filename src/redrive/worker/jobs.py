@@ -35,7 +35,7 @@ from redrive.domain.outcome import (
     mark_no_effect,
     without_retry,
 )
-from redrive.domain.policy import OnUnknown, Policy
+from redrive.domain.policy import OnUnknown, Policy, ResolvedPolicy
 from redrive.domain.ports import HandlerDefaults, LeaseGuard
 from redrive.domain.signals import NoOp, Permanent, Retry, SharedDeliveryId, Unknown
 from redrive.errors import ConfigError, RedriveError
@@ -128,7 +128,7 @@ class JobHandler:
         name: str,
         function: Function,
         *,
-        policy: Policy,
+        policy: ResolvedPolicy,
         timeout_s: float | None,
         decoders: Decoders,
         write_version: int,
@@ -609,11 +609,3 @@ def check_function(function: object, param: str = "handler") -> None:
         advice = " To pass ordinary arguments, register it with @app.task." if param == "handler" else ""
         text = f"{param} function {name} must accept (context, payload), or every call will fail: {exc}.{advice}"
         warnings.warn(text, RuntimeWarning, stacklevel=3)
-
-
-def with_unknown(policy: Policy, unknown: OnUnknown | str) -> Policy:
-    """Return a copy of ``policy`` with ``on_unknown`` replaced."""
-    try:
-        return replace(policy, on_unknown=OnUnknown(unknown))
-    except ValueError:
-        raise ConfigError("unknown must be retry, hold or confirm", param="unknown") from None

@@ -7,11 +7,13 @@ from typing import Any
 
 import pytest
 import sqlalchemy as sa
+from tests.support.policies import full_policy
 from tests.support.swept_support import HOLDS, POLICY, Swept
 
-from redrive import Policy, Redrive
+from redrive import Redrive
 from redrive.cleanup.runs import admission, cancellation
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.policy import JOBS
 from redrive.domain.units import HOUR
 from redrive.recovery.preview import Selection
 from redrive.testing.clock import Clock
@@ -147,7 +149,7 @@ def test_sweep_with_an_unknown_policy_is_deferred_for_hours_then_dead_lettered(s
     started_at = clock()
     with swept.app(clock, files=NOTES) as app:
         jobs = [
-            app.enqueue("sweep", {"policy": policy}, key=policy, policy=Policy(max_attempts=1)).delivery_id
+            app.enqueue("sweep", {"policy": policy}, key=policy, policy=full_policy(max_attempts=1)).delivery_id
             for policy in ("notes", "ledger")
         ]
         while delivery_states(app) == [("waiting", 0), ("waiting", 0)]:
@@ -234,7 +236,7 @@ def test_tenant_at_its_queue_depth_limit_does_not_block_a_sweep(swept: Swept) ->
     swept.ledger = swept.url
     with swept.app(notes=NOTES) as app:
         app.limits.set(Gate(GateKind.TENANT, "acme"), max_waiting=1)
-        app.enqueue("report", key=1, tenant="acme", allow_unknown=True, policy=Policy())
+        app.enqueue("report", key=1, tenant="acme", allow_unknown=True, policy=JOBS)
         app.sweeps.run("notes")
         app.run(burst=True)
     assert swept.notes() == []

@@ -26,13 +26,14 @@ from django.contrib.auth.models import Group
 from django.core.management import CommandError, call_command
 from django.core.management.sql import emit_post_migrate_signal
 from django.db import connection, transaction
-from redrive import LedgerBusy, Policy
+from redrive import LedgerBusy
+from redrive.domain.policy import JOBS
 from redrive.contrib.django import app
 
 app.handler("greet")(lambda context, payload: None)
 
 def enqueue(name):
-    return app.enqueue("greet", name, key=Group.objects.create(name=name).pk, allow_unknown=True, policy=Policy())
+    return app.enqueue("greet", name, key=Group.objects.create(name=name).pk, allow_unknown=True, policy=JOBS)
 
 def flush(**options):
     call_command("flush", **{"interactive": False, "stdout": StringIO(), **options})
@@ -75,14 +76,14 @@ RESET_SCRIPT = """
 from django.contrib.auth.models import Group
 from django.core.management import CommandError, call_command
 from django.db import connection
-from redrive import Policy
+from redrive.domain.policy import JOBS
 from redrive.contrib.django import app
 
 app.handler("greet")(lambda context, payload: None)
 
 def migrate_and_enqueue():
     call_command("migrate", verbosity=0)
-    return app.enqueue("greet", key=Group.objects.create(name="a").pk, allow_unknown=True, policy=Policy())
+    return app.enqueue("greet", key=Group.objects.create(name="a").pk, allow_unknown=True, policy=JOBS)
 
 def reset_and_assert_refused():
     connection.cursor().execute("DROP SCHEMA public CASCADE; CREATE SCHEMA public")
@@ -106,7 +107,8 @@ assert not migrate_and_enqueue().created
 SHARED_LEDGER_SCRIPT = """
 from django.contrib.auth.models import Group
 from django.core.management import CommandError, call_command
-from redrive import Policy, Redrive
+from redrive import Redrive
+from redrive.domain.policy import JOBS
 from redrive.contrib.django import app
 
 call_command("migrate", verbosity=0)
@@ -119,7 +121,7 @@ def assert_refused(handler):
         assert handler in str(error)
     assert app.operations.search().items and Group.objects.exists()
 
-app.enqueue("billing.charge", key=1, allow_unknown=True, policy=Policy())
+app.enqueue("billing.charge", key=1, allow_unknown=True, policy=JOBS)
 assert_refused("billing.charge")
 call_command("redrive", "cancel", "--handler", "billing.charge", "--reason", "reset", "--yes")
 assert_refused("billing.charge")
@@ -142,7 +144,8 @@ from io import StringIO
 
 from django.contrib.auth.models import Group
 from django.core.management import CommandError, call_command
-from redrive import DestinationSettings, Policy, SigningSecret
+from redrive import DestinationSettings, SigningSecret
+from redrive.domain.policy import JOBS
 from redrive.contrib.django import app
 from redrive.domain.actor import Role
 
@@ -159,7 +162,7 @@ flush()  # every record is this project's
 
 for write in (
     lambda: app.publish("invoice.paid", {}, event_id=1, tenant="1"),
-    lambda: app.enqueue("queue.invoices", {}, destination="invoices", allow_unknown=True, policy=Policy()),
+    lambda: app.enqueue("queue.invoices", {}, destination="invoices", allow_unknown=True, policy=JOBS),
     lambda: app.destinations.add("crm", settings, tenant="1"),
     lambda: app.tokens.create("customer", Role.VIEWER, tenants=["1"]),
 ):

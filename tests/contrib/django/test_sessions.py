@@ -18,13 +18,14 @@ from django.db.backends.signals import connection_created
 from psycopg.rows import namedtuple_row
 from psycopg.types.string import TextLoader
 from tests.support.engine_support import attempt_outcomes, drain, make_app
+from tests.support.policies import full_policy
 from tests.support.postgres_callers import django_connection
 from tests.support.services.pgbouncer import PgBouncer
 from tests.support.services.postgres import PostgresServer
 from tests.support.services.proxy import Proxy
 from tests.support.waiting import until
 
-from redrive import Policy, WorkerSettings
+from redrive import WorkerSettings
 from redrive.process.threads import job_calls
 from redrive.worker.scopes import django as worker_django
 from redrive.worker.scopes import django_limit, django_reuse
@@ -38,7 +39,7 @@ from redrive.worker.scopes.django import (
 from redrive.worker.stuck import StuckAttempts
 
 pytestmark = pytest.mark.promise("job-django-sessions")
-ONCE = Policy(max_attempts=1)
+ONCE = full_policy(max_attempts=1)
 OK = [("delivered", "ok")]
 PID = "SELECT pg_backend_pid()"
 STATE = """

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from tests.support.message_copy_rig import QUEUES, Queues
+from tests.support.policies import full_policy
 from tests.support.reads_support import OK, REFUSED, opened
 
 from redrive import (
@@ -16,7 +17,6 @@ from redrive import (
     JobSpec,
     NotFound,
     Permanent,
-    Policy,
     Redrive,
     Retry,
     WorkerSettings,
@@ -25,7 +25,7 @@ from redrive.domain.units import SECOND
 from redrive.testing.inbox import SandboxReceiver
 
 TENANT = "acme"
-POLICY = Policy(base="2h", jitter="none", max_age="1d")
+POLICY = full_policy(base="2h", jitter="none", max_age="1d")
 SUBJECT = "subject"
 
 

@@ -21,6 +21,7 @@ from tests.support.harness import (
     UNKNOWN,
     work,
 )
+from tests.support.policies import full_policy
 
 from redrive.domain.delivery import CompletionStatus, Disposition
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
@@ -111,7 +112,7 @@ def test_retry_decision_uses_the_stored_deadline_not_the_workers_copy(
 
 @pytest.mark.promise("retry-deadline-current")
 def test_deadline_extended_during_an_attempt_allows_the_retry(bench: Bench) -> None:
-    short_policy = replace(PATIENT, max_age=3 * SECOND)
+    short_policy = full_policy(PATIENT, max_age=3 * SECOND)
     job = bench.enqueue(policy=short_policy)
     lease = bench.lease()
     bench.tamper(job.seq, deadline_at=START + DAY)
@@ -121,7 +122,7 @@ def test_deadline_extended_during_an_attempt_allows_the_retry(bench: Bench) -> N
 
 @pytest.mark.promise("budget-age")
 def test_retry_that_would_fall_after_max_age_is_dead_lettered(bench: Bench) -> None:
-    job = bench.enqueue(policy=replace(PATIENT, max_age=HOUR))
+    job = bench.enqueue(policy=full_policy(PATIENT, max_age=HOUR))
     bench.close(bench.lease(), replace(RETRYABLE, retry_after_us=10**20))
     dead_letter = bench.dead_letter(job.seq)
     assert (dead_letter.cause, dead_letter.category, dead_letter.attempts) == ("age_exhausted", "http_5xx", 1)
@@ -244,7 +245,7 @@ def test_every_requeue_for_a_disabled_destination_is_recorded(bench: Bench) -> N
 
 
 def test_job_requeued_past_its_deadline_is_dead_lettered_with_zero_attempts(bench: Bench) -> None:
-    job = bench.enqueue(policy=replace(PATIENT, max_age=SECOND))
+    job = bench.enqueue(policy=full_policy(PATIENT, max_age=SECOND))
     bench.close(bench.lease(), OWN_FAULT)
     dead_letter = bench.dead_letter(job.seq)
     assert (dead_letter.cause, dead_letter.attempts, dead_letter.first_at, dead_letter.last_at) == (

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 from tests.support.fair_support import JOB, QueueHarness, destinations, tenants
+from tests.support.policies import full_policy
 from tests.support.reads_support import BUSY, LEDGERS, SECOND, START, ledger_location, opened
 
 from redrive.domain import identity
 from redrive.domain.delivery import Lease, QueueStage
 from redrive.domain.gates import GateKind
-from redrive.domain.policy import Policy
 from redrive.domain.ports import LaneDemand
 from redrive.domain.units import MINUTE
 from redrive.ledger.integrity.verify import verify
@@ -151,7 +151,9 @@ def test_delayed_or_expired_jobs_at_the_queue_head_do_not_block_due_jobs(queue: 
     queue.add(100, handler="elsewhere")  # without a backlog, PostgreSQL needs no round robin
     early = queue.add_each({"tenant": f"t{n}", "priority": 0, "delay_us": MINUTE} for n in range(4))
     queue.change_state(early, stage=0)
-    expired = queue.add_each({"tenant": f"t{n}", "priority": 0, "policy": Policy(max_age="1us")} for n in range(4, 8))
+    expired = queue.add_each(
+        {"tenant": f"t{n}", "priority": 0, "policy": full_policy(max_age="1us")} for n in range(4, 8)
+    )
     queue.desk.pass_time(1)
     due = queue.add_each({"tenant": f"t{n}", "priority": 3} for n in range(8))
     served = queue.take(8)

@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterator
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +20,7 @@ from tests.support.fair_support import (
     destinations,
     tenants,
 )
+from tests.support.policies import full_policy
 from tests.support.reads_support import (
     LEDGERS,
     REFUSED,
@@ -413,7 +413,7 @@ def test_lease_of_a_replayed_delivery_carries_the_replays_retry_policy(queue: Qu
     harness = queue.desk
     (seq,) = queue.add(1)
     harness.end(queue.claim().leases[0], REFUSED)
-    new_policy = replace(LONG_LIVED_POLICY, max_attempts=9, base=7 * SECOND)
+    new_policy = full_policy(LONG_LIVED_POLICY, max_attempts=9, base=7 * SECOND)
 
     def redrive(tx: Tx, now: int) -> None:
         tx.run(sql("policy_insert"), (new_policy.version, new_policy.spec()))

@@ -20,6 +20,7 @@ from tests.support.harness import (
     UNKNOWN,
     work,
 )
+from tests.support.policies import full_policy
 
 from redrive.domain.delivery import CompletionStatus, Disposition
 from redrive.domain.outcome import Outcome
@@ -327,7 +328,7 @@ def test_held_delivery_is_dead_lettered_at_max_age(bench: Bench) -> None:
 
 
 def test_running_job_can_still_succeed_after_its_max_age(bench: Bench) -> None:
-    job = bench.enqueue(policy=replace(PATIENT, max_age=SECOND))
+    job = bench.enqueue(policy=full_policy(PATIENT, max_age=SECOND))
     lease = bench.lease()
     bench.advance(2 * SECOND)
     assert not bench.overdue()
@@ -337,7 +338,7 @@ def test_running_job_can_still_succeed_after_its_max_age(bench: Bench) -> None:
 
 
 def test_lease_lost_after_max_age_dead_letters_the_job_as_expired(bench: Bench) -> None:
-    job = bench.enqueue(policy=replace(PATIENT, max_age=SECOND))
+    job = bench.enqueue(policy=full_policy(PATIENT, max_age=SECOND))
     bench.lose(bench.lease())
     dead_letter = bench.dead_letter(job.seq)
     assert (dead_letter.cause, dead_letter.category) == ("age_exhausted", "worker_lost")

@@ -12,6 +12,7 @@ from typing import Any
 import psycopg
 import pytest
 from tests.support.harness import JOB, LEASE, RETRYABLE, work
+from tests.support.policies import full_policy
 from tests.support.reads_support import LedgerHarness
 from tests.support.services.threads import no_new_threads
 from tests.support.waiting import DEADLINE_S, NEVER_S, until, until_async
@@ -20,7 +21,6 @@ from redrive.domain import identity
 from redrive.domain.delivery import AcceptResult, AttemptCompletion, CompletionStatus, Lease
 from redrive.domain.gates import GateKind
 from redrive.domain.outcome import DELIVERED
-from redrive.domain.policy import Policy
 from redrive.domain.ports import LaneDemand
 from redrive.errors import LedgerBusy
 from redrive.ledger.base import EnqueueRequest
@@ -96,7 +96,7 @@ def test_claim_after_a_reconnect_does_not_return_jobs_that_the_worker_already_re
         worker = await ledger.register_worker("w", [JOB, ("other", 1)])
 
         async def enqueue(key: str, **fields: Any) -> int:
-            item = work(key, policy=Policy(base="1us", cap="1us"), **fields)
+            item = work(key, policy=full_policy(base="1us", cap="1us"), **fields)
             return (await ledger.submit_async(EnqueueRequest("library", "tests", [item]), {}))[0].seq
 
         async def claim() -> list[Lease]:

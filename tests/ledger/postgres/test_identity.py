@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 import random
-import warnings
 from collections.abc import Callable, Iterator
 from typing import Any
 from uuid import UUID
@@ -24,13 +23,14 @@ from tests.ledger.postgres.sql_support import (
     some_text,
 )
 from tests.support.identity_reference import CASES, from_json, frozen, reference_item
+from tests.support.policies import full_policy
 from tests.support.services.postgres import PostgresServer
 
 from redrive.domain import identity, values
 from redrive.domain.envelope import payload_hash
 from redrive.domain.event_filter import EventFilter
 from redrive.domain.payload import canonical_json
-from redrive.domain.policy import JOBS, WEBHOOKS, Jitter, OnUnknown, Policy
+from redrive.domain.policy import JOBS, WEBHOOKS, Jitter, OnUnknown, Policy, ResolvedPolicy, policy_table
 from redrive.errors import InvalidInput
 
 
@@ -317,12 +317,12 @@ def test_sql_name_validation_matches_python(sql: Sql, function: str, check: Call
     ] == []
 
 
-def random_policy(rng: random.Random) -> Policy:
+def random_policy(rng: random.Random) -> ResolvedPolicy:
     def time(maximum: int) -> int:
-        return rng.randrange(1_000_000, maximum) | 1  # odd and over a second, so that it does not look like seconds
+        return rng.randrange(1, maximum)
 
     floor, cap = sorted((time(10**9), time(10**9)))
-    return Policy(
+    return full_policy(
         max_attempts=rng.randrange(1, 1001),
         max_age=time(10**13),
         base=time(10**9),
@@ -339,13 +339,16 @@ def random_policy(rng: random.Random) -> Policy:
 def test_sql_retry_policy_parsing_matches_python(sql: Sql) -> None:
     rng = random.Random(6)
     policies = [JOBS, WEBHOOKS, *(random_policy(rng) for _ in range(300))]
-    policies = [*policies, Policy(count_throttled=True)]
-    sql_policies = select_each(sql, "to_json(@policy_of(v::json, 'policy'))", [policy.spec() for policy in policies])
+    policies = [*policies, full_policy(count_throttled=True)]
+    sql_policies = select_each(
+        sql, "to_json(@policy_of(v::json, NULL, 'job', ''))", [json.dumps(policy_table(p)) for p in policies]
+    )
     assert sql_policies == [
         {"spec": p.spec(), "version": p.version, "max_attempts": p.max_attempts, "max_age": p.max_age} for p in policies
     ]
     for spec in ("{}", '{"max_attempts": 3, "factor": 2}', '{"factor": 1e1, "jitter": "none"}'):
-        assert select_one(sql, "(@policy_of(%s, 'policy')).version", spec) == Policy.from_spec(spec).version
+        expected = full_policy(**json.loads(spec)).version
+        assert select_one(sql, "(@policy_of(%s, %s, 'job', '')).version", spec, JOBS.spec()) == expected
 
 
 @pytest.mark.promise("sql-bad-input")
@@ -361,32 +364,24 @@ def test_sql_retry_policy_parsing_matches_python(sql: Sql) -> None:
         ('{"max_age": 0}', "max_age is out of range"),
         ('{"max_age": "11 years"}', "max_age is out of range"),
         ('{"max_age": "soon"}', "max_age is not a valid"),
-        ('{"cap": true}', "cap must be text or an integer"),
-        ('{"base": -1}', "base is out of range"),
-        ('{"floor": 10800000001}', "floor must not be more than cap"),
+        ('{"cap": true}', "cap must be text"),
+        ('{"base": "-1s"}', "base is out of range"),
+        ('{"floor": "181 minutes"}', "floor must not be more than cap"),
         ('{"factor": 0.5}', "factor must be 1 to 1000"),
         ('{"factor": "2"}', "factor must be 1 to 1000"),
         ('{"jitter": "some"}', "jitter must be"),
-        ('{"jitter": null}', "jitter must be"),
+        ('{"max_age": 3600}', "max_age must be text"),
+        ('{"base": 1000000}', "base must be text"),
         ('{"on_unknown": "ask"}', "on_unknown must be"),
     ],
 )
 def test_sql_rejects_invalid_retry_policies(sql: Sql, spec: str, expected_error: str) -> None:
-    assert expected_error in error_message(sql, "@policy_of(%s, 'policy')", spec)
+    assert expected_error in error_message(sql, "@policy_of(%s, %s, 'job', '')", spec, JOBS.spec())
 
 
 @pytest.mark.promise("policy-times")
 @pytest.mark.parametrize("field", ["max_age", "base"])
 def test_policy_durations_parse_as_in_python(sql: Sql, field: str) -> None:
-    durations = ['"5m"', '"1h30m"', '"500ms"', '"90s"', '"2d"', '"1800us"', "1000", "250000", "3600000000"]
-    numbers = [1, 5, 60, 999, 1200, 3600, 5400, 36_000, 86_400, 432_000, 604_800, 2_592_000, 31_536_000]
-    numbers += [1234, 90_061, 432_001, 1_000_000, 60_000_000, 315_360_001, 432_000_000]
-    notices = list[str]()
-    sql.add_notice_handler(lambda notice: notices.append(str(notice.message_primary)))
-    for text in [*durations, *map(str, numbers)]:
-        notices.clear()
-        with warnings.catch_warnings(record=True) as caught:
-            warnings.simplefilter("always")
-            expected = getattr(Policy(**{field: json.loads(text)}), field)
+    for text in ['"5m"', '"1h30m"', '"500ms"', '"90s"', '"2d"', '"1800us"', '"3600"']:
+        expected = getattr(Policy(**{field: json.loads(text)}), field)
         assert select_one(sql, f"@policy_time(%s, '{field}')", text) == expected
-        assert notices == [str(warning.message).partition(": ")[0].replace("policy", "redrive:") for warning in caught]

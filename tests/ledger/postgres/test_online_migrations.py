@@ -15,7 +15,8 @@ from tests.support.services.pgbouncer import PgBouncer
 from tests.support.services.postgres import PostgresServer
 from tests.support.waiting import until
 
-from redrive import Policy, Redrive
+from redrive import Redrive
+from redrive.domain.policy import JOBS
 from redrive.errors import Conflict, LedgerBusy, LedgerError, LedgerVersion
 from redrive.ledger import opening
 from redrive.ledger.migrate import SchemaMigration
@@ -348,7 +349,7 @@ def test_logical_replication_survives_creation_and_upgrade_when_the_hint_is_foll
             copying = "SELECT 1 FROM pg_subscription_rel WHERE srsubstate NOT IN ('r', 's')"
             until(lambda: not query(subscriber, copying), 300, description="the new tables are copied")  # noqa: B023
         with Redrive(publisher) as app:
-            app.enqueue("work", 1, key="1", policy=Policy(), allow_unknown=True)
+            app.enqueue("work", 1, key="1", policy=JOBS, allow_unknown=True)
         query(publisher, "INSERT INTO orders VALUES (1)")
         until(lambda: bool(query(subscriber, "SELECT id FROM orders")), description="the order arrives")
         for table in ("schema_migration", "delivery"):

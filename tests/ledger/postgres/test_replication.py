@@ -16,7 +16,8 @@ from tests.support.failover_rig import make_synchronous, replicated, two_hosts
 from tests.support.services.postgres import PostgresServer
 from tests.support.waiting import DEADLINE_S, until
 
-from redrive import Policy, Redrive
+from redrive import Redrive
+from redrive.domain.policy import JOBS
 from redrive.errors import LedgerCorrupt, LedgerUnavailable
 from redrive.ledger.postgres.connect import PostgresUrl
 from redrive.ledger.statements import sql
@@ -58,7 +59,7 @@ def test_url_that_lists_the_standby_first_reaches_the_primary(pair: Pair, form: 
         url = f"postgresql://postgres@/postgres?host=127.0.0.1,127.0.0.1&port={standby.port},{primary.port}"
     assert not failures(url)
     with Redrive(url) as app:
-        assert app.enqueue("job", key=form, policy=Policy(), allow_unknown=True).created
+        assert app.enqueue("job", key=form, policy=JOBS, allow_unknown=True).created
         notified = threading.Event()
         app.ledger.subscribe(notified.set)
         assert notified.wait(DEADLINE_S)  # the listener has connected
@@ -100,7 +101,7 @@ def test_sequences_behind_their_tables_are_reported_with_the_fix(database: str) 
     with Redrive(database) as app, psycopg.connect(database, autocommit=True) as admin:
         app.init()
         for n in range(20):
-            app.enqueue("job", key=n, policy=Policy(), allow_unknown=True)
+            app.enqueue("job", key=n, policy=JOBS, allow_unknown=True)
             app.publish("order.paid", {}, event_id=str(n))
             asyncio.run(app.ledger.register_worker(f"wrk_{n}", []))
         names = [name for (name,) in admin.execute("SELECT sequencename::text FROM pg_sequences ORDER BY 1")]
@@ -110,8 +111,8 @@ def test_sequences_behind_their_tables_are_reported_with_the_fix(database: str) 
 
         with psycopg.connect(database) as connection:
             for write in (
-                lambda: app.enqueue("job", key="new", policy=Policy(), allow_unknown=True),
-                lambda: app.enqueue("job", key="new", policy=Policy(), allow_unknown=True, connection=connection),
+                lambda: app.enqueue("job", key="new", policy=JOBS, allow_unknown=True),
+                lambda: app.enqueue("job", key="new", policy=JOBS, allow_unknown=True, connection=connection),
                 lambda: app.publish("order.paid", {}, event_id="new"),
                 lambda: asyncio.run(app.ledger.register_worker("wrk_new", [])),
             ):
@@ -120,7 +121,7 @@ def test_sequences_behind_their_tables_are_reported_with_the_fix(database: str) 
         assert failures(database) == {"sequences"}
 
         admin.execute(check(database)["sequences"]["advice"].partition("run: ")[2])
-        assert app.enqueue("job", key="new", policy=Policy(), allow_unknown=True).created
+        assert app.enqueue("job", key="new", policy=JOBS, allow_unknown=True).created
         assert app.publish("order.paid", {}, event_id="new").created
         admin.execute("ALTER SEQUENCE redrive.worker_worker_seq RESTART WITH 21")
         assert not failures(database)

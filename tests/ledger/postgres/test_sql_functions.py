@@ -11,11 +11,13 @@ from typing import Any
 import psycopg
 import pytest
 from tests.ledger.sql_rig import Ledger, open_sql_ledger
+from tests.support.policies import UNUSUAL, full_policy
 from tests.support.waiting import DEADLINE_S, until
 
 from redrive import Policy, Redrive
 from redrive.app import JobSpec
 from redrive.domain import identity
+from redrive.domain.policy import JOBS, policy_table
 
 pytestmark = pytest.mark.slow
 
@@ -83,7 +85,7 @@ def test_python_and_sql_compute_the_same_ids_and_payload_hashes(ledger: Ledger, 
 @pytest.mark.promise("sql-functions")
 def test_python_and_sql_store_the_same_delivery_fields(ledger: Ledger) -> None:
     options: dict[str, Any] = {"tenant": "acme", "scope": "shop", "destination": "bank"}
-    policy = Policy(max_attempts=9, max_age=10**9)
+    policy = full_policy(max_attempts=9, max_age=10**9)
     python_jobs = [
         ledger.app.enqueue("job", {"a": 1}, key="p1"),
         ledger.app.enqueue("job", {"a": 1}, key="p2", priority=0, delay=60, **options),
@@ -97,7 +99,7 @@ def test_python_and_sql_store_the_same_delivery_fields(ledger: Ledger) -> None:
         ),
         ledger.row(
             "SELECT delivery_id, decided FROM redrive.enqueue('job', '{\"a\": 1}', key => '\"s3\"', policy => %s)",
-            policy.spec(),
+            json.dumps(policy_table(policy)),
         ),
     ]
     for job, (delivery, decided) in zip(python_jobs, sql_rows, strict=True):
@@ -162,12 +164,14 @@ def test_sql_enqueue_waits_for_an_open_transaction_with_the_same_key(
 
 
 @pytest.mark.promise("sql-functions")
-def test_sql_enqueue_for_an_unknown_handler_requires_a_retry_policy(ledger: Ledger) -> None:
-    with pytest.raises(psycopg.errors.InvalidParameterValue, match=r'no worker.* "billing"') as caught:
-        ledger.row("SELECT * FROM redrive.enqueue('billing', key => '1')")
-    assert "policy" in str(caught.value.diag.message_hint)
-    delivery, _ = ledger.row("SELECT delivery_id, decided FROM redrive.enqueue('billing', key => '1', policy => '{}')")
-    job = ledger.app.enqueue("billing", key=2, policy=Policy(), allow_unknown=True)
+def test_sql_enqueue_for_an_unknown_handler_requires_a_complete_retry_policy(ledger: Ledger) -> None:
+    enqueue = "SELECT delivery_id FROM redrive.enqueue('billing', key => '1', policy => %s)"
+    for incomplete in (None, "{}", json.dumps(policy_table(JOBS) | {"on_unknown": None})):
+        with pytest.raises(psycopg.errors.InvalidParameterValue, match=r'no worker.* "billing"') as caught:
+            ledger.row(enqueue, incomplete)
+        assert "on_unknown" in str(caught.value.diag.message_hint)
+    (delivery,) = ledger.row(enqueue, json.dumps(policy_table(JOBS)))
+    job = ledger.app.enqueue("billing", key=2, policy=JOBS, allow_unknown=True)
     assert ledger.facts(delivery) == ledger.facts(job.delivery_id)
 
 
@@ -219,13 +223,14 @@ def test_sql_enqueue_notifies_workers_only_when_the_notify_setting_is_on(ledger:
 @pytest.mark.promise("sql-functions")
 def test_sql_enqueue_many_reports_each_job_as_created_duplicate_or_conflict(ledger: Ledger) -> None:
     ledger.app.enqueue("job", {"n": 1}, key=("old", 1))
+    twice = policy_table(full_policy(max_attempts=2))
     items: list[dict[str, Any]] = [
         {"handler": "job", "key": ["old", 1], "payload": {"n": 1}},
         {"handler": "job", "key": ["old", 1], "payload": {"n": 2}},
         {"handler": "job", "key": "nul", "payload": "a\x00b", "tenant": "acme", "delay": 1.5},
         {"handler": "job", "key": "nul", "payload": "a\x00b"},
         {"handler": "job", "key": "nul", "payload": "a\x00b", "scope": None, "at": "2031-01-01T00:00:00.5+01:00"},
-        {"handler": "other", "key": "a\x00", "policy": {"max_attempts": 2}, "priority": 0, "delay": "00:00:02"},
+        {"handler": "other", "key": "a\x00", "policy": twice, "priority": 0, "delay": "00:00:02"},
         {"handler": "job", "key": "twice", "payload": 1},
         {"handler": "job", "key": "twice", "payload": 2},
     ]
@@ -272,7 +277,9 @@ def test_sql_functions_work_when_their_schema_is_not_on_the_search_path(database
     with Redrive(f"{database}?schema=work_of_shop", environment="shop") as app:
         app.init()
         with psycopg.connect(database, autocommit=True, options="-c search_path=pg_temp") as conn:
-            items = json.dumps([{"handler": "job", "key": [1, ["a\\u0000"]], "payload": [0.5, {}], "policy": {}}])
+            items = json.dumps(
+                [{"handler": "job", "key": [1, ["a\\u0000"]], "payload": [0.5, {}], "policy": policy_table(JOBS)}]
+            )
             assert conn.execute("SELECT decided FROM work_of_shop.enqueue_many(%s)", (items,)).fetchall() == [
                 ("created",)
             ]
@@ -282,23 +289,19 @@ def test_sql_functions_work_when_their_schema_is_not_on_the_search_path(database
             ]
 
 
-@pytest.mark.parametrize(("options", "expected"), [({}, "hold"), ({"on_unknown": "retry"}, "retry")])
-def test_only_an_explicit_on_unknown_replaces_the_handlers_hold(
-    ledger: Ledger, options: dict[str, str], expected: str
-) -> None:
-    ledger.app.handler("pay", unknown="hold")(lambda context, payload: None)
+@pytest.mark.promise("policy-overlay")
+def test_policy_of_a_call_changes_only_the_fields_that_it_sets(ledger: Ledger) -> None:
+    ledger.app.handler("pay", policy=UNUSUAL)(lambda context, payload: None)
     ledger.work()
-    enqueue = "SELECT delivery_id FROM redrive.enqueue('pay', key => '1', policy => %s)"
-    (delivery,) = ledger.row(enqueue, json.dumps({"max_attempts": 5, "factor": 1.5, **options}))
-    assert ledger.app.operations.policy(delivery) == Policy(max_attempts=5, factor=1.5, on_unknown=expected)
-
-
-@pytest.mark.parametrize(("options", "expected"), [({}, 1), ({"max_attempts": 24}, 24)])
-def test_policy_of_a_call_keeps_the_handlers_attempts_unless_it_sets_them(
-    ledger: Ledger, options: dict[str, int], expected: int
-) -> None:
-    ledger.app.handler("pay", max_attempts=1)(lambda context, payload: None)
-    ledger.work()
-    enqueue = "SELECT delivery_id FROM redrive.enqueue('pay', key => '1', policy => %s)"
-    (delivery,) = ledger.row(enqueue, json.dumps({"max_age": "1 hour", **options}))
-    assert ledger.app.operations.policy(delivery) == Policy(max_attempts=expected, max_age="1h")
+    enqueue = "SELECT delivery_id FROM redrive.enqueue('pay', key => %s, policy => %s)"
+    enqueue_many = "SELECT delivery_id FROM redrive.enqueue_many(%s)"
+    for name, value in policy_table(JOBS).items():
+        changes = {"max_attempts": None, name: value}
+        expected = UNUSUAL.overlay(Policy(**changes))
+        (single,) = ledger.row(enqueue, json.dumps(name), json.dumps(changes))
+        (listed,) = ledger.row(enqueue_many, json.dumps([{"handler": "pay", "key": [name], "policy": changes}]))
+        for delivery in (single, listed):
+            assert int(ledger.app.operations.show(delivery).policy_version) == expected.version
+    for refused, error in (({"floor": "11 minutes"}, "more than cap"), ({"max_age": 3600}, "with a unit")):
+        with pytest.raises(psycopg.errors.InvalidParameterValue, match=error):
+            ledger.row(enqueue, "1", json.dumps(refused))

@@ -11,10 +11,12 @@ from pathlib import Path
 import psycopg
 import pytest
 from tests.ledger.sql_rig import Ledger, open_sql_ledger, subscribe
+from tests.support.policies import register_handlers
 from tests.support.services.postgres import PostgresServer
 
-from redrive import Conflict, Policy, Redrive
+from redrive import Conflict, Redrive
 from redrive.domain import identity
+from redrive.domain.policy import JOBS, policy_table
 from redrive.errors import LedgerError
 
 PAGE = Path(__file__).resolve().parents[3] / "docs" / "reference/sql.md"
@@ -193,10 +195,11 @@ def test_documented_signature_matches_the_function(empty_ledger: Ledger, name: s
 
 
 @pytest.mark.slow
-def test_first_documented_example_works_on_a_new_ledger(database: str) -> None:
+def test_first_documented_example_works(database: str) -> None:
     example = re.findall(r"```sql\n(BEGIN;.*?COMMIT;)\n```", PAGE.read_text("utf-8"), re.DOTALL)[0]
     with Redrive(database, environment="shop") as app:
         app.init()
+        register_handlers(app, "invoice")
         with psycopg.connect(database, autocommit=True) as conn:
             conn.execute("CREATE TABLE orders (id integer, total numeric)")
             conn.execute(example)
@@ -209,7 +212,7 @@ def test_documented_grants_are_necessary_and_sufficient(ledger: Ledger, database
     grants, _ = re.findall(r"```sql\n(GRANT .*?)```", PAGE.read_text("utf-8"), re.DOTALL)  # and a worker's
     role = f"shop_{database.rpartition('/')[2]}"
     subscribe(ledger, "a", "**")
-    jobs = json.dumps([{"handler": "job", "key": 1}, {"handler": "new", "key": 1, "policy": {}}])
+    jobs = json.dumps([{"handler": "job", "key": 1}, {"handler": "new", "key": 1, "policy": policy_table(JOBS)}])
     changed = json.dumps([{"handler": "job", "key": 1, "payload": 2}])
 
     def produce() -> None:
@@ -232,12 +235,12 @@ def test_documented_grants_are_necessary_and_sufficient(ledger: Ledger, database
         produce()
         with Redrive(database.replace("postgres@", f"{role}@"), environment="shop") as app:
             for decided in (True, False):
-                assert app.enqueue("job", 5, key=5, policy=Policy(), allow_unknown=True).created is decided
+                assert app.enqueue("job", 5, key=5, policy=JOBS, allow_unknown=True).created is decided
                 assert len(app.publish("a", 5, event_id="5").deliveries) == 1
             with psycopg.connect(database.replace("postgres@", f"{role}@")) as role_conn:
-                app.enqueue("job", 6, key=6, policy=Policy(), allow_unknown=True, connection=role_conn)
+                app.enqueue("job", 6, key=6, policy=JOBS, allow_unknown=True, connection=role_conn)
             with pytest.raises(Conflict):
-                app.enqueue("job", 7, key=5, policy=Policy(), allow_unknown=True)
+                app.enqueue("job", 7, key=5, policy=JOBS, allow_unknown=True)
             with pytest.raises(LedgerError, match="permission denied") as caught:
                 app.run(until_idle=True)
             assert (type(caught.value), "redrive check" in str(caught.value.hint)) == (LedgerError, True)

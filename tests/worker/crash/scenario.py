@@ -25,6 +25,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import psycopg
+from tests.support.policies import full_policy
 
 from redrive import Permanent, Policy, Redrive, Retry
 from redrive.app import Context
@@ -93,7 +94,7 @@ class Scenario:
     """The handlers that the worker runs, or all of them if empty."""
 
     def policy(self) -> Policy:
-        return Policy(
+        return full_policy(
             max_attempts=self.max_attempts,
             base="20ms",
             factor=2.0,

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 from tests.support.cli_rig import spawn, wait_for_exit
 from tests.support.engine_support import assert_verified
+from tests.support.policies import full_policy
 
-from redrive import Policy
 from redrive.app import JobSpec
 from redrive.domain.gates import Gate, GateKind
 
@@ -60,9 +60,9 @@ def job(ctx, fails_once):
 """
 KINDS: dict[str, dict[str, Any]] = {
     "plain": {},
-    "two attempts": {"policy": Policy(max_attempts=2, base="1ms", cap="1ms")},
-    "one attempt": {"policy": Policy(max_attempts=1)},
-    "hold": {"policy": Policy(on_unknown="hold", base="1ms", cap="1ms")},
+    "two attempts": {"policy": full_policy(max_attempts=2, base="1ms", cap="1ms")},
+    "one attempt": {"policy": full_policy(max_attempts=1)},
+    "hold": {"policy": full_policy(on_unknown="hold", base="1ms", cap="1ms")},
     "lock": {"lock": "account"},
     "sequence": {"sequence": "account"},
     "limited": {"destination": "crm"},

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import asdict, dataclass, field
 from datetime import datetime
 from typing import Annotated, Any, Final, TypeVar, cast
 
@@ -25,7 +25,7 @@ from redrive.domain.key_json import read_key
 from redrive.domain.ordering import OnDead
 from redrive.domain.payload import canonical_json
 from redrive.domain.pending import IfPending
-from redrive.domain.policy import JOBS, Jitter, OnUnknown, Policy
+from redrive.domain.policy import Jitter, OnUnknown, Policy
 from redrive.domain.values import check_label
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.tx import Tx
@@ -221,18 +221,10 @@ class RetryPolicy:
     on_unknown: OnUnknown | None = None
     count_throttled: bool | None = None
 
-    def applied_to(self, base: Policy) -> Policy:
-        """Return a copy of the retry policy ``base`` with the values given in this request applied."""
-        overrides = {
-            attribute.name: value for attribute in fields(self) if (value := getattr(self, attribute.name)) is not None
-        }
-        if {attribute.name for attribute in fields(self)} - overrides.keys() == {"count_throttled"}:
-            # A serialized policy omits this option when it is off, so a complete one must not inherit it.
-            overrides["count_throttled"] = False
-        if self.on_unknown is not None:
-            overrides["on_unknown"] = self.on_unknown.value  # replace() copies members, so only text counts as chosen
+    def to_policy(self) -> Policy:
+        """Validate the fields that the request sets."""
         try:
-            return replace(base, **overrides)
+            return Policy(**asdict(self))
         except ConfigError as exc:
             raise InvalidInput(exc.message, param=f"policy.{exc.param}", hint=exc.hint) from None
 
@@ -276,9 +268,7 @@ class NewJobs:
     """Jobs to enqueue."""
 
     jobs: Annotated[tuple[NewJob, ...], field_doc("Jobs to enqueue atomically.", minItems=1, maxItems=MAX_BATCH_SIZE)]
-    allow_unknown: Annotated[
-        bool, field_doc("Accept handlers that the server does not define. Such jobs need a `policy`.")
-    ] = False
+    allow_unknown: Annotated[bool, field_doc("Accept handlers that the server does not define.")] = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -299,8 +289,7 @@ def job_converter(caller: Caller) -> Callable[[NewJob], JobSpec]:
         if job.handler in SWEEPS:
             raise InvalidInput("sweeps cannot be enqueued as jobs", param="handler", hint="use POST /sweeps")
         app._require_message_permission(caller.actor, job.handler, job.payload)
-        handler = app.job_handlers.get(job.handler)
-        policy = None if job.policy is None else job.policy.applied_to(JOBS if handler is None else handler.policy)
+        policy = None if job.policy is None else job.policy.to_policy()
         key = _idempotency_key(job.key, job.unique, "key")
         other_fields = (job.tenant, job.scope, job.destination, job.delay, job.at, job.priority)
         return JobSpec(
@@ -339,7 +328,8 @@ async def enqueue_jobs(caller: Caller, given: NewJobs) -> PageResponse[EnqueuedJ
         allow_unknown, max_bytes = given.allow_unknown, app.max_payload_bytes
 
         def check(job: JobSpec) -> object:
-            return prepare_job(job, app.job_handlers.get(job.handler), allow_unknown, max_bytes, lambda: caller.now)
+            handler = app.job_handlers.get(job.handler)
+            return prepare_job(job, handler, allow_unknown, max_bytes, lambda: caller.now, app._registered_policy)
 
         raise _with_index(exc, jobs, "jobs", check) from None
     return PageResponse(

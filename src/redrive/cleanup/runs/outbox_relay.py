@@ -23,7 +23,7 @@ from redrive.domain.delivery import AcceptResult, HoldReason, NewDelivery
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WITHHELD
 from redrive.domain.job_options import NO_OPTIONS
-from redrive.domain.units import TEN_YEARS
+from redrive.domain.units import TEN_YEARS, Microseconds
 from redrive.errors import Conflict, InvalidInput, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.cancel import cancel, lock_deliveries
@@ -148,7 +148,7 @@ def log_withheld(policy: str, handler: str, withheld: Mapping[str, Reuse]) -> No
 def enqueue_withheld(ledger: Ledger, jobs: Sequence[tuple[NewDelivery, Reuse]], tx: Tx, now: int) -> None:
     """Enqueue jobs on hold, with the reason in their history, and cancel the skipped ones. Existing jobs are left."""
     # If a job expired, a replay of its handler's dead letters would run it.
-    lasting = (job._replace(policy=replace(job.policy, max_age=TEN_YEARS)) for job, _ in jobs)
+    lasting = (job._replace(policy=replace(job.policy, max_age=Microseconds(TEN_YEARS))) for job, _ in jobs)
     held = [job._replace(destination=WITHHELD, hold=HoldReason.OPERATOR) for job in lasting]
     results = ledger.accept_own(tx, now, held)
     created = defaultdict(list)

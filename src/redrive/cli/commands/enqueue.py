@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shlex
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, cast
 
@@ -35,10 +36,10 @@ from redrive.domain.text import as_utf8
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, PayloadInvalid, RedriveError, UnknownHandler
 from redrive.process.dry_run import stop_if_dry_run
+from redrive.producer.producer import Producer
 
 if TYPE_CHECKING:
     from redrive.producer.results import Job
-    from redrive.worker.jobs import JobHandler
 
 Scope = Annotated[
     str | None,
@@ -125,7 +126,7 @@ def enqueue(
         bool,
         typer.Option(
             "--allow-unknown",
-            help="Allow a handler defined in another application; requires retry options or --default-policy",
+            help="Allow a handler defined in another application, with the retry policy that its workers registered",
         ),
     ] = False,
     default_policy: Annotated[
@@ -184,7 +185,7 @@ def enqueue(
     body = app.rejections.count_error(
         lambda: parse_json_bytes(as_utf8(read_payload(payload, max_bytes)), unique_keys=True)
     )
-    policy = _override_policy(app.job_handlers.get(handler), options, use_default=default_policy)
+    policy = with_options(_default_policy(app, handler, allow_unknown) if default_policy else Policy(), options)
     try:
         job = app.enqueue(
             handler,
@@ -216,8 +217,8 @@ def enqueue(
             hint=_handler_hint(session, list(app.job_handlers)),
         ) from exc
     except InvalidInput as exc:
-        if exc.param == "policy" and policy is None:
-            exc.hint = "pass retry options, such as --max-attempts 5 --unknown hold, or --default-policy"
+        if exc.param == "policy" and handler not in app.job_handlers:
+            exc.hint = "check the name, start a worker that has this handler, or pass --default-policy"
         raise
     changes = [f"enqueue a {handler} job for tenant {session.tenant}"] if job.created else []
     changes += [f"cancel {job.replaced}, which the new job replaces"] if job.replaced else []
@@ -245,13 +246,10 @@ def _read_job_key(
     return identity
 
 
-def _override_policy(handler: JobHandler | None, options: dict[str, Any], *, use_default: bool) -> Policy | None:
-    """Return the retry policy that the command's options specify, or None if they leave it to the handler."""
-    if all(value is None for value in options.values()):
-        return JOBS if use_default else None
-    base = JOBS if use_default else Policy() if handler is None else handler.policy
-    on_unknown = options.get("on_unknown")  # replace() copies members, so only text counts as chosen
-    return with_options(base, {**options, "on_unknown": on_unknown and str(on_unknown)})
+def _default_policy(app: object, handler: str, allow_unknown: bool) -> Policy:
+    """Return the default retry policy for jobs, which keeps the handler's rule for unknown outcomes if it has one."""
+    is_registered = not allow_unknown or (isinstance(app, Producer) and app._registered_policy(handler) is not None)
+    return replace(Policy().overlay(JOBS), on_unknown=None) if is_registered else JOBS
 
 
 def _print_job(session: CliSession, job: Job) -> None:
@@ -299,12 +297,9 @@ def _over_limit_suffix(limit_scopes: list[str] | None) -> str:
 
 def _handler_hint(session: CliSession, handlers: list[str]) -> str:
     if session.settings.app is None:
-        return "load your application with --app MODULE:ATTR, or pass --allow-unknown and a retry policy"
+        return "load your application with --app MODULE:ATTR, or pass --allow-unknown"
     handler_names = ", ".join(sorted(handlers)) or "none"
-    return (
-        f"{session.settings.app} has: {handler_names}. For another application's handler, pass --allow-unknown and a "
-        "retry policy"
-    )
+    return f"{session.settings.app} has: {handler_names}. For another application's handler, pass --allow-unknown"
 
 
 def _parse_json_key(text: str, param: str) -> Any:

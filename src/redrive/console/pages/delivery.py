@@ -28,7 +28,7 @@ from redrive.domain.actor import can_access
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, ambiguity_of
 from redrive.domain.handlers import is_http_job, runs_user_code
 from redrive.domain.outcome import Category
-from redrive.domain.policy import OnUnknown, Policy
+from redrive.domain.policy import OnUnknown, ResolvedPolicy
 from redrive.domain.recovery import ExclusionReason, ReplayEligibility, exclusion_reason
 from redrive.domain.stack import Stack, StackFrame
 from redrive.domain.values import check_reason
@@ -243,7 +243,7 @@ def download(visit: UserContext) -> Response:
     return JSONResponse({**view.as_dict(), "timeline": entries})
 
 
-def replay_safety(view: DeliveryView, policy: Policy, repeats: int) -> str:
+def replay_safety(view: DeliveryView, policy: ResolvedPolicy, repeats: int) -> str:
     """Return whether a replay is safe from duplicate effects: ``yes``, ``no`` or ``ask`` (check with receiver).
 
     ``repeats`` is the number of duplicates that the receiver has reported.

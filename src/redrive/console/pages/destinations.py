@@ -35,7 +35,7 @@ from redrive.console.search import Search
 from redrive.console.search_syntax import SearchKey
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.internal import NO_OWNER
-from redrive.domain.policy import Policy
+from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.values import check_reason, duration_us
 from redrive.errors import InvalidInput, NotFound
 from redrive.insight.destination_state import DestinationStatus
@@ -244,7 +244,7 @@ def _failing_job_types(
     return list(rows_by_handler.values()) if health.partial or len(rows_by_handler) == 1 else []
 
 
-def _recovery_panel(visit: UserContext, policy: Policy | None) -> RecoveryPanel | None:
+def _recovery_panel(visit: UserContext, policy: ResolvedPolicy | None) -> RecoveryPanel | None:
     """Estimate recovery from one page of history, or return None if it has no retries.
 
     If several handlers call the destination, use the one with the most failures.

@@ -10,7 +10,7 @@ from starlette.responses import Response
 from redrive.console.pages.destinations import load_gate
 from redrive.console.request_context import UserContext
 from redrive.domain.gates import Gate, GateKind, Limit
-from redrive.domain.policy import OnUnknown, Policy
+from redrive.domain.policy import OnUnknown, ResolvedPolicy
 from redrive.domain.values import check_reason, duration_us
 from redrive.errors import ConfigError, Conflict, InvalidInput
 from redrive.ledger.limits.gates import GateView
@@ -165,7 +165,7 @@ def _parse_form(settings: DestinationSettings, visit: UserContext) -> Destinatio
     return replace(settings, **changes)
 
 
-def _updated_policy(base: Policy, changes: dict[str, Any]) -> Policy:
+def _updated_policy(base: ResolvedPolicy, changes: dict[str, Any]) -> ResolvedPolicy:
     try:
         return replace(base, **changes)
     except ConfigError as exc:

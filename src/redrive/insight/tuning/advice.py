@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Final
 
-from redrive.domain.policy import Policy
+from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.text import plural
 from redrive.domain.units import DAY, Microseconds, duration_text
 from redrive.insight.tuning.history import FailedDelivery, RetryResult
@@ -71,7 +71,7 @@ class RecommendedBudget(Record):
     attempts_saved: int
     recoveries_lost: int
 
-    def applied_to(self, policy: Policy) -> Policy:
+    def applied_to(self, policy: ResolvedPolicy) -> ResolvedPolicy:
         """Return ``policy`` with this budget."""
         cap, max_age = Microseconds(self.cap_us), Microseconds(self.max_age_us)
         return replace(policy, max_attempts=self.max_attempts, cap=cap, max_age=max_age)
@@ -225,7 +225,7 @@ def _recoveries(recovery: RecoveryEstimate) -> Iterator[FailedDelivery]:
         yield from (failure for failure in timeline.failures() if failure.fate == RetryResult.RECOVERED)
 
 
-def _extended_policy(recovery: RecoveryEstimate) -> Policy:
+def _extended_policy(recovery: RecoveryEstimate) -> ResolvedPolicy:
     """Return the current policy, with the backoff ceiling of an earlier policy that allowed more attempts."""
     longest = max((recovery.policy, *recovery.policies.values()), key=lambda policy: policy.max_attempts)
     return replace(recovery.policy, max_attempts=longest.max_attempts, cap=max(recovery.policy.cap, longest.cap))

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 from redrive.domain.delivery import AFTER_SUCCESS, DeadLetterCause, Disposition
 from redrive.domain.handlers import has_registered_destinations
 from redrive.domain.outcome import Flag, OutcomeKind
-from redrive.domain.policy import Policy
+from redrive.domain.policy import ResolvedPolicy
 from redrive.ledger.base import Ledger
 from redrive.ledger.records import Record
 from redrive.ledger.stats.attempt_history import (
@@ -120,7 +120,7 @@ class RetryHistory:
         """Attempt times and failures, by destination."""
         self.categories: dict[str, int] = {}
         """A number for each failure category seen, so that failures can be stored in integer arrays."""
-        self.policies: dict[int, Policy] = {}
+        self.policies: dict[int, ResolvedPolicy] = {}
         """Retry policies by version."""
         self.newest = (0, 0)
         """The seq and policy version of the newest delivery."""

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from itertools import accumulate
 
-from redrive.domain.policy import MAX_ATTEMPTS, Jitter, Policy
+from redrive.domain.policy import MAX_ATTEMPTS, Jitter, ResolvedPolicy
 from redrive.domain.units import HOUR, MINUTE, SECOND, duration_text
 from redrive.ledger.records import Record
 from redrive.ledger.times import format_span
@@ -30,7 +30,7 @@ class OutageCheck(Record):
     """A sufficient ``max_age``, or None if the current one is sufficient."""
 
 
-def check_outage(policy: Policy, outage_us: int) -> OutageCheck:
+def check_outage(policy: ResolvedPolicy, outage_us: int) -> OutageCheck:
     """Compare ``policy`` with an outage of ``outage_us`` microseconds."""
     attempts, survives_us = attempts_to_outlast(policy, outage_us), longest_outage_us(policy)
     max_age_us = None
@@ -49,7 +49,7 @@ def describe_shortfall(check: OutageCheck) -> str:
     )
 
 
-def describe_remedy(policy: Policy, check: OutageCheck) -> str:
+def describe_remedy(policy: ResolvedPolicy, check: OutageCheck) -> str:
     """Name the settings to change so that the policy survives the outage."""
     if check.attempts_needed is None:
         remedy = 'set jitter to "equal" or raise floor' if policy.jitter is Jitter.FULL else "raise base, factor or cap"
@@ -61,7 +61,7 @@ def describe_remedy(policy: Policy, check: OutageCheck) -> str:
     return f"To survive that outage, {remedy}."
 
 
-def longest_outage_us(policy: Policy) -> int:
+def longest_outage_us(policy: ResolvedPolicy) -> int:
     """Return the longest outage after which every delivery gets another attempt, in microseconds."""
     earliest, latest = (list(_attempt_times(policy, policy.max_attempts, jitter)) for jitter in (0.0, 1.0))
     limits = [earliest[-1]]
@@ -72,12 +72,12 @@ def longest_outage_us(policy: Policy) -> int:
     return min(limits)
 
 
-def attempts_to_outlast(policy: Policy, duration_us: int) -> int | None:
+def attempts_to_outlast(policy: ResolvedPolicy, duration_us: int) -> int | None:
     """Return the fewest attempts that span ``duration_us`` with the shortest delays, or None if 1,000 are too few."""
     times = _attempt_times(policy, MAX_ATTEMPTS, 0.0)
     return next((attempt for attempt, at in enumerate(times, 1) if at >= duration_us), None)
 
 
-def _attempt_times(policy: Policy, attempts: int, jitter_sample: float) -> Iterator[int]:
+def _attempt_times(policy: ResolvedPolicy, attempts: int, jitter_sample: float) -> Iterator[int]:
     """Yield each attempt's time after the first, from earliest (``jitter_sample`` 0) to latest (1)."""
     return accumulate((policy.delay(attempt, jitter_sample) for attempt in range(1, attempts)), initial=0)

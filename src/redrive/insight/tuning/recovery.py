@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
 
-from redrive.domain.policy import Policy
+from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND, TEN_YEARS
 from redrive.insight.tuning.history import FailedDelivery, RetryHistory, RetryResult
 from redrive.insight.tuning.incidents import WINDOW_US, incident_numbers
@@ -70,7 +70,7 @@ class RecoveryEstimate:
             are left out, because their attempt numbers stand for different times.
     """
 
-    def __init__(self, history: RetryHistory, policy: Policy | None = None) -> None:
+    def __init__(self, history: RetryHistory, policy: ResolvedPolicy | None = None) -> None:
         """Estimate how often failed deliveries succeed on retry, grouping failures into incidents (outages)."""
         self.history = history
         self.policy = policy or history.policies[history.newest[1]]
@@ -179,7 +179,7 @@ def age_bracket(age_us: int) -> int:
     return bisect_left(AGES_US, age_us, hi=len(AGES_US) - 1)
 
 
-def same_backoff(first: Policy, second: Policy) -> bool:
+def same_backoff(first: ResolvedPolicy, second: ResolvedPolicy) -> bool:
     """Return whether two policies wait equally long before each attempt that both allow."""
     shared_attempts = range(1, min(first.max_attempts, second.max_attempts))
     return first == second or all(first.delay(n, u) == second.delay(n, u) for n in shared_attempts for u in (0.0, 1.0))

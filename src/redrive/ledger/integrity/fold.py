@@ -17,7 +17,7 @@ from redrive.domain.effect import AttemptRecord, leaves_open, may_have_taken_eff
 from redrive.domain.ordering import BLOCKED_OFFSET_US
 from redrive.domain.outcome import Category, Flag, OutcomeKind
 from redrive.domain.pending import REPLACES
-from redrive.domain.policy import Policy
+from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.pools import route_name
 from redrive.ledger.integrity.dead_letters import count_charged_attempts, find_mismatches
 from redrive.ledger.records import format_iso
@@ -62,7 +62,7 @@ def _cached_share_id(tenant: str) -> int:
 class ConsistencyRules:
     """The consistency rules for one delivery. Each rule is a method that yields its violations."""
 
-    def __init__(self, entries: DeliveryHistory, policies: Mapping[int, Policy], times: ClockHistory) -> None:
+    def __init__(self, entries: DeliveryHistory, policies: Mapping[int, ResolvedPolicy], times: ClockHistory) -> None:
         """Index one delivery's history for checking, by generation (0 is the original run, then one per replay)."""
         self.imported_failure: StoredAttempt | None = None
         """The failure of an imported message in its consumer. It had no lease, so the rules for attempts skip it."""

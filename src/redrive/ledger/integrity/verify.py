@@ -63,7 +63,7 @@ from typing import Any, Final
 from redrive.domain.envelope import payload_hash
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import Flag
-from redrive.domain.policy import Policy
+from redrive.domain.policy import ResolvedPolicy
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.integrity import audit_chain, ordering
@@ -141,7 +141,7 @@ class _Chunk:
 
     last: int
     times: ClockHistory
-    policies: dict[int, Policy]
+    policies: dict[int, ResolvedPolicy]
     identities: dict[int, tuple[bytes, bytes]]
     purged: dict[int, int]
     """Purge time of each purged delivery, by seq."""
@@ -227,11 +227,11 @@ def _read_clock_history(tx: Tx) -> ClockHistory:
     return ClockHistory(tx.rows(sql("clock_read"))[0][0], [(old_time, new_time) for old_time, new_time in repairs])
 
 
-def _read_policies(tx: Tx, problems: _ProblemCollector | None = None) -> dict[int, Policy]:
+def _read_policies(tx: Tx, problems: _ProblemCollector | None = None) -> dict[int, ResolvedPolicy]:
     policies = {}
     for version, spec in tx.rows(sql("verify_policies")):
         try:
-            policies[version] = policy = Policy.from_spec(spec)
+            policies[version] = policy = ResolvedPolicy.from_spec(spec)
         except ConfigError as exc:
             if problems is not None:
                 problems.add(None, "policy", f"policy {version} cannot be read: {exc}")

@@ -40,7 +40,7 @@ from redrive.domain.outcome import (
     Outcome,
     OutcomeKind,
 )
-from redrive.domain.policy import Policy
+from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.ports import heartbeat_interval_s
 from redrive.domain.stack import stack_id
 from redrive.ledger.lifecycle import deadlines, holds
@@ -255,7 +255,7 @@ def lock_blocked_gates(tx: Tx, closings: Sequence[AttemptCompletion], states: Ma
     gates.lock_rows(tx, made={gates.throttling_scope(tx, *target) for target in throttled_targets})
 
 
-def _block_destination(tx: Tx, now: int, completion: AttemptCompletion, row: StateRow, policy: Policy) -> None:
+def _block_destination(tx: Tx, now: int, completion: AttemptCompletion, row: StateRow, policy: ResolvedPolicy) -> None:
     """Stop sending to a destination that is rate limiting us, until its Retry-After time or for a default period.
 
     The block covers all destinations in its credential scope, which share an account. Without Retry-After, an existing
@@ -280,7 +280,7 @@ def _apply_decision(
     completion: AttemptCompletion,
     row: StateRow,
     decision: Decision,
-    policy: Policy,
+    policy: ResolvedPolicy,
     *,
     create_dead_letter: bool = True,
 ) -> None:

@@ -12,7 +12,7 @@ from redrive.domain.delivery import AcceptResult, EnqueueResult, NewDelivery
 from redrive.domain.identity import to_text
 from redrive.domain.internal import delivery_handler
 from redrive.domain.ordering import Ordering
-from redrive.domain.policy import Policy
+from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.services import type_policy
 from redrive.ledger.lifecycle.enrolment import enrol_deliveries
 from redrive.ledger.lifecycle.successor import Predecessor, Succession, create_successor
@@ -39,7 +39,7 @@ def insert(
     """
     if original is not None or delivery_id is None or tx.rows(sql("identity_find"), (delivery_id,)):
         delivery_id = secrets.token_bytes(16)
-    policy = Policy.from_spec(json.dumps(json.loads(destination.settings)["policy"]))
+    policy = ResolvedPolicy.from_spec(json.dumps(json.loads(destination.settings)["policy"]))
     policy = type_policy(destination.service, event.event_type) or policy
     draft = NewDelivery(
         delivery_id=delivery_id,

@@ -13,7 +13,7 @@ from redrive.domain import identity
 from redrive.domain.channels import stored_channels
 from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, MatchedJob, NewDelivery, PublishResult
 from redrive.domain.pending import Merge, MergeMode, changed_payload_error, past_deadline_error
-from redrive.domain.policy import Policy
+from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.pools import route_name
 from redrive.errors import RedriveError
 from redrive.ledger.base import BatchRequest, EnqueueRequest, MergingEnqueueRequest, PublishRequest, WriteRequest
@@ -47,7 +47,7 @@ _share = lru_cache(maxsize=16384)(identity.compute_share_id)
 
 
 @lru_cache(maxsize=1024)
-def _policy_row(policy: Policy) -> tuple[int, str]:
+def _policy_row(policy: ResolvedPolicy) -> tuple[int, str]:
     return policy.version, policy.spec()
 
 
@@ -279,7 +279,7 @@ def _encode_kind(
     destination: str,
     content_type: str,
     envelope_version: int,
-    policy: Policy,
+    policy: ResolvedPolicy,
     priority: int,
     hold: int,
     delay: int,

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 from redrive.domain import identity
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus, EnqueueResult, Lease, NewDelivery
-from redrive.domain.policy import Policy
+from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.ports import (
     LIVE_US,
     ClaimResult,
@@ -316,20 +316,6 @@ class PostgresLedger:
         route_list = tuple(routes)  # the transaction may be retried
 
         def operation(tx: Tx, now: int) -> int:
-            for defaults in sorted(grants):
-                policy = defaults.policy
-                tx.run(sql("policy_insert"), (policy.version, policy.spec()))
-                tx.run(
-                    sql("handler_set"),
-                    (
-                        defaults.handler,
-                        defaults.envelope_version,
-                        policy.version,
-                        policy.max_attempts,
-                        policy.max_age,
-                        now,
-                    ),
-                )
             return workers.register(tx, now, name, route_list, grants, slots, app_version, webhook_slots, pools)
 
         return await self.transact(operation, "worker")
@@ -447,7 +433,7 @@ class PostgresLedger:
         self._transactions.observe(now)
         return now
 
-    async def policy(self, version: int) -> Policy:
+    async def policy(self, version: int) -> ResolvedPolicy:
         cached_policy = policies.get_cached(version)
         return (
             cached_policy

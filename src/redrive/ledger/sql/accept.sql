@@ -161,11 +161,14 @@ ON CONFLICT (code, session) DO UPDATE SET count = rejection.count + excluded.cou
 -- name: rejection_count (sqlite)
 INSERT INTO rejection (code, count) VALUES (?1, ?2) ON CONFLICT (code) DO UPDATE SET count = count + ?2
 
--- name: handler_set (postgres)
--- Store the handler settings needed to enqueue from plain SQL.
+-- name: handler_policy
+SELECT p.spec FROM {schema}.handler h JOIN {schema}.policy p ON p.version = h.policy_version WHERE h.handler = $1::text
+
+-- name: handler_set
+-- Store the handler settings needed to enqueue from plain SQL or another application.
 -- $1 handler $2 envelope_version $3 policy_version $4 max_attempts $5 max_age $6 now
 INSERT INTO {schema}.handler (handler, envelope_version, policy_version, max_attempts, max_age, updated_at)
-VALUES ($1::text, $2::int, $3::bigint, $4::int, $5::bigint, $6::bigint)
+VALUES ($1::text, $2::integer, $3::bigint, $4::integer, $5::bigint, $6::bigint)
 ON CONFLICT (handler) DO UPDATE
 SET envelope_version = excluded.envelope_version, policy_version = excluded.policy_version,
     max_attempts = excluded.max_attempts, max_age = excluded.max_age, updated_at = excluded.updated_at

@@ -142,6 +142,7 @@ DROP TABLE IF EXISTS foreign_letter;
 DROP TABLE IF EXISTS foreign_task;
 DROP TABLE IF EXISTS message_tombstone;
 DROP TABLE IF EXISTS foreign_queue;
+DROP TABLE IF EXISTS handler;
 DROP TABLE IF EXISTS idempotent_handler;
 DROP TABLE IF EXISTS job_result;
 DROP TABLE IF EXISTS job_progress;

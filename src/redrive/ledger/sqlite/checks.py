@@ -13,7 +13,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 from redrive.domain.delivery import NewDelivery
-from redrive.domain.policy import Policy
+from redrive.domain.policy import JOBS
 from redrive.domain.ports import LaneDemand
 from redrive.errors import RedriveError
 from redrive.ledger import checks
@@ -83,7 +83,7 @@ def _check_claim() -> CheckResult:
 
 
 async def _claims_test_job(url: str) -> bool:
-    job = NewDelivery(bytes(16), "check", "check", "", Policy(), payload_hash=bytes(32), payload=b"{}")
+    job = NewDelivery(bytes(16), "check", "check", "", JOBS, payload_hash=bytes(32), payload=b"{}")
     routes = [(job.handler, job.envelope_version)]
     create(url, "check", LedgerClock())
     with closing(SqliteLedger(url, "check", LedgerClock())) as ledger:

@@ -25,7 +25,7 @@ from redrive.domain.delivery import (
     QueueStage,
 )
 from redrive.domain.metrics import DUPLICATE_PREFIX
-from redrive.domain.policy import Policy
+from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.pools import route_name
 from redrive.errors import Conflict
 from redrive.ledger.base import FanOutOf
@@ -56,7 +56,7 @@ def _share(tenant: str) -> int:
 
 
 @lru_cache(maxsize=1024)
-def _policy_row(policy: Policy) -> tuple[int, str]:
+def _policy_row(policy: ResolvedPolicy) -> tuple[int, str]:
     return policy.version, policy.spec()
 
 

@@ -17,7 +17,7 @@ from typing import Any, Final, TypeVar
 from redrive.domain import identity
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus, EnqueueResult, Lease, NewDelivery
-from redrive.domain.policy import Policy
+from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.ports import (
     LIVE_US,
     ClaimResult,
@@ -430,7 +430,7 @@ class SqliteLedger:
     def _now_in(self, tx: Tx) -> int:
         return self.clock.advance_to(tx.rows(sql("clock_read"))[0][0])
 
-    async def policy(self, version: int) -> Policy:
+    async def policy(self, version: int) -> ResolvedPolicy:
         cached_policy = policies.get_cached(version)
         return (
             cached_policy

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from redrive._compat import lazy_names
 from redrive.domain.delivery import ReasonCode
 from redrive.domain.internal import NO_OWNER
-from redrive.domain.policy import Policy
+from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.services import ServiceRules, read_service
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Tx
@@ -81,7 +81,7 @@ def bump_revision(tx: Tx) -> None:
     tx.run(sql("registry_touch"), (secrets.randbits(62),))
 
 
-def insert(tx: Tx, row: DestinationRow, filters: Sequence[str], policy: Policy) -> bool:
+def insert(tx: Tx, row: DestinationRow, filters: Sequence[str], policy: ResolvedPolicy) -> bool:
     """Insert a destination with retry policy ``policy``. Return False if the tenant already uses the name."""
     if not tx.run(sql("destination_insert"), row[:11]):
         return False
@@ -91,7 +91,7 @@ def insert(tx: Tx, row: DestinationRow, filters: Sequence[str], policy: Policy) 
     return True
 
 
-def update(tx: Tx, row: DestinationRow, filters: Sequence[str], policy: Policy) -> None:
+def update(tx: Tx, row: DestinationRow, filters: Sequence[str], policy: ResolvedPolicy) -> None:
     """Replace a destination's settings, subscriptions and policy; its ID, tenant and name stay."""
     tx.run(
         sql("destination_update"),
@@ -134,7 +134,7 @@ def set_credential(tx: Tx, destination_id: str, credential: str | None) -> None:
     tx.run(sql("destination_credential"), (destination_id, credential))
 
 
-def store_policy(tx: Tx, destination_id: str, policy: Policy) -> None:
+def store_policy(tx: Tx, destination_id: str, policy: ResolvedPolicy) -> None:
     """Store a destination's retry policy on PostgreSQL, which needs it to fan out events in SQL."""
     if tx.dialect == "postgres":
         version = policy.version

@@ -14,7 +14,7 @@ import types
 from collections.abc import Mapping, Sequence
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
-from redrive.domain.policy import Policy
+from redrive.domain.policy import ResolvedPolicy
 from redrive.errors import LedgerVersion
 from redrive.ledger import base
 from redrive.ledger.base import EnqueueRequest
@@ -48,7 +48,7 @@ def _defaults(kind: Any) -> dict[str, Any] | None:
 
 
 def _dump(value: Any) -> Any:
-    if isinstance(value, Policy):
+    if isinstance(value, ResolvedPolicy):
         return value.spec()
     if isinstance(value, bytes):
         return base64.b64encode(value).decode()
@@ -73,8 +73,8 @@ def _load(hint: Any, stored: Any) -> Any:
         return tuple(items) if origin is tuple else items
     if origin in (dict, Mapping):
         return {name: _load(arguments[1], item) for name, item in stored.items()}
-    if hint is Policy:
-        return Policy.from_spec(stored)
+    if hint is ResolvedPolicy:
+        return ResolvedPolicy.from_spec(stored)
     if hint is bytes:
         return base64.b64decode(stored)
     if isinstance(hint, enum.EnumType):

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 
 from redrive.domain.ports import HandlerDefaults, Unregistered, WorkerId
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import idempotent_handlers
+from redrive.ledger.tables import handlers, idempotent_handlers
 from redrive.ledger.tx import Tx
 
 
@@ -18,7 +18,7 @@ def register(
     now: int,
     name: str,
     routes: Iterable[tuple[str, int]],
-    grants: Iterable[HandlerDefaults],
+    grants: Sequence[HandlerDefaults],
     slots: int,
     app_version: str | None,
     webhook_slots: int = 0,
@@ -27,6 +27,7 @@ def register(
     """Register a worker of this process. See :meth:`redrive.domain.ports.WorkLedger.register_worker`."""
     from redrive import __version__
 
+    handlers.register(tx, now, grants)
     row = (name, socket.gethostname(), os.getpid(), __version__, json.dumps(sorted(routes)), now, slots, app_version)
     worker_number: int = tx.rows(sql("worker_insert"), row)[0][0]
     if webhook_slots:

@@ -11,7 +11,7 @@ from contextlib import closing
 from itertools import compress
 from typing import Final
 
-from redrive.domain.policy import Policy
+from redrive.domain.policy import ResolvedPolicy
 from redrive.errors import Conflict, LedgerError, LedgerVersion
 from redrive.ledger.postgres.connect import driver
 from redrive.ledger.postgres.statements import render_sql
@@ -22,8 +22,8 @@ from redrive.ledger.transfer.statements import statement
 from redrive.ledger.tx import Row
 
 _SQLITE_ONLY: Final = frozenset({"schema_migration", "clock", "purging"})
-_POSTGRES_ONLY: Final = frozenset({"schema_migration", "handler", "parked_flow", "parking_wakeup"})
-"""Tables that workers fill: they register their handlers at startup, and park throttled deliveries as they claim."""
+_POSTGRES_ONLY: Final = frozenset({"schema_migration", "parked_flow", "parking_wakeup"})
+"""Tables that are not copied. Workers park throttled deliveries again as they claim."""
 _POSTGRES_ONLY_COLUMNS: Final = frozenset({"delivery_state.parked", "delivery_state.limited", "pending_key.gap_at"})
 _DERIVED: Final = frozenset({"repeat.number"})
 """SQLite columns that PostgreSQL computes in its queries."""
@@ -59,7 +59,7 @@ def load(source: RawTx, target: PsycopgTx, counts: Mapping[str, int], progress: 
         if counts[table]:
             target.run(statement("analyze", table))
     for destination, spec in source.conn.execute(statement("destination_policies")):
-        store_policy(target, destination, Policy.from_spec(spec))
+        store_policy(target, destination, ResolvedPolicy.from_spec(spec))
     _advance_sequences(target)
 
 

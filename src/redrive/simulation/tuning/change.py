@@ -5,17 +5,15 @@ from __future__ import annotations
 import json
 import shlex
 from collections.abc import Collection, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from typing import Final
 
 from redrive.domain.handlers import SWEEPS, runs_user_code
-from redrive.domain.policy import JOBS, Policy
-from redrive.domain.units import duration_text
+from redrive.domain.policy import JOBS, ResolvedPolicy, policy_table
 from redrive.ledger.records import Record
 from redrive.webhooks.destinations import Destination
 
 _BUDGET_FIELDS: Final = ("max_attempts", "cap", "max_age")
-_DURATION_FIELDS: Final = ("max_age", "base", "cap", "floor", "retry_after_cap")
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,21 +33,21 @@ _SHARED_BY_ENDPOINTS: Final = SuggestedChange(
 )
 
 
-def settings(policy: Policy) -> dict[str, object]:
+def settings(policy: ResolvedPolicy) -> dict[str, object]:
     """Return a policy's budget and the other settings that differ from the job defaults, with durations as text."""
     return {
-        name: duration_text(value) if name in _DURATION_FIELDS else value
-        for name, value in asdict(policy).items()
-        if name in _BUDGET_FIELDS or value != getattr(JOBS, name)
+        name: value
+        for name, value in policy_table(policy).items()
+        if name in _BUDGET_FIELDS or getattr(policy, name) != getattr(JOBS, name)
     }
 
 
-def assignments(policy: Policy, equals: str = " = ") -> list[str]:
+def assignments(policy: ResolvedPolicy, equals: str = " = ") -> list[str]:
     """Return :func:`settings` as assignments that are valid in both TOML and Python."""
     return [f"{name}{equals}{json.dumps(value)}" for name, value in settings(policy).items()]
 
 
-def for_destination(destination: Destination, policy: Policy, connection: Sequence[str]) -> SuggestedChange:
+def for_destination(destination: Destination, policy: ResolvedPolicy, connection: Sequence[str]) -> SuggestedChange:
     """Build the command for a webhook destination. ``connection`` has the quoted options that select the ledger."""
     if destination.is_endpoint:
         return _SHARED_BY_ENDPOINTS
@@ -69,7 +67,7 @@ def for_destination(destination: Destination, policy: Policy, connection: Sequen
     )
 
 
-def for_job_type(service: str, job_type: str, policy: Policy) -> SuggestedChange:
+def for_job_type(service: str, job_type: str, policy: ResolvedPolicy) -> SuggestedChange:
     """Build the table for one job type of a declared service."""
     key = json.dumps(service) if "." in service else service
     budget = [f"{name} = {json.dumps(settings(policy)[name])}" for name in _BUDGET_FIELDS]
@@ -77,7 +75,7 @@ def for_job_type(service: str, job_type: str, policy: Policy) -> SuggestedChange
     return SuggestedChange("toml", instruction, "\n".join([f'[services.{key}.types."{job_type}"]', *budget]))
 
 
-def for_handler(handler: str, destinations: Collection[str], policy: Policy) -> SuggestedChange:
+def for_handler(handler: str, destinations: Collection[str], policy: ResolvedPolicy) -> SuggestedChange:
     """Build the setting for a queue's publisher, or the argument for an application's handler."""
     if handler in SWEEPS:
         instruction = (

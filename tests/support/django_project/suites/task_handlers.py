@@ -167,6 +167,16 @@ class Options(SandboxCase):
         assert [default_task_backend.get_result(result.id).attempts for result in (purged, failed)] == [2, 1]
         assert timeouts == [300, 300, 3600]
 
+    def test_policies_of_patterns_merge_and_an_age_limit_alone_adds_no_retries(self):
+        options = {"*": {"policy": Policy(max_age="7d")}, "vendored.purge": {"policy": Policy(max_attempts=2)}}
+        outages.add("purge")
+        with with_task_options(options):
+            purged, failed = purge.enqueue(), flaky.enqueue(1)
+            self.box.drain(may_die=True)
+            ages = {app.job_handlers[task.module_path].policy.max_age for task in (purge, flaky)}
+        assert [default_task_backend.get_result(result.id).attempts for result in (purged, failed)] == [2, 1]
+        assert ages == {Policy(max_age="7d").max_age}
+
     def test_mistakes_in_task_options_are_reported(self):
         for options in (["x"], {"*": {"retries": 1}}, {"*": {"policy": 3}}, {"*": {"timeout": "soon"}}):
             parameters = {"OPTIONS": {"tasks": options}}

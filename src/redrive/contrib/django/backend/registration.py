@@ -24,14 +24,25 @@ from redrive.contrib.django.backend.execution import QueueHandler, TaskHandler
 from redrive.contrib.django.backend.interruptions import is_database_outage
 from redrive.contrib.django.backend.tasks_api import Task
 from redrive.contrib.django.conf import check_keys
-from redrive.domain.policy import Policy
+from redrive.domain.policy import Policy, given_fields
 from redrive.domain.pools import DJANGO_QUEUE_PREFIX, MAX_POOL_NAME, is_django_queue
 from redrive.domain.values import check_slug
 from redrive.errors import ConfigError, InvalidInput, PayloadInvalid, RedriveError
+from redrive.runtime.task_defaults import policy_of_options
 from redrive.worker.context import current_context
 
 _OPTIONS: Final = ("policy", "timeout", "unknown", "idempotent", "isolate", "store_error_message")
-_DEFAULT_POLICY: Final = Policy(max_attempts=5, factor=1, cap="1s")
+_NO_RETRIES: Final = Policy(
+    max_attempts=5,
+    max_age="2d",
+    base="1s",
+    factor=1,
+    cap="1s",
+    floor=0,
+    jitter="equal",
+    retry_after_cap="1d",
+    count_throttled=False,
+)
 """Django does not retry tasks, so a failure is final. The attempts are for tasks that lose their worker or database."""
 _lock: Final = threading.Lock()
 _backends: Final[dict[str, BackendSettings]] = {}
@@ -81,7 +92,9 @@ class BackendSettings:
         options = dict(self.options)
         for pattern in sorted(self.task_options, key=lambda pattern: (pattern == path, len(pattern))):
             if fnmatchcase(path, pattern):
-                options.update(self.task_options[pattern])
+                changes = self.task_options[pattern]
+                options.update(changes, policy=_policy_of(options).overlay(_policy_of(changes)))
+                options.pop("unknown", None)  # it is now part of the policy
         return options
 
 
@@ -146,8 +159,16 @@ def unmatched_patterns() -> list[tuple[str, str]]:
 
 def _check_options(setting: str, options: Mapping[str, Any], *other_keys: str) -> None:
     check_keys(setting, options, (*_OPTIONS, *other_keys))
-    if not isinstance(options.get("policy", _DEFAULT_POLICY), Policy):
+    if not isinstance(options.get("policy", _NO_RETRIES), Policy):
         raise ImproperlyConfigured(f"{setting}['policy'] must be a redrive.Policy")
+    try:
+        _policy_of(options)
+    except ConfigError as exc:
+        raise ImproperlyConfigured(f"{setting}: {exc}") from exc
+
+
+def _policy_of(options: Mapping[str, Any]) -> Policy:
+    return policy_of_options(options.get("policy"), None, options.get("unknown"))
 
 
 def _register_task(backend: BackendSettings, task: Task) -> None:
@@ -175,15 +196,17 @@ def _register(name: str, handler: QueueHandler, **routing: Any) -> None:
     existing = app.job_handlers.get(name)
     if existing is not None and isinstance(existing.function, QueueHandler):
         app.remove_handler(name)
-    options: dict[str, Any] = {"policy": _DEFAULT_POLICY, **handler.options, **routing}
     try:
+        policy = _policy_of(handler.options)
+        is_retried = bool(given_fields(policy).keys() - {"max_age", "on_unknown"})  # these two do not ask for retries
+        options = {**handler.options, **routing, "policy": policy if is_retried else _NO_RETRIES.overlay(policy)}
         app.handler(name, store_result=True, **options)(handler)
     except RedriveError as exc:
         raise ImproperlyConfigured(f"TASKS[{handler.alias!r}] cannot register the handler {name!r}: {exc}") from exc
     job = app.job_handlers[name]
     job.dump_result = plain
     job.is_dispatcher = is_django_queue(name)
-    if "policy" not in handler.options:
+    if not is_retried:
         # By default a failed task is not retried, unless its worker was lost or the database was unavailable.
         job.no_retry_policy = job.policy.version
         job.is_outage = is_database_outage

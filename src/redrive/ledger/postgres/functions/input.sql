@@ -135,53 +135,54 @@ BEGIN
 END
 $$;
 
--- Parse a policy duration: an interval string or a number of microseconds. As in domain/policy.py, warn if a number
--- appears to be in seconds.
+-- Parse a policy duration into microseconds. As in domain/policy.py, the only number that needs no unit is 0.
 CREATE OR REPLACE FUNCTION {schema}.policy_time(member json, param text) RETURNS bigint LANGUAGE plpgsql STABLE AS $$
 DECLARE
-  is_text CONSTANT boolean := json_typeof(member) = 'string';
-  us      numeric;
+  us numeric;
 BEGIN
-  IF is_text THEN
-    us := round(extract(epoch FROM {schema}.interval_of(member, param)) * 1000000);
-  ELSIF json_typeof(member) = 'number' AND member #>> '{}' ~ '^-?[0-9]+$' THEN
-    us := (member #>> '{}')::numeric;
-  ELSE
-    PERFORM {schema}.bad_input(param || ' must be text or an integer', 'for example "15 minutes"');
+  IF json_typeof(member) <> 'string' AND member::jsonb <> '0' THEN
+    PERFORM {schema}.bad_input(param || ' must be text with a unit', 'for example "90 seconds" or "15 minutes"');
   END IF;
+  us := round(extract(epoch FROM {schema}.interval_of(member, param)) * 1000000);
   IF us NOT BETWEEN 0 AND 316224000000000 THEN    -- 3660 days
     PERFORM {schema}.bad_input(param || ' is out of range', 'use a duration from zero to ten years');
-  ELSIF NOT is_text AND us BETWEEN 1 AND 316224000 AND
-        (us < 1000000 OR us % CASE WHEN us % 1000 > 0 THEN 60 ELSE 86400 END = 0) THEN
-    RAISE WARNING 'redrive: %=% is % microseconds', param, us, us
-      USING HINT = 'write "' || us || 's" if seconds are meant, or "' || us || 'us"';
   END IF;
   RETURN us;
 END
 $$;
 
--- Parse a retry policy into the format of Policy.spec(), with the defaults of Policy(). Its version is a content hash.
-CREATE OR REPLACE FUNCTION {schema}.policy_of(given json, param text, OUT spec text, OUT version bigint,
-                                              OUT max_attempts integer, OUT max_age bigint) LANGUAGE plpgsql AS $$
+-- Overlay a handler's policy spec, which is null if no worker has registered it, with the fields that a job sets.
+-- The result has the format of ResolvedPolicy.spec(), and its version is a content hash.
+CREATE OR REPLACE FUNCTION {schema}.policy_of(given json, inherited text, handler text, place text, OUT spec text,
+                                              OUT version bigint, OUT max_attempts integer, OUT max_age bigint)
+LANGUAGE plpgsql AS $$
 DECLARE
-  values_of jsonb := '{"base": 1000000, "cap": 10800000000, "factor": 2.0, "floor": 0, "jitter": "equal",
-    "max_age": 172800000000, "max_attempts": 24, "on_unknown": "retry", "retry_after_cap": 86400000000,
-    "count_throttled": false}';
+  fields CONSTANT text[] := '{base,cap,count_throttled,factor,floor,jitter,max_age,max_attempts,on_unknown,retry_after_cap}';
+  param  CONSTANT text := place || 'policy';
+  values_of jsonb := coalesce('{"count_throttled": false}' || inherited::jsonb, '{}');
   name      text;
+  member    json;
+  omitted   text;
 BEGIN
   IF json_typeof(given) <> 'object' THEN
     PERFORM {schema}.bad_input(param || ' must be an object',
                                'pass retry policy fields, for example {"max_attempts": 5}');
   END IF;
-  FOR name IN SELECT key FROM json_each(given) WHERE NOT values_of ? key LOOP
-    PERFORM {schema}.bad_input(param || ' has an unknown field', 'the fields are ' ||
-      (SELECT string_agg(f, ', ' ORDER BY f COLLATE "C") FROM jsonb_object_keys(values_of) AS f));
+  FOR name, member IN SELECT key, value FROM json_each(given) LOOP
+    IF name <> ALL (fields) THEN
+      PERFORM {schema}.bad_input(param || ' has an unknown field', 'the fields are ' || array_to_string(fields, ', '));
+    ELSIF json_typeof(member) = 'null' THEN
+      CONTINUE;
+    ELSIF name IN ('base', 'cap', 'floor', 'max_age', 'retry_after_cap') THEN
+      member := to_json({schema}.policy_time(member, param || ': ' || name));
+    END IF;
+    values_of := values_of || jsonb_build_object(name, member);
   END LOOP;
-  values_of := values_of || given::jsonb;
-  FOR name IN SELECT key FROM json_each(given) WHERE key IN ('base', 'cap', 'floor', 'max_age', 'retry_after_cap') LOOP
-    values_of := jsonb_set(values_of, ARRAY[name],
-                           to_jsonb({schema}.policy_time(given -> name, param || ': ' || name)));
-  END LOOP;
+  IF NOT values_of ?& fields THEN
+    omitted := (SELECT string_agg(f, ', ') FROM unnest(fields) AS f WHERE NOT values_of ? f);
+    PERFORM {schema}.bad_input(place || 'no worker has registered a handler "' || handler || '"',
+      'check the name, start a worker that has this handler, or add to the policy: ' || omitted);
+  END IF;
   IF jsonb_typeof(values_of -> 'max_attempts') <> 'number' OR values_of ->> 'max_attempts' !~ '^-?[0-9]+$' THEN
     PERFORM {schema}.bad_input(param || ': max_attempts must be an integer');
   ELSIF (values_of ->> 'max_attempts')::numeric NOT BETWEEN 1 AND 1000 THEN
@@ -189,7 +190,8 @@ BEGIN
   ELSIF (values_of ->> 'max_age')::bigint = 0 THEN
     PERFORM {schema}.bad_input(param || ': max_age is out of range', 'use a positive duration');
   ELSIF (values_of ->> 'floor')::bigint > (values_of ->> 'cap')::bigint THEN
-    PERFORM {schema}.bad_input(param || ': floor must not be more than cap');
+    PERFORM {schema}.bad_input(param || ': floor must not be more than cap',
+                               'set both floor and cap, because an omitted field is inherited');
   ELSIF jsonb_typeof(values_of -> 'factor') <> 'number' OR (values_of ->> 'factor')::numeric NOT BETWEEN 1 AND 1000 THEN
     PERFORM {schema}.bad_input(param || ': factor must be 1 to 1000');
   ELSIF coalesce(values_of ->> 'jitter', '') NOT IN ('full', 'equal', 'none') THEN
@@ -205,7 +207,7 @@ BEGIN
   values_of := values_of - 'factor';
   spec := (SELECT '{' || string_agg('"' || f.key || '":' || f.value, ',' ORDER BY f.key COLLATE "C") || '}'
            FROM (SELECT n.key, n.value::text FROM jsonb_each(values_of) AS n UNION ALL
-                 SELECT 'factor', {schema}.canonical_float(coalesce(given ->> 'factor', '2'), param)) AS f);
+                 SELECT 'factor', {schema}.canonical_float(coalesce(given ->> 'factor', inherited::json ->> 'factor'), param)) AS f);
   version := {schema}.number_of(sha256({schema}.utf8(spec)));
   max_attempts := (values_of ->> 'max_attempts')::integer;
   max_age := (values_of ->> 'max_age')::bigint;
@@ -288,7 +290,6 @@ DECLARE
   envelope     integer := 1;
   max_attempts integer;
   max_age      bigint;
-  on_unknown   text;
   due          bigint;
   wait         bigint := 0;
 BEGIN
@@ -309,19 +310,13 @@ BEGIN
   SELECT h.envelope_version, h.policy_version, h.max_attempts, h.max_age
   INTO envelope, policy_version, max_attempts, max_age
   FROM {schema}.handler AS h WHERE h.handler = delivery_of.handler;
-  IF policy IS NOT NULL AND json_typeof(policy) <> 'null' THEN
-    SELECT p.spec::json ->> 'on_unknown' INTO on_unknown FROM {schema}.policy AS p WHERE p.version = policy_version;
-    IF on_unknown <> 'retry' AND policy ->> 'on_unknown' IS NULL THEN  -- keep the handler's rule
-      policy := policy::jsonb || jsonb_build_object('on_unknown', on_unknown);
-    END IF;
-    IF max_attempts IS NOT NULL AND json_typeof(policy) = 'object' AND policy -> 'max_attempts' IS NULL THEN
-      policy := policy::jsonb || jsonb_build_object('max_attempts', max_attempts);
-    END IF;
+  IF json_typeof(policy) = 'null' THEN
+    policy := NULL;
+  END IF;
+  IF policy IS NOT NULL OR policy_version IS NULL THEN
+    SELECT p.spec INTO spec FROM {schema}.policy AS p WHERE p.version = policy_version;
     SELECT p.spec, p.version, p.max_attempts, p.max_age INTO spec, policy_version, max_attempts, max_age
-    FROM {schema}.policy_of(policy, place || 'policy') AS p;
-  ELSIF policy_version IS NULL THEN
-    PERFORM {schema}.bad_input(place || 'no worker has registered a handler "' || handler || '"',
-      'check the name, start a worker that has this handler, or pass its retry policy, such as {"max_attempts": 5}');
+    FROM {schema}.policy_of(coalesce(policy, '{}'), spec, handler, place) AS p;
   END IF;
   IF delay IS NOT NULL OR at IS NOT NULL THEN
     SELECT t.wait, t.due INTO wait, due FROM {schema}.timing_of(delay, at, place) AS t;

@@ -1,0 +1,25 @@
+"""The retry policies that workers register for their handlers, for SQL and other applications to enqueue with."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from redrive.domain.policy import ResolvedPolicy
+from redrive.domain.ports import HandlerDefaults
+from redrive.ledger.statements import sql
+from redrive.ledger.tx import Tx
+
+
+def register(tx: Tx, now: int, handlers: Iterable[HandlerDefaults]) -> None:
+    """Store the policy and envelope version of a new worker's handlers."""
+    for handler, envelope_version, policy, _ in sorted(handlers):
+        tx.run(sql("policy_insert"), (policy.version, policy.spec()))
+        tx.run(
+            sql("handler_set"), (handler, envelope_version, policy.version, policy.max_attempts, policy.max_age, now)
+        )
+
+
+def find_policy(tx: Tx, handler: str) -> ResolvedPolicy | None:
+    """Return the policy that the handler's newest worker registered, or None if there has been no such worker."""
+    rows = tx.rows(sql("handler_policy"), (handler,))
+    return ResolvedPolicy.from_spec(rows[0][0]) if rows else None
