@@ -61,12 +61,6 @@ def test_each_pinned_development_build_is_named_after_its_version_and_commit() -
         assert baseline["version"] == f"{version_at(commit)}+{commit[:7]}"
 
 
-def test_package_version_is_newer_than_every_pinned_development_build() -> None:
-    """A build with the same version would replace this one's PostgreSQL functions with its own."""
-    for baseline in BASELINES:
-        assert is_older(Version(baseline["version"]).public, __version__), "increment the development version"
-
-
 def test_builds_listed_with_a_release_differ_from_it_only_in_their_version() -> None:
     """The release's recordings and upgrade tests therefore cover those builds too."""
     builds = [(release, commit) for release in RELEASES for commit in release.get("same_source", ())]

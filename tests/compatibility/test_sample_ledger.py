@@ -1,0 +1,125 @@
+"""The work that ``sample_ledger.py`` left behaves after an upgrade as it would have without one."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import replace
+from datetime import UTC, datetime
+
+import pytest
+from tests.compatibility import evidence
+from tests.compatibility.sample_ledger import KEYS, SECRET, Patch, Shop
+from tests.compatibility.upgrades import soon_after
+from tests.support import stored
+from tests.support.cli_rig import Receiver, receiver
+from tests.support.raw_sql import execute
+
+from redrive.receiver import verify
+from redrive.testing import Clock
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.critical,
+    pytest.mark.real_migrations,
+    pytest.mark.promise("deploy-earlier-ledger", "identity-across-versions"),
+]
+RUNNABLE = {
+    *("ship", "track", "upgrade", "count", "recount", "sync", "limited", "replaying"),
+    *("march", "march payout", "update {'note': None}"),
+}
+"""The calls of the stored jobs that nothing delays."""
+DEFERRED = {
+    *("pay", "receipt", "refund", "close", "reindex", "held", "paused run", "paused stop"),
+    *("february 2", "february payout", "february report", "onboard", "survey for default", "digest for acme"),
+}
+"""The calls that await their time, an operator or another job."""
+SEQUENCES = [
+    ["pay", "receipt", "reconcile"],
+    ["ship", "track", "deliver"],
+    ["refund", "close", "forget"],
+    ["february 2", "february payout"],
+    ["march", "march payout"],
+]
+"""Calls that must keep their order. The last one of the first three is enqueued after the upgrade."""
+
+
+@pytest.fixture
+def hooks() -> Iterator[Receiver]:
+    with receiver() as server:
+        yield server
+
+
+def check_deduplication(shop: Shop) -> None:
+    repeats = [
+        *(shop.step.using(key=key).enqueue("invoice") for key in KEYS),
+        shop.enqueue("pay", sequence="order:1", destination="payments"),
+        shop.enqueue("trial", sequence="order:2", on_dead="continue"),
+        shop.enqueue("sync", if_pending="keep"),
+        shop.enqueue("reindex", debounce="2h"),
+        shop.update.using(key="patch").enqueue(Patch(note=None)),
+        shop.app.batch([shop.spec("january")], on_success=shop.spec("january payout"), key="january"),
+        shop.app.batch([shop.spec("march")], on_success=shop.spec("march payout"), key=3),
+        shop.app.publish("order.paid", {"order": 1}, event_id=1, tenant="acme", sequence="orders"),
+    ]
+    assert [repeat for repeat in repeats if repeat.created] == []
+
+
+def redirect_webhooks(shop: Shop, hooks: Receiver) -> None:
+    (endpoint,) = shop.app.endpoints("acme").list()
+    shop.app.endpoints("acme").update(endpoint.id, url=hooks.url("/200"))
+    crm = shop.app.destinations.get("crm", tenant="acme").settings
+    shop.app.destinations.change("crm", replace(crm, url=hooks.url("/204")), tenant="acme")
+
+
+def check_webhooks(hooks: Receiver) -> None:
+    for receiver_path in ("/200", "/204"):
+        assert [json.loads(body)["order"] for path, _, body in hooks.seen if path == receiver_path] == [1, 2]
+    for path, headers, body in hooks.seen:
+        if path == "/200":
+            verify(SECRET, headers, body, now=int(headers["webhook-timestamp"]))
+            assert headers["x-plan"] == "gold"
+
+
+@pytest.mark.parametrize("version", stored.versions("sqlite.sql", since="1.0.0rc2.dev0"))
+def test_stored_work_keeps_its_order_and_runs_once(version: str, url: str, hooks: Receiver) -> None:
+    stored.load(version, url)
+    before = stored.read_json(version, url)
+    clock = Clock(datetime.fromtimestamp(soon_after(before)() / 1e6, UTC))
+    shop = Shop(url, port=hooks.port, clock=clock)
+    with shop.app as app:
+        app.init()
+        assert evidence.changes(before, app) == []
+        assert app.operations.verify().problems == ()
+        checkpoint = app.audit.verify().checkpoint
+        ((token,),) = execute(url, "SELECT secret FROM api_token")
+        assert app.tokens.actor(token).tenants == {"acme"}
+        check_deduplication(shop)
+        redirect_webhooks(shop, hooks)
+
+        shop.enqueue("reconcile", sequence="order:1", destination="payments")
+        shop.enqueue("deliver", sequence="order:1", destination="warehouse")
+        shop.enqueue("forget", sequence="order:3")
+        app.releases.step(app.releases.going_out()[0].id)
+        app.run(burst=True)
+        assert set(shop.calls) - {"deliver"} == RUNNABLE
+        check_webhooks(hooks)
+        assert execute(url, "SELECT id FROM log") == [(151,)], "the open sweep needs no confirmation"
+
+        ids = {job["key"]: name for name, job in before.items() if name.startswith("dlv_")}
+        app.recover(ids["refund"], reason="fixed")
+        for tenant in ("paused-run", "paused-stop"):
+            app.resume(tenant=tenant, reason="done")
+        app.resume(ids["held"], reason="reviewed")
+        app.run(burst=True)
+        clock.advance("23h")
+        app.run(burst=True)
+        clock.advance("1s")
+
+        assert app.operations.verify().problems == ()
+        assert app.audit.verify(checkpoint).ok
+    assert Counter(shop.calls) == Counter(RUNNABLE | DEFERRED | {"reconcile", "deliver", "forget"})
+    for sequence in SEQUENCES:
+        assert [call for call in shop.calls if call in sequence] == sequence
+    assert len(hooks.seen) == 4
