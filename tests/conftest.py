@@ -122,6 +122,14 @@ def dead_letter_log_reset() -> None:
 
 
 @pytest.fixture(autouse=True)
+def no_earlier_tenants() -> None:
+    """Forget that an earlier test has run a tenant's job in this process."""
+    from redrive.process import ownership
+
+    ownership._has_tenants = False
+
+
+@pytest.fixture(autouse=True)
 def default_hints() -> None:
     """Forget the command of a framework that an earlier test has set up."""
     from redrive.hints import set_default_program

@@ -147,15 +147,22 @@ def test_middleware_can_name_a_tenant_where_the_caller_omitted_it(app, sandbox):
     assert run_parent(sandbox, lambda: (app.enqueue("child"), app.batch([CHILD]))) == ["globex"] * 2
 
 
-@pytest.mark.parametrize(
-    ("tenant", "swept_tenant"), [("redrive.alerts", None), ("redrive.swept/7", None), ("tenant-0123456789ab", "7")]
-)
-def test_redrives_own_tenants_are_not_inherited(app, sandbox, tenant, swept_tenant):
-    app.handler("parent")(lambda ctx, payload: app.enqueue("child") and None)
+def test_alerts_tenant_is_not_inherited(sandbox):
+    assert run_parent(sandbox, lambda: sandbox.app.enqueue("child"), tenant="redrive.alerts") == ["default"]
+
+
+@pytest.mark.parametrize(("tenant", "swept_tenant"), [("redrive.swept/7", None), ("tenant-0123456789ab", "7")])
+def test_sweeps_job_for_an_ambiguous_tenant_must_name_its_childs(app, sandbox, tenant, swept_tenant):
+    @app.handler("parent")
+    def parent(ctx, payload):
+        with pytest.raises(InvalidInput):
+            app.enqueue("child")
+        app.enqueue("child", tenant="acme")
+
     job = prepare_job(JobSpec("parent", tenant=tenant), app.job_handlers["parent"], False, 100, sandbox.clock)
     app.accept([job._replace(options=NO_OPTIONS._replace(swept_tenant=swept_tenant)) if swept_tenant else job])
     sandbox.drain()
-    assert child_tenants(sandbox) == ["default"]
+    assert child_tenants(sandbox) == ["acme"]
 
 
 @pytest.mark.parametrize("uses_flask", [False, True])

@@ -72,3 +72,8 @@ def has_registered_destinations(handler: str) -> bool:
 def cleanup_slots(slots: int) -> int:
     """Return how many of a worker's slots sweep partitions may use. A partition can run for hours."""
     return max(1, slots * 3 // 4)
+
+
+def customer_tenant(tenant: str) -> str | None:
+    """Return a job's tenant, or None if the job belongs to no customer."""
+    return None if tenant in ("default", ALERT_TENANT) else tenant

@@ -14,6 +14,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 from typing import Any, ClassVar, NamedTuple, ParamSpec, TypeVar
 
+from redrive.process.ownership import for_current_owner
 from redrive.process.running_job import RUNNING_JOB
 from redrive.process.thread_handle import ThreadHandle
 
@@ -90,7 +91,7 @@ def start_thread(function: Callable[[], object], name: str) -> threading.Thread:
     never store, and wait forever for, a thread that failed to start.
     """
     thread = threading.Thread(target=function, name=name, daemon=True)
-    thread.start()
+    contextvars.Context().run(thread.start)  # the thread may outlive the job or request that causes its start
     return thread
 
 
@@ -121,7 +122,7 @@ class DaemonExecutor(ThreadPoolExecutor):
         Raise :class:`RuntimeError` after :meth:`shutdown`, or if the pool is empty and no thread can be started.
         """
         future: Future[T] = Future()
-        self._put((future, partial(function, *args, **kwargs), RUNNING_JOB.get()))
+        self._put((future, for_current_owner(partial(function, *args, **kwargs)), RUNNING_JOB.get()))
         return future
 
     def start(self, function: Callable[[], T]) -> asyncio.Future[T]:
@@ -130,7 +131,7 @@ class DaemonExecutor(ThreadPoolExecutor):
         This costs much less than ``run_in_executor``. Cancelling the future skips a call that is still queued.
         """
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
-        self._put((_LoopFuture(future), function, RUNNING_JOB.get()))
+        self._put((_LoopFuture(future), for_current_owner(function), RUNNING_JOB.get()))
         return future
 
     def _put(self, item: _Item) -> None:

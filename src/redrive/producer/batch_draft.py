@@ -42,7 +42,7 @@ from redrive.ledger.tables import batches
 from redrive.ledger.tables.stored_request import dump_request
 from redrive.ledger.tx import Operation, Tx
 from redrive.process.dry_run import current_dry_run
-from redrive.process.running_job import running_job
+from redrive.process.ownership import own_job
 from redrive.producer.batch_members import add_members
 from redrive.producer.inheritance import parent_tenant
 from redrive.producer.job_spec import JobSpec
@@ -95,7 +95,7 @@ class BatchDraft:
         self._webhook_targets: set[tuple[str, str]] = set()
         self._policies: dict[int, ResolvedPolicy] = {}
         self._digest = hashlib.sha256()
-        self._adding_job = running_job() if batch_id else None
+        self._adding_job = own_job() if batch_id else None
         self._additions = _Additions()
         if self._adding_job is not None:
             self._additions = _ADDED_BY_ATTEMPT.setdefault(self._adding_job, self._additions)

@@ -3,29 +3,37 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from contextvars import ContextVar
 from dataclasses import replace
-from typing import Final
 
 from redrive.domain.actor import DEFAULT_TENANT
-from redrive.domain.handlers import ALERT_TENANT, SWEPT_TENANT_PREFIX
+from redrive.domain.handlers import SWEPT_TENANT_PREFIX
 from redrive.errors import InvalidInput
-from redrive.process.running_job import running_job
+from redrive.process.ownership import UNKNOWN, current_owner, has_tenants, own_job
 from redrive.producer.job_spec import JobSpec
-
-DEAD_LETTER_TENANT: Final[ContextVar[str | None]] = ContextVar("redrive_dead_letter_tenant", default=None)
-"""The tenant of the dead letter whose hook is running."""
 
 
 def parent_tenant() -> str | None:
-    """Return the tenant of the running job or dead-letter hook, unless it is ``default`` or one of redrive's own."""
-    if (job := running_job()) is None:
-        tenant = DEAD_LETTER_TENANT.get()
-    elif (tenant := job.tenant) != job._lease.tenant:
-        return None  # a sweep's job for an ambiguous name, which may also be another customer's
-    if tenant is None or tenant in (DEFAULT_TENANT, ALERT_TENANT) or tenant.startswith(SWEPT_TENANT_PREFIX):
+    """Return the tenant of the running job or dead-letter hook, or None if the current code works for no customer.
+
+    Raises:
+        InvalidInput: The code may be working for a customer, but there is no telling which.
+    """
+    if not has_tenants() or (owner := current_owner()) is None:
         return None
-    return tenant
+    if owner is UNKNOWN or owner.has_ended:
+        raise InvalidInput(
+            "tenant= is required in a thread, process or background task, because several tenants' jobs can share it",
+            param="tenant",
+            hint='pass ctx.tenant along with the work and use it as tenant=, or "default" if no customer owns the work',
+        )
+    job = own_job()
+    if owner.tenant and (owner.tenant.startswith(SWEPT_TENANT_PREFIX) or (job and job.tenant != owner.tenant)):
+        raise InvalidInput(
+            "tenant= is required in this sweep's job, because the swept row's tenant may not be a tenant of jobs",
+            param="tenant",
+            hint='pass the customer who owned the row as tenant=, or "default" if no customer owns the work',
+        )
+    return owner.tenant
 
 
 def with_parent_tenant(specs: Iterable[JobSpec]) -> list[JobSpec]:

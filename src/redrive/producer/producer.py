@@ -34,7 +34,7 @@ from redrive.process.argument_types import ReportsWrongTypes
 from redrive.process.deferred_import import DeferredModule
 from redrive.process.dry_run import current_dry_run
 from redrive.process.greenlets import PatchSafeLock
-from redrive.process.running_job import running_job
+from redrive.process.ownership import own_job
 from redrive.process.threads import call_within
 from redrive.producer.hooks import Hooks
 from redrive.producer.inheritance import require_tenant, with_parent_tenant
@@ -539,7 +539,7 @@ class Producer(ReportsWrongTypes):
                 prepare_job(spec, handlers.get(spec.handler), allow_unknown, max_bytes, clock, lookup) for spec in specs
             ]
         )
-        if (parent_job := running_job()) is not None:
+        if (parent_job := own_job()) is not None:
             parent = from_text("dlv", parent_job.delivery_id)
             items = [item._replace(parent=parent) for item in items]
             if self._write_observer is not None:

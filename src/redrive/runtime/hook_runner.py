@@ -12,13 +12,14 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import TYPE_CHECKING, Final
 
+from redrive.domain.handlers import customer_tenant
 from redrive.domain.identity import to_text
 from redrive.errors import RedriveError
 from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, subscription
+from redrive.process.ownership import Owner
 from redrive.process.running_job import RUNNING_HOOK
 from redrive.process.threads import to_daemon_thread
 from redrive.producer.hooks import Hook
-from redrive.producer.inheritance import DEAD_LETTER_TENANT
 from redrive.worker import scopes
 from redrive.worker.failures import FailureStreak
 from redrive.worker.jobs import is_async
@@ -129,10 +130,10 @@ class HookRunner:
     async def _dispatch(self) -> None:
         while True:
             if dead_letter := await self._read_dead_letter(await self._queue.get()):
-                DEAD_LETTER_TENANT.set(dead_letter.tenant)
                 for hook in self._hooks.dead_letter:
                     with decimal.localcontext():
-                        await _call_hook(f"{dead_letter.delivery}: dead-letter", hook, dead_letter, timeout_s=TIMEOUT_S)
+                        kind, tenant = f"{dead_letter.delivery}: dead-letter", customer_tenant(dead_letter.tenant)
+                        await _call_hook(kind, hook, dead_letter, timeout_s=TIMEOUT_S, tenant=tenant)
             self._pending -= 1
             self._hooks_ran = True
             self._queue.task_done()
@@ -156,7 +157,9 @@ class HookRunner:
         return None
 
 
-async def _call_hook(kind: str, hook: Hook, *args: object, timeout_s: float | None) -> BaseException | None:
+async def _call_hook(
+    kind: str, hook: Hook, *args: object, timeout_s: float | None, tenant: str | None = None
+) -> BaseException | None:
     """Call a hook, in a thread unless it is async. Log and return its exception, if any."""
 
     async def finish(work: Awaitable[object]) -> None:
@@ -172,7 +175,7 @@ async def _call_hook(kind: str, hook: Hook, *args: object, timeout_s: float | No
     token = RUNNING_HOOK.set(name_of(hook))
     try:
         async with asyncio.timeout(timeout_s) as timeout:
-            with scopes.task_scope():
+            with Owner(tenant), scopes.task_scope():
                 if is_async(hook):
                     work = scopes.call_async(begin)
                 else:

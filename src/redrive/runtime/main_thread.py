@@ -13,6 +13,7 @@ from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
 from typing import Any, Final, TypeVar
 
+from redrive.process.ownership import for_current_owner
 from redrive.process.running_job import RUNNING_JOB
 from redrive.process.threads import start_thread
 from redrive.worker.threads import Threads
@@ -47,7 +48,7 @@ class MainThread(Threads):
         """Schedule a function that does not raise, and return a future of the running event loop."""
         loop = asyncio.get_running_loop()
         future: asyncio.Future[T] = loop.create_future()
-        self._calls.append((future, function, RUNNING_JOB.get()))
+        self._calls.append((future, for_current_owner(function), RUNNING_JOB.get()))
         loop.stop()
         return future
 

@@ -22,6 +22,7 @@ from redrive.domain.values import check_slug, duration_us
 from redrive.errors import ConfigError
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.process.argument_types import require_type
+from redrive.process.running_job import running_job
 from redrive.producer.job_spec import scheduled_spec, with_schedule_lock
 from redrive.producer.producer import Producer
 from redrive.producer.results import to_jobs
@@ -32,7 +33,6 @@ from redrive.runtime.task_defaults import policy_of_options, with_task_defaults
 from redrive.tasks.schedules import check_scheduled
 from redrive.tasks.task import Task
 from redrive.worker import scopes
-from redrive.worker.context import current_context
 from redrive.worker.jobs import ConfirmFunction, HandlerOptions, JobHandler, check_function, is_async
 from redrive.worker.outcomes import check_outcomes
 from redrive.worker.settings import WorkerSettings
@@ -390,7 +390,7 @@ class HandlerRegistry(Producer):
         from redrive.operations.results import Results
 
         # In a test sandbox, waiting runs the pending jobs, unless the caller is itself a job.
-        results = Results(self.ledger, None if current_context() else self._drain_sandbox)
+        results = Results(self.ledger, None if running_job() else self._drain_sandbox)
         results._block_on = self._block_on_sandbox
         return results
 

@@ -26,6 +26,7 @@ from redrive.ledger.tables.retention import record_explicit_rules, update_defaul
 from redrive.operations.limits import activate_stored_templates
 from redrive.process.deferred_import import import_deferred_modules
 from redrive.process.event_loops import isolate_event_loops, loop_factory
+from redrive.process.ownership import sharing_running_threads
 from redrive.process.threads import to_daemon_thread
 from redrive.process.unix import require_unix
 from redrive.queues.url import DATABASE
@@ -135,7 +136,8 @@ def run(
     # The worker owns this process, so it may change interpreter settings (docs/decisions/0012).
     sys.setswitchinterval(0.0005)
     open_files.raise_limit(app.worker_settings)
-    with reduce_gc_frequency(), stop_signals() as signals:
+    shared_threads = sharing_running_threads() if owned else contextlib.nullcontext()
+    with shared_threads, reduce_gc_frequency(), stop_signals() as signals:
         return run_loop(main(signals))
 
 

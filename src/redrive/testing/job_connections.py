@@ -18,10 +18,10 @@ from sqlalchemy.pool import SingletonThreadPool
 from sqlalchemy.util import greenlet_spawn
 
 from redrive.errors import ConfigError
+from redrive.process.running_job import running_job
 from redrive.process.shared_loop import run_in_shared_loop
 from redrive.testing import open_connections as tracked
 from redrive.testing.serial_jobs import one_job_at_a_time
-from redrive.worker.context import current_context
 
 if TYPE_CHECKING:
     from redrive.app import Redrive
@@ -46,7 +46,7 @@ async def prepared(app: Redrive) -> AsyncIterator[None]:
     original_connect, original_raw_connection = Engine.connect, Engine.raw_connection
 
     def connect(engine: Engine) -> Connection:
-        if current_context():
+        if running_job():
             if lender := next((lender for lender in lenders if lender.serves(engine)), None):
                 return lender.lend(engine)
             mismatches.update(filter(None, (lender.describe_mismatch(engine) for lender in lenders)))

@@ -19,6 +19,7 @@ from redrive.domain.ports import LeaseGuard
 from redrive.domain.results import EncodedResult, JobProgress, check_progress, encode_checkpoint
 from redrive.domain.signals import NoOp, NoOpInCalledTask, SharedDeliveryId
 from redrive.errors import Conflict, InvalidInput, LedgerError
+from redrive.process.ownership import own_job
 from redrive.process.running_job import RUNNING_JOB, running_job
 
 CloseIn = Callable[[Any, Lease, Outcome], CompletionStatus]
@@ -417,8 +418,8 @@ class Context:
 
 
 def current_context() -> Context | None:
-    """Return the context of the running job, or None outside a job. Works in sync and async handlers and tasks."""
-    context: Context | None = running_job()
+    """Return the context of the running job, or None outside a job and in code that other tenants' jobs may share."""
+    context: Context | None = own_job()
     return context
 
 

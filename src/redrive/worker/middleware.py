@@ -16,6 +16,7 @@ from typing import Any, Final
 
 from redrive.domain.signals import Signal
 from redrive.errors import ConfigError
+from redrive.process.ownership import adopt_task
 from redrive.worker import children, scopes
 from redrive.worker.awaitables import JOB_LOOP, await_nested, is_pending
 from redrive.worker.context import Context
@@ -184,6 +185,7 @@ def _around_thread(middleware: Middleware, inner: Function, context: Context, pa
         return _unwrap(*await asyncio.wrap_future(returned))
 
     async def run_middleware() -> tuple[Any, BaseException | None]:
+        adopt_task()
         try:
             return await _around_async(middleware, wait_for_thread, context, payload), None
         except BaseException as exc:  # a task that raises SystemExit stops its loop

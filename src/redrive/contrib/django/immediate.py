@@ -21,6 +21,7 @@ from redrive.app import Redrive
 from redrive.contrib.django.databases import is_testing
 from redrive.domain.delivery import CompletionStatus, Lease
 from redrive.domain.envelope import payload_hash
+from redrive.domain.handlers import customer_tenant
 from redrive.domain.identity import from_text
 from redrive.domain.ports import LeaseGuard
 from redrive.domain.signals import NoOp
@@ -31,6 +32,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables.pools import stored_options
 from redrive.ledger.tx import Tx
 from redrive.operations.results import Results
+from redrive.process.ownership import Owner, adopt_task, track_threads_and_processes
 from redrive.process.running_job import RUNNING_JOB
 from redrive.producer.results import Job
 from redrive.worker import scopes
@@ -71,7 +73,8 @@ class ImmediateJobs:
                 lease, is_due = self._read(job.delivery_id)
                 handler = self._app.job_handlers.get(lease.handler)
                 if is_due and handler and handler.dump_result and inspect.isfunction(handler.function):
-                    self._outcomes[job.delivery_id] = contextvars.copy_context().run(self._attempt, handler, lease)
+                    owner, attempt = Owner(customer_tenant(lease.tenant)), partial(self._attempt, handler, lease)
+                    self._outcomes[job.delivery_id] = contextvars.copy_context().run(owner.call, attempt)
 
     def _read(self, delivery_id: str) -> tuple[Lease, bool]:
         query, connection = partial(_read_job, delivery_id), self._app.current_transaction()
@@ -79,6 +82,7 @@ class ImmediateJobs:
 
     def _attempt(self, handler: JobHandler, lease: Lease) -> object:
         context = Context(lease, _GUARD, lambda *_: CompletionStatus.APPLIED, _complete_async)
+        track_threads_and_processes()
         scopes.copy_decimal_context()
         HANDLER.set(handler.name)
         RUNNING_JOB.set(weakref.ref(context))
@@ -166,11 +170,13 @@ def _read_job(delivery_id: str, tx: Tx, now: int = 0) -> tuple[Lease, bool]:
 
 async def _call_beside_loop(function: Function, context: Context, payload: object) -> object:
     """Run a sync job in the caller's thread, with an event loop for its async middleware."""
+    adopt_task()
     JOB_LOOP.set(asyncio.get_running_loop())
     return await await_nested(await sync_to_async(function)(context, payload))
 
 
 async def _wait_for(work: Awaitable[object]) -> object:
+    adopt_task()
     return await work
 
 

@@ -21,6 +21,7 @@ from contextvars import Context
 from typing import TYPE_CHECKING, Any
 
 from redrive.process.deferred_import import DeferredModule
+from redrive.process.ownership import track_threads_and_processes
 from redrive.worker.scopes import django, django_reuse
 
 if TYPE_CHECKING:
@@ -37,6 +38,7 @@ close = django_reuse.close_idle_connections
 
 def worker_scope(flask_app: object) -> contextlib.AbstractContextManager[None]:
     """Return a context manager in which each new scope has a context of ``flask_app``, unless that is None."""
+    track_threads_and_processes()
     django.forget_cache_clients()
     return contextlib.nullcontext() if flask_app is None else flask.use_app(flask_app)
 

@@ -14,6 +14,7 @@ _UNSET: Final = object()
 _POLL_S: Final = 0.02
 _EXECUTOR_FUNCTIONS: Final = {
     ("concurrent.futures.thread", "run"),
+    ("redrive.process.ownership", "_call_for"),
     ("redrive.worker.scopes.django", "call"),
     ("anyio._backends._asyncio", "run"),
     ("asgiref.sync", "func"),

@@ -28,8 +28,8 @@ from redrive.domain.policy import Policy, given_fields
 from redrive.domain.pools import DJANGO_QUEUE_PREFIX, MAX_POOL_NAME, is_django_queue
 from redrive.domain.values import check_slug
 from redrive.errors import ConfigError, InvalidInput, PayloadInvalid, RedriveError
+from redrive.process.running_job import running_job
 from redrive.runtime.task_defaults import policy_of_options
-from redrive.worker.context import current_context
 
 _OPTIONS: Final = ("policy", "timeout", "unknown", "idempotent", "isolate", "store_error_message")
 _NO_RETRIES: Final = Policy(
@@ -116,7 +116,7 @@ def declare(task: Task) -> None:
         return
     # Workers would lack the handler of a task that using() moves from another kind of backend, or that a job imports.
     declared = inspect.getattr_static(sys.modules.get(task.func.__module__), task.name, None)
-    is_known_to_workers = not issubclass(type(declared), Task) and current_context() is None
+    is_known_to_workers = not issubclass(type(declared), Task) and running_job() is None
     with _lock:
         for backend in _backends.values() if is_known_to_workers else ():
             _register_task(backend, task)
