@@ -16,6 +16,7 @@ from tests.support.waiting import DEADLINE_S
 from redrive import InvalidInput, Redrive, current_context
 from redrive.testing import Sandbox
 
+pytestmark = pytest.mark.promise("tenant-never-guessed")
 REFUSED = "refused"
 
 

@@ -102,7 +102,7 @@ def test_sync_and_async_middleware_nest_in_order_and_share_variables(app, kind):
 
 
 @every_kind
-def test_only_a_rejection_or_a_signal_changes_the_outcome(app, kind):
+def test_exception_before_or_after_the_yield_decides_the_outcome(app, kind):
     @app.hooks.around_job
     async def faulty(ctx, fault):
         if fault == "rejects":
@@ -119,7 +119,14 @@ def test_only_a_rejection_or_a_signal_changes_the_outcome(app, kind):
 
     app.handler("job")(as_kind(kind, lambda ctx, fault: 1 / (fault != "swallows")))
     outcomes = run(app, "rejects", "returns", "swallows", "repeats", "signals", "raises")
-    assert outcomes == ["SystemExit", "redrive.errors.ConfigError", "ZeroDivisionError", "ok", "nothing_to_do", "ok"]
+    assert outcomes == [
+        "SystemExit",
+        "redrive.errors.ConfigError",
+        "ZeroDivisionError",
+        "ok",
+        "nothing_to_do",
+        "ValueError",
+    ]
 
 
 def test_timeout_of_an_async_job_waits_for_cleanup_and_ignores_its_signal(app):

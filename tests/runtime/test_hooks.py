@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import sqlite3
 import threading
 from collections import Counter
+from contextlib import closing
 from contextvars import ContextVar
 from dataclasses import replace
 
@@ -15,6 +17,7 @@ from tests.support.worker_time import record_calls
 
 from redrive import ConfigError, NoOp, Permanent, Redrive, RedriveError, WorkerSettings
 from redrive.runtime import hook_runner
+from redrive.testing import Sandbox
 from redrive.worker.claim_planner import ClaimPlanner
 
 ONCE = full_policy(max_attempts=1)
@@ -80,9 +83,66 @@ def test_middleware_nests_and_shares_context_with_the_handler(app, kind):
     assert states(app) == {"delivered": 1}
 
 
-@pytest.mark.promise("hooks-keep-outcomes")
+@pytest.mark.promise("middleware-error-fails-attempt")
+@pytest.mark.parametrize("is_async", [False, True])
+def test_job_is_retried_if_the_commit_in_its_middleware_fails(app, tmp_path, is_async):
+    shop = sqlite3.connect(tmp_path / "shop.db", check_same_thread=False)
+    shop.execute("CREATE TABLE payment (id)")
+
+    def commit(ctx):
+        if ctx.attempt == 1:
+            shop.rollback()
+            raise sqlite3.OperationalError
+        shop.commit()
+
+    def transaction(ctx, payload):
+        yield
+        commit(ctx)
+
+    async def async_transaction(ctx, payload):
+        yield
+        commit(ctx)
+
+    @app.handler("pay")
+    def pay(ctx, payload):
+        shop.execute("INSERT INTO payment VALUES (1)")
+
+    app.hooks.around_job(async_transaction if is_async else transaction)
+    with closing(shop), Sandbox(app) as sandbox:
+        app.enqueue("pay")
+        sandbox.drain()
+        assert (states(app), shop.execute("SELECT count(*) FROM payment").fetchone()) == ({"delivered": 1}, (1,))
+
+
+@pytest.mark.promise("middleware-error-fails-attempt")
+def test_error_in_middleware_replaces_only_a_success_that_is_not_committed(app):
+    @app.handler("end", policy=ONCE)
+    def end(ctx, how):
+        if how == "no_op":
+            raise NoOp
+        if how == "returns_signal":
+            return Permanent()
+        with closing(sqlite3.connect(app.url.removeprefix("sqlite:///"))) as connection, connection:
+            connection.execute("BEGIN IMMEDIATE")
+            return ctx.complete_in(connection)
+
+    @app.hooks.around_job
+    def commit(ctx, payload):
+        try:
+            yield
+        finally:
+            raise OSError
+
+    jobs = [app.enqueue("end", how) for how in ("no_op", "returns_signal", "completes")]
+    run(app)
+    views = [app.operations.show(job.id) for job in jobs]
+    assert [view.disposition for view in views] == ["dead", "dead", "delivered"]
+    errors = {letter.delivery: letter.last_error for letter in app.operations.dead_letters().items}
+    assert errors == {jobs[0].id: "OSError", jobs[1].id: None}
+
+
 @pytest.mark.parametrize("fault", ["raises", "exits", "swallows", "yields twice"])
-def test_middleware_that_misbehaves_after_the_handler_ran_does_not_change_the_jobs_outcome(app, fault):
+def test_middleware_that_misbehaves_after_the_handler_failed_keeps_the_handlers_error(app, fault):
     @app.hooks.around_job
     def faulty(ctx, payload):
         try:
@@ -94,10 +154,8 @@ def test_middleware_that_misbehaves_after_the_handler_ran_does_not_change_the_jo
         elif fault != "swallows":
             raise ValueError if fault == "raises" else SystemExit
 
-    app.enqueue("work", key=1)
-    app.enqueue("work", "fail", key=2)
+    app.enqueue("work", "fail")
     run(app)
-    assert states(app) == {"delivered": 1, "dead": 1}
     (letter,) = app.operations.dead_letters().items
     assert letter.last_error == "KeyError"
     assert letter.last_location.endswith("in work")

@@ -218,18 +218,18 @@ def test_context_that_a_lazily_imported_module_pushes_ends_with_the_job(app, sho
 
 
 @every_kind
-def test_teardown_that_raises_keeps_the_outcome_and_still_closes_the_session(app, shop, kind, caplog):
+@pytest.mark.promise("middleware-error-fails-attempt")
+def test_job_is_retried_in_a_new_session_if_the_commit_in_teardown_fails(app, shop, kind):
     @shop.web.teardown_appcontext
-    def fail(error):
-        if "name" in g:
+    def commit(error):
+        if g.get("name") == 1:
             raise OSError
+        shop.session.commit()
 
-    app.handler("job", policy=FAST)(as_kind(kind, lambda ctx, number: shop.insert(g.setdefault("name", number))))
-    [job] = enqueue_jobs(app, 1)
+    app.handler("job", policy=FAST)(as_kind(kind, lambda ctx, number: shop.insert(g.setdefault("name", ctx.attempt))))
+    enqueue_jobs(app, 1)
     drain(app)
-    assert attempt_outcomes(app, job) == OK
-    assert (shop.pool.checkedout(), shop.rows()) == (0, [])
-    assert [record.levelname for record in caplog.records if record.exc_info] == ["ERROR"]
+    assert (shop.pool.checkedout(), shop.rows()) == (0, [2])
 
 
 @every_kind

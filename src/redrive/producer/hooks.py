@@ -58,7 +58,7 @@ class Hooks:
 
         Args:
             function: A generator function ``(context, payload)`` that yields once. The handler runs at the ``yield``.
-                An exception before it fails the attempt. After it, only a signal such as ``Retry`` changes the outcome.
+                An exception fails the attempt, unless ``complete_in`` has committed.
                 It can be ``async def``, and then runs on the event loop, even around a sync job.
         """
         _register(self.registered.job, function, "context", "payload", yields=True, can_await=True)

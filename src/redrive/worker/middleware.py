@@ -21,6 +21,7 @@ from redrive.worker import children, scopes
 from redrive.worker.awaitables import JOB_LOOP, await_nested, is_pending
 from redrive.worker.context import Context
 from redrive.worker.jobs import Function, JobHandler
+from redrive.worker.outcomes import is_failure
 
 Middleware = Callable[..., Any]
 _YIELDED_TWICE: Final = "middleware %s yielded twice; it must yield once"
@@ -35,17 +36,14 @@ def name_of(function: object) -> str:
 class Chain(contextlib.ExitStack):
     """A context manager for one call through middleware. Set :attr:`result` before leaving it.
 
-    After the call, middleware can replace its result or exception only by raising one of ``overrides``.
+    An exception after a ``yield`` can fail a job. Around an enqueue it is only logged, because the jobs are stored.
     """
 
-    def __init__(
-        self, middleware: Sequence[Middleware], *args: Any, overrides: tuple[type[BaseException], ...] = ()
-    ) -> None:
+    def __init__(self, middleware: Sequence[Middleware], *args: Any, is_job: bool = False) -> None:
         """Call each middleware generator with ``args`` and run it up to its ``yield``."""
         super().__init__()
         self.result: Any = None
-        self._overrides = overrides
-        """The exception types that middleware may raise after its ``yield`` to replace the call's outcome."""
+        self._is_job = is_job
         with contextlib.ExitStack() as entered:
             for function in middleware:
                 entered.enter_context(self._layer(function(*args)))
@@ -76,22 +74,23 @@ class Chain(contextlib.ExitStack):
         except StopIteration:
             pass
         except (Exception, SystemExit) as exc:
-            _handle_late_error(generator, exc, error, self._overrides)
+            if self._is_job and _changes_outcome(exc, self.result if error is None else error):
+                raise
+            _log_late_error(generator, exc, error)
 
 
 def _missing_yield(generator: object) -> ConfigError:
     return ConfigError(f"middleware {name_of(generator)} returned without yielding; it must yield once")
 
 
-def _handle_late_error(
-    generator: object, exc: BaseException, call_error: BaseException | None, overrides: tuple[type[BaseException], ...]
-) -> None:
-    """Log an exception from after a ``yield``. Raise one of ``overrides`` instead, unless the call was cancelled."""
-    if exc is call_error:
-        return
-    if isinstance(exc, overrides) and not isinstance(call_error, asyncio.CancelledError):
-        raise exc
-    _log.error("middleware %s raised after its yield; the outcome is unchanged", name_of(generator), exc_info=exc)
+def _changes_outcome(exc: BaseException, ending: object) -> bool:
+    """Return whether an exception from after a ``yield`` replaces the value that the job raised or returned."""
+    return not is_failure(ending) or (isinstance(exc, Signal) and not isinstance(ending, asyncio.CancelledError))
+
+
+def _log_late_error(generator: object, exc: BaseException, call_error: BaseException | None) -> None:
+    if exc is not call_error:
+        _log.error("middleware %s raised after its yield; the outcome is unchanged", name_of(generator), exc_info=exc)
 
 
 def with_middleware(job: JobHandler, middleware: Sequence[Middleware]) -> JobHandler:
@@ -117,7 +116,7 @@ def _nest(job: JobHandler, middleware: Sequence[Middleware]) -> Function:
 
 def _begin(middleware: Sequence[Middleware], inner: Function, context: Context, payload: Any) -> Any:
     with contextlib.ExitStack() as stack:
-        chain = stack.enter_context(Chain(middleware, context, payload, overrides=(Signal,)))
+        chain = stack.enter_context(Chain(middleware, context, payload, is_job=True))
         chain.enter_context(scopes.inner_scope())
         chain.result = inner(context, payload)
         if is_pending(chain.result):
@@ -171,7 +170,9 @@ async def _resume_async(generator: AsyncGenerator[None, Any], result: Any, error
     except (Exception, SystemExit) as exc:
         if isinstance(error, asyncio.CancelledError) and (task := asyncio.current_task()) and not task.cancelling():
             raise  # the middleware itself cancelled the job, as asyncio.timeout does
-        _handle_late_error(generator, exc, error, (Signal,))
+        if _changes_outcome(exc, result if error is None else error):
+            raise
+        _log_late_error(generator, exc, error)
 
 
 def _around_thread(middleware: Middleware, inner: Function, context: Context, payload: Any) -> Any:

@@ -138,6 +138,16 @@ def outcome_of(signal: BaseException) -> Outcome:
     return HANDLER_FAILED
 
 
+def is_failure(ending: object) -> bool:
+    """Return whether a handler that raised or returned ``ending`` has failed.
+
+    An error in its cleanup then must not replace that failure, which may forbid a retry. Otherwise, the error fails the
+    attempt, because the cleanup may have been the commit.
+    """
+    kind = ending if isinstance(ending, type) else type(ending)
+    return issubclass(kind, BaseException) and not issubclass(kind, NoOp)
+
+
 def invalid_result_error(value: object) -> BaseException | None:
     """Return the exception to report if a handler returned an exception, lazy iterator or uncalled function."""
     if isinstance(value, BaseException) or (isinstance(value, type) and issubclass(value, BaseException)):

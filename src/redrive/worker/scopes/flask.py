@@ -18,6 +18,7 @@ from typing import Any, Final
 
 from redrive.worker import children
 from redrive.worker.awaitables import await_nested, is_pending
+from redrive.worker.outcomes import is_failure
 from redrive.worker.scopes.variables import adopt, copies_in_threads, wait_until_unused
 from redrive.worker.threads import Threads
 
@@ -65,15 +66,16 @@ class FlaskScope:
             value = function(*args)
         if is_pending(value):
             return self.call_async(lambda: value)
-        self._tear_down(None)
+        self._tear_down(None, value)
         return value
 
     @contextlib.contextmanager
     def block(self) -> Iterator[None]:
-        """Run a block of sync code."""
+        """Run a block of sync code whose effects are final, so that an error in teardown is only logged."""
         with self._active():
             yield
-        self._tear_down(None)
+        for exc in self._pop_contexts(None):
+            _log_teardown_error(exc)
 
     async def call_async(self, function: Callable[..., Any], *args: Any) -> Any:
         """Await a function in the current task."""
@@ -89,7 +91,7 @@ class FlaskScope:
             await self._tear_down_in_thread(exc)
             raise
         self._leave(tokens)
-        await self._tear_down_in_thread(None)
+        await self._tear_down_in_thread(None, value)
         return value
 
     @contextlib.contextmanager
@@ -123,11 +125,16 @@ class FlaskScope:
         for token in tokens:
             token.var.reset(token)
 
-    def _tear_down(self, error: BaseException | None) -> None:
+    def _pop_contexts(self, error: BaseException | None) -> list[BaseException]:
+        failures = []
         while self._contexts and children.pid == self._pid:  # a forked child shares its parent's connections
-            self._variables.run(_pop, self._contexts.pop(), error)
+            failures += self._variables.run(_pop, self._contexts.pop(), error)
+        return failures
 
-    async def _tear_down_in_thread(self, error: BaseException | None) -> None:
+    def _tear_down(self, error: BaseException | None, value: object = None) -> None:
+        _report(self._pop_contexts(error), value if error is None else error)
+
+    async def _tear_down_in_thread(self, error: BaseException | None, value: object = None) -> None:
         """Tear down in a new thread. Teardown can block, and every pool thread may be waiting for its connection."""
         if not self._contexts or children.pid != self._pid:
             return
@@ -136,17 +143,19 @@ class FlaskScope:
         def tear_down() -> None:
             for variables in copies:  # or a thread would lose half of its transaction, and commit the rest
                 wait_until_unused(variables)
-            self._tear_down(error)
+            self._tear_down(error, value)
 
         threads = Threads(1, "redrive-teardown")
         try:
             finished = threads.start(tear_down)
         except RuntimeError:  # no thread can be started
-            self._tear_down(error)
+            self._tear_down(error, value)
             return
         threads.shutdown(wait=False)
         is_cancelled = isinstance(error, asyncio.CancelledError | TimeoutError)
         await asyncio.wait([finished], timeout=CANCEL_GRACE_S if is_cancelled or copies else None)
+        if finished.done():
+            finished.result()
 
 
 class LeftoverContexts:
@@ -159,10 +168,12 @@ class LeftoverContexts:
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         if kind is GeneratorExit or children.pid != self._pid:
             return
+        failures = []
         for name, expected in self._expected.items():
             popped = None
             while (context := _current(name)) not in (expected, popped, None):
-                _pop(popped := context, error)
+                failures += _pop(popped := context, error)
+        _report(failures, error)
 
 
 def _current(name: str) -> Any:
@@ -184,14 +195,27 @@ def _new_contexts() -> list[Any]:
     return [request_context] if _current("request_ctx") is None else [app.app_context(), request_context]
 
 
-def _pop(context: Any, error: BaseException | None) -> None:
-    """Pop a context, which passes ``error`` to the application's teardown functions."""
+def _pop(context: Any, error: BaseException | None) -> list[BaseException]:
+    """Pop a context, which passes ``error`` to the application's teardown functions. Return their exception, if any."""
     try:
         context.pop(error)
     except (Exception, SystemExit) as exc:
-        _log.error("teardown of Flask application %s raised; the outcome is unchanged", context.app.name, exc_info=exc)
+        return [exc]
     finally:
         _session_closer(context)()  # before Flask 3.2, a teardown function that raises skips the others
+    return []
+
+
+def _report(failures: list[BaseException], ending: object) -> None:
+    """Raise the first error of a teardown, which may have been a commit, unless the call has already failed."""
+    if failures and not is_failure(ending):
+        raise failures[0]
+    for exc in failures:
+        _log_teardown_error(exc)
+
+
+def _log_teardown_error(exc: BaseException) -> None:
+    _log.error("a Flask teardown function raised; the outcome is unchanged", exc_info=exc)
 
 
 def _session_closer(context: Any) -> Callable[[], None]:
