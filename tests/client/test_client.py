@@ -17,7 +17,7 @@ from tests.support.console_rig import BUSY, OK, ConsoleRig, console_rig
 from tests.support.policies import UNUSUAL, full_policy
 from tests.support.waiting import DEADLINE_S
 
-from redrive import JobSpec, Policy
+from redrive import InvalidInput, JobSpec, Policy, Redrive
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
@@ -30,6 +30,7 @@ from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.records import Count
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
+from redrive.testing import Sandbox
 
 
 @pytest.fixture
@@ -252,3 +253,22 @@ def test_policy_of_a_call_changes_only_the_fields_that_it_sets(testbed: ConsoleR
         for name, value in policy_table(JOBS).items():
             job = client.enqueue("pay", policy=Policy(**{name: value}))
             assert app.operations.policy(job.delivery_id) == replace(UNUSUAL, **{name: value})
+
+
+@pytest.mark.slow
+def test_client_in_a_tenants_job_follows_the_librarys_rules(testbed: ConsoleRig, address: str) -> None:
+    testbed.app.handler("child")(lambda ctx, payload: None)
+    with Client(address, testbed.token("ada")) as client, Sandbox(Redrive()) as sandbox:
+
+        @sandbox.app.handler("parent")
+        def parent(ctx: object, payload: None) -> None:
+            client.enqueue("child")
+            client.batch([JobSpec("child")])
+            with pytest.raises(InvalidInput):
+                client.publish("order.paid", {})
+            with pytest.raises(InvalidInput):
+                client.tenant_schedules.set("digest", "child", every="1d")
+
+        sandbox.app.enqueue("parent", tenant="acme")
+        sandbox.drain()
+    assert [view.tenant for view in testbed.app.operations.search(DeliveryFilter()).items] == ["acme"] * 2

@@ -25,6 +25,7 @@ from redrive.domain.text_values import with_text_values
 from redrive.domain.values import check_event_version, duration_us, tenant_name
 from redrive.erasure.entry import EraseTenantMixin
 from redrive.process.argument_types import constructor_reports_wrong_types
+from redrive.producer.inheritance import parent_tenant, require_tenant, with_parent_tenant
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.results import Job, Publication
 from redrive.tasks.scalar_codec import dump_object
@@ -100,7 +101,7 @@ class Client(EraseTenantMixin, VerbsMixin):
         payload: Any,
         *,
         event_id: Key | Unique = UNIQUE,
-        tenant: str | int = "default",
+        tenant: str | int = DEFAULT_TENANT,
         scope: str | None = None,
         content_type: str = "application/json",
         occurred_at: datetime | None = None,
@@ -120,7 +121,7 @@ class Client(EraseTenantMixin, VerbsMixin):
             event_type: Event type, such as ``order.paid``.
             payload: Request body, encoded as by :meth:`redrive.Redrive.publish`.
             event_id: Idempotency key. Without one, each call creates a new event.
-            tenant: Tenant that owns the event.
+            tenant: Tenant that owns the event. Required in a tenant's job.
             scope: Label for filtering deliveries within the tenant.
             content_type: Media type of the payload.
             occurred_at: Timezone-aware time of the event.
@@ -174,7 +175,7 @@ class Client(EraseTenantMixin, VerbsMixin):
         payload: Any = None,
         *,
         key: Key | Unique = UNIQUE,
-        tenant: str | int = "default",
+        tenant: str | int = DEFAULT_TENANT,
         scope: str | None = None,
         destination: str = "",
         delay: float | timedelta | str | None = None,
@@ -199,7 +200,7 @@ class Client(EraseTenantMixin, VerbsMixin):
             handler: Name of a handler in the server's application.
             payload: JSON-serializable value passed to the handler.
             key: Idempotency key. Without one, each call creates a new job.
-            tenant: Tenant that owns the job.
+            tenant: Tenant that owns the job. Defaults to the running job's tenant.
             scope: Label for filtering deliveries within the tenant.
             destination: Service that the job calls, used for rate limits and the circuit breaker.
             delay: Time before the first attempt, as seconds, a timedelta or a string such as ``15m``.
@@ -252,7 +253,7 @@ class Client(EraseTenantMixin, VerbsMixin):
 
     def enqueue_many(self, specs: Iterable[JobSpec], *, allow_unknown: bool = False) -> list[Job]:
         """Enqueue up to 500 jobs atomically. For ``allow_unknown``, see :meth:`enqueue`."""
-        body = {"jobs": [_encode_job(spec) for spec in specs], "allow_unknown": allow_unknown}
+        body = {"jobs": [_encode_job(spec) for spec in with_parent_tenant(specs)], "allow_unknown": allow_unknown}
         response = self._http.post("/jobs", body, repeat=True)
         return [
             Job(item["delivery"], item["created"], item.get("state"), item.get("replaced"))
@@ -277,6 +278,8 @@ class Client(EraseTenantMixin, VerbsMixin):
         members, callbacks = list(specs), {"on_success": on_success, "on_complete": on_complete}
         tenant = None if tenant is None else tenant_name(tenant)
         tenant = tenant or next((spec.tenant for spec in (*members, *callbacks.values()) if spec), DEFAULT_TENANT)
+        if tenant is DEFAULT_TENANT:
+            tenant = parent_tenant() or tenant
         is_omitted = tenant is DEFAULT_TENANT or (tenant == "default" and bool(members))
         body = {
             "jobs": [_encode_member(spec, tenant) for spec in members],
@@ -450,6 +453,7 @@ class RemoteClock:
 
 
 def _encode_event(event: Event) -> dict[str, Any]:
+    require_tenant(event.tenant, "publish an event")
     payload_fields: dict[str, Any]
     if isinstance(event.payload, str | bytes | bytearray | memoryview):
         body = event.payload.encode() if isinstance(event.payload, str) else bytes(event.payload)

@@ -10,9 +10,11 @@ from typing import Any, Concatenate, ParamSpec, TypeVar, get_args, get_origin, g
 from redrive.access.declaration import declaration_of, request_fields
 from redrive.client.http import Http, format_path
 from redrive.client.records import decode
+from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.gates import Rate
 from redrive.domain.values import check_label
 from redrive.process.argument_types import ReportsWrongTypes, read_signature
+from redrive.producer.inheritance import require_tenant
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -50,6 +52,8 @@ def remote(
         arguments = signature.bind(self, *args, **kwargs).arguments
         if checks_tenant and "tenant" in arguments:
             check_label(arguments["tenant"], "tenant")
+        elif checks_tenant and endpoint.method != "GET":
+            require_tenant(DEFAULT_TENANT, "change a schedule")
         values = {
             name: _encode(parameter.name, arguments[parameter.name])
             for name, parameter in parameters.items()
