@@ -15,13 +15,16 @@ from redrive.errors import ConfigError, PayloadInvalid
 
 try:
     from pydantic import ConfigDict, PydanticUserError, TypeAdapter, ValidationError
-    from pydantic_core import to_json
+    from pydantic_core import CoreConfig, SchemaValidator, to_json
 
+    from redrive.tasks.extra_fields import forbid_extra_fields
     from redrive.tasks.type_tags import apply_tags, find_tags, members_of
 except ImportError:
-    raise ConfigError("tasks need pydantic 2.11 or later", hint="pip install 'redrive[tasks]'") from None
+    raise ConfigError("tasks need pydantic 2.14 or later", hint="pip install 'redrive[tasks]'") from None
 
 _CONFIG: Final = ConfigDict(ser_json_bytes="base64", val_json_bytes="base64")
+_CORE_CONFIG: Final = CoreConfig(val_json_bytes="base64")
+_UNKNOWN_FIELD_ERRORS: Final = ("extra_forbidden", "unexpected_keyword_argument")
 _MAX_ERRORS: Final = 5
 _MAX_PATH: Final = 8  # a container may contain itself
 _LAZY_CLASSES: Final = ("LazyString", "_LazyString")
@@ -35,10 +38,12 @@ _ANNOTATE_HINT: Final = (
 class Codec:
     """Stores values of one type as JSON and restores them. ``name`` identifies the value in error messages.
 
+    Undeclared fields are refused, unless their type sets pydantic's ``extra``, or ``ignores_extra`` is true.
+
     Raises :class:`ConfigError` for an unsupported type, and ``NameError`` if the type refers to an undefined one.
     """
 
-    def __init__(self, name: str, annotation: Any) -> None:
+    def __init__(self, name: str, annotation: Any, *, ignores_extra: bool = False) -> None:
         self._name = name
         self._scalar = annotation if annotation in (int, str, bool, float) else None
         self._is_untyped = annotation in (Any, Any | None)
@@ -55,7 +60,10 @@ class Codec:
                 param=name,
                 hint="use an ID, a dataclass, a pydantic model or another type that pydantic supports",
             ) from exc
-        self._validator, self._serializer = adapter.validator, adapter.serializer
+        schema = adapter.core_schema if ignores_extra else forbid_extra_fields(adapter.core_schema)
+        # A model's prebuilt validator would take the place of its changed schema.
+        self._validator = SchemaValidator(schema, _CORE_CONFIG, _use_prebuilt=False)
+        self._serializer = adapter.serializer
 
     def dump(self, value: Any) -> Any:
         """Validate a value and return its JSON form. Raises :class:`PayloadInvalid` unless :meth:`load` restores it."""
@@ -128,6 +136,8 @@ class Codec:
 
 def _explain(error: Mapping[str, Any]) -> str:
     """Return pydantic's message, or only its error code if the message can quote the input."""
+    if error["type"] in _UNKNOWN_FIELD_ERRORS:
+        return "the type has no such field"
     if "url" not in error or {"error", "tag"} & error.get("ctx", {}).keys():
         return f"invalid value ({error['type']})"
     return str(error["msg"])

@@ -36,7 +36,7 @@ class ReturnValue:
         from redrive.tasks.codec import Codec
 
         try:
-            return Codec("result", self._annotation())
+            return Codec("result", self._annotation(), ignores_extra=True)
         except (ConfigError, NameError):  # an unusable annotation must not stop a task whose result nobody reads
             return Codec("result", Any)
 
