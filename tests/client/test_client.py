@@ -272,3 +272,13 @@ def test_client_in_a_tenants_job_follows_the_librarys_rules(testbed: ConsoleRig,
         sandbox.app.enqueue("parent", tenant="acme")
         sandbox.drain()
     assert [view.tenant for view in testbed.app.operations.search(DeliveryFilter()).items] == ["acme"] * 2
+
+
+@pytest.mark.slow
+def test_state_of_a_clients_job_is_current(testbed: ConsoleRig, address: str) -> None:
+    testbed.app.handler("mail")(lambda ctx, payload: None)
+    with Client(address, testbed.token("ada")) as client:
+        job = client.enqueue("mail")
+        assert job.state == "waiting"
+        testbed.app.operations.cancel(job.id, reason="not needed")
+        assert (job.state, job.state_at_enqueue) == ("cancelled", "waiting")

@@ -67,11 +67,12 @@ def test_a_duplicate_reports_the_state_of_the_existing_job(app: Redrive, harness
     (lease,) = harness.reserve()
     assert app.enqueue("job", key=1).state == "leased"
     harness.end(lease, OK)
-    assert app.enqueue("job", key=1).state == "delivered"
+    assert app.enqueue("job", key=1).state_at_enqueue == jobs[0].state == "delivered"
     app.enqueue("job", key=2)
     harness.attempt(REFUSED)
     purge(app, harness)
     assert [app.enqueue("job", key=key).state for key in (1, 2)] == ["deleted", "dead"]
+    assert jobs[0].state == "missing"
 
 
 @pytest.mark.promise("pending-key-reruns")

@@ -79,7 +79,7 @@ def random_step(app: Redrive, harness: LedgerHarness, rng: random.Random) -> Any
     jobs = [random_job(rng) for _ in range(rng.choice((0, 1, 1, 1, 4)))]
     match rng.choice(("enqueue",) * 5 + ("batch", "batch", "attempt", "attempt", "pause", "hold")):
         case "enqueue":
-            return [(job, job.state, job.replaced) for job in app.enqueue_many(jobs)]
+            return [(job, job.state_at_enqueue, job.replaced) for job in app.enqueue_many(jobs)]
         case "batch":
             callback = random_job(rng)
             batch = app.batch(

@@ -27,7 +27,7 @@ from redrive.erasure.entry import EraseTenantMixin
 from redrive.process.argument_types import constructor_reports_wrong_types
 from redrive.producer.inheritance import parent_tenant, require_tenant, with_parent_tenant
 from redrive.producer.job_spec import JobSpec
-from redrive.producer.results import Job, Publication
+from redrive.producer.results import Job, Publication, with_state_reader
 from redrive.tasks.scalar_codec import dump_object
 from redrive.verbs.entry import VerbsMixin
 
@@ -255,10 +255,11 @@ class Client(EraseTenantMixin, VerbsMixin):
         """Enqueue up to 500 jobs atomically. For ``allow_unknown``, see :meth:`enqueue`."""
         body = {"jobs": [_encode_job(spec) for spec in with_parent_tenant(specs)], "allow_unknown": allow_unknown}
         response = self._http.post("/jobs", body, repeat=True)
-        return [
+        jobs = [
             Job(item["delivery"], item["created"], item.get("state"), item.get("replaced"))
             for item in response["items"]
         ]
+        return with_state_reader(jobs, lambda delivery_id: self.operations.show(delivery_id).disposition)
 
     # Batches
 

@@ -51,6 +51,11 @@ def _find_job(tx: Tx, delivery_id: str) -> tuple[int, Disposition | None]:
         seq = equal[0][0]
 
 
+def read_state(delivery_id: str, tx: Tx) -> str:
+    """Read a job's state. Raises :class:`NotFound` if it does not exist or was deleted."""
+    return timeline.load_delivery(tx, _find_job(tx, delivery_id)[0]).disposition
+
+
 def read_result(tx: Tx, delivery_id: str) -> JobResult:
     """Read a job's state and return value. Raises :class:`NotFound` if it does not exist or was deleted."""
     seq, _ = _find_job(tx, delivery_id)

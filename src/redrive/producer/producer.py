@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
+from functools import partial
 from operator import attrgetter
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final, Protocol, Self, TypeVar, Unpack, cast
@@ -42,11 +43,11 @@ from redrive.producer.job_spec import EnqueueOptions, JobSpec, prepare_job
 from redrive.producer.large_batch import LARGE_BATCH, LargeBatch
 from redrive.producer.registered_policies import preload_policies, registered_policy
 from redrive.producer.rejections import RejectionCounter
-from redrive.producer.results import Job, Publication, has_conflict, to_jobs, to_publications
+from redrive.producer.results import Job, Publication, has_conflict, to_jobs, to_publications, with_state_reader
 from redrive.worker.middleware import Chain
 
 if TYPE_CHECKING:
-    from redrive.domain.delivery import NewDelivery, PublishResult
+    from redrive.domain.delivery import EnqueueResult, NewDelivery, PublishResult
     from redrive.domain.policy import Policy
     from redrive.ledger.lifecycle import unset_fields
     from redrive.ledger.records import DeliveryView
@@ -413,7 +414,7 @@ class Producer(ReportsWrongTypes):
             metadata: JSON object of up to 4 KiB that middleware and the handler read as ``ctx.metadata``.
 
         Returns:
-            The job's delivery ID and state, and whether this call created the job.
+            The job's delivery ID, and whether this call created the job.
 
         Raises:
             Conflict: The key was already used with a different payload.
@@ -476,14 +477,14 @@ class Producer(ReportsWrongTypes):
             )
             if batch.store(self.ledger):
                 if not batch.duplicates and tracing.active is None:
-                    return batch.created
+                    return with_state_reader(batch.created, self._read_state)
                 request = EnqueueRequest(self.path, self.producer, batch.items)
-                return to_jobs(request.items, _emit_spans(request, batch.results(), started_ns))
+                return self._to_jobs(request.items, _emit_spans(request, batch.results(), started_ns))
         request = self._job_request(specs, allow_unknown, connection)
         results = self._submit(request, connection)
         if has_conflict(results) and (earlier := unset_fields.earlier_request(request, results)):
             results = self._submit(earlier, connection)
-        return to_jobs(request.items, results)
+        return self._to_jobs(request.items, results)
 
     async def enqueue_async(
         self, handler: str, payload: Any = None, *, allow_unknown: bool = False, **arguments: Unpack[EnqueueOptions]
@@ -517,7 +518,16 @@ class Producer(ReportsWrongTypes):
         results = await self._submit_async(request, connection)
         if has_conflict(results) and (earlier := unset_fields.earlier_request(request, results)):
             results = await self._submit_async(earlier, connection)
-        return to_jobs(request.items, results)
+        return self._to_jobs(request.items, results)
+
+    def _to_jobs(self, items: Sequence[NewDelivery], results: Sequence[EnqueueResult]) -> list[Job]:
+        return with_state_reader(to_jobs(items, results), self._read_state)
+
+    def _read_state(self, delivery_id: str) -> str:
+        """Return a job's current state, as the framework's open transaction sees it. Raises :class:`NotFound`."""
+        from redrive.operations.results import read_state
+
+        return self.ledger.lookup_sync(partial(read_state, delivery_id), self.current_transaction())
 
     def _job_request(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> EnqueueRequest:
         request = self._prepare_jobs(specs, allow_unknown, connection)

@@ -2,40 +2,69 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, TypeVar
 
 from redrive.domain import identity
 from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, MatchedJob, NewDelivery, PublishResult
 from redrive.domain.internal import JOB_TYPE_ADVICE, destination_arguments, release_command
-from redrive.errors import Conflict
+from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger.limits.admission import queue_full_error
 
+J = TypeVar("J", bound="Job")
 _CREATED: Final = AcceptResult.CREATED
 
 
+class _HasStateReader:
+    """Keeps the reader out of a job's fields, so that ``dataclasses.asdict`` and ``pickle`` accept the job."""
+
+    __slots__ = ("_read_state",)
+    _read_state: Callable[[str], str]
+
+
 @dataclass(frozen=True, slots=True)
-class Job:
+class Job(_HasStateReader):
     """The result of enqueuing a job.
 
     Attributes:
         delivery_id: The job's ``dlv_`` ID.
         created: False if a job with the same idempotency key already existed.
-        state: The job's state at the time of the call: ``waiting``, ``leased`` (running), ``delivered``, ``no_op``,
-            ``dead``, ``cancelled``, or ``deleted`` by retention. None if an older API server did not report it.
+        state_at_enqueue: The :attr:`state` that the enqueue call found.
         replaced: The ID of the pending job that this call cancelled and replaced, if any.
     """
 
     delivery_id: str
     created: bool
-    state: str | None = field(default=None, compare=False, repr=False)
+    state_at_enqueue: str | None = field(default=None, compare=False, repr=False)
     replaced: str | None = field(default=None, compare=False, repr=False)
 
     @property
     def id(self) -> str:
         """The job's ``delivery_id``."""
         return self.delivery_id
+
+    @property
+    def state(self) -> str:
+        """The job's current state, which each access queries.
+
+        It is ``waiting``, ``leased`` (running), ``delivered``, ``no_op``, ``dead`` or ``cancelled``. A job that is
+        uncommitted, rolled back or deleted is ``missing``, or ``deleted`` if retention had deleted it before the call.
+        """
+        if not hasattr(self, "_read_state"):
+            hint = "use app.operations.result(job.id).state"
+            raise InvalidInput("this copy of a job has no application from which to read its state", hint=hint)
+        try:
+            return self._read_state(self.delivery_id)
+        except NotFound:
+            return "deleted" if self.state_at_enqueue == "deleted" else "missing"
+
+
+def with_state_reader(jobs: list[J], read_state: Callable[[str], str]) -> list[J]:
+    """Return ``jobs``, after giving each the function that reads a delivery's state or raises ``NotFound``."""
+    for job in jobs:
+        object.__setattr__(job, "_read_state", read_state)
+    return jobs
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,7 @@ from redrive.errors import ConfigError, InvalidInput, UnknownHandler
 from redrive.ledger.base import EnqueueRequest, PublishRequest
 from redrive.producer.inheritance import with_parent_tenant
 from redrive.producer.job_spec import JobSpec
-from redrive.producer.results import Job, to_jobs
+from redrive.producer.results import Job
 from redrive.runtime.registry import HandlerRegistry
 from redrive.runtime.task_defaults import register_built_in
 
@@ -142,14 +142,14 @@ class QueueRegistry(HandlerRegistry):
             queue, body, key, tenant, scope, "", delay, at, priority, policy, sequence=sequence, on_dead=on_dead
         )
         request = self._message_request(spec, connection, headers, group, routing_key, properties)
-        return to_jobs(request.items, self._submit(request, connection))[0]
+        return self._to_jobs(request.items, self._submit(request, connection))[0]
 
     async def send_async(self, queue: str, body: Any, *, connection: Any = None, **arguments: Any) -> Job:
         """Send a message without blocking the event loop. Takes the same arguments as :meth:`send`."""
         parts = {name: arguments.pop(name, None) for name in ("headers", "group", "routing_key", "properties")}
         spec = JobSpec(queue, body, arguments.pop("key", UNIQUE), **arguments)
         request = self._message_request(spec, connection, **parts)
-        return to_jobs(request.items, await self._submit_async(request, connection))[0]
+        return self._to_jobs(request.items, await self._submit_async(request, connection))[0]
 
     def _message_request(
         self,

@@ -10,7 +10,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, overload
 
 from redrive.errors import ConfigError, PayloadInvalid, ResultUnavailable
-from redrive.producer.results import Job
+from redrive.producer.results import Job, with_state_reader
 
 if TYPE_CHECKING:
     from redrive.operations.results import Results
@@ -124,8 +124,8 @@ class TaskJob(Job, Generic[R_co]):
         return self._returns.load(await self._returns.results.wait_async(self.delivery_id, timeout))
 
 
-def task_job(job: Job, returns: ReturnValue, app: Producer | None = None) -> TaskJob[Any]:
+def task_job(job: Job, returns: ReturnValue, app: Producer) -> TaskJob[Any]:
     """Return a copy of ``job`` that can wait for its result, and that ``app`` can cancel."""
     typed_job: TaskJob[Any] = TaskJob(*(getattr(job, name) for name in _FIELDS))
     vars(typed_job).update(_returns=returns, _app=app)  # not fields, so that dataclasses.asdict() stays serializable
-    return typed_job
+    return with_state_reader([typed_job], app._read_state)[0]

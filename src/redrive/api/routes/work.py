@@ -333,7 +333,10 @@ async def enqueue_jobs(caller: Caller, given: NewJobs) -> PageResponse[EnqueuedJ
 
         raise _with_index(exc, jobs, "jobs", check) from None
     return PageResponse(
-        [EnqueuedJob(result.delivery_id, result.created, result.state, result.replaced) for result in results]
+        [
+            EnqueuedJob(result.delivery_id, result.created, result.state_at_enqueue, result.replaced)
+            for result in results
+        ]
     )
 
 

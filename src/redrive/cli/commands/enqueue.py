@@ -257,7 +257,7 @@ def _print_job(session: CliSession, job: Job) -> None:
     exceeded_limits = _exceeded_limits(session, [job.delivery_id]) if job.created else []
     if not session.out.is_table:
         document = {"delivery": job.delivery_id, "created": job.created, "over_ceiling": exceeded_limits}
-        extra = {"state": None if job.created else job.state, "replaced": job.replaced}
+        extra = {"state": None if job.created else job.state_at_enqueue, "replaced": job.replaced}
         session.out.document(document | {name: value for name, value in extra.items() if value})
         return
     if job.created:
@@ -266,8 +266,8 @@ def _print_job(session: CliSession, job: Job) -> None:
         session.out.line(f"{job.delivery_id} already exists with the same payload; nothing was added")
     if job.replaced:
         session.out.note(f"it replaces {job.replaced}")
-    elif job.state and not job.created:
-        session.out.note(f"the existing job is {job.state}")
+    elif job.state_at_enqueue and not job.created:
+        session.out.note(f"the existing job is {job.state_at_enqueue}")
     session.out.note(f"track it with: redrive show {job.delivery_id}")
 
 
