@@ -30,7 +30,7 @@ def forbid_extra_fields(schema: Any) -> Any:
         derived := {field["name"] for field in copy["fields"] if not field.get("init", True)}
     ):
         # Fields with init=False are stored, but pydantic does not count them as declared.
-        return core_schema.no_info_before_validator_function(partial(_without, derived), copy)  # type: ignore[arg-type]
+        return core_schema.no_info_before_validator_function(partial(_without, derived), copy)
     return copy
 
 
