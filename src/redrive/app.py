@@ -22,7 +22,6 @@ from redrive.ledger.tables.retention import RetentionRules, read_default_rules
 from redrive.log_redaction import redact_own_logs
 from redrive.process.argument_types import constructor_reports_wrong_types, require_type
 from redrive.process.deferred_import import DeferredModule
-from redrive.producer.inheritance import require_tenant
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB
 from redrive.producer.results import Job, Publication
@@ -36,6 +35,7 @@ from redrive.runtime.task_registry import TaskRegistry
 from redrive.runtime.webhook_registry import WebhookRegistry
 from redrive.verbs.entry import VerbsMixin
 from redrive.worker.context import Context
+from redrive.worker.parent_tenant import require_tenant
 from redrive.worker.settings import WorkerSettings
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from redrive import Event, InvalidInput, JobSpec, Permanent, Redrive
+from redrive import DestinationSettings, Event, InvalidInput, JobSpec, Permanent, Redrive
 from redrive.domain.job_options import NO_OPTIONS
 from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.producer.job_spec import prepare_job
@@ -245,3 +245,28 @@ def test_tenants_job_cannot_change_a_schedule_without_naming_the_tenant(app, san
 def test_tenants_job_can_set_a_schedule_with_a_tenant(app, sandbox, tenant):
     run_parent(sandbox, lambda: app.tenant_schedules.set("digest", "child", every="1d", tenant=tenant))
     assert [view.tenant for view in app.tenant_schedules.list().items] == [tenant]
+
+
+@pytest.mark.parametrize("selector", ["key", "lock"])
+def test_tenants_job_cannot_cancel_other_tenants_jobs_by_omitting_the_tenant(app, sandbox, selector):
+    jobs = [app.enqueue("child", key="a", lock="a", tenant=tenant, delay="1h") for tenant in ("acme", "globex")]
+
+    def cancel():
+        with pytest.raises(InvalidInput):
+            app.cancel(reason="paid", **{selector: "a"})
+        app.cancel(reason="paid", tenant="acme", **{selector: "a"})
+
+    run_parent(sandbox, cancel)
+    assert [job.state for job in jobs] == ["cancelled", "delivered"]
+
+
+def test_tenants_job_must_name_the_tenant_of_a_new_destination(app, sandbox):
+    settings = DestinationSettings(sandbox.inbox().url, ["order.*"], allow_http=True)
+
+    def add():
+        with pytest.raises(InvalidInput):
+            app.destinations.add("customer", settings)
+        app.destinations.add("customer", settings, tenant="acme")
+
+    run_parent(sandbox, add)
+    assert [found.tenant for found in app.destinations.list() if found.name == "customer"] == ["acme"]

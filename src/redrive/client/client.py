@@ -25,11 +25,12 @@ from redrive.domain.text_values import with_text_values
 from redrive.domain.values import check_event_version, duration_us, tenant_name
 from redrive.erasure.entry import EraseTenantMixin
 from redrive.process.argument_types import constructor_reports_wrong_types
-from redrive.producer.inheritance import parent_tenant, require_tenant, with_parent_tenant
+from redrive.producer.inheritance import with_parent_tenant
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.results import Job, Publication, with_state_reader
 from redrive.tasks.scalar_codec import dump_object
 from redrive.verbs.entry import VerbsMixin
+from redrive.worker.parent_tenant import parent_tenant, require_tenant
 
 if TYPE_CHECKING:
     from redrive.client.audit import RemoteAudit

@@ -21,6 +21,7 @@ from redrive.webhooks.internal_settings import internal_settings
 from redrive.webhooks.masking import MaskedUrl, check_source, etag_of
 from redrive.webhooks.observation import Fault, Phase, Response, TransportFailure
 from redrive.webhooks.settings import DestinationSettings
+from redrive.worker.parent_tenant import require_tenant
 
 if TYPE_CHECKING:
     from redrive.webhooks.probe import ProbeResult
@@ -59,6 +60,8 @@ class RemoteDestinations(RemoteService):
         internal: bool = False,
     ) -> Destination:
         """Register a destination."""
+        if not internal:
+            require_tenant(tenant, "add a destination")
         owner = None if tenant == "default" else tenant
         encoded = _encode_settings(internal_settings(settings) if internal else settings)
         body: dict[str, Any] = {"name": name, "tenant": owner, "settings": encoded, "reason": reason}

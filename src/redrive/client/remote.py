@@ -14,7 +14,7 @@ from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.gates import Rate
 from redrive.domain.values import check_label
 from redrive.process.argument_types import ReportsWrongTypes, read_signature
-from redrive.producer.inheritance import require_tenant
+from redrive.worker.parent_tenant import require_tenant
 
 P = ParamSpec("P")
 R = TypeVar("R")

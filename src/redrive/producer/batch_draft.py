@@ -44,10 +44,10 @@ from redrive.ledger.tx import Operation, Tx
 from redrive.process.dry_run import current_dry_run
 from redrive.process.ownership import own_job
 from redrive.producer.batch_members import add_members
-from redrive.producer.inheritance import parent_tenant
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB, Producer, webhook_targets
 from redrive.producer.results import created_jobs, to_jobs
+from redrive.worker.parent_tenant import parent_tenant
 
 CHUNK_SIZE: Final = 1000
 _MAX_JOINED_MIB: Final = 2

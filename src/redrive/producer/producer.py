@@ -38,13 +38,14 @@ from redrive.process.greenlets import PatchSafeLock
 from redrive.process.ownership import own_job
 from redrive.process.threads import call_within
 from redrive.producer.hooks import Hooks
-from redrive.producer.inheritance import require_tenant, with_parent_tenant
+from redrive.producer.inheritance import with_parent_tenant
 from redrive.producer.job_spec import EnqueueOptions, JobSpec, prepare_job
 from redrive.producer.large_batch import LARGE_BATCH, LargeBatch
 from redrive.producer.registered_policies import preload_policies, registered_policy
 from redrive.producer.rejections import RejectionCounter
 from redrive.producer.results import Job, Publication, has_conflict, to_jobs, to_publications, with_state_reader
 from redrive.worker.middleware import Chain
+from redrive.worker.parent_tenant import require_tenant
 
 if TYPE_CHECKING:
     from redrive.domain.delivery import EnqueueResult, NewDelivery, PublishResult

@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final
 
+from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.delivery import Disposition
 from redrive.domain.gates import Rate
 from redrive.domain.recovery import MAX_GENERATIONS
@@ -29,12 +30,14 @@ from redrive.ledger.queries.criteria import (
 from redrive.ledger.times import read_past
 from redrive.process.argument_types import require_type
 from redrive.verbs.context import VerbContext, sole_id
+from redrive.worker.parent_tenant import require_tenant
 
 if TYPE_CHECKING:
     from redrive.recovery.plans import Pacing
     from redrive.recovery.preview import Selection
     from redrive.recovery.resend import Resend
 
+_PER_TENANT_FILTERS: Final = ("key", "event_id", "lock", "sequence")
 STATE_FILTERS: Final = ("state", "held")
 
 
@@ -57,6 +60,8 @@ def check_filters(verb: str, keywords: Mapping[str, Any], extra: Collection[str]
     for name in keywords:
         if name not in names:
             raise TypeError(f"{verb}() has no option {name!r}: the filters are {', '.join(sorted(names))}")
+    if keywords.get("tenant") is None and any(keywords.get(name) is not None for name in _PER_TENANT_FILTERS):
+        require_tenant(DEFAULT_TENANT, f"{verb} by a key that other tenants may also use")
     options = {parameter.field: _check_filter(parameter, keywords.get(parameter.name)) for parameter in PARAMETERS}
     return options | {name: keywords.get(name) for name in extra}
 

@@ -53,6 +53,7 @@ from redrive.webhooks.stored_secrets import RekeyResult, rekey
 from redrive.webhooks.switching import CHUNK_SIZE as CHUNK_SIZE
 from redrive.webhooks.switching import GONE as GONE
 from redrive.webhooks.switching import SYSTEM_ACTOR as SYSTEM_ACTOR
+from redrive.worker.parent_tenant import require_tenant
 
 if TYPE_CHECKING:
     from redrive.webhooks.probe import ProbeResult
@@ -145,6 +146,8 @@ class Destinations:
         """
         check_slug(name, "name")
         check_label(tenant, "tenant")
+        if not internal:
+            require_tenant(tenant, "add a destination")
         tenant = lookup.resolve_owner(actor, tenant)
         if internal:
             require_admin(actor)
