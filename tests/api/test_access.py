@@ -161,7 +161,7 @@ def test_restricted_token_cannot_see_or_infer_data_of_other_tenants_or_event_typ
             )
             for route in get_routes
         }
-        responses["preview"] = person.ask("POST", "/redrives/preview", json={"tenant": None, "category": "http_5xx"})
+        responses["preview"] = person.ask("POST", "/redrives/preview", json={"category": "http_5xx"})
         assert {reply.status_code for reply in responses.values()} == {200}
         return {
             name: re.sub(r'"(now|as_of)_at":"[^"]+"|\((now|[\d.]+ s ago)\)', "", reply.text)

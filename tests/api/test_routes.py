@@ -155,8 +155,8 @@ def test_replay_or_discard_request_without_a_filter_is_rejected_even_for_a_singl
         "/dead-letters/discard": reason,
     }.items():
         assert operator.post(path, 422, deliveries=[], **body)["param"] == "deliveries", path
-        for empty_filter in ({}, {"tenant": None}):
-            assert "selection" in operator.post(path, 422, **empty_filter, **body)["message"], path
+        assert "selection" in operator.post(path, 422, **body)["message"], path
+        assert operator.post(path, 422, tenant=None, **body)["param"] == "tenant", path
     assert operator.post("/redrives/preview", tenant="default")["selected"] == 2, "whoever says so means it"
 
 

@@ -33,6 +33,7 @@ from redrive.console import Console
 from redrive.domain.actor import Role
 from redrive.domain.gates import Rate
 from redrive.domain.outcome import Category
+from redrive.domain.selectors import without_none
 from redrive.domain.task_identity import fingerprint
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.ledger.integrity.verify import verify
@@ -335,7 +336,7 @@ def test_cli_and_console_name_the_task_warn_about_chords_and_show_no_retry_budge
 
 def preview_without_idempotence(rig: TaskRig, *deliveries: str) -> tuple[int, dict[str, int]]:
     rig.harness.change("UPDATE @foreign_queue SET idempotent = 0")
-    preview = rig.app.plans.preview(Selection(deliveries=deliveries or None, doubts_settled=True))
+    preview = rig.app.plans.preview(Selection(**without_none(deliveries=deliveries or None), doubts_settled=True))
     return preview.selected, preview.left_out
 
 

@@ -31,6 +31,7 @@ from redrive.auth.denials import DenialRecorder
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Actor, Role
+from redrive.domain.selectors import without_none
 from redrive.endpoints.service import Endpoints
 from redrive.ledger.queries.filters import AuditFilter
 from redrive.webhooks.secrets import SecretUnavailable
@@ -52,7 +53,7 @@ def connect(saas):
         def client(role=Role.CUSTOMER, tenants=("acme",), proxy=lambda api: api, app=saas.app, **limits):
             server = AsgiServer(proxy(Api(app, read_config=False)), "127.0.0.1", 0, only=True)
             stack.callback(server.close)
-            token = saas.app.tokens.create("ada", role, tenants=tenants, **limits)[0]
+            token = saas.app.tokens.create("ada", role, **without_none(tenants=tenants, **limits))[0]
             return stack.enter_context(Client(server.address, token))
 
         yield client
@@ -60,7 +61,9 @@ def connect(saas):
 
 def user(saas, role=Role.CUSTOMER, tenants=("acme",), api=None):
     """Return a caller whose responses are checked against the OpenAPI document."""
-    return ApiUser(api or Api(saas.app, read_config=False), saas.app.tokens.create("ada", role, tenants=tenants)[0])
+    return ApiUser(
+        api or Api(saas.app, read_config=False), saas.app.tokens.create("ada", role, **without_none(tenants=tenants))[0]
+    )
 
 
 @pytest.mark.slow
@@ -135,7 +138,8 @@ def transcript(saas, endpoints, tenant, actor):
     call("update", endpoint, headers={"A": None, "B": "2"}, event_types=[], description="")
     call("update", endpoint, headers={})
     for since in ("1h", timedelta(hours=1), datetime(2020, 1, 1, tzinfo=UTC), datetime(2020, 1, 1), "soon"):  # noqa: DTZ001
-        call("recover", endpoint, since=since, until=None)
+        call("recover", endpoint, since=since)
+    call("recover", endpoint, since="1h", until=None)
     for overlap in (0, 1.5, timedelta(days=1), "31d", None):
         call("rotate_secret", endpoint, overlap=overlap)
     call("reveal_secret", endpoint)

@@ -6,6 +6,7 @@ from tests.support.portal_rig import MOUNT, Visitor, shop_rig
 
 from redrive.api import Api
 from redrive.domain.actor import Role
+from redrive.domain.selectors import without_none
 from redrive.errors import Unauthenticated
 
 LINK, REVOKE = "/endpoints/portal-link", "/sessions/revoke"
@@ -18,7 +19,7 @@ def shop(url, monkeypatch):
 
 
 def poster(shop, role, tenants=None):
-    secret, _ = shop.app.tokens.create("shop", role, tenants=tenants)
+    secret, _ = shop.app.tokens.create("shop", role, **without_none(tenants=tenants))
     client = TestClient(Api(shop.app, read_config=False), headers={"authorization": f"Bearer {secret}"})
     return lambda path, **body: client.post(f"/api/v1{path}", json=body)
 

@@ -17,6 +17,7 @@ from redrive import Permanent
 from redrive.api import Api
 from redrive.domain.actor import Role
 from redrive.domain.policy import JOBS
+from redrive.domain.selectors import without_none
 from redrive.recovery.preview import Selection
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("cancel-by-key")]
@@ -56,7 +57,7 @@ def cancel(request, saas):
                 raise Refused from None
 
     def through_rest(tenant, key, handler=None):
-        response = user.ask("POST", "/cancel", json={"tenant": tenant, "key": key, "handler": handler})
+        response = user.ask("POST", "/cancel", json={"tenant": tenant, "key": key, **without_none(handler=handler)})
         if response.is_client_error:
             raise Refused
         return tuple(response.json()[name] for name in ("cancelled", "running", "finished"))

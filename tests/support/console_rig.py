@@ -25,6 +25,7 @@ from redrive.console.background_queries import BackgroundQueries, BackgroundQuer
 from redrive.domain.actor import Role
 from redrive.domain.histogram import build_histogram
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
+from redrive.domain.selectors import without_none
 from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.ledger.tables.audit import append_audit
 from redrive.webhooks.settings import DestinationSettings
@@ -132,7 +133,7 @@ class ConsoleRig:
 
     def token(self, name: str, role: Role = Role.ADMIN, tenants: list[str] | None = None, **limits: list[str]) -> str:
         """Create a token and return its secret."""
-        return self.app.tokens.create(name, role, tenants=tenants, **limits)[0]
+        return self.app.tokens.create(name, role, **without_none(tenants=tenants, **limits))[0]
 
     def browser(
         self, name: str = "ops", role: Role = Role.ADMIN, tenants: list[str] | None = None, **limits: list[str]

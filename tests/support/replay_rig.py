@@ -6,6 +6,7 @@ import json
 from tests.support.reads_support import OK, POLICY, REFUSED, opened
 
 from redrive import UNIQUE, Redrive
+from redrive.domain.selectors import without_none
 from redrive.domain.units import SECOND
 from redrive.ledger.lifecycle import turns
 from redrive.recovery.plans import Pacing
@@ -31,7 +32,7 @@ class ReplayRig:
         return delivery_ids
 
     def replay(self, *delivery_ids, start=True, **pacing):
-        selection = Selection(deliveries=delivery_ids or None, doubts_settled=True)
+        selection = Selection(**without_none(deliveries=delivery_ids or None), doubts_settled=True)
         return self.app.plans.create(selection, reason="fixed", pacing=Pacing(**pacing), start=start, attended=True).id
 
     def step(self):

@@ -25,6 +25,7 @@ from redrive.console.application import ACTIONS, PAGES
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Actor, Role
 from redrive.domain.policy import JOBS
+from redrive.domain.selectors import without_none
 from redrive.endpoints.service import Endpoints
 from redrive.errors import Forbidden, InvalidInput, NotFound, Unauthenticated
 from redrive.ledger.queries.filters import AuditFilter, DeliveryFilter
@@ -80,7 +81,7 @@ class Tenants:
         server = AsgiServer(Api(self.app, rate="1000000/s", read_config=False), "127.0.0.1", 0, only=True)
         self._stack.callback(server.close)
         role, tenants = (actor.role, actor.tenants) if interface == "token" else (Role.ADMIN, None)
-        client = Client(server.address, self.app.tokens.create("ada", role, tenants=tenants)[0])
+        client = Client(server.address, self.app.tokens.create("ada", role, **without_none(tenants=tenants))[0])
         return self._stack.enter_context(client), "" if interface == "token" else actor
 
     def calls(self, target):

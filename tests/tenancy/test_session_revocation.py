@@ -19,6 +19,7 @@ from redrive.auth import tokens
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Actor, Role
+from redrive.domain.selectors import without_none
 from redrive.errors import InvalidInput, Unauthenticated
 
 pytestmark = pytest.mark.promise("session-revocation")
@@ -87,7 +88,9 @@ def test_only_the_selected_links_and_sessions_are_revoked(shop, interface):
                 actor = Actor("ada", Role.ADMIN, tenants=tenants and frozenset(tenants))
                 result = app.tokens.revoke_sessions(**arguments, reason="left", actor=actor)
             else:
-                with Client(server.address, app.tokens.create("ada", Role.ADMIN, tenants=tenants)[0]) as client:
+                with Client(
+                    server.address, app.tokens.create("ada", Role.ADMIN, **without_none(tenants=tenants))[0]
+                ) as client:
                     result = client.tokens.revoke_sessions(**arguments, reason="left")
             assert (result.links, result.sessions) == (len(expected), len(expected))
             for method, secrets in ((app.tokens.sign_in, links), (app.tokens.authenticate, sessions)):

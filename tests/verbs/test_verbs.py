@@ -4,10 +4,9 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 from tests.support.console_rig import BUSY, INVALID, OK
-from tests.support.engine_support import drain, make_app
 from tests.support.world import world as open_world
 
-from redrive import Conflict, InvalidInput, NotFound, Permanent
+from redrive import Conflict, InvalidInput, NotFound
 from redrive.domain.identity import attempt_id, from_text, to_text
 from redrive.ledger.queries.criteria import PARAMETERS
 from redrive.verbs.filters import FilterOptions
@@ -183,53 +182,6 @@ def test_mistakes_change_nothing_and_name_the_keyword(world):
     with pytest.raises(TypeError, match="eror"):
         app.cancel(tenant=own.name, eror="KeyError", reason="testing")
     assert world.snapshot(own) == before
-
-
-def test_pause_accepts_none_beside_another_scope(world):
-    app, own = world.app, world.own
-    scope = {"handler": None, "destination": own.destination, "tenant": own.name}
-    assert app.pause(**scope, replace=True, reason="incident").kind == "destination"
-    assert app.resume(**scope, reason="fixed").ended == "pause"
-    assert app.pause(own.waiting, handler=None, tenant=own.name, reason="incident").id == own.waiting
-
-
-def test_pause_and_resume_warn_that_none_selects_the_whole_tenant(world):
-    app, own = world.app, world.own
-    with pytest.warns(RuntimeWarning) as caught:
-        assert app.pause(tenant=own.name, destination=None, replace=True, reason="incident").kind == "tenant"
-    assert caught[0].filename == __file__
-    with pytest.warns(RuntimeWarning):
-        assert app.resume(tenant=own.name, handler=None, reason="fixed").ended == "pause"
-
-
-def test_recover_refuses_a_missing_tenant_beside_an_id(world, backend):
-    before = world.snapshot(world.other)
-    for ids in (world.other.dead, [world.other.dead], world.other.failure):
-        with pytest.raises(InvalidInput) as caught:
-            backend.recover(ids, tenant=None, reason="fixed")
-        assert caught.value.param == "tenant"
-    assert world.snapshot(world.other) == before
-
-
-def test_recover_by_filter_warns_that_a_missing_tenant_selects_all(tmp_path):
-    fixed_tenants, recovered = set(), []
-    with make_app(tmp_path) as app:
-
-        @app.handler("export")
-        def export(context, payload):
-            if context.tenant not in fixed_tenants:
-                raise Permanent
-            recovered.append(context.tenant)
-
-        for tenant in ("acme", "globex"):
-            app.enqueue("export", tenant=tenant)
-        drain(app)
-        fixed_tenants.update(("acme", "globex"))
-        with pytest.warns(RuntimeWarning, match="tenant=None") as caught:
-            app.recover(handler="export", tenant=None, reason="fixed")
-        drain(app)
-    assert [warning.filename for warning in caught] == [__file__]
-    assert sorted(recovered) == ["acme", "globex"]
 
 
 def test_every_filter_of_the_cli_has_a_typed_keyword():

@@ -18,12 +18,14 @@ import enum
 import functools
 import inspect
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, ParamSpec, TypeVar, get_type_hints
 
 from redrive.domain.actor import Actor, Role, require_permission
 from redrive.domain.identity import KeyPart
+from redrive.domain.internal import NO_OWNER
+from redrive.domain.selectors import refuse_missing
 from redrive.domain.values import tenant_name
 from redrive.errors import Forbidden
 from redrive.process.argument_types import read_signature, reports_wrong_types
@@ -87,6 +89,17 @@ class Operation:
     """Whether a read-only customer may call it too, because it changes nothing and reveals no secret."""
     link_issuers: bool = False
     """Whether the portal role may call it too."""
+    changes: bool = False
+    """Whether it changes state, apart from recording a read in the audit log."""
+    selectors: tuple[str, ...] = ()
+    """The optional arguments that narrow it."""
+
+    def check_selectors(self, arguments: Mapping[str, Any]) -> None:
+        """Raise :class:`InvalidInput` if the caller passed None or a blank string as a selector."""
+        selectors = {name: arguments[name] for name in self.selectors if name in arguments}
+        if selectors.get("tenant") == NO_OWNER:  # an internal destination's tenant, which matches nothing else
+            del selectors["tenant"]
+        refuse_missing(selectors)
 
     def authorize(self, actor: str | None) -> None:
         """Raise :class:`Forbidden` unless the actor may call the operation. A plain name has full access."""
@@ -122,21 +135,29 @@ def operation(
     customers: bool = False,
     read_only: bool = False,
     link_issuers: bool = False,
+    changes: bool = True,
+    selectors: tuple[str, ...] = (),
 ) -> Callable[[Callable[P, R]], Callable[P, R]]:
     """Return a decorator that declares a service method as an operation, and authorizes its ``actor`` argument.
 
+    An operation is taken to change state unless a viewer or a read-only customer may call it, its route is a GET, or
+    ``changes`` is false. The ``tenant`` of such an operation is always one of its ``selectors``.
+
     An integer ``tenant`` is passed on as its decimal text.
     """
-    declaration = Operation(role, action, partition, endpoint, customers, read_only, link_issuers)
+    changes = changes and role > Role.VIEWER and not read_only and (endpoint is None or endpoint.method != "GET")
+    selectors = (*selectors, "tenant") if changes else selectors
+    declaration = Operation(role, action, partition, endpoint, customers, read_only, link_issuers, changes, selectors)
 
     def decorate(method: Callable[P, R]) -> Callable[P, R]:
         names = list(read_signature(method).parameters)
-        position = names.index("actor")
         tenant_position = names.index("tenant") if "tenant" in names else None
 
         @functools.wraps(method)
         def authorized(*args: Any, **kwargs: Any) -> R:
-            declaration.authorize(args[position] if position < len(args) else kwargs.get("actor"))
+            arguments = dict(zip(names, args, strict=False), **kwargs)
+            declaration.authorize(arguments.get("actor"))
+            declaration.check_selectors(arguments)
             if "tenant" in kwargs:
                 kwargs["tenant"] = tenant_name(kwargs["tenant"])
             elif tenant_position is not None and tenant_position < len(args):

@@ -82,7 +82,7 @@ class Tokens:
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
 
-    @operation(Role.ADMIN, "create tokens", BY_TENANT)
+    @operation(Role.ADMIN, "create tokens", BY_TENANT, selectors=("tenants", "event_types"))
     def create(
         self,
         name: str,
@@ -98,7 +98,7 @@ class Tokens:
         Args:
             name: Name under which the token's actions appear in the audit log.
             role: Role to grant. The customer role requires exactly one tenant.
-            tenants: Tenants that the token may access. None means all tenants.
+            tenants: Tenants that the token may access. If omitted, it may access all tenants.
             event_types: Patterns such as ``order.**``. If set, the token cannot access other events or any jobs.
             lasts_us: Lifetime in microseconds. Defaults to 90 days.
             actor: User who creates the token.
@@ -141,7 +141,7 @@ class Tokens:
 
         return self._ledger.transact_sync(write, "operator")
 
-    @operation(Role.ADMIN, "list tokens")
+    @operation(Role.ADMIN, "list tokens", changes=False)
     def list(self, *, actor: str = "library") -> Sequence[TokenView]:
         """List all tokens, including expired and revoked ones, newest first."""
         return self._ledger.read_sync(
@@ -174,7 +174,14 @@ class Tokens:
 
         return self._ledger.transact_sync(write, "operator")
 
-    @operation(Role.ADMIN, "revoke sessions", BY_TENANT, post("/sessions/revoke", "revoke_sessions"), link_issuers=True)
+    @operation(
+        Role.ADMIN,
+        "revoke sessions",
+        BY_TENANT,
+        post("/sessions/revoke", "revoke_sessions"),
+        link_issuers=True,
+        selectors=("user",),
+    )
     def revoke_sessions(
         self, *, tenant: str | None = None, user: str | None = None, reason: str | None = None, actor: str = "library"
     ) -> SessionRevocation:

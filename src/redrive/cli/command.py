@@ -24,6 +24,7 @@ from redrive.cli.dry_run import DryRun, run_dry
 from redrive.cli.filter_help import HelpAll
 from redrive.cli.help_text import GLOBAL_PANEL, SETTINGS_PANEL, format_help
 from redrive.cli.output import Output, OutputMode
+from redrive.domain.selectors import refuse_missing, without_none
 from redrive.errors import CREATE_LEDGER_HINT, RUN_INIT_HINT, InvalidInput, NotFound, RedriveError
 from redrive.hints import use_hints
 from redrive.log_redaction import format_traceback
@@ -196,7 +197,7 @@ def command(
     ``changes`` adds ``--dry-run``, under which the function runs up to its first change. See
     :mod:`redrive.process.dry_run` for effects outside the ledger.
     """
-    from redrive.ledger.queries.criteria import PARAMETERS, refuse_empty
+    from redrive.ledger.queries.criteria import PARAMETERS
 
     def attach(function: Callable[..., int | None]) -> Callable[..., None]:
         function_params = dict(inspect.signature(function, eval_str=True).parameters)  # noqa: TID251
@@ -223,7 +224,7 @@ def command(
 
             def call() -> int | None:
                 if function_params.keys() & {"reason", "yes"}:  # the options of commands that change state
-                    refuse_empty(filters)
+                    refuse_missing(without_none(**filters))
                 if is_dry_run:
                     return run_dry(session.out, lambda: function(session, **arguments))
                 return function(session, **arguments)

@@ -10,6 +10,7 @@ import typer
 from redrive.cli.command import Reason, UnusedYes, check_reason
 from redrive.cli.output import format_time, plural
 from redrive.cli.session import CliSession
+from redrive.domain.selectors import without_none
 
 OnlyTenant = Annotated[str | None, typer.Option("--tenant", help="Only this tenant's attempts", metavar="NAME")]
 
@@ -76,7 +77,12 @@ def interrupt(
     """
     check_reason(reason)
     result = session.operations.hangs.interrupt(
-        handler, reason=reason, tenant=tenant, pause=pause, include_active=include_active, actor=session.actor
+        handler,
+        reason=reason,
+        **without_none(tenant=tenant),
+        pause=pause,
+        include_active=include_active,
+        actor=session.actor,
     )
     if not session.out.is_table:
         session.out.document(result.as_dict())

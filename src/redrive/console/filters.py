@@ -11,9 +11,10 @@ from typing import Any, Final, TypeVar
 from redrive.console.request_context import RequestContext, UserContext
 from redrive.console.search_syntax import parse_whole_number
 from redrive.domain.outcome import Category
+from redrive.domain.selectors import refuse_missing, without_none
 from redrive.domain.spelling import closest_name
 from redrive.errors import InvalidInput
-from redrive.ledger.queries.criteria import NO_DESTINATION, PARAMETERS, Parameter, refuse_empty
+from redrive.ledger.queries.criteria import NO_DESTINATION, PARAMETERS, Parameter
 from redrive.ledger.queries.criteria import NO_DESTINATION_LABEL as NO_DESTINATION_LABEL
 from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.tables.redrives import RedriveView
@@ -62,7 +63,7 @@ def time_range_params(asked: RequestContext) -> dict[str, str] | None:
 def check_bulk_filters(visit: UserContext) -> None:
     """Raise :class:`InvalidInput` for an empty filter value in a bulk action, where it would select everything."""
     values = {**visit.request.query_params, **visit.form}
-    refuse_empty({name: values.get(name) for name in (*_PARAMETERS, "delivery")})
+    refuse_missing({name: values[name] for name in (*_PARAMETERS, "delivery") if name in values})
 
 
 def _parse_parameter(visit: UserContext, name: str) -> Any:
@@ -114,7 +115,7 @@ def common_filters(visit: UserContext) -> dict[str, Any]:
     """Return the filter arguments shared by deliveries and dead letters, limited to what the user may see."""
     refuse_mistyped_filters(visit)
     values = {parameter.field: _parse_parameter(visit, name) for name, parameter in _PARAMETERS.items()}
-    return {**values, "tenant": visit.tenant, "event_types": visit.event_types}
+    return without_none(**{**values, "tenant": visit.tenant, "event_types": visit.event_types})
 
 
 def dead_filter(visit: UserContext) -> DeadLetterFilter:

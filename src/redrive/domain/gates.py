@@ -15,13 +15,14 @@ import hashlib
 import math
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 from warnings import warn
 
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.handlers import ALERT_TENANT, WEBHOOK
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.quantities import parse_rate
+from redrive.domain.selectors import refuse_missing, without_none
 from redrive.domain.units import MINUTE, Microseconds, UnitWarning, looks_like_seconds
 from redrive.domain.values import check_label, tenant_name
 from redrive.errors import InvalidInput
@@ -45,6 +46,7 @@ CHUNK_S: Final = 0.05
 """Seconds' worth of tokens that a rate-limited worker waits for, to avoid frequent polling."""
 EACH: Final = "*"
 """The name of a template."""
+_EVERY_HANDLER: Final[Any] = ...
 _PAIR_SEPARATOR: Final = "\x1f"
 """Joins a handler's name to a tenant's. Neither can contain a control character."""
 _UNCOVERED_TENANTS: Final = (DEFAULT_TENANT, ALERT_TENANT, EACH)
@@ -106,11 +108,15 @@ class Gate(NamedTuple):
     name: str = ""
 
     @staticmethod
-    def for_tenant(tenant: str | int, *, handler: str | None = None) -> Gate:
+    def for_tenant(tenant: str | int, *, handler: str = _EVERY_HANDLER) -> Gate:
         """Return the scope of a tenant's deliveries, or of those of one handler. ``tenant`` can be ``*``."""
         if not isinstance(tenant, str):
             tenant = check_label(tenant_name(tenant), "tenant")
-        return Gate(GateKind.TENANT, tenant if handler is None else f"{handler}{_PAIR_SEPARATOR}{tenant}")
+        if handler is _EVERY_HANDLER:
+            return Gate(GateKind.TENANT, tenant)
+        if not handler:
+            refuse_missing({"handler": handler})
+        return Gate(GateKind.TENANT, f"{handler}{_PAIR_SEPARATOR}{tenant}")
 
     @property
     def handler(self) -> str | None:
@@ -134,7 +140,7 @@ class Gate(NamedTuple):
         if self.kind is GateKind.DESTINATION and self.name != EACH:
             return Gate(self.kind, EACH)
         is_covered = self.kind is GateKind.TENANT and self.subject not in _UNCOVERED_TENANTS
-        return Gate.for_tenant(EACH, handler=self.handler) if is_covered else None
+        return Gate.for_tenant(EACH, **without_none(handler=self.handler)) if is_covered else None
 
     def __str__(self) -> str:
         if self.handler is not None:

@@ -272,7 +272,7 @@ class Operations:
 
         return self._ledger.read_sync(query)
 
-    @operation(Role.OPERATOR, "view payloads", BY_EVENT_TYPE)
+    @operation(Role.OPERATOR, "view payloads", BY_EVENT_TYPE, changes=False)
     def payload(self, delivery_id: str, *, actor: str | None = None) -> tuple[str, bytes]:
         """Return a delivery's payload as (content type, bytes).
 
@@ -308,6 +308,7 @@ class Operations:
         "view payloads",
         BY_EVENT_TYPE,
         post("/jobs/arguments", "list_arguments", wrapper="JobArguments.arguments"),
+        changes=False,
     )
     def arguments(self, deliveries: Sequence[str], *, actor: str | None = None) -> dict[str, str]:
         """Return a one-line summary of each job's arguments, by delivery ID, with credentials masked.

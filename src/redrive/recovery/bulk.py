@@ -61,7 +61,7 @@ class Bulk:
         self._ledger = ledger
         self._rules = rules or RecoveryRules()
 
-    @operation(Role.OPERATOR, "retry deliveries", BY_EVENT_TYPE)
+    @operation(Role.OPERATOR, "retry deliveries", BY_EVENT_TYPE, changes=False)
     def preview_retry(
         self, deliveries: Deliveries, *, rate: Rate | str | None = None, actor: str = "library"
     ) -> BulkReport:
@@ -99,7 +99,7 @@ class Bulk:
             self._ledger, deliveries, actor, rate=retry_rate(self._rules, rate, actor), reason=reason
         ).report(seen)
 
-    @operation(Role.OPERATOR, "cancel deliveries", BY_EVENT_TYPE)
+    @operation(Role.OPERATOR, "cancel deliveries", BY_EVENT_TYPE, changes=False)
     def preview_cancel(self, deliveries: Deliveries, *, actor: str = "library") -> BulkReport:
         """Report the effect of :meth:`cancel` with the same arguments, without changing anything."""
         return _BulkRun(self._ledger, deliveries, actor).report()

@@ -11,6 +11,7 @@ from redrive.access import lookup
 from redrive.domain.actor import can_access
 from redrive.domain.delivery import Disposition
 from redrive.domain.identity import from_text, to_text
+from redrive.domain.selectors import refuse_missing_fields, without_none
 from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.queries.criteria import (
@@ -19,7 +20,6 @@ from redrive.ledger.queries.criteria import (
     SELECTION_FIELDS,
     DeadLetterFilter,
     DeliveryFilter,
-    refuse_empty,
 )
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Tx, int_array
@@ -76,7 +76,7 @@ def validate(deliveries: Deliveries) -> Deliveries:
     if not isinstance(deliveries, DeliveryFilter):
         ids = [deliveries] if isinstance(deliveries, str) else deliveries
         return list(dict.fromkeys(to_text("dlv", from_text("dlv", delivery_id)) for delivery_id in ids))
-    refuse_empty({name: getattr(deliveries, name) for name in SELECTION_FIELDS})
+    refuse_missing_fields(deliveries, tuple(field.name for field in fields(deliveries)))
     if deliveries.dispositions is not None and set(deliveries.dispositions).isdisjoint(_UNFINISHED):
         raise InvalidInput(
             "only unfinished deliveries can be retried or cancelled",
@@ -105,7 +105,7 @@ def to_waiting_filter(dead: DeadLetterFilter) -> DeliveryFilter:
     ``since`` is dropped: it bounds the end of a failure, and a waiting delivery is still failing.
     """
     conditions = {name: getattr(dead, name) for name in (*SELECTION_FIELDS, "event_types") if name != "since"}
-    return DeliveryFilter(**conditions, dispositions=(Disposition.WAITING,))
+    return DeliveryFilter(**without_none(**conditions), dispositions=(Disposition.WAITING,))
 
 
 def has_more_unfinished(ledger: Ledger, most: int) -> bool:

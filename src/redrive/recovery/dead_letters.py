@@ -133,7 +133,7 @@ class DeadLetters:
 
         return self._ledger.read_sync(query)
 
-    @operation(Role.OPERATOR, "close dead letters", BY_EVENT_TYPE)
+    @operation(Role.OPERATOR, "close dead letters", BY_EVENT_TYPE, changes=False)
     def preview(self, selection: Selection, *, actor: str = "library") -> DiscardPreview:
         """Preview a discard without changing anything.
 
@@ -438,7 +438,7 @@ class DeadLetters:
 
         return self._ledger.transact_sync(write, "enqueue")
 
-    @operation(Role.OPERATOR, "view payloads", BY_EVENT_TYPE)
+    @operation(Role.OPERATOR, "view payloads", BY_EVENT_TYPE, changes=False)
     def export(self, filters: DeadLetterFilter | None = None, *, actor: str = "library") -> Iterator[dict[str, Any]]:
         """Yield dead letters with their payloads as JSON objects, newest first, holding one page in memory.
 
@@ -448,7 +448,7 @@ class DeadLetters:
         """
         return export.iter_export(lambda after: self.export_page(filters, after=after, actor=actor))
 
-    @operation(Role.OPERATOR, "view payloads", BY_EVENT_TYPE)
+    @operation(Role.OPERATOR, "view payloads", BY_EVENT_TYPE, changes=False)
     def export_page(
         self, filters: DeadLetterFilter | None = None, *, after: str | None = None, actor: str = "library"
     ) -> ExportPage:

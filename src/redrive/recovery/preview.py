@@ -27,6 +27,13 @@ from redrive.domain.recovery import (
     exclusion_reason,
     recovery_option,
 )
+from redrive.domain.selectors import (
+    ExplicitEmpty,
+    RemembersArguments,
+    refuse_missing,
+    refuse_missing_fields,
+    without_none,
+)
 from redrive.errors import Forbidden, InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.eligibility import find_held, find_withdrawn
@@ -39,8 +46,6 @@ from redrive.ledger.queries.criteria import (
     PARAMETERS,
     SELECTION_FIELDS,
     DeadLetterFilter,
-    ExplicitEmpty,
-    refuse_empty,
 )
 from redrive.ledger.records import DeadLetterView, DeliveryView, PauseView, Record
 from redrive.ledger.statements import sql
@@ -49,7 +54,7 @@ from redrive.ledger.tables import destinations, foreign_letters, foreign_tasks, 
 from redrive.ledger.tables.foreign_letters import ImportedDeadLetter
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tx import Tx, int_array
-from redrive.process.argument_types import constructor_reports_wrong_types
+from redrive.process.argument_types import constructor_reports_wrong_types, require_type
 from redrive.recovery.blocks import NOTHING_LIFTED, LiftedBlocks, resume_commands
 from redrive.recovery.evidence import FailureBaseline, PreflightResult, collect_evidence, without_change
 from redrive.recovery.order_warnings import OrderWarnings
@@ -74,7 +79,7 @@ _WHY_NOT_DEAD: Final = {
 
 @constructor_reports_wrong_types
 @dataclass(frozen=True, slots=True)
-class Selection:
+class Selection(RemembersArguments):
     """A set of dead letters, selected by filter or by delivery ID.
 
     Attributes:
@@ -88,7 +93,7 @@ class Selection:
             policy retries.
 
     Raises:
-        InvalidInput: ``deliveries`` or a filter value is empty.
+        InvalidInput: ``deliveries`` or a filter value is None or empty.
     """
 
     filter: DeadLetterFilter = field(default_factory=DeadLetterFilter)
@@ -99,8 +104,10 @@ class Selection:
     include_retryable: bool = field(default=False, kw_only=True)
 
     def __post_init__(self) -> None:
-        refuse_empty({"to": self.to})
-        refuse_empty({name: getattr(self.filter, name) for name in SELECTION_FIELDS})
+        require_type(self.filter, DeadLetterFilter, "filter")
+        refuse_missing(without_none(to=self.to))
+        refuse_missing_fields(self, ("deliveries",))
+        refuse_missing_fields(self.filter, (*SELECTION_FIELDS, "deliveries", "event_types"))
         if self.filter.destination == NO_DESTINATION_LABEL:
             object.__setattr__(self, "filter", replace(self.filter, destination=NO_DESTINATION))
         if self.deliveries is not None:
@@ -134,12 +141,11 @@ class Selection:
         filter_values |= {name: ExplicitEmpty(value) for name, value in filter_values.items() if value == ""}
         if "deliveries" in stored and not named:
             return None
-        options = bool(stored.get("doubts_settled")), stored.get("generations", MAX_GENERATIONS)
-        deliveries = tuple(named) if "deliveries" in stored else None
         return cls(
-            DeadLetterFilter(**filter_values),
-            deliveries,
-            *options,
+            DeadLetterFilter(**without_none(**filter_values)),
+            **without_none(deliveries=tuple(named) if "deliveries" in stored else None),
+            doubts_settled=bool(stored.get("doubts_settled")),
+            generations=stored.get("generations", MAX_GENERATIONS),
             to=stored.get("to"),
             include_retryable=bool(stored.get("include_retryable")),
         )

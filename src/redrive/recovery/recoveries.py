@@ -68,7 +68,7 @@ class Recoveries:
         self._resume, self._enable = resume, enable
         self._plans = Plans(ledger, rules)
 
-    @operation(Role.OPERATOR, "recover deliveries", BY_EVENT_TYPE)
+    @operation(Role.OPERATOR, "recover deliveries", BY_EVENT_TYPE, changes=False)
     def preview(
         self,
         selection: Selection,

@@ -21,6 +21,7 @@ from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import from_text, webhook_delivery_id
 from redrive.domain.internal import delivery_handler
 from redrive.domain.recovery import ExclusionReason
+from redrive.domain.selectors import RemembersArguments, refuse_missing_fields
 from redrive.domain.units import warn_of_unix_seconds
 from redrive.domain.values import tenant_name
 from redrive.errors import InvalidInput
@@ -30,7 +31,7 @@ from redrive.ledger.lifecycle.eligibility import cancelled_events
 from redrive.ledger.lifecycle.successor import precede_newer
 from redrive.ledger.limits import pauses
 from redrive.ledger.queries import timeline
-from redrive.ledger.queries.criteria import DeliveryFilter, refuse_empty
+from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.queries.receipts import Receipts
 from redrive.ledger.records import DeliveryView
 from redrive.ledger.statements import sql
@@ -53,7 +54,7 @@ _SCAN_SIZE: Final = 20_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Resend:
+class Resend(RemembersArguments):
     """A selection of events to send as new deliveries. Pass it to ``app.plans`` in place of a ``Selection``.
 
     Attributes:
@@ -71,7 +72,8 @@ class Resend:
             before a timeout. ``include_received`` implies it.
 
     Raises:
-        InvalidInput: There are both IDs and filters or neither, a value is empty, or a backfill has no destination.
+        InvalidInput: There are both IDs and filters or neither, one of them is None or empty, or a backfill has no
+            destination.
     """
 
     deliveries: tuple[str, ...] = ()
@@ -88,7 +90,7 @@ class Resend:
     def __post_init__(self) -> None:
         if self.tenant is not None:
             object.__setattr__(self, "tenant", tenant_name(self.tenant))
-        refuse_empty(asdict(self))
+        refuse_missing_fields(self, ("deliveries", *FILTERS))
         warn_of_unix_seconds(self, "since", "until")
         if self.backfill and self.destination is None:
             raise InvalidInput("a backfill requires a destination", param="destination")

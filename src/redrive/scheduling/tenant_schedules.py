@@ -116,7 +116,13 @@ class TenantSchedules:
         self._check_change("change a schedule", tenant)
         return self._ledger.transact_sync(write)
 
-    @operation(Role.OPERATOR, "manage schedules", BY_TENANT, post(_PATH, "set_tenant_schedule", None, "name"))
+    @operation(
+        Role.OPERATOR,
+        "manage schedules",
+        BY_TENANT,
+        post(_PATH, "set_tenant_schedule", None, "name"),
+        selectors=("destination",),
+    )
     def set(
         self,
         name: str,
@@ -242,7 +248,7 @@ class TenantSchedules:
 
         return self._commit(tenant, write)
 
-    @operation(Role.VIEWER, "view schedules", BY_TENANT, get(_PATH, "get_tenant_schedule"))
+    @operation(Role.VIEWER, "view schedules", BY_TENANT, get(_PATH, "get_tenant_schedule"), selectors=("tenant",))
     def get(self, name: str, *, tenant: str = DEFAULT_TENANT, actor: str = "library") -> TenantScheduleView:
         """Return a tenant's schedule.
 
@@ -252,7 +258,7 @@ class TenantSchedules:
         """
         return self._ledger.read_sync(lambda tx: _view(tx, _resolve(tx, actor, tenant, name)))
 
-    @operation(Role.OPERATOR, "view payloads", BY_TENANT)
+    @operation(Role.OPERATOR, "view payloads", BY_TENANT, changes=False)
     def payload(self, name: str, *, tenant: str = DEFAULT_TENANT, actor: str = "library") -> dict[str, Any]:
         """Return the payload of a tenant's schedule.
 

@@ -90,7 +90,7 @@ def cancel(
         is_cancelled = backend.operations.cancel(ids[0], reason=reason, actor=actor)
         return CancelReport(cancelled=1) if is_cancelled else CancelReport(running=1)
     if target is CancelTarget.DEAD_LETTERS:
-        selection = Selection(DeadLetterFilter(**filter_fields(context, options)), ids or None)
+        selection = Selection(deliveries=ids) if ids else Selection(DeadLetterFilter(**filter_fields(context, options)))
         applied = options["resolved"] is not None
         return CancelReport(backend.dead_letters.discard(selection, reason=reason, actor=actor, applied=applied))
     report = backend.bulk.cancel(ids or build_delivery_filter(context, options), reason=reason, actor=actor)

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import warnings
 from collections.abc import Callable, Iterable
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final, Literal, Protocol, TypeVar, Unpack, overload, runtime_checkable
+from typing import TYPE_CHECKING, Any, Final, Literal, Protocol, Unpack, overload, runtime_checkable
 
 from redrive.domain.gates import Rate
+from redrive.domain.selectors import refuse_missing
 from redrive.domain.units import SECOND
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
@@ -30,8 +30,7 @@ else:
     subjects = DeferredModule("redrive.verbs.subjects")
 
 _OMITTED: Final[Any] = ...
-"""The default of an argument that narrows a call. None is refused, because a missing value would widen the call."""
-T = TypeVar("T")
+"""The default of a selector. None is refused, because a missing value would widen the call."""
 
 
 @runtime_checkable
@@ -51,9 +50,9 @@ class VerbsMixin(ReportsWrongTypes):
         /,
         *,
         reason: str,
-        handler: str | NamedTask | None = None,
-        destination: str | None = None,
-        tenant: str | int | None = _OMITTED,
+        handler: str | NamedTask = _OMITTED,
+        destination: str = _OMITTED,
+        tenant: str | int = _OMITTED,
         include_retryable: bool = False,
         allow_in_doubt: bool = False,
         generations: int | None = None,
@@ -71,8 +70,7 @@ class VerbsMixin(ReportsWrongTypes):
             reason: Description of the fix, for the audit log.
             handler: Only the deliveries of this task, or of the handler or task with this name.
             destination: Only the deliveries of the destination with this name or ID.
-            tenant: Only the deliveries of this tenant. Another tenant's ID is not found. With filters, None selects
-                every tenant and issues a ``RuntimeWarning``.
+            tenant: Only the deliveries of this tenant. Another tenant's ID is not found.
             include_retryable: Include dead jobs that raised an exception that their own policy retries. They are
                 excluded by default, because they may have taken effect.
             allow_in_doubt: Include every dead letter that may have taken effect. Check with the receiver first.
@@ -83,17 +81,12 @@ class VerbsMixin(ReportsWrongTypes):
             **filters: Other filters, such as ``error="KeyError"`` or ``since="2h"``.
 
         Raises:
-            InvalidInput: There are both IDs and filters, or neither, or ``tenant`` is None beside IDs.
+            InvalidInput: There are both IDs and filters, or neither, or a filter is None.
             Conflict: Required evidence of a fix is missing.
             Forbidden: The replay exceeds the limits of the actor's role, or the caller is a job handler.
         """
-        if tenant is None and ids is _OMITTED:  # released programs rely on this form
-            advice = "check for a missing value, or omit the argument"
-            warnings.warn(f"recover(tenant=None) selects every tenant: {advice}", RuntimeWarning, stacklevel=3)
-        else:
-            tenant = _optional(tenant, "tenant")
-        context, listed_ids, tenant = self._select(ids, tenant, actor)
-        keywords = {**filters, "handler": _handler_name(handler), "destination": destination, "tenant": tenant}
+        keywords = _selectors(**filters, handler=handler, destination=destination, tenant=tenant)
+        context, listed_ids = self._select(ids, keywords, actor)
         options = selection.check_filters("recover", keywords)
         options.update(
             resume=resume, include_retryable=include_retryable, doubts_settled=allow_in_doubt, generations=generations
@@ -107,12 +100,12 @@ class VerbsMixin(ReportsWrongTypes):
         /,
         *,
         reason: str,
-        destination: str | None = None,
+        destination: str = _OMITTED,
         tenant: str | int = _OMITTED,
-        event_type: str | None = None,
-        event_id: str | None = _OMITTED,
-        since: datetime | timedelta | str | None = None,
-        until: datetime | timedelta | str | None = None,
+        event_type: str = _OMITTED,
+        event_id: str = _OMITTED,
+        since: datetime | timedelta | str = _OMITTED,
+        until: datetime | timedelta | str = _OMITTED,
         backfill: bool = False,
         include_received: bool = False,
         allow_in_doubt: bool = False,
@@ -149,13 +142,14 @@ class VerbsMixin(ReportsWrongTypes):
             The replay that sends the events, which is running or awaits approval. None if no event can be sent.
 
         Raises:
-            InvalidInput: There are both IDs and filters, or neither, or ``event_id`` is None without IDs or ``since``.
+            InvalidInput: There are both IDs and filters, or neither, or a filter is None.
             Forbidden: The resend exceeds the limits of the actor's role.
         """
-        context, listed_ids, tenant_filter = self._select(ids, _optional(tenant, "tenant"), actor)
-        event_id = None if event_id is None and (listed_ids or since) else _optional(event_id, "event_id")
-        keywords = {"destination": destination, "tenant": tenant_filter, "event_type": event_type, "event_id": event_id}
-        options = selection.check_filters("resend", {**keywords, "since": since, "until": until})
+        keywords = _selectors(
+            destination=destination, tenant=tenant, event_type=event_type, event_id=event_id, since=since, until=until
+        )
+        context, listed_ids = self._select(ids, keywords, actor)
+        options = selection.check_filters("resend", keywords)
         options.update(backfill=backfill, include_received=include_received, doubts_settled=allow_in_doubt)
         selected, plans = selection.select_resend(context, listed_ids, options), context.backend.plans
         pacing = selection.select_pacing(
@@ -195,7 +189,7 @@ class VerbsMixin(ReportsWrongTypes):
                 if the unchanged payload has failed in three replays, and there is no evidence of a fix.
             NotFound: The delivery is not an open dead letter.
         """
-        context = create_context(self, actor, _optional(tenant, "tenant"))
+        context = create_context(self, actor, **_selectors(tenant=tenant))
         new_id = context.backend.dead_letters.correct(
             delivery_id, payload, reason=reason, actor=context.actor, doubts_settled=allow_in_doubt
         )
@@ -207,10 +201,10 @@ class VerbsMixin(ReportsWrongTypes):
         /,
         *,
         reason: str,
-        handler: str | NamedTask | None = _OMITTED,
-        destination: str | None = _OMITTED,
+        handler: str | NamedTask = _OMITTED,
+        destination: str = _OMITTED,
         tenant: str | int = _OMITTED,
-        credential: str | None = None,
+        credential: str = _OMITTED,
         everything: bool = False,
         as_is: bool = False,
         duration: float | timedelta | str | None = None,
@@ -235,10 +229,10 @@ class VerbsMixin(ReportsWrongTypes):
         /,
         *,
         reason: str,
-        handler: str | NamedTask | None = _OMITTED,
-        destination: str | None = _OMITTED,
+        handler: str | NamedTask = _OMITTED,
+        destination: str = _OMITTED,
         tenant: str | int = _OMITTED,
-        credential: str | None = None,
+        credential: str = _OMITTED,
         everything: bool = False,
         as_is: bool = False,
         duration: float | timedelta | str | None = None,
@@ -276,9 +270,9 @@ class VerbsMixin(ReportsWrongTypes):
         """
         if age not in ("run", "stop"):
             raise InvalidInput('age must be "run" or "stop"', param="age")
-        owner = _optional(tenant, "tenant")
-        scope = _scope_options(subject, everything, handler, destination, owner, credential, as_is)
-        context, _, _ = self._select(subject, owner, actor)
+        names = _selectors(handler=handler, destination=destination, tenant=tenant, credential=credential)
+        scope = {**names, "everything": everything, "as_is": as_is}
+        context, _ = self._select(subject, names, actor)
         backend, actor = context.backend, context.actor
         if subject is _OMITTED:
             context.refuse_options("a scope", {"wait": wait})
@@ -300,10 +294,10 @@ class VerbsMixin(ReportsWrongTypes):
         /,
         *,
         reason: str,
-        handler: str | NamedTask | None = _OMITTED,
-        destination: str | None = _OMITTED,
+        handler: str | NamedTask = _OMITTED,
+        destination: str = _OMITTED,
         tenant: str | int = _OMITTED,
-        credential: str | None = None,
+        credential: str = _OMITTED,
         everything: bool = False,
         as_is: bool = False,
         force: bool = False,
@@ -330,9 +324,9 @@ class VerbsMixin(ReportsWrongTypes):
             NotFound: The scope is not paused, or the ID is unknown.
             Conflict: The delivery is not held, or the replay is not halted.
         """
-        owner = _optional(tenant, "tenant")
-        scope = _scope_options(subject, everything, handler, destination, owner, credential, as_is)
-        context, _, _ = self._select(subject, owner, actor)
+        names = _selectors(handler=handler, destination=destination, tenant=tenant, credential=credential)
+        scope = {**names, "everything": everything, "as_is": as_is}
+        context, _ = self._select(subject, names, actor)
         if subject is _OMITTED:
             return pauses.resume_scope(context, scope, reason, force=force)
         if pauses.is_delivery(context, subject, scope):
@@ -376,9 +370,8 @@ class VerbsMixin(ReportsWrongTypes):
             InvalidInput: There are both IDs and filters, or neither, or a filter is None.
             Conflict: The single delivery has succeeded or been cancelled, or closing the dead letters needs approval.
         """
-        context, listed_ids, tenant_filter = self._select(ids, _optional(tenant, "tenant"), actor)
-        keywords = {**filters, "handler": _handler_name(handler), "destination": destination}
-        keywords = {name: _optional(value, name) for name, value in keywords.items()} | {"tenant": tenant_filter}
+        keywords = _selectors(**filters, handler=handler, destination=destination, tenant=tenant)
+        context, listed_ids = self._select(ids, keywords, actor)
         options = selection.check_filters("cancel", keywords, selection.STATE_FILTERS)
         options.update(dead=dead, resolved=resolved)
         return cancellation.cancel(context, listed_ids, options, reason, is_single=isinstance(ids, str))
@@ -400,45 +393,23 @@ class VerbsMixin(ReportsWrongTypes):
         Raises:
             NotFound: The subject does not exist, or the actor may not access it.
         """
-        return subjects.load(create_context(self, actor, _optional(tenant, "tenant")), subject)
+        return subjects.load(create_context(self, actor, **_selectors(tenant=tenant)), subject)
 
     def _select(
-        self, ids: str | Iterable[str], tenant: str | int | None, actor: str
-    ) -> tuple[VerbContext, tuple[str, ...], str | int | None]:
-        """Return a call's context, IDs and tenant filter. Beside IDs, the tenant confines the context instead."""
+        self, ids: str | Iterable[str], selectors: dict[str, Any], actor: str
+    ) -> tuple[VerbContext, tuple[str, ...]]:
+        """Return a call's context and IDs. Beside IDs, the tenant moves from ``selectors`` to the context."""
         if ids is _OMITTED:
-            return create_context(self, actor), (), tenant
-        return create_context(self, actor, tenant), selection.check_ids(ids), None
+            return create_context(self, actor), ()
+        return create_context(self, actor, selectors.pop("tenant")), selection.check_ids(ids)
 
 
-def _handler_name(handler: str | NamedTask | None) -> str | None:
-    return handler.name if isinstance(handler, NamedTask) else handler
-
-
-def _optional(value: T, name: str) -> T | None:
-    """Return None for an omitted argument, and refuse an explicit None or an empty collection."""
-    if value is None:
-        raise InvalidInput(
-            f"{name} must not be None", param=name, hint="check for a missing value, or omit the argument"
-        )
-    if value in ([], (), set()):
-        raise InvalidInput(f"{name} must not be empty", param=name, hint="omit the argument to select any")
-    return None if value is _OMITTED else value
-
-
-def _scope_options(
-    subject: str,
-    everything: bool,
-    handler: str | NamedTask | None,
-    destination: str | None,
-    tenant: str | int | None,
-    credential: str | None,
-    as_is: bool,
-) -> dict[str, Any]:
-    names = {"handler": _handler_name(handler), "destination": destination}
-    is_whole_tenant = tenant is not None and all(value in (None, _OMITTED) for value in (subject, *names.values()))
-    if is_whole_tenant and None in names.values():  # released programs rely on this form
-        advice = "check for a missing value, or omit the argument"
-        warnings.warn(f"None selects all of the tenant's work: {advice}", RuntimeWarning, stacklevel=4)
-    scope = {name: None if value is _OMITTED else value for name, value in names.items()}
-    return {"everything": everything, **scope, "tenant": tenant, "credential": credential, "as_is": as_is}
+def _selectors(**arguments: Any) -> dict[str, Any]:
+    """Check a verb's selectors. Return them with None for an omitted one, and with its name for a task."""
+    refuse_missing(arguments)
+    selectors = {}
+    for name, value in arguments.items():
+        if value in ([], (), set()):
+            raise InvalidInput(f"{name} must not be empty", param=name, hint="omit the argument to select any")
+        selectors[name] = None if value is _OMITTED else value.name if isinstance(value, NamedTask) else value
+    return selectors

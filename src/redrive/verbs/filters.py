@@ -10,39 +10,39 @@ from redrive.domain.ordering import OrderKey
 
 
 class FilterOptions(TypedDict, total=False):
-    """The filters of the CLI, as keyword arguments. A delivery must match all of them, and None matches any value.
+    """The filters of the CLI, as keyword arguments. A delivery must match all of them. None is refused.
 
     A time is a timezone-aware datetime, ISO 8601 text, or an age such as ``"2h"`` or a timedelta. ``since`` and
     ``until`` refer to the time of dead-lettering for a dead letter, and otherwise to the time of acceptance.
     """
 
-    scope: str | None
-    event_type: str | None
-    event_id: str | None
-    key: str | None
-    lock: OrderKey | None
-    sequence: OrderKey | None
-    category: str | None
-    error: str | None
-    location: str | None
-    status: int | None
-    cause: str | None
-    ambiguous: bool | None
-    response_lost: bool | None
-    generation: int | None
-    redrive: str | None
-    since: datetime | timedelta | str | None
-    until: datetime | timedelta | str | None
-    accepted_since: datetime | timedelta | str | None
-    accepted_until: datetime | timedelta | str | None
-    dead_since: datetime | timedelta | str | None
-    dead_until: datetime | timedelta | str | None
+    scope: str
+    event_type: str
+    event_id: str
+    key: str
+    lock: OrderKey
+    sequence: OrderKey
+    category: str
+    error: str
+    location: str
+    status: int
+    cause: str
+    ambiguous: bool
+    response_lost: bool
+    generation: int
+    redrive: str
+    since: datetime | timedelta | str
+    until: datetime | timedelta | str
+    accepted_since: datetime | timedelta | str
+    accepted_until: datetime | timedelta | str
+    dead_since: datetime | timedelta | str
+    dead_until: datetime | timedelta | str
 
 
 class CancelFilterOptions(FilterOptions, total=False):
     """The filters of :class:`FilterOptions`, and two that apply only to unfinished deliveries."""
 
-    state: str | Sequence[str] | None
+    state: str | Sequence[str]
     """``waiting`` or ``leased``."""
-    held: bool | None
+    held: bool
     """Whether an operator or a disabled destination holds the delivery."""

@@ -17,6 +17,7 @@ from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.delivery import Disposition
 from redrive.domain.gates import Rate
 from redrive.domain.recovery import MAX_GENERATIONS
+from redrive.domain.selectors import without_none
 from redrive.domain.values import duration_us, tenant_name, utc_us
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import (
@@ -83,7 +84,7 @@ def _check_filter(parameter: Parameter, value: Any) -> Any:
 
 
 def filter_fields(context: VerbContext, options: Mapping[str, Any]) -> dict[str, Any]:
-    """Parse the filters that deliveries and dead letters share, and resolve a webhook destination's name to its ID."""
+    """Parse the shared filters that are set, and resolve a webhook destination's name to its ID."""
     fields = {parameter.field: to_filter_value(options[parameter.field]) for parameter in PARAMETERS}
     now = context.backend.ledger.estimate()
     for parameter in PARAMETERS:
@@ -93,7 +94,7 @@ def filter_fields(context: VerbContext, options: Mapping[str, Any]) -> dict[str,
         fields["destination"] = context.backend.operations.naming.destination_key(
             fields["destination"], tenant=fields["tenant"], handler=fields["handler"], actor=context.actor
         )
-    return fields
+    return without_none(**fields)
 
 
 def _read_time(value: datetime | timedelta | str | None, now: int, param: str) -> int | None:
@@ -110,7 +111,7 @@ def build_delivery_filter(context: VerbContext, options: Mapping[str, Any]) -> D
     """Build a delivery filter from the options."""
     names = [options["state"]] if isinstance(options["state"], str) else options["state"]
     states = tuple(_parse_state(word) for text in names for word in text.split(",")) if names else None
-    return DeliveryFilter(**filter_fields(context, options), dispositions=states, held=options["held"])
+    return DeliveryFilter(**filter_fields(context, options), **without_none(dispositions=states, held=options["held"]))
 
 
 def _parse_state(name: str) -> Disposition:
@@ -148,7 +149,7 @@ def select_recovery(context: VerbContext, ids: Sequence[str] | None, options: Ma
         context.refuse_options("delivery IDs", {"resume": options["resume"] or None})
     return Selection(
         DeadLetterFilter(**filter_fields(context, options)),
-        tuple(ids) if ids else None,
+        **without_none(deliveries=tuple(ids) if ids else None),
         doubts_settled=options["doubts_settled"],
         generations=MAX_GENERATIONS if options["generations"] is None else options["generations"],
         include_retryable=options["include_retryable"],
@@ -172,14 +173,17 @@ def select_resend(context: VerbContext, ids: Sequence[str] | None, options: Mapp
     from redrive.recovery.resend import Resend
 
     now = context.backend.ledger.estimate()
-    return Resend(
-        deliveries=tuple(ids or ()),
+    filters = without_none(
         tenant=options["tenant"],
         destination=options["destination"],
         event_type=options["event_type"],
         event_id=options["event_key"],
         since=_read_time(options["since"], now, "since"),
         until=_read_time(options["until"], now, "until"),
+    )
+    return Resend(
+        deliveries=tuple(ids or ()),
+        **filters,
         backfill=options["backfill"],
         include_received=options["include_received"],
         doubts_settled=options["doubts_settled"],

@@ -30,6 +30,7 @@ from redrive.cli.session import CliSession
 from redrive.domain.delivery import DeadLetterCause, DeadLetterState
 from redrive.domain.error_text import missing_message_hint
 from redrive.domain.outcome import Category
+from redrive.domain.selectors import without_none
 from redrive.insight.explanation import last_result
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import DeadLetterView, ErrorGroup
@@ -46,7 +47,9 @@ def dead_filter(
 ) -> DeadLetterFilter:
     """Build a dead letter filter from the options, restricted to ``deliveries`` if given."""
     state = options["state"] or DeadLetterState.OPEN
-    return DeadLetterFilter(**common_filter(session, options), state=state, deliveries=read_ids(deliveries))
+    return DeadLetterFilter(
+        **common_filter(session, options), state=state, **without_none(deliveries=read_ids(deliveries))
+    )
 
 
 def list_(

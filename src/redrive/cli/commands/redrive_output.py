@@ -22,6 +22,7 @@ from redrive.domain.gates import Rate
 from redrive.domain.plan_wording import plan_wording, resend_wording
 from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, MAX_GENERATIONS, ExclusionReason, RecoveryOption
 from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT, ReplayState
+from redrive.domain.selectors import without_none
 from redrive.domain.text import tenants_text
 from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.records import ErrorGroup, format_span
@@ -201,9 +202,9 @@ def build_selection(
         )
     return Selection(
         dead_filter(session, {**filter_values, "state": None}),
-        read_ids(deliveries),
-        options["doubts_settled"],
-        MAX_GENERATIONS if options["generations"] is None else options["generations"],
+        **without_none(deliveries=read_ids(deliveries)),
+        doubts_settled=options["doubts_settled"],
+        generations=MAX_GENERATIONS if options["generations"] is None else options["generations"],
         to=options.get("to"),
         include_retryable=options.get("include_retryable", False),
     )

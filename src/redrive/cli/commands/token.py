@@ -11,6 +11,7 @@ from redrive.cli.command import WhyNot, command
 from redrive.cli.output import format_time
 from redrive.cli.session import CliSession
 from redrive.domain.actor import Role
+from redrive.domain.selectors import without_none
 from redrive.domain.text import plural
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
@@ -72,8 +73,7 @@ def create(
     secret, view = session.app().tokens.create(
         name or session.settings.actor,
         Role.read(role),
-        tenants=only or None,
-        event_types=event_type or None,
+        **without_none(tenants=only or None, event_types=event_type or None),
         lasts_us=duration_us(lasts, "for"),
         actor=session.actor,
     )
@@ -197,7 +197,8 @@ def revoke_sessions(
     """
     if tenant is None and user is None:
         raise InvalidInput("pass --tenant, --user or both to select the sessions to revoke", param="tenant")
-    revocation = session.backend().tokens.revoke_sessions(tenant=tenant, user=user, reason=reason, actor=session.actor)
+    selectors = without_none(tenant=tenant, user=user)
+    revocation = session.backend().tokens.revoke_sessions(**selectors, reason=reason, actor=session.actor)
     if not session.out.is_table:
         session.out.document(revocation.as_dict())
         return 0

@@ -19,6 +19,7 @@ from redrive.domain.actor import Role, require_permission
 from redrive.domain.delivery import Disposition
 from redrive.domain.quantities import per_second_by_default
 from redrive.domain.recovery_rules import is_same_person
+from redrive.domain.selectors import without_none
 from redrive.errors import Conflict, InvalidInput
 from redrive.insight.bounded_queries import BoundedQueries
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
@@ -112,8 +113,7 @@ def _selected_deliveries(visit: UserContext) -> Deliveries:
     return filters.delivery_ids(visit) or DeliveryFilter(
         **filters.common_filters(visit),
         dispositions=(Disposition.LEASED,) if state == "running" else (Disposition.WAITING, Disposition.LEASED),
-        held=True if state == "held" else None,
-        due_at=visit.now if state == "due" else None,
+        **without_none(held=True if state == "held" else None, due_at=visit.now if state == "due" else None),
     )
 
 

@@ -36,7 +36,9 @@ def tenant_limits(visit: UserContext, tenant: str) -> list[GateView]:
         rows = tx.rows(sql("gates_of_handlers"), (tenant,))
         overrides = [inheritance.scope_of(Gate(GateKind.TENANT, name)) for (name,) in rows]
         handlers = sorted({gate.handler for gate in (*overrides, *inheritance.list_templates(tx)) if gate.handler})
-        return gates.find_many(tx, visit.now, [Gate.for_tenant(tenant, handler=name) for name in (None, *handlers)])
+        return gates.find_many(
+            tx, visit.now, [Gate.for_tenant(tenant), *(Gate.for_tenant(tenant, handler=name) for name in handlers)]
+        )
 
     return [view for view in visit.app.ledger.read_sync(query) if view.origin is not None]
 
@@ -54,7 +56,7 @@ def _selected_scope(visit: UserContext) -> Gate:
     if visit.param("destination") == EACH:
         return _EACH_DESTINATION
     tenant, handler = check_label(visit.param("tenant") or EACH, "tenant"), visit.param("handler")
-    return Gate.for_tenant(tenant, handler=handler and check_label(handler, "handler"))
+    return Gate.for_tenant(tenant, handler=check_label(handler, "handler")) if handler else Gate.for_tenant(tenant)
 
 
 def _load(visit: UserContext, scope: Gate) -> tuple[GateView | None, Limit]:

@@ -19,6 +19,7 @@ from redrive.console.request_context import UserContext
 from redrive.domain.actor import Role, require_permission
 from redrive.domain.quantities import per_second_by_default
 from redrive.domain.recovery import ExclusionReason
+from redrive.domain.selectors import without_none
 from redrive.domain.values import check_reason
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, RedriveError
 from redrive.insight.bounded_queries import BoundedQueries
@@ -55,7 +56,8 @@ def _selection(visit: UserContext) -> Selection:
     if not _query(visit):
         raise InvalidInput("no failures are selected", hint="choose Recover next to a failure on the overview")
     include_retryable = visit.param("include") != "safe"
-    return Selection(filters.dead_filter(visit), filters.delivery_ids(visit), include_retryable=include_retryable)
+    ids = without_none(deliveries=filters.delivery_ids(visit))
+    return Selection(filters.dead_filter(visit), **ids, include_retryable=include_retryable)
 
 
 def _resumes(visit: UserContext) -> bool:

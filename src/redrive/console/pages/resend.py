@@ -14,6 +14,7 @@ from redrive.console.search import Search, filter_keys
 from redrive.domain.plan_wording import resend_wording
 from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS
 from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT
+from redrive.domain.selectors import without_none
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.times import format_iso
@@ -40,13 +41,16 @@ def _selection(visit: UserContext) -> Resend | None:
     if not (visit.param("destination") and (visit.param("since") or visit.param("event_id"))):
         return None
     backfill = visit.param("backfill") == "1"
-    return Resend(
+    selectors = without_none(
         tenant=visit.param("tenant"),
         destination=visit.param("destination"),
         event_type=visit.param("event"),
         event_id=visit.param("event_id"),
         since=filters.parse_past_time(visit, "since", visit.now),
         until=filters.parse_past_time(visit, "until", visit.now) or visit.now + 1,
+    )
+    return Resend(
+        **selectors,
         backfill=backfill,
         include_received=backfill and visit.param("include") == "received",
         doubts_settled=backfill and visit.param("include") == "in_doubt",

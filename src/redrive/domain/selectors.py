@@ -1,0 +1,60 @@
+"""Checks of selectors: the arguments that narrow an action, such as a tenant or an event ID.
+
+An omitted selector matches everything. None or a blank string is usually a failed lookup or an unset variable, so an
+action refuses it instead of treating it as omitted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import fields
+from typing import Any, Self
+
+from redrive.errors import InvalidInput
+
+
+class ExplicitEmpty(str):
+    """An empty string that was chosen deliberately, unlike the value of an unset variable."""
+
+    __slots__ = ()
+
+
+def refuse_missing(selectors: Mapping[str, object]) -> None:
+    """Raise :class:`InvalidInput` if a selector is None or blank, or lists such a value."""
+    for name, selector in selectors.items():
+        for value in selector if isinstance(selector, list | tuple) else (selector,):
+            if value is None:
+                hint = f"check for a missing value, or omit {name}"
+                raise InvalidInput(f"{name} must not be None or null", param=name, hint=hint)
+            if isinstance(value, str) and not isinstance(value, ExplicitEmpty) and not value.strip():
+                hint = "check for an unset variable"
+                if name == "destination":
+                    hint += "; to select dead jobs without a destination, use '-'"
+                raise InvalidInput(f"{name} must not be empty", param=name, hint=hint)
+
+
+def without_none(**options: Any) -> dict[str, Any]:
+    """Return the options that are set, for an interface in which None stands for an omitted option."""
+    return {name: value for name, value in options.items() if value is not None}
+
+
+class RemembersArguments:
+    """Base of the dataclasses that select deliveries, in which an omitted field and None would look the same."""
+
+    __slots__ = ("_arguments",)
+    _arguments: frozenset[str]
+
+    def __new__(cls, *args: Any, **kwargs: Any) -> Self:
+        """Create an instance that knows which fields its caller named."""
+        instance = super().__new__(cls)
+        all_fields = fields(cls)  # type: ignore[arg-type]
+        positional = [field.name for field in all_fields if not field.kw_only][: len(args)]
+        is_copy = len(kwargs) == len(all_fields)  # dataclasses.replace() names every field
+        object.__setattr__(instance, "_arguments", frozenset(() if is_copy else (*positional, *kwargs)))
+        return instance
+
+
+def refuse_missing_fields(selection: RemembersArguments, names: tuple[str, ...]) -> None:
+    """Apply :func:`refuse_missing` to those of a selection's fields that were not omitted."""
+    values = {name: getattr(selection, name) for name in names}
+    refuse_missing({name: value for name, value in values.items() if value is not None or name in selection._arguments})
