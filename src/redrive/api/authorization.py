@@ -246,11 +246,12 @@ def _parse_gate(value: Any, param: str, caller: Caller) -> Gate:
             hint = 'to limit a handler for each tenant, use {"kind": "tenant", "name": "*", "handler": "export"}'
         raise InvalidInput(f"{param} has an unknown field {unknown[0][:50]!r}", param=param, hint=hint)
     kind, name = _GATE_KINDS[value["kind"]], value.get("name", "")
-    if (handler := value.get("handler")) is not None:
+    if "handler" in value:
         if kind is not GateKind.TENANT:
             hint = 'to limit a handler for all tenants together, use {"kind": "handler", "name": ...}'
             raise InvalidInput(f'{param}.handler requires the kind "tenant"', param=f"{param}.handler", hint=hint)
-        return Gate.for_tenant(check_label(name, f"{param}.name"), handler=check_label(handler, f"{param}.handler"))
+        handler = check_label(value["handler"], f"{param}.handler")
+        return Gate.for_tenant(check_label(name, f"{param}.name"), handler=handler)
     if kind is GateKind.ALL:
         if name != "":
             raise InvalidInput('omit name when kind is "all"', param=f"{param}.name")

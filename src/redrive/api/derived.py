@@ -117,9 +117,10 @@ def _build_view(attribute: str, method: Callable[..., Any], endpoint: RouteDecla
             value = getattr(given, name)
             if parameter.name.endswith("_us"):
                 value = parameter.default if value is None else duration_us(value, name)
-            arguments[parameter.name] = value
+            if value is not None or parameter.default is not None:
+                arguments[parameter.name] = value
         with non_idempotent_write(
-            repeatable=endpoint.idempotent_with is None or arguments[endpoint.idempotent_with] is not None
+            repeatable=endpoint.idempotent_with is None or arguments.get(endpoint.idempotent_with) is not None
         ):
             result = method(service_of(caller.app), **arguments, actor=caller.actor)
         if endpoint.page_key is not None:

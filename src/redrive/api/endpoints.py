@@ -68,7 +68,11 @@ def _build_view(method: Callable[..., Any], route: RouteDeclaration) -> Callable
     response_type = response_class(result_type if has_result else bool, route)
 
     def view(caller: Caller, given: Any) -> Any:
-        arguments = {parameter.name: getattr(given, name) for name, parameter in parameters.items()}
+        arguments = {
+            parameter.name: value
+            for name, parameter in parameters.items()
+            if (value := getattr(given, name)) is not parameter.default
+        }
         with non_idempotent_write(repeatable=is_repeatable(method.__name__, arguments)):
             result = method(caller.app.endpoints(given.tenant), **arguments, actor=caller.actor)
         if response_type is None:

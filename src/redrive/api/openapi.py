@@ -51,7 +51,7 @@ def openapi(root: str = "") -> dict[str, Any]:
 
 
 def _build_operation(route: ApiRoute, shapes: RequestSchemas, responses: ResponseSchemas) -> dict[str, Any]:
-    request_fields = shapes.fields(route.hints["given"])
+    request_fields = shapes.fields(route.hints["given"], route.selectors)
     parameters = []
     body_fields = {}
     for name, shape in request_fields.shapes.items():

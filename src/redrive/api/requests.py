@@ -7,12 +7,13 @@ import json
 import math
 import re
 import types
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import MISSING, dataclass, fields, is_dataclass
 from datetime import datetime
 from typing import Annotated, Any, Final, NamedTuple, TypeVar, Union, get_args, get_origin, get_type_hints
 
+from redrive.domain.selectors import refuse_missing
 from redrive.errors import InvalidInput
 from redrive.ledger.times import read_instant
 
@@ -106,13 +107,14 @@ class RequestSchemas:
             raise TypeError(f"unsupported request field type: {hint}")
         return _SIMPLE_SHAPES[hint]
 
-    def fields(self, kind: type[T]) -> ObjectParser:
-        """Compile a dataclass into a parser for JSON objects."""
+    def fields(self, kind: type[T], selectors: Collection[str] = ()) -> ObjectParser:
+        """Compile a dataclass into a parser for JSON objects. ``tenant`` and the ``selectors`` cannot be null."""
         hints = get_type_hints(kind, include_extras=True)
         shapes = {
             field.name: _with_default(self.of(hints[field.name]), field.default)
             for field in fields(kind)  # type: ignore[arg-type]
         }
+        shapes |= {name: _not_null(shapes[name]) for name in ("tenant", *selectors) if name in shapes}
         required = tuple(
             field.name
             for field in fields(kind)  # type: ignore[arg-type]
@@ -297,6 +299,15 @@ def _or_null(parser: FieldParser) -> FieldParser:
         return None if value is None else parser.read(value, param, caller)
 
     return parser._replace(read=read, null=True)
+
+
+def _not_null(parser: FieldParser) -> FieldParser:
+    def read(value: Any, param: str, caller: Any) -> Any:
+        if value is None:
+            refuse_missing({param: value})
+        return parser.read(value, param, caller)
+
+    return parser._replace(read=read, null=False)
 
 
 def _with_bounds(read: Read, bounds: Mapping[str, Any]) -> Read:

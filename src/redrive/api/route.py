@@ -6,11 +6,14 @@ import inspect
 import re
 from collections.abc import Callable, Mapping
 from functools import cached_property
-from typing import Any, get_type_hints
+from typing import Any, Final, get_type_hints
 
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, AccessPartition, Operation, declaration_of
 from redrive.api.requests import ObjectParser, RequestSchemas
 from redrive.domain.actor import Role
+from redrive.ledger.queries.criteria import PARAMETERS
+
+_FILTERS: Final = (*(parameter.name for parameter in PARAMETERS), "held")
 
 
 class ApiRoute:
@@ -90,7 +93,13 @@ class ApiRoute:
     @cached_property
     def fields(self) -> ObjectParser:
         """The compiled request fields."""
-        return RequestSchemas().fields(self.hints["given"])
+        return RequestSchemas().fields(self.hints["given"], self.selectors)
+
+    @cached_property
+    def selectors(self) -> frozenset[str]:
+        """The request fields that narrow the action, and therefore cannot be null."""
+        has_filters = "deliveries" in self.hints["given"].__dataclass_fields__
+        return frozenset((*self.operation.selectors, *(_FILTERS if has_filters else ())))
 
 
 def service_route(

@@ -134,7 +134,7 @@ class Sweeps:
 
     # Before anything is deleted.
 
-    @operation(Role.ADMIN, "draft cleanup policies")
+    @operation(Role.ADMIN, "draft cleanup policies", changes=False)
     @translate_errors()
     def suggest(self, table: str, *, database: str | None = None, actor: str = "library") -> str:
         """Draft a commented TOML policy for a table. ``database`` is a URL or ``env:NAME``, by default the ledger's."""
@@ -187,13 +187,13 @@ class Sweeps:
                 record_overdue(self._ledger(), name, ())
         return names
 
-    @operation(Role.ADMIN, "install cleanup policies")
+    @operation(Role.ADMIN, "install cleanup policies", changes=False)
     @translate_errors()
     def install_sql(self, *, database: str | None = None, forget: Sequence[str] = (), actor: str = "library") -> str:
         """Return the SQL that :meth:`install` would run, which is empty if the installation is up to date."""
         return self._lifecycle(database, forget).install_sql(forget)
 
-    @operation(Role.ADMIN, "uninstall cleanup policies")
+    @operation(Role.ADMIN, "uninstall cleanup policies", selectors=("database",))
     @translate_errors()
     def uninstall(
         self, *, database: str | None = None, force: bool = False, reason: str | None = None, actor: str = "library"
@@ -223,7 +223,7 @@ class Sweeps:
             forget_outcomes(self._ledger(), names.__contains__)
         return was_installed
 
-    @operation(Role.ADMIN, "uninstall cleanup policies")
+    @operation(Role.ADMIN, "uninstall cleanup policies", changes=False)
     @translate_errors()
     def uninstall_sql(self, *, database: str | None = None, force: bool = False, actor: str = "library") -> str:
         """Return the SQL that :meth:`uninstall` would run, after the same checks."""
@@ -246,7 +246,7 @@ class Sweeps:
         policies = self._policies.values() if policy is None else [self._cleanup_policy(policy)]
         return by_severity([*self._check(policy, read_only=True), *check_backups(self._targets, policies)])
 
-    @operation(Role.ADMIN, "rehearse sweeps", endpoint=post("/sweeps/rehearsals", "rehearse_policies"))
+    @operation(Role.ADMIN, "rehearse sweeps", endpoint=post("/sweeps/rehearsals", "rehearse_policies"), changes=False)
     @translate_errors()
     def rehearse(self, policy: str | None = None, *, actor: str = "library") -> Sequence[PolicyRehearsal]:
         """Check policies, then insert a trial hold, and delete, restore and compare a few rows. Always rolls back.
@@ -562,7 +562,7 @@ class Sweeps:
             archive_report.require_archive(db, sweep, tenants)  # a worker may have erased it meanwhile
         return self.show(sweep)
 
-    @operation(Role.ADMIN, "export sweep archives")
+    @operation(Role.ADMIN, "export sweep archives", changes=False, selectors=("tenant",))
     @translate_errors()
     def export(
         self, sweep: str, *, tenant: str | None = None, reason: str | None = None, actor: str = "library"
@@ -597,6 +597,7 @@ class Sweeps:
         Role.ADMIN,
         "erase archives",
         endpoint=post("/archives/erase/preview", "preview_archive_erasure", idempotent_with="tenant"),
+        changes=False,
     )
     def preview_erase(
         self,
@@ -620,7 +621,12 @@ class Sweeps:
         """
         return self._select_for_erasure(tenant, table, key, policies, actor).run(preview=True)
 
-    @operation(Role.ADMIN, "erase archives", endpoint=post("/archives/erase", "erase_archives"))
+    @operation(
+        Role.ADMIN,
+        "erase archives",
+        endpoint=post("/archives/erase", "erase_archives"),
+        selectors=("table", "key", "policies"),
+    )
     def erase(
         self,
         tenant: str,

@@ -15,6 +15,7 @@ from redrive.domain.etags import schema_etag
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.policy import policy_table
+from redrive.domain.selectors import refuse_missing
 from redrive.domain.values import utc_us
 from redrive.webhooks.destinations import Destination, Destinations
 from redrive.webhooks.internal_settings import internal_settings
@@ -62,7 +63,7 @@ class RemoteDestinations(RemoteService):
         """Register a destination."""
         if not internal:
             require_tenant(tenant, "add a destination")
-        owner = None if tenant == "default" else tenant
+        owner = None if tenant == "default" else _tenant_param(tenant)
         encoded = _encode_settings(internal_settings(settings) if internal else settings)
         body: dict[str, Any] = {"name": name, "tenant": owner, "settings": encoded, "reason": reason}
         if internal:  # older servers reject this field
@@ -188,7 +189,10 @@ def _path(name: str) -> str:
 
 def _tenant_param(tenant: str) -> str | None:
     """Return the tenant to send, or None if the caller left the argument at its default."""
-    return None if tenant is DEFAULT_TENANT or tenant == NO_OWNER else tenant
+    if tenant is DEFAULT_TENANT or tenant == NO_OWNER:
+        return None
+    refuse_missing({"tenant": tenant})
+    return tenant
 
 
 def _encode_settings(settings: DestinationSettings) -> dict[str, Any]:

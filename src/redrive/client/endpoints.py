@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any, Concatenate, ParamSpec, TypeVar, get_args, get_origin
 
-from redrive.access.declaration import request_fields, type_hints
+from redrive.access.declaration import declaration_of, request_fields, type_hints
 from redrive.access.endpoint_routes import ENDPOINT_ROUTES, is_repeatable
 from redrive.client.http import Http
 from redrive.client.records import decode
@@ -32,6 +32,7 @@ def _remote(method: Callable[Concatenate[Any, P], R]) -> Callable[Concatenate[Re
     @functools.wraps(method, updated=())
     def call(self: RemoteEndpoints, /, *args: P.args, **kwargs: P.kwargs) -> Any:
         arguments = signature.bind(self, *args, **kwargs).arguments
+        declaration_of(method).check_selectors(arguments)
         values = {name: arguments[field.name] for name, field in parameters.items() if field.name in arguments}
         path_ids = {name: _path_id(name, values.pop(name)) for name in parameters if f"{{{name}}}" in route.path}
         fields = {"tenant": self.tenant, **{name: _encode(name, value) for name, value in values.items()}}

@@ -12,7 +12,6 @@ from redrive.client.http import Http, format_path
 from redrive.client.records import decode
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.gates import Rate
-from redrive.domain.values import check_label
 from redrive.process.argument_types import ReportsWrongTypes, read_signature
 from redrive.worker.parent_tenant import require_tenant
 
@@ -38,7 +37,7 @@ def remote(
 
     ``decoder`` builds the result from the response, if the result's type annotation is not enough. ``actor`` is the
     default of that argument, which is always optional because the token identifies the caller. With ``checks_tenant``,
-    ``tenant=None`` is refused, because the server would treat it as omitted and choose a tenant.
+    a call in a tenant's job must name its tenant.
     """
     endpoint, parameters = declaration_of(method).endpoint, request_fields(method)
     assert endpoint is not None
@@ -50,9 +49,8 @@ def remote(
     @functools.wraps(method, updated=())
     def call(self: RemoteService, /, *args: P.args, **kwargs: P.kwargs) -> Any:
         arguments = signature.bind(self, *args, **kwargs).arguments
-        if checks_tenant and "tenant" in arguments:
-            check_label(arguments["tenant"], "tenant")
-        elif checks_tenant and endpoint.method != "GET":
+        declaration_of(method).check_selectors(arguments)
+        if checks_tenant and "tenant" not in arguments:
             require_tenant(DEFAULT_TENANT, "change a schedule")
         values = {
             name: _encode(parameter.name, arguments[parameter.name])

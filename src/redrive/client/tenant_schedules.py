@@ -20,7 +20,7 @@ class RemoteTenantSchedules(RemoteService):
     """Blocking client for :class:`~redrive.scheduling.tenant_schedules.TenantSchedules`, which has the details."""
 
     set = remote(TenantSchedules.set, checks_tenant=True)
-    get = remote(TenantSchedules.get, checks_tenant=True)
+    get = remote(TenantSchedules.get)
     run = remote(TenantSchedules.run, checks_tenant=True)
     pause = remote(TenantSchedules.pause, checks_tenant=True)
     resume = remote(TenantSchedules.resume, checks_tenant=True)

@@ -227,7 +227,7 @@ class EndpointDeliveries(TenantService):
 
         return self._write(actor, write)
 
-    @operation(Role.OPERATOR, "recover deliveries", BY_TENANT, customers=True)
+    @operation(Role.OPERATOR, "recover deliveries", BY_TENANT, customers=True, selectors=("until",))
     def recover(
         self,
         endpoint: str | Endpoint,

@@ -56,7 +56,7 @@ class Endpoints(EndpointDeliveries):
     ``asyncio.to_thread`` from a coroutine.
     """
 
-    @_manages_endpoints
+    @operation(Role.ADMIN, "manage endpoints", BY_TENANT, customers=True, selectors=("event_types", "channels"))
     def create(
         self,
         url: str,
@@ -100,7 +100,7 @@ class Endpoints(EndpointDeliveries):
 
         def write(tx: Tx, now: int) -> Endpoint:
             template = self._template(tx)
-            filters = inputs.read_event_types(() if event_types is None else event_types, template.catalog)
+            filters = inputs.read_event_types(event_types, template.catalog)
             own_channels = read_channels(channels)
             arguments = (target.address, sorted(filters), sorted(custom_headers), note, own_signatures, own_channels)
             key = None if idempotency_key is None else store.CreationKey.of(idempotency_key, *arguments)
@@ -276,7 +276,7 @@ class Endpoints(EndpointDeliveries):
         removal.cancel_pending(self._ledger, endpoint_id, actor, _REMOVED)
         redelivery.discard_dead_letters(self._ledger, endpoint_id, actor, _REMOVED)
 
-    @_manages_endpoints
+    @operation(Role.ADMIN, "manage endpoints", BY_TENANT, customers=True, changes=False)
     def reveal_secret(self, endpoint: str | Endpoint, *, actor: str = "library") -> str:
         """Return an endpoint's current signing secret. The read is recorded in the audit log.
 
@@ -321,7 +321,8 @@ class Endpoints(EndpointDeliveries):
 
         return self._record(self._edit(endpoint, actor, edit), new_secret)
 
-    @operation(Role.ADMIN, "create portal links", BY_TENANT, link_issuers=True)
+    # A view needs the link at once, and one that a rollback leaves behind only expires.
+    @operation(Role.ADMIN, "create portal links", BY_TENANT, link_issuers=True, changes=False)
     def portal_link(
         self,
         portal_url: str,

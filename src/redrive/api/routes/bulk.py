@@ -10,6 +10,7 @@ from redrive.api.requests import field_doc
 from redrive.api.route import service_route
 from redrive.api.routes.deliveries import State
 from redrive.api.routes.pagination import FilterParams, Past, Reason, common_filters
+from redrive.domain.selectors import without_none
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import PARAMETERS, DeliveryFilter
 from redrive.recovery.bulk import Bulk
@@ -35,7 +36,7 @@ def _build_selection(caller: Caller, request: BulkSelection) -> Deliveries:
     if has_filter is bool(request.deliveries):
         raise InvalidInput("set either deliveries or a filter such as destination, but not both", param="deliveries")
     return request.deliveries or DeliveryFilter(
-        **common_filters(caller, request), dispositions=request.state or None, held=request.held
+        **common_filters(caller, request), **without_none(dispositions=request.state or None, held=request.held)
     )
 
 

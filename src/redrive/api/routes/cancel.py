@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated, Any, Final
 
 from redrive.access import lookup
@@ -18,16 +18,18 @@ from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Tx
 from redrive.recovery import bulk_selection
 
-_TENANT: Final = FieldFormat(NAME_SCHEMA, lambda value, param, caller: check_label(value, param))
+_LABEL: Final = FieldFormat(NAME_SCHEMA, lambda value, param, caller: check_label(value, param))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeyCancellation:
     """The event or job to cancel."""
 
-    tenant: Annotated[str, _TENANT, field_doc("Tenant that owns the event or job.")]
+    tenant: Annotated[str, _LABEL, field_doc("Tenant that owns the event or job.")]
     key: Annotated[Any, KEY_FORMAT, field_doc("The `event_id` of the event, or the `key` of the job.")]
-    handler: Annotated[str | None, field_doc("Handler of the job. Omit it to cancel an event.")] = None
+    handler: Annotated[str, _LABEL, field_doc("Handler of the job. Omit it to cancel an event.")] = field(
+        default_factory=str
+    )
     reason: Annotated[str | None, field_doc("Explanation for the audit log.")] = None
 
 
@@ -48,7 +50,7 @@ def cancel_by_key(caller: Caller, given: KeyCancellation) -> KeyCancellationResu
     if given.key is None:
         raise InvalidInput("key cannot be null", param="key")
     lookup.resolve_tenants(caller.actor, given.tenant)
-    if given.handler is None:
+    if not given.handler:
         key_id = identity.event_id(given.tenant, given.key)
     else:
         handler = check_slug(given.handler, "handler")

@@ -14,6 +14,7 @@ from redrive.api.routes.pagination import After, FilterParams, Limit, Reason, co
 from redrive.api.routes.work import Base64
 from redrive.domain.delivery import DeadLetterState
 from redrive.domain.recovery import MAX_GENERATIONS
+from redrive.domain.selectors import without_none
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter
 from redrive.ledger.records import DeadLetterCount, DeadLetterView, ErrorGroup
@@ -44,7 +45,9 @@ def dead_filter(
     caller: Caller, given: DeadLetterFilterParams, state: DeadLetterState = DeadLetterState.OPEN
 ) -> DeadLetterFilter:
     """Build a dead letter filter from request parameters."""
-    return DeadLetterFilter(**common_filters(caller, given), state=state, deliveries=given.deliveries or None)
+    return DeadLetterFilter(
+        **common_filters(caller, given), state=state, **without_none(deliveries=given.deliveries or None)
+    )
 
 
 def list_dead_letters(caller: Caller, given: DeadLetterQuery) -> PageResponse[DeadLetterView]:
@@ -96,7 +99,9 @@ def selection(
     if given.deliveries:
         if used_filters not in ([], ["tenant"]):
             raise InvalidInput("deliveries cannot be combined with filters other than tenant", param=used_filters[-1])
-        return Selection(DeadLetterFilter(given.tenant), given.deliveries, doubts_settled, generations)
+        return Selection(
+            DeadLetterFilter(**without_none(tenant=given.tenant)), given.deliveries, doubts_settled, generations
+        )
     if not used_filters:
         raise InvalidInput(
             "a selection of dead letters is required", hint="set deliveries, or a filter such as destination"

@@ -12,6 +12,7 @@ from redrive.api.errors import PreconditionFailed
 from redrive.api.requests import FieldFormat, field_doc, read_text
 from redrive.api.responses import PageResponse
 from redrive.domain.gates import Rate
+from redrive.domain.selectors import without_none
 from redrive.ledger.queries.criteria import (
     PARAMETERS,
     DeadLetterFilter,
@@ -124,4 +125,4 @@ def common_filters(caller: Caller, given: FilterParams) -> dict[str, Any]:
         values["destination"] = naming.destination_key(
             name, tenant=given.tenant, handler=values["handler"], actor=caller.actor
         )
-    return values
+    return without_none(**values)

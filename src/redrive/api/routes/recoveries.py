@@ -37,8 +37,12 @@ class RecoverySelection(DeadLetterFilterParams):
 
 
 def _build_selection(caller: Caller, given: RecoverySelection) -> Selection:
-    filters = dead_filter(caller, given)
-    return Selection(filters, None, given.doubts_settled, given.generations, include_retryable=given.include_retryable)
+    return Selection(
+        dead_filter(caller, given),
+        doubts_settled=given.doubts_settled,
+        generations=given.generations,
+        include_retryable=given.include_retryable,
+    )
 
 
 def preview_recovery(caller: Caller, given: RecoverySelection) -> RecoveryPreview:

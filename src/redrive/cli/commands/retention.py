@@ -10,6 +10,7 @@ from redrive.cli.command import command
 from redrive.cli.commands.sweep_output import print_findings, print_impact, print_rehearsal
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
+from redrive.domain.selectors import without_none
 from redrive.errors import Conflict, RedriveError
 from redrive.process.dry_run import current_dry_run, describe_change
 
@@ -184,7 +185,7 @@ def uninstall(
                 hint="nothing was changed; to proceed, pass --all-tenants",
             )
         session.out.confirm("drop redrive's triggers and tables, and delete all sweep receipts and archives?", yes=yes)
-        removed = sweeps.uninstall(database=database, force=force, reason=reason, actor=session.actor)
+        removed = sweeps.uninstall(**without_none(database=database), force=force, reason=reason, actor=session.actor)
     if session.out.is_table:
         session.out.line("uninstalled" if removed else "nothing is installed")
     else:

@@ -29,6 +29,7 @@ from redrive.cli.output import Cell, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_instant
 from redrive.domain.handlers import OWN_RETENTION
+from redrive.domain.selectors import without_none
 from redrive.errors import InvalidInput
 from redrive.ledger.records import format_span
 from redrive.process.dry_run import current_dry_run, describe_change
@@ -373,7 +374,7 @@ def extend(
     check_reason(reason)
     describe_change(f"keep the archive of {sweep} until {until}")
     view = _sweeps(session).extend(
-        sweep, until=read_instant(until, "until"), reason=reason, tenant=tenant, actor=session.actor
+        sweep, until=read_instant(until, "until"), reason=reason, **without_none(tenant=tenant), actor=session.actor
     )
     _print_summary(session, view)
     if view.ended_at is None and view.cancelled_at is None:

@@ -12,6 +12,7 @@ import typer
 from redrive.cli.command import WhyNot, Yes, check_reason
 from redrive.cli.output import Cell, Output, format_utc, plural
 from redrive.cli.session import CliSession
+from redrive.domain.selectors import without_none
 from redrive.errors import InvalidInput, NotFound, RedriveError
 from redrive.ledger.times import format_span
 from redrive.process.dry_run import current_dry_run, describe_change
@@ -90,7 +91,7 @@ def restore(
 
     output, sweeps = session.out, session.backend(handlers=True).sweeps
     options: dict[str, Any] = {
-        "tenant": tenant,
+        **without_none(tenant=tenant),
         "discard_dropped_columns": discard_dropped_columns,
         "allow_cross_tenant": allow_cross_tenant,
         "allow_incomplete": allow_incomplete,
@@ -127,7 +128,9 @@ def export(session: CliSession, sweep: Sweep, tenant: Tenant = None, reason: Why
     Example: redrive sweep export notes:2026-08-21T02:00Z --tenant acme --reason 'request 4711'
     """
     with explain_policy_name(session, sweep, "export"):
-        rows = session.app(handlers=True).sweeps.export(sweep, tenant=tenant, reason=reason, actor=session.actor)
+        rows = session.app(handlers=True).sweeps.export(
+            sweep, **without_none(tenant=tenant), reason=reason, actor=session.actor
+        )
     if session.out.is_table:
         for row in rows:
             session.out.raw(json.dumps(row))

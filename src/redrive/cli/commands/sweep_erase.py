@@ -9,6 +9,7 @@ import typer
 from redrive.cli.command import WhyNot, Yes, check_reason
 from redrive.cli.output import Output, plural
 from redrive.cli.session import CliSession
+from redrive.domain.selectors import without_none
 from redrive.errors import InvalidInput
 from redrive.process.dry_run import current_dry_run, describe_change
 
@@ -48,11 +49,11 @@ def erase(
     Example: redrive sweep erase acme --table users --key id=42 --reason "request 4711"
     """
     output, sweeps, values = session.out, session.backend(handlers=True).sweeps, _parse_key(key) if key else None
-    policies = tuple(policy) if policy else None
+    selectors = without_none(table=table, key=values, policies=tuple(policy) if policy else None)
     if reason is not None:
         check_reason(reason)
     if reason is None or not yes or current_dry_run() is not None:
-        report = sweeps.preview_erase(name, table=table, key=values, policies=policies)
+        report = sweeps.preview_erase(name, **selectors)
         if output.is_table or reason is None:
             _print_report(output, report)
         if reason is None:
@@ -60,7 +61,7 @@ def erase(
             return 0
         describe_change(preview=report.as_dict())
         output.confirm(f"delete {plural(report.erased, 'archived record')} of tenant {name} permanently?", yes=yes)
-    report = sweeps.erase(name, table=table, key=values, policies=policies, reason=reason, actor=session.actor)
+    report = sweeps.erase(name, **selectors, reason=reason, actor=session.actor)
     _print_report(output, report)
     return EXIT_REMAINING if report.remaining or report.problems else 0
 

@@ -6,7 +6,7 @@ They are separate from the queries because importing SQLAlchemy doubles CLI star
 from __future__ import annotations
 
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from enum import Enum
@@ -15,17 +15,11 @@ from typing import Any, Final
 from redrive.domain.delivery import DeadLetterCause, DeadLetterState, Disposition, HoldReason
 from redrive.domain.ordering import OrderKey, key_name
 from redrive.domain.outcome import Category
+from redrive.domain.selectors import ExplicitEmpty, RemembersArguments
 from redrive.domain.units import warn_of_unix_seconds
 from redrive.domain.values import tenant_name
 from redrive.errors import InvalidInput
 from redrive.ledger.times import format_iso
-
-
-class ExplicitEmpty(str):
-    """An empty string that was chosen deliberately, unlike the value of an unset variable."""
-
-    __slots__ = ()
-
 
 NO_DESTINATION: Final[str] = ExplicitEmpty()
 """Selects jobs without a destination, which the ledger stores as an empty string."""
@@ -38,19 +32,8 @@ def to_filter_value(value: Any) -> Any:
     return value.value if isinstance(value, Enum) else value
 
 
-def refuse_empty(filters: Mapping[str, object]) -> None:
-    """Raise :class:`InvalidInput` if a filter of a state-changing action is blank, or lists a blank value."""
-    for name, filter_value in filters.items():
-        for value in filter_value if isinstance(filter_value, (list, tuple)) else (filter_value,):
-            if isinstance(value, str) and not isinstance(value, ExplicitEmpty) and not value.strip():
-                hint = "check for an unset variable"
-                if name == "destination":
-                    hint += f"; to select dead jobs without a destination, use {NO_DESTINATION_LABEL!r}"
-                raise InvalidInput(f"{name} must not be empty", param=name, hint=hint)
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _KeywordFilters:
+class _KeywordFilters(RemembersArguments):
     """Keyword-only fields of both filter classes. Add new filters here, so that positional arguments do not move."""
 
     accepted_since: int | None = None
@@ -86,7 +69,10 @@ class _KeywordFilters:
 
 @dataclass(frozen=True, slots=True)
 class DeliveryFilter(_KeywordFilters):
-    """Filters for a delivery search. None matches any value. Timestamps are in microseconds UTC."""
+    """Filters for deliveries. Timestamps are in microseconds UTC.
+
+    An omitted field matches any value. So does None in a search, but an action refuses it.
+    """
 
     tenant: str | None = None
     scope: str | None = None
@@ -125,7 +111,10 @@ class DeliveryFilter(_KeywordFilters):
 
 @dataclass(frozen=True, slots=True)
 class DeadLetterFilter(_KeywordFilters):
-    """Filters for a dead letter search. None matches any value. Timestamps are in microseconds UTC."""
+    """Filters for dead letters. Timestamps are in microseconds UTC.
+
+    An omitted field matches any value. So does None in a search, but an action refuses it.
+    """
 
     tenant: str | None = None
     scope: str | None = None
