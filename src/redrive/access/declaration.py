@@ -22,6 +22,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, ParamSpec, TypeVar, get_type_hints
 
+from redrive.access.transactions import require_no_transaction
 from redrive.domain.actor import Actor, Role, require_permission
 from redrive.domain.identity import KeyPart
 from redrive.domain.internal import NO_OWNER
@@ -141,7 +142,8 @@ def operation(
     """Return a decorator that declares a service method as an operation, and authorizes its ``actor`` argument.
 
     An operation is taken to change state unless a viewer or a read-only customer may call it, its route is a GET, or
-    ``changes`` is false. The ``tenant`` of such an operation is always one of its ``selectors``.
+    ``changes`` is false. Such an operation is refused inside the caller's transaction, and its ``tenant`` is always
+    one of its ``selectors``.
 
     An integer ``tenant`` is passed on as its decimal text.
     """
@@ -158,6 +160,8 @@ def operation(
             arguments = dict(zip(names, args, strict=False), **kwargs)
             declaration.authorize(arguments.get("actor"))
             declaration.check_selectors(arguments)
+            if changes and kwargs.get("idempotency_key") is None:  # the caller's retry finds a keyed creation again
+                require_no_transaction(action)
             if "tenant" in kwargs:
                 kwargs["tenant"] = tenant_name(kwargs["tenant"])
             elif tenant_position is not None and tenant_position < len(args):

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from redrive.access.transactions import require_no_transaction
 from redrive.producer.producer import Producer
 
 if TYPE_CHECKING:
@@ -82,6 +83,7 @@ class AdoptionMixin(Producer):
     ) -> EnvironmentChanger:
         from redrive.adoption.engine import EnvironmentChanger
 
+        require_no_transaction("change the ledger's environment")
         return EnvironmentChanger(
             url=self.place,
             previous_environment=from_environment,

@@ -93,7 +93,7 @@ class TenantSchedules:
     """The schedules that are created at run time, available as ``app.tenant_schedules``.
 
     ``check_job(schedule, allow_unknown)`` raises if the application could not run the schedule's jobs.
-    ``check_change(action, tenant)`` raises if the caller is in a transaction, or must name the omitted tenant.
+    ``check_change(action, tenant)`` raises if the caller must name the omitted tenant.
     ``prepare`` enqueues a manual run.
 
     All methods block. They raise :class:`~redrive.errors.NotFound` for an unknown schedule, and

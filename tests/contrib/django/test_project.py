@@ -199,7 +199,7 @@ def project(on_sqlite: Project, url: str) -> Project:
 @pytest.mark.promise("django-transactions", "django-console")
 @pytest.mark.full_except("postgres")
 def test_django_transaction_and_console_test_suites_pass(project: Project) -> None:
-    project.test("suites.ledger", "suites.console", "suites.drivers")
+    project.test("suites.ledger", "suites.console", "suites.drivers", "suites.management")
 
 
 @pytest.mark.promise("django-test-case", "sandbox-eager")

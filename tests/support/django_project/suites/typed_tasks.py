@@ -156,7 +156,8 @@ class FixtureTests:
         self.start_fixture()
         batch = app.batch([create_group.spec("member")])
         schedule = partial(app.tenant_schedules.set, "daily", add_after_rollback.name, tenant="acme", every="1d")
-        for change in (schedule, partial(batch.cancel, reason="wrong file")):
+        pause = partial(app.pause, handler=create_group, reason="deploy")
+        for change in (schedule, pause, partial(batch.cancel, reason="wrong file")):
             with transaction.atomic(), self.assertRaises(InvalidInput):
                 change()
             change()
