@@ -527,7 +527,6 @@ class Redrive(
             self._check_scheduled_job(schedule, allow_unknown)
 
         def check_change(action: str, tenant: str) -> None:
-            self._require_no_transaction(action)
             require_tenant(tenant, action)
 
         return TenantSchedules(self.ledger, check_job, check_change, self._prepare_runs)

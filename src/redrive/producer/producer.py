@@ -25,7 +25,7 @@ from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy, ResolvedPolicy
 from redrive.domain.values import check_label, check_slug, tenant_name
-from redrive.errors import ConfigError, Conflict, InvalidInput, RedriveError
+from redrive.errors import ConfigError, Conflict, RedriveError
 from redrive.ledger import opening
 from redrive.ledger.base import EnqueueRequest, Ledger, MergingEnqueueRequest, PublishRequest, WriteRequest
 from redrive.ledger.limits.admission import ENGINES_PATH
@@ -557,17 +557,6 @@ class Producer(ReportsWrongTypes):
                 items = list(map(self._write_observer.adjust_child, items))
         request_type = MergingEnqueueRequest if any(item.merge for item in items) else EnqueueRequest
         return request_type(self._path_of(connection), self.producer, items, is_ordered=any(map(_ORDERING, items)))
-
-    def _require_no_transaction(self, action: str) -> None:
-        """Refuse an audited change inside the framework's transaction, because a rollback would not undo it.
-
-        Joining the transaction would hold the audit log's lock, which all tenants share, until the commit.
-        """
-        if self.current_transaction() is not None:
-            raise InvalidInput(
-                f"cannot {action} inside atomic(), because a rollback would not undo it",
-                hint="make the call after the commit, with transaction.on_commit(lambda: ...)",
-            )
 
     def accept(self, items: Sequence[NewDelivery]) -> list[Job]:
         """Enqueue deliveries prepared by redrive itself, bypassing queue depth limits."""

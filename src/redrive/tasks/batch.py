@@ -85,7 +85,6 @@ class Batch(ReportsWrongTypes):
 
     def cancel(self, *, reason: str) -> BatchView:
         """Cancel the batch and its unfinished members, with a ``reason`` for the audit log, and return its status."""
-        self._app._require_no_transaction("cancel a batch")
         return Batches(self._app.ledger).cancel(self.id, reason=reason)
 
     def members(self, state: str | None = None) -> Iterator[BatchMember]:

@@ -93,7 +93,6 @@ class TaskJob(Job, Generic[R_co]):
         """
         from redrive.operations.operator_api import Operations
 
-        self._app._require_no_transaction("cancel a job")
         return Operations(self._app.ledger).cancel(self.delivery_id, reason=reason)
 
     @overload

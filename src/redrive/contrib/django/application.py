@@ -13,6 +13,7 @@ from asgiref.sync import sync_to_async
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
 
+from redrive.access.transactions import watch_transactions
 from redrive.app import Redrive
 from redrive.config.database_urls import sqlite_url
 from redrive.contrib.django.conf import Config, check_keys, read_config
@@ -182,6 +183,11 @@ class DjangoRedrive(Redrive):
         is_shared = self._shared_url is not None and url.startswith(self._shared_url)  # a sandbox appends its schema
         return connection if is_shared and connection.in_atomic_block else None
 
+    def is_in_atomic_block(self) -> bool:
+        """Return whether the caller has opened a transaction. The one in which ``TestCase`` runs does not count."""
+        has_own_block = any(not block._from_testcase for block in self.connection.atomic_blocks)
+        return has_own_block and self.current_transaction() is not None
+
     def enqueue_many(
         self, specs: Iterable[JobSpec], *, connection: Any = None, allow_unknown: bool = False
     ) -> list[Job]:
@@ -235,3 +241,4 @@ class DjangoRedrive(Redrive):
 
 
 app: Final = DjangoRedrive(read_config())
+watch_transactions(app.is_in_atomic_block)
