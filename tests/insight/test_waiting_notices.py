@@ -151,9 +151,9 @@ def limit_rate(gate):
 
 
 CAUSES = {
-    "tenant": (pause(ACME), "paused", "acme"),
-    "handler": (pause(JOB), "paused", "job"),
-    "all": (pause(Gate(GateKind.ALL)), "paused", ""),
+    "tenant": (pause(ACME, stop_age=False), "paused", "acme"),
+    "handler": (pause(JOB, stop_age=False), "paused", "job"),
+    "all": (pause(Gate(GateKind.ALL), stop_age=False), "paused", ""),
     "inherited": (limit_rate(EACH_TENANT), "rate", "acme"),
     "named": (limit_rate(JOB), "rate", "job"),
     "hold": (hold, "held", "acme"),
@@ -169,8 +169,8 @@ def stage_cause(world, cause):
 
 
 @pytest.mark.promise("long-waits-reported")
-@pytest.mark.parametrize("cause", CAUSES)
-@pytest.mark.full_except("sqlite-tenant", "sqlite-hold", "sqlite-inherited", "postgres-inherited")
+@pytest.mark.parametrize("cause", [cause for cause in CAUSES if cause != "hold"])
+@pytest.mark.full_except("sqlite-tenant", "sqlite-inherited", "postgres-inherited")
 def test_long_wait_is_in_the_digest_and_is_announced_once_at_half_of_max_age(world, cause):
     code, name = stage_cause(world, cause)
     assert notices_after(world, 11 * HOUR) == []
@@ -194,13 +194,14 @@ def test_large_backlog_does_not_hide_a_long_wait(world, monkeypatch, cause):
     hide_in_a_crowd(world, monkeypatch)
     code, name = stage_cause(world, cause)
     assert set(named(notices_after(world, 12 * HOUR))) == {("digest", "paused", "frozen"), ("digest", code, name)}
-    assert named(notices_after(world, 12 * HOUR)) == [(code, code, name)]
+    ageing = [] if cause == "hold" else [(code, code, name)]
+    assert named(notices_after(world, 12 * HOUR)) == ageing
 
 
 @pytest.mark.promise("long-waits-reported")
 @pytest.mark.full_except("sqlite")
 def test_pause_is_not_announced_if_it_stops_ageing_holds_nothing_due_or_is_brief(world):
-    for tenant, options in (("frozen", {"stop_age": True}), ("idle", {})):
+    for tenant, options in (("frozen", {}), ("idle", {"stop_age": False})):
         pause(Gate(GateKind.TENANT, tenant), **options)(world)
     enqueue(world.rig, 1, tenant="frozen", policy=TWO_DAYS)
     enqueue(world.rig, 1, tenant="idle", delay_us=30 * DAY)

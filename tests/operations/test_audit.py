@@ -126,7 +126,7 @@ def test_each_action_records_actor_change_reason_and_source(harness: LedgerHarne
         ("enabled destination books", "disabled → enabled", "over"),
         ("changed the schema of order.paid", "type object", None),
         ("changed the schema of order.paid", "was type object", None),
-        ("paused tenant acme", "until resumed", "flood"),
+        ("paused tenant acme", "until resumed, deliveries do not expire", "flood"),
         ("paused tenant acme", f"until {until}, deliveries do not expire", "longer"),
         ("resumed tenant acme", f"was paused by {ANN} until {until}", "dry"),
         ("limited tenant acme", "burst 1, rate 5/s, weight 1, when_full refuse", None),

@@ -259,7 +259,6 @@ def test_second_pause_conflicts_unless_replace_is_passed(folder: Path) -> None:
 def test_held_delivery_is_not_run_until_it_is_released(folder: Path) -> None:
     suspect, valid = enqueue("a"), enqueue("b")
     held = ok("delivery", "hold", suspect, "--reason", "suspect", "--actor", "ada")
-    assert "still expires" in held.out
     with worker(folder):
         until(lambda: is_delivered(valid))
     assert state(suspect) == "waiting"

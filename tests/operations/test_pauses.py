@@ -283,9 +283,9 @@ def test_pausing_a_shared_credential_pauses_the_webhook_destinations_that_use_it
 
 @pytest.mark.promise("pause-age-fixed")
 @pytest.mark.full_except("sqlite")
-def test_deliveries_can_reach_max_age_during_a_pause_by_default(harness: PauseHarness) -> None:
+def test_deliveries_can_reach_max_age_during_a_pause_that_lets_age_run(harness: PauseHarness) -> None:
     seq = harness.enqueue("a").seq
-    harness.pause(TENANT)
+    harness.pause(TENANT, stop_age=False)
     harness.pass_time(HOUR)
     harness.reap()
     assert harness.state(seq)["disposition"] == Disposition.DEAD
@@ -592,15 +592,21 @@ def test_held_delivery_is_skipped_while_others_are_claimed(harness: PauseHarness
     assert entries == [("held", "held by ada: suspect", "operator"), ("released", "released by bob: fine", None)]
 
 
-def test_held_delivery_is_dead_lettered_at_max_age(harness: PauseHarness) -> None:
+@pytest.mark.promise("paused-time-is-free")
+def test_held_time_counts_once_and_not_towards_max_age(harness: PauseHarness) -> None:
     seq = harness.enqueue("a").seq
+    deadline = harness.state(seq)["deadline_at"]
+    harness.pass_time(10 * MINUTE)
     harness.pausing.hold(harness.name(seq), reason="suspect")
+    harness.pause(TENANT, for_us=HOUR)
+    harness.pass_time(3 * HOUR)
+    harness.reap()
+    harness.pass_time(2 * HOUR)
+    harness.pausing.release(harness.name(seq), reason="checked")
+    assert harness.state(seq)["deadline_at"] == deadline + 5 * HOUR
     harness.pass_time(HOUR)
     harness.reap()
-    state = harness.state(seq)
-    assert (state["disposition"], state["hold"], state["last_category"]) == (Disposition.DEAD, 0, "age")
-    with pytest.raises(Conflict, match="already ended as dead"):
-        harness.pausing.release(harness.name(seq), reason="x")
+    assert harness.state(seq)["disposition"] == Disposition.DEAD
 
 
 def test_a_held_delivery_can_be_cancelled(harness: PauseHarness) -> None:

@@ -306,11 +306,11 @@ def test_holding_an_unsent_item_names_its_replay_instead_of_a_recovery(rig):
 
 def expire_on_hold(rig, *, is_released=False, **options):
     job = rig.enqueue("held", policy=full_policy(max_age=DAY), **options)
-    rig.app.pause(job, reason="suspected fraud")
     rig.pass_turns()
+    rig.harness.pass_time(2 * DAY)  # only a job that is already overdue expires on hold
+    rig.app.pause(job, reason="suspected fraud")
     if is_released:
         rig.app.resume(job, **WHY)
-    rig.harness.pass_time(2 * DAY)
     rig.harness.reap()
     rig.harness.change("UPDATE @worker SET seen_at = ?", rig.harness.clock())
     return job

@@ -291,13 +291,14 @@ class Model:
             job.has_late_success = True
 
     def observe_outage(self, job: Job, *, has_expired: bool) -> None:
-        """Check a waiting job after an outage. A job that is blocked or paused may not have aged."""
+        """Check a waiting job after an outage. A job that is blocked, held or paused may not have aged."""
         request = job.request
         if has_expired:
             assert request.expires, f"{job} expired early"
             self._end(job, "dead")
         elif request.expires:
-            assert request.lock or request.sequence or request.scopes & self.pauses, f"{job} did not expire"
+            is_stopped = job.is_held or request.scopes & self.pauses
+            assert request.lock or request.sequence or is_stopped, f"{job} did not expire"
 
     def _end(self, job: Job, state: str) -> None:
         job.was_held |= job.is_held

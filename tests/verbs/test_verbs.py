@@ -36,7 +36,7 @@ def rig(world):
 
 def test_pause_by_name_stops_webhooks_until_resume(rig, backend):
     rig.publish(3, "globex")
-    pause = backend.pause(destination="crm", duration="2h", age="stop", reason="maintenance")
+    pause = backend.pause(destination="crm", duration="2h", reason="maintenance")
     assert (pause.name, pause.until_at - pause.paused_at, pause.age) == (rig.ids["crm"], 7_200_000_000, "stop")
     assert rig.work() == 0
     with pytest.raises(Conflict):
@@ -44,16 +44,6 @@ def test_pause_by_name_stops_webhooks_until_resume(rig, backend):
     report = backend.resume(destination="crm", tenant="globex", reason="done")
     assert (report.ended, report.pause.reason, report.in_doubt.count) == ("pause", "maintenance", 0)
     assert rig.work() == 3
-
-
-@pytest.mark.parametrize(
-    ("old", "new", "age"), [("run", "run", "run"), ("stop", "run", "stop"), ("run", "stop", "stop")]
-)
-def test_hint_to_replace_a_pause_never_restarts_expiry(backend, old, new, age):
-    backend.pause(everything=True, duration="2h", age=old, reason="maintenance")
-    with pytest.raises(Conflict) as error:
-        backend.pause(everything=True, duration="4h", age=new, reason="it takes longer")
-    assert f"--replace --age {age}" in error.value.hint
 
 
 def test_resolving_ids_reports_those_that_are_still_pending(rig, backend):

@@ -98,7 +98,7 @@ def _rank_cause(finder: CauseFinder, cause: Cause, now: int, handler: str) -> _R
     """Express one of the health model's causes as a reason of a delivery of ``handler``."""
     gate = Gate(GateKind.HANDLER, handler) if cause.scope.kind == "pool" else gate_of(cause.scope)
     gate = cause.limits.gate if cause.limits else gate
-    code, words, until, age_stops = cause.code.reason_code, cause.describe(), FOREVER, False
+    code, words, until, age_stops = cause.code.reason_code, cause.describe(), FOREVER, cause.stops_age
     if cause.code is BlockerCode.BREAKER_OPEN and finder.limits[gate].breaker != Breaker.OPEN.label:
         code = "breaker_half_open"
     if cause.code is BlockerCode.PAUSED:
@@ -126,7 +126,9 @@ def _waiting_reasons(tx: Tx, now: int, seq: int, view: DeliveryView, names: Scop
     if (blocker := find_blocker(tx, seq)) is not None:
         blockers.append(_RankedReason(FOREVER, 1, StateReason(blocker.kind, describe_blocker(blocker, now)), True))
     if view.hold == "operator":
-        blockers.append(_RankedReason(FOREVER, 0, _hold_reason(tx, now, seq, BY_OPERATOR, "the hold is released")))
+        blockers.append(
+            _RankedReason(FOREVER, 0, _hold_reason(tx, now, seq, BY_OPERATOR, "the hold is released"), True)
+        )
     finder = CauseFinder(tx, now, view.tenant)
     causes = {
         cause: _rank_cause(finder, cause, now, view.handler)

@@ -138,7 +138,7 @@ class Hangs:
             if is_paused := pause and bool(ended or on_old_workers):
                 with contextlib.suppress(Conflict):  # already paused
                     gate = lookup.resolve_gate(tx, actor, scope)
-                    pauses.create_pause(tx, now, gate, actor=actor, reason=reason, stop_age=True)
+                    pauses.create_pause(tx, now, gate, actor=actor, reason=reason)
             if ended:
                 details = json.dumps({"attempts": len(ended), "tenant": owner})
                 append_audit(tx, now, actor, "handler.interrupted", handler, reason, None, details)

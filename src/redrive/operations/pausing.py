@@ -58,7 +58,7 @@ class Pausing:
         reason: str,
         actor: str = "library",
         for_us: int | None = None,
-        stop_age: bool = False,
+        stop_age: bool = True,
         replace: bool = False,
     ) -> PauseView:
         """Pause a scope, so that no worker starts an attempt in it after this call returns.
@@ -70,7 +70,7 @@ class Pausing:
             reason: Explanation for the audit log.
             actor: User to authorize and record in the audit log.
             for_us: Duration in microseconds. None pauses until :meth:`resume` is called.
-            stop_age: Exclude the paused time from ``max_age``, so that deliveries do not expire while paused.
+            stop_age: Exclude the paused time from ``max_age``. Pass False for work that is useless after its deadline.
             replace: Replace an existing pause on this scope.
 
         Raises:
@@ -173,7 +173,7 @@ class Pausing:
 
     @operation(Role.OPERATOR, "hold deliveries", BY_EVENT_TYPE)
     def hold(self, delivery_id: str, *, reason: str, actor: str = "library", wait_s: float = 0.0) -> None:
-        """Hold a waiting delivery until :meth:`release` is called. Time on hold counts toward ``max_age``.
+        """Hold a waiting delivery until :meth:`release` is called. Time on hold does not count toward ``max_age``.
 
         Args:
             delivery_id: Delivery ID.
@@ -251,6 +251,7 @@ class Pausing:
                 )
             if row.hold != HoldReason.OPERATOR:
                 raise Conflict(f"delivery {delivery_id} is not held", param="id")
+            deadlines.credit_held_time(tx, now, seq)
             delivery = (seq, row.generation, row.fence)
             if disabled := _is_destination_disabled(tx, row):
                 record_transition(tx, now, seq, "released", row.generation, row.fence, BY_OPERATOR, actor, reason)

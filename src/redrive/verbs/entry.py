@@ -208,7 +208,7 @@ class VerbsMixin(ReportsWrongTypes):
         everything: bool = False,
         as_is: bool = False,
         duration: float | timedelta | str | None = None,
-        age: Literal["run", "stop"] = "run",
+        age: Literal["run", "stop"] = "stop",
         replace: bool = False,
         actor: str = "library",
     ) -> PauseView: ...
@@ -236,7 +236,7 @@ class VerbsMixin(ReportsWrongTypes):
         everything: bool = False,
         as_is: bool = False,
         duration: float | timedelta | str | None = None,
-        age: Literal["run", "stop"] = "run",
+        age: Literal["run", "stop"] = "stop",
         replace: bool = False,
         wait: float | timedelta | str | None = None,
         actor: str = "library",
@@ -256,7 +256,7 @@ class VerbsMixin(ReportsWrongTypes):
             as_is: Accept a name that has not been used yet. With ``destination``, select a job destination instead of
                 a webhook destination.
             duration: Length of the pause: seconds, a timedelta or a string such as ``"30m"``. Defaults to indefinite.
-            age: Whether paused time counts towards a delivery's maximum age (``run``) or not (``stop``).
+            age: ``run`` counts paused time towards ``max_age``, for work that is useless after its deadline.
             replace: Replace the scope's existing pause.
             wait: With a delivery ID, how long to wait for its running attempt to end. Defaults to no time.
             actor: User to authorize and record in the audit log.
@@ -280,7 +280,7 @@ class VerbsMixin(ReportsWrongTypes):
                 context, scope, reason, duration=duration, stop_age=age == "stop", replace=replace
             )
         if pauses.is_delivery(
-            context, subject, {**scope, "duration": duration, "age": age == "stop", "replace": replace}
+            context, subject, {**scope, "duration": duration, "age": age == "run", "replace": replace}
         ):
             wait_s = duration_us(wait or 0, "wait") / SECOND
             backend.operations.pausing.hold(subject, reason=reason, actor=actor, wait_s=wait_s)

@@ -83,6 +83,9 @@ class JobScenario:
         defaults = {"key": UNIQUE, "tenant": TENANT, "destination": self.spec.destination}
         return JobSpec("other", {"name": name}, **defaults | options)
 
+    def pass_time(self, seconds):
+        self.clock.advance(seconds)
+
     def work(self, seconds=60):
         """Advance the clock, and run a worker at each time that work is due."""
         ends_at = self.clock() + seconds * SECOND
@@ -174,8 +177,11 @@ class MessageScenario(JobScenario):
     def submit(self, spec):
         return self._queues.fail(json.dumps(spec.payload).encode())
 
-    def work(self, seconds=60):
+    def pass_time(self, seconds):
         self._harness.pass_time(seconds * SECOND)
+
+    def work(self, seconds=60):
+        self.pass_time(seconds)
         self._harness.change("UPDATE @worker SET seen_at = ?", self._harness.clock())
         self._harness.reap()
         for replay in self.app.releases.list_running():

@@ -4,6 +4,7 @@ Each case brings the subject into a state, stops it, and tries every way to run 
 and the subject's options. Only the effects that a handler, receiver or broker sees are counted.
 """
 
+import asyncio
 import json
 import random
 from contextlib import suppress
@@ -102,7 +103,7 @@ class Work:
 
     def cancel_key_rest(self):
         user = ApiUser(Api(self.app, read_config=False), self.app.tokens.create("ada", Role.OPERATOR)[0])
-        user.post("/cancel", tenant=TENANT, key="k", handler=SUBJECT if self.kind in JOBS else None)
+        user.post("/cancel", tenant=TENANT, key="k", **({"handler": SUBJECT} if self.kind in JOBS else {}))
 
     def cancel_key_sql(self):
         arguments = (TENANT, json.dumps("k"), SUBJECT if self.kind in JOBS else None)
@@ -115,9 +116,12 @@ class Work:
             assert self.replay_id is None or self.app.plans.show(self.replay_id).state == "done"
             self.app.cancel(tenant=self.tenant, dead=True, reason=REASON)
 
-    def hold_until_expiry(self):
+    def hold_when_overdue(self):
+        """Hold work that has already passed its maximum age, which is the only held work that expires."""
+        asyncio.run(self.app.ledger.advance_turns())  # time before a sequence's first turn would not count
+        self.scenario.pass_time((30 if self.kind == "message" else 2) * DAY_S)
         self.app.pause(self.id, reason=REASON)
-        self.scenario.work((30 if self.kind == "message" else 2) * DAY_S)
+        self.scenario.work(10)
 
     def hold_and_replace(self):
         self.app.pause(self.id, reason=REASON)
@@ -199,7 +203,7 @@ STOPS = {
     Work.cancel_key_rest: (OWN, STATES),
     Work.cancel_key_sql: (OWN, STATES),
     Work.cancel_filter: (EVERY_KIND, STATES),
-    Work.hold_until_expiry: (EVERY_KIND, WAITING),
+    Work.hold_when_overdue: (EVERY_KIND, WAITING),
     Work.hold_and_replace: (["merged"], ["waiting", "retrying"]),
     Work.hold_and_halt: (EVERY_KIND, IN_REPLAY),
     Work.hold_and_end: (EVERY_KIND, IN_REPLAY),
@@ -212,7 +216,7 @@ QUICK_CASES = {
     "sqlite-merged-replaced-cancel_list",
     "sqlite-merged-waiting-hold_and_replace",
     "sqlite-event-corrected-cancel_key_rest",
-    "sqlite-event-waiting-hold_until_expiry",
+    "sqlite-event-waiting-hold_when_overdue",
     "sqlite-message-move_requeued-cancel_id",
     "sqlite-message-move_requeued-hold_and_end",
     "postgres-job-corrected_unsent-cancel_key_sql",
@@ -254,7 +258,11 @@ def test_stopped_work_runs_only_if_a_person_says_so(scenario, kind, state, stop,
     scenario.work(BACKOFF_S)
     assert scenario.names == [SUBJECT] * (stop is Work.nothing)
 
-    if is_hold:
+    if stop is Work.hold_and_replace:
+        work.app.resume(work.id, reason=REASON)
+        scenario.work(BACKOFF_S)
+        assert scenario.names == [SUBJECT]
+    elif is_hold:
         preview = work.app.plans.preview(work.everything)
         assert (preview.selected, preview.left_out) == (0, {"was_held": 1})
         (dead_letter,) = work.app.dead_letters.list()

@@ -387,10 +387,7 @@ def hold(
         str, typer.Option("--wait", help="How long to wait for a running attempt to finish", metavar="TIME")
     ] = "0s",
 ) -> int | None:
-    """Hold one delivery, so that it is not attempted until you release it.
-
-    A held delivery is still dead-lettered when it reaches its maximum age.
-    """
+    """Hold one delivery, so that it is not attempted until you release it. It does not expire meanwhile."""
     check_reason(reason)
     operations = session.operations
     operations.pausing.hold(delivery, reason=reason, actor=session.actor, wait_s=read_seconds(wait, "wait"))
@@ -398,7 +395,7 @@ def hold(
     if not session.out.is_table:
         session.out.document({"delivery": view.id, "held": True, "deadline_at": view.as_dict()["deadline_at"]})
         return 0
-    session.out.line(f"{view.id} is held; it still expires at {format_utc(view.deadline_at)}")
+    session.out.line(f"{view.id} is held")
     session.out.note(f"undo with: redrive resume {view.id} --reason checked")
     return 0
 

@@ -371,7 +371,7 @@ def enable(session: CliSession, name: Name, reason: WhyNot = None) -> int | None
 def disable(session: CliSession, name: Name, reason: Reason, yes: Yes = False) -> int | None:
     """Disable a destination and hold its pending deliveries.
 
-    Held deliveries use no attempts, but still expire at their maximum age.
+    Held deliveries use no attempts, and expire only if the destination is a customer's endpoint.
 
     Example: redrive destination disable orders --reason 'customer asked'
     """
@@ -386,7 +386,7 @@ def disable(session: CliSession, name: Name, reason: Reason, yes: Yes = False) -
     if session.out.is_table:
         session.out.line(f"{destination.name} is disabled; {plural(count, 'delivery')} held")
         undo_command = f"redrive resume --destination {_command_arguments(destination)} --reason over --yes"
-        session.out.note(f"held deliveries can still expire. Undo with: {undo_command}")
+        session.out.note(f"undo with: {undo_command}")
     else:
         session.out.document({"destination_id": destination.destination_id, "enabled": False, "held": count})
     return 0

@@ -53,7 +53,7 @@ def pause(
     age: Annotated[
         PauseAgeOption,
         typer.Option("--age", help="Whether paused time counts towards a delivery's maximum age (run) or not (stop)"),
-    ] = PauseAgeOption.RUN,
+    ] = PauseAgeOption.STOP,
     replace: Annotated[
         bool, typer.Option("--replace", help="Atomically replace this scope's pause, including its --age setting")
     ] = False,
@@ -69,12 +69,12 @@ def pause(
     """Pause a handler, destination, tenant, delivery or replay, or everything.
 
     Once the command returns, no worker starts an attempt in the scope. Running attempts finish. Paused deliveries use
-    no attempts or worker slots, but can still expire unless you pass --age stop.
+    no attempts or worker slots, and do not expire.
 
     An unknown name is rejected, because a typo would pause nothing. Pass --as-is to pause a name that has no deliveries
     yet.
 
-    With an ID, the command holds one delivery, which can still expire, or halts a replay.
+    With an ID, the command holds one delivery or halts a replay.
 
     Example: redrive pause --destination orders --for 2h --reason maintenance
     """
@@ -83,7 +83,7 @@ def pause(
     if subject is not None:
         from redrive.cli.commands import delivery, release
 
-        if pauses.is_delivery(context, subject, {**options, "for": lasts, "age": stop_age, "replace": replace}):
+        if pauses.is_delivery(context, subject, {**options, "for": lasts, "age": not stop_age, "replace": replace}):
             return delivery.hold(session, subject, reason, wait or "0s")
         refuse_options("a replay ID", {"wait": wait})
         return release.halt(session, reason, subject)

@@ -106,7 +106,6 @@ def pause(visit: UserContext) -> Response:
         reason=visit.form.get("reason", ""),
         actor=visit.actor,
         for_us=duration_us(duration, "until") if duration else None,
-        stop_age=True,
     )
     return visit.redirect(f"/handlers/{scope.name}")
 

@@ -173,11 +173,7 @@ class FailureGroup(Record):
     def pause_command(self) -> str:
         """The command that pauses the group's destination, handler or tenant, or resumes it if it is paused."""
         scope = f"--{self.kind} {shlex.quote(self.gate.name)}"
-        return (
-            f"redrive resume {scope} --reason fixed"
-            if self.paused
-            else f"redrive pause {scope} --age stop --reason failing"
-        )
+        return f"redrive resume {scope} --reason fixed" if self.paused else f"redrive pause {scope} --reason failing"
 
 
 def at_any_line(group: FailureGroup) -> FailureGroup:

@@ -77,6 +77,8 @@ class Cause(NamedTuple):
     is_lasting: bool = False
     """Whether this is a long wait or a missed run. The digest lists it, and the health URL ignores it."""
     last_died_at: int | None = None
+    stops_age: bool = False
+    """Whether an operator's hold keeps the deliveries from expiring. A pause has its own setting."""
 
     @property
     def is_inherited_limit(self) -> bool:
@@ -180,7 +182,9 @@ class CauseFinder:
         is_customers_choice = cause.code is BlockerCode.DISABLED and cause.severity is INFO
         if cause.severity in (None, INCIDENT) or cause.code in _REPORTED_OTHERWISE or is_customers_choice:
             return cause
-        stops_age = any(self.pauses[gate].age == "stop" for gate in group.scopes if gate in self.pauses)
+        stops_age = cause.stops_age or any(
+            self.pauses[gate].age == "stop" for gate in group.scopes if gate in self.pauses
+        )
         if half_aged_at <= self._now and not (stops_age or self._is_receivers_fault(cause, group)):
             return cause._replace(severity=INCIDENT, describe=partial(wording.ageing, cause.describe), is_lasting=True)
         return cause._replace(is_lasting=self._now - max(group.at, cause.since_at) >= LASTING_US)
@@ -209,7 +213,7 @@ class CauseFinder:
             scope = CauseScope("destination", WITHHELD)
             return Cause(BlockerCode.HELD, INCIDENT, scope, group.at, partial(wording.withheld, self._tenant))
         scope = CauseScope("tenant", group.tenant, group.tenant)
-        return Cause(BlockerCode.HELD, WARNING, scope, group.at, partial(wording.held, group))
+        return Cause(BlockerCode.HELD, WARNING, scope, group.at, partial(wording.held, group), stops_age=True)
 
     def waits_only_for_tenant(self, group: BacklogGroup) -> bool:
         """Return whether a worker runs a group's handler, and no loaded scope except its tenant restricts it."""
@@ -316,9 +320,12 @@ class CauseFinder:
         if destination is None:
             return
         scope = CauseScope("destination", group.destination, destination.tenant or None)
+        stops_age = not destination.enabled and destination.probe_at is None and not destination.is_endpoint
         if self._is_confined and scope.tenant is None:
             code = BlockerCode.SECRETS_EXPIRED if destination.enabled else BlockerCode.DISABLED
-            yield Cause(code, WARNING, scope, group.at, partial(wording.shared_scope, gate_of(scope), code))
+            yield Cause(
+                code, WARNING, scope, group.at, partial(wording.shared_scope, gate_of(scope), code), stops_age=stops_age
+            )
             return
         if not destination.enabled:
             severity = WARNING
@@ -327,7 +334,9 @@ class CauseFinder:
             elif destination.probe_at is not None and not destination.is_endpoint:
                 severity = INCIDENT  # redrive disabled it, and no customer gets a notice
             since, describe = destination.disabled_at or group.at, partial(wording.disabled, destination, self._now)
-            yield Cause(BlockerCode.DISABLED, severity, scope, since, describe, destination.probe_at)
+            yield Cause(
+                BlockerCode.DISABLED, severity, scope, since, describe, destination.probe_at, stops_age=stops_age
+            )
         if (expired_at := destination.secrets_expired_at) is not None and not destination.is_removed:
             describe = partial(wording.secrets_expired, destination, expired_at)
             yield Cause(
