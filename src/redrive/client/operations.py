@@ -280,7 +280,7 @@ class RemotePausing(RemoteService):
         reason: str,
         actor: str = "",
         for_us: int | None = None,
-        stop_age: bool = False,
+        stop_age: bool = True,
         replace: bool = False,
     ) -> PauseView:
         """Pause a scope, so that no worker starts an attempt in it after this call returns."""

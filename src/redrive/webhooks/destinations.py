@@ -407,7 +407,8 @@ class Destinations:
     ) -> int:
         """Disable a destination and hold its pending deliveries.
 
-        Held deliveries use no attempts, but still expire at their maximum age. Requests in flight are not interrupted.
+        Held deliveries use no attempts, and expire only if the destination is a customer's endpoint. Requests in flight
+        are not interrupted.
 
         Args:
             name: Destination name or ``dst_`` ID.

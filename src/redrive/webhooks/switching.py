@@ -40,6 +40,8 @@ def set_enabled(
 
     Disabling a destination that was disabled automatically makes that manual, so no trial delivery re-enables it.
     """
+    if enabled:
+        tx.run(sql("pause_for_disabled_time"), (row.destination_id, now, SYSTEM_ACTOR, actor))
     if destinations.set_enabled(tx, row.destination_id, enabled, now, None if enabled else reason, code):
         if enabled:
             destination_state.record_enabled(tx, now, row.destination_id, f"by {actor}")

@@ -99,7 +99,7 @@ class HoldRequest:
 
 
 def hold_delivery(caller: Caller, given: HoldRequest) -> DeliveryView:
-    """Hold a waiting delivery until it is released. Time on hold counts toward its maximum age."""
+    """Hold a waiting delivery until it is released. Time on hold does not count toward its maximum age."""
     caller.app.operations.pausing.hold(given.delivery, reason=given.reason, actor=caller.actor)
     return caller.app.operations.show(given.delivery, actor=caller.actor)
 

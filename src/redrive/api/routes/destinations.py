@@ -155,7 +155,7 @@ class DisableRequest(DestinationRequest):
 
 
 def disable_destination(caller: Caller, given: DisableRequest) -> DestinationToggleResponse:
-    """Disable a destination and hold its waiting deliveries. They use no attempts but can still expire."""
+    """Disable a destination and hold its waiting deliveries. Only those of a customer's endpoint can expire."""
     count = caller.app.destinations.disable(
         given.destination, tenant=given.tenant, actor=caller.actor, reason=given.reason
     )

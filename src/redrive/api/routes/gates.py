@@ -57,7 +57,7 @@ class NewPause:
     lasts: Annotated[Time, field_doc("Duration, such as `30m` or `2h`. Omit to pause until resumed.")] = None
     age: Annotated[
         PauseAgeMode, field_doc("Whether paused time counts toward a delivery's maximum age (`run`) or not (`stop`).")
-    ] = PauseAgeMode.RUN
+    ] = PauseAgeMode.STOP
     replace: Annotated[bool, field_doc("Replace an existing pause on this scope.")] = False
 
 

@@ -55,6 +55,13 @@ def credit_paused_time(tx: Tx, now: int, seq: int, pauses: Sequence[PauseView] |
     return True
 
 
+def credit_held_time(tx: Tx, now: int, seq: int) -> None:
+    """Extend the deadline of a locked, waiting delivery by its held and paused time. Call this before releasing it."""
+    row = _read_deadline_rows(tx, [seq])[seq]
+    if extension_us := pauses.uncredited_times(tx, now, [row])[seq]:
+        extend_deadlines(tx, now, {row: extension_us})
+
+
 def extend_deadlines(tx: Tx, now: int, amounts: Mapping[DeadlineRow, int]) -> None:
     """Extend each waiting delivery's deadline by the given microseconds and record that in its history."""
     if amounts:

@@ -50,7 +50,7 @@ def reap(
     (handler, envelope version) pairs of live workers, to identify deliveries that expired because no worker could run
     them. ``u`` has random numbers for jitter and is cycled through.
 
-    A delivery under a pause that stops aging has its deadline extended instead of expiring.
+    A delivery under an operator's hold, or a pause that stops aging, has its deadline extended instead of expiring.
     """
     handlers = {handler for handler, _ in known}
     is_aging_stopped = pauses.is_aging_stopped(tx)
@@ -66,8 +66,8 @@ def reap(
 
     def expire_aged(_: int, waiting: Row) -> None:
         nonlocal extended_count
-        seq, envelope_version = waiting
-        if is_aging_stopped and deadlines.credit_paused_time(tx, now, seq):
+        seq, envelope_version, hold = waiting
+        if (is_aging_stopped or hold) and deadlines.credit_paused_time(tx, now, seq):
             extended_count += 1
             return
         expire(tx, now, seq, lambda row: _unattempted_category(row, envelope_version, handlers, known))

@@ -3,10 +3,11 @@
 While a limit scope is paused, no attempt starts in it. Running attempts finish normally. Each pause is recorded
 permanently and ends once.
 
-A pause can also stop aging, so that paused time does not count towards a delivery's maximum age. Deadlines are extended
-lazily: when a deadline is reached, and when the pause ends. Each extension adds an ``age_extended`` entry to the
-delivery's history. It covers the time spent under any such pause since the previous entry, so overlapping pauses count
-once. A delivery keeps aging while an attempt is running.
+By default a pause stops aging, so that paused time does not count towards a delivery's maximum age. So does an operator
+who holds a delivery, or disables a destination that is not a customer's endpoint. Deadlines are extended lazily: when a
+deadline is reached, and when the pause ends. Each extension adds an ``age_extended`` entry to the delivery's history.
+It covers the time spent under any such pause since the previous entry, so overlapping pauses count once. A delivery
+keeps aging while an attempt is running.
 """
 
 from __future__ import annotations
@@ -83,6 +84,8 @@ class DeadlineRow(NamedTuple):
     extended_at: int
     """Time of the last deadline extension for a pause, or 0 if there was none."""
     pool: str | None = None
+    held_at: int | None = None
+    """Time since which an operator has held the delivery or disabled its destination."""
 
     @property
     def scopes(self) -> list[Gate]:
@@ -142,7 +145,7 @@ def create_pause(
     actor: str,
     reason: str,
     for_us: int | None = None,
-    stop_age: bool = False,
+    stop_age: bool = True,
     replace: bool = False,
 ) -> PauseView:
     """Pause a scope, from the commit on, for ``for_us`` microseconds or until it is resumed.
@@ -162,13 +165,12 @@ def create_pause(
     if existing is not None and existing.in_force(now):
         if not replace:
             until = "resumed" if existing.until_at is None else format_iso(existing.until_at)
-            age = "stop" if stop_age else existing.age
             raise Conflict(
                 f"{gate_names.display_name(tx, gate)} is already paused by "
                 f"{existing.actor} since {format_iso(existing.paused_at)} "
                 f"until {until}: {existing.reason}",
                 param="gate",
-                hint=f'to replace the pause, pass --replace --age {age} (Python: replace=True, age="{age}")',
+                hint="to replace the pause, pass --replace (Python: replace=True)",
             )
         end_pause(tx, now, existing, now, actor, f"replaced: {reason}"[:1000])
         old_json = _pause_json(existing, placed_by=existing.actor)
@@ -313,6 +315,8 @@ def uncredited_pause_us(row: DeadlineRow, pauses: Iterable[PauseView], now: int)
     For a running delivery, only the time before the attempt started counts.
     """
     spans = [(pause.paused_at, pause.over_at) for pause in pauses if gate_of(pause) in row.scopes]
+    if row.held_at is not None:
+        spans.append((row.held_at, None))
     since = max(row.began_at, row.extended_at)
     until = now if row.started_at is None else row.started_at
     return paused_us(spans, since, until)

@@ -578,7 +578,7 @@ def _transition_text(transition: _Transition) -> str:
     if kind == "rescheduled":
         return f"next attempt moved to {format_iso(transition.amount)}{by_actor}{reason_text}"
     if kind == "age_extended":
-        cause = "the later start" if category else "time spent paused or disabled"
+        cause = "the later start" if category else "time spent paused, held or disabled"
         return f"deadline extended by {format_span(transition.amount)} for {cause}"
     for prefix, use in _LATE_OUTCOME_TEXT.items():
         if kind.startswith(prefix):

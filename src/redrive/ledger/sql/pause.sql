@@ -70,6 +70,15 @@ SET ended_at = $2::bigint, ended_by = $3::text, ended_why = $4::text,
     swept_at = CASE WHEN stops_age = 0 THEN $5::bigint END
 WHERE pause = $1::bigint AND ended_at IS NULL
 
+-- name: pause_for_disabled_time
+-- Record the time for which an operator has disabled a destination as an ended pause, so that deadlines are extended.
+-- age_rows has the same conditions. $1 destination $2 now $3 system actor $4 actor who enables it
+INSERT INTO {schema}.pause (kind, name, stops_age, paused_at, actor, reason, ended_at, ended_by, ended_why)
+SELECT 2, x.destination_id, 1, x.disabled_at, $3::text, 'disabled', $2::bigint, $4::text, 'enabled'
+FROM {schema}.destination x
+WHERE x.destination_id = $1::text AND x.enabled = 0 AND x.probe_at IS NULL AND x.disabled_at < $2::bigint
+  AND NOT EXISTS (SELECT 1 FROM {schema}.managed_endpoint e WHERE e.destination_id = x.destination_id)
+
 -- name: pause_swept
 -- Store the progress of extending deadlines. $1 pause $2 last seq processed $3 completion time, or null
 UPDATE {schema}.pause SET swept_seq = $2::bigint, swept_at = $3::bigint WHERE pause = $1::bigint
@@ -142,11 +151,17 @@ SELECT s.seq, s.disposition, s.generation, s.fence, s.started_at, s.deadline_at,
        coalesce((SELECT max(t.at) FROM {schema}.transition t
                  WHERE t.seq = s.seq AND t.kind = 'age_extended' AND t.category IS NULL
                    AND t.generation = s.generation), 0),
-       (SELECT o.pool FROM {schema}.job_options o WHERE o.seq = s.seq)
+       (SELECT o.pool FROM {schema}.job_options o WHERE o.seq = s.seq),
+       CASE s.hold
+         WHEN 2 THEN (SELECT coalesce(max(t.at), 0) FROM {schema}.transition t WHERE t.seq = s.seq AND t.kind = 'held')
+         WHEN 1 THEN (SELECT x.disabled_at FROM {schema}.destination x
+                      WHERE x.destination_id = d.destination AND x.enabled = 0 AND x.probe_at IS NULL
+                        AND NOT EXISTS (SELECT 1 FROM {schema}.managed_endpoint e WHERE e.destination_id = x.destination_id))
+       END
 FROM json_array_elements_text($1::text::json) AS j (seq)
 CROSS JOIN LATERAL (
-  SELECT s.seq, s.disposition, s.generation, s.fence, s.started_at, s.deadline_at FROM {schema}.delivery_state s
-  WHERE s.seq = j.seq::bigint FOR UPDATE SKIP LOCKED
+  SELECT s.seq, s.disposition, s.generation, s.fence, s.started_at, s.deadline_at, s.hold
+  FROM {schema}.delivery_state s WHERE s.seq = j.seq::bigint FOR UPDATE SKIP LOCKED
 ) AS s
 CROSS JOIN LATERAL (
   SELECT d.handler, d.destination, d.tenant, d.first_due_at, d.first_queued_at, d.if_pending, d.policy_version
@@ -165,7 +180,13 @@ SELECT s.seq, s.disposition, s.generation, s.fence, s.started_at, s.deadline_at,
        coalesce((SELECT max(t.at) FROM transition t
                  WHERE t.seq = s.seq AND t.kind = 'age_extended' AND t.category IS NULL
                    AND t.generation = s.generation), 0),
-       (SELECT o.pool FROM job_options o WHERE o.seq = s.seq)
+       (SELECT o.pool FROM job_options o WHERE o.seq = s.seq),
+       CASE s.hold
+         WHEN 2 THEN (SELECT coalesce(max(t.at), 0) FROM transition t WHERE t.seq = s.seq AND t.kind = 'held')
+         WHEN 1 THEN (SELECT x.disabled_at FROM destination x
+                      WHERE x.destination_id = d.destination AND x.enabled = 0 AND x.probe_at IS NULL
+                        AND NOT EXISTS (SELECT 1 FROM managed_endpoint e WHERE e.destination_id = x.destination_id))
+       END
 FROM json_each(?1) j CROSS JOIN delivery_state s ON s.seq = j.value CROSS JOIN delivery d ON d.seq = s.seq
 
 -- name: age_extend (postgres)

@@ -34,7 +34,7 @@ WHERE s.seq = $1::bigint AND w.stopped_at <= w.seen_at AND w.stopped_at < s.leas
 
 -- name: reap_ages (postgres)
 -- Waiting deliveries past their maximum age. $1 now $2 limit $3 offset
-SELECT s.seq, d.envelope_version
+SELECT s.seq, d.envelope_version, s.hold
 FROM {schema}.delivery_state s
 CROSS JOIN LATERAL (SELECT d.envelope_version FROM {schema}.delivery d WHERE d.seq = s.seq OFFSET 0) AS d
 WHERE s.disposition <= 1 AND (CASE WHEN s.disposition = 1 THEN s.leased_until ELSE s.deadline_at END) <= $1::bigint
@@ -44,7 +44,7 @@ LIMIT $2::bigint OFFSET $3::bigint
 FOR UPDATE OF s SKIP LOCKED
 
 -- name: reap_ages (sqlite)
-SELECT s.seq, d.envelope_version
+SELECT s.seq, d.envelope_version, s.hold
 FROM delivery_state s INDEXED BY delivery_state_deadline CROSS JOIN delivery d ON d.seq = s.seq
 WHERE s.disposition <= 1 AND s.deadline_at <= ?1 AND s.disposition = 0
 ORDER BY s.deadline_at
