@@ -55,7 +55,7 @@ class IncomingJob(NamedTuple):
         if self.metadata is not None:
             delivery = delivery.with_options((delivery.options or NO_OPTIONS)._replace(message=self.metadata))
         if self.sequence is not None:
-            delivery = delivery._replace(ordering=Ordering(None, self.sequence))
+            delivery = delivery._replace(ordering=Ordering(None, self.sequence, blocks_when_dead=True))
         return delivery
 
 

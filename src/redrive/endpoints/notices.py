@@ -59,7 +59,9 @@ def send_notices(ledger: Ledger, template: EndpointTemplate, handler: JobHandler
         else:
             event_type = HEALTH_EVENT_PREFIX + status
             event_id, sequence = (event_type, secrets.token_hex(16)), HEALTH_EVENT_PREFIX + endpoint_id
-            event = Event(event_type, payload, event_id, tenant, destination=destination, sequence=sequence)
+            event = Event(  # a notice that failed must not hold back newer ones
+                event_type, payload, event_id, tenant, destination=destination, sequence=sequence, on_dead="continue"
+            )
             publish_notice(ledger, tx, now, event)
         return True
 

@@ -230,7 +230,7 @@ def delivery_records(tx: Tx, now: int, views: Sequence[DeliveryView]) -> tuple[E
 def _find_failed_heads(tx: Tx, views: Sequence[DeliveryView]) -> dict[str, str]:
     """Map the ID of each delivery that waits behind a failed one to that delivery's ID."""
     keys = {
-        view.id: sequence_id(view.tenant, view.destination, view.sequence)
+        view.id: sequence_id(view.tenant, view.handler, view.destination, view.sequence)
         for view in views
         if view.sequence and view.hold
     }

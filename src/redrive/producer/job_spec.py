@@ -61,7 +61,7 @@ class EnqueueOptions(TypedDict, total=False):
     max_wait: float | timedelta | str | None
     lock: OrderKey | None
     sequence: OrderKey | None
-    on_dead: OnDead
+    on_dead: OnDead | None
     pool: str | None
     timeout: float | timedelta | str | None
     retry_on: RetryOn | None
@@ -90,10 +90,10 @@ class JobSpec:
         debounce: Run with the newest payload once this key has not been enqueued for this long, such as ``"5s"``.
         max_wait: Longest time that ``debounce`` postpones a job. Defaults to ten times ``debounce``.
         lock: Key, such as an account ID. At most one job with this lock runs at a time in the tenant.
-        sequence: Key, such as an order ID. Jobs with the same sequence, tenant and destination run one at a time,
+        sequence: Key, such as an order ID. Jobs with the same sequence and tenant run one at a time,
             in the order accepted.
-        on_dead: ``continue`` lets the sequence continue if this job becomes a dead letter. ``block`` stops it
-            until the dead letter is replayed or discarded.
+        on_dead: ``block``, the default, stops the sequence if this job becomes a dead letter, until that is
+            replayed or discarded. ``continue`` lets later deliveries overtake it.
         pool: Pool whose workers run the job. Defaults to the handler's pool, or else ``default``.
         timeout: Time limit per attempt: seconds, a timedelta or a string such as ``"30s"``. Defaults to the
             handler's.
@@ -117,7 +117,7 @@ class JobSpec:
     max_wait: float | timedelta | str | None = None
     lock: OrderKey | None = field(default=None, kw_only=True)
     sequence: OrderKey | None = field(default=None, kw_only=True)
-    on_dead: OnDead = field(default="continue", kw_only=True)
+    on_dead: OnDead | None = field(default=None, kw_only=True)
     pool: str | None = field(default=None, kw_only=True)
     timeout: float | timedelta | str | None = field(default=None, kw_only=True)
     retry_on: RetryOn | None = field(default=None, kw_only=True)
@@ -204,7 +204,7 @@ def _apply_options(spec: JobSpec, known: JobHandler | None, delivery: NewDeliver
         delivery = delivery.with_options(check_options(pool, spec.timeout, spec.retry_on, spec.metadata))
     if spec.if_pending is not None or spec.debounce is not None or spec.max_wait is not None:
         delivery = _apply_merge_options(spec, delivery)
-    if spec.lock is not None or spec.sequence is not None or spec.on_dead != "continue":
+    if spec.lock is not None or spec.sequence is not None or spec.on_dead is not None:
         delivery = delivery._replace(ordering=parse_ordering(spec.lock, spec.sequence, spec.on_dead))
     return delivery
 

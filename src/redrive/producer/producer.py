@@ -371,7 +371,7 @@ class Producer(ReportsWrongTypes):
         max_wait: float | timedelta | str | None = None,
         lock: OrderKey | None = None,
         sequence: OrderKey | None = None,
-        on_dead: OnDead = "continue",
+        on_dead: OnDead | None = None,
         pool: str | None = None,
         timeout: float | timedelta | str | None = None,
         retry_on: RetryOn | None = None,
@@ -403,10 +403,10 @@ class Producer(ReportsWrongTypes):
             debounce: Run with the newest payload once this key has not been enqueued for this long, such as ``"5s"``.
             max_wait: Longest time that ``debounce`` postpones a job. Defaults to ten times ``debounce``.
             lock: Key, such as an account ID. At most one job with this lock runs at a time in the tenant.
-            sequence: Key, such as an order ID. Jobs with the same sequence, tenant and destination run one at a time,
+            sequence: Key, such as an order ID. Jobs with the same sequence and tenant run one at a time,
                 in the order accepted.
-            on_dead: ``continue`` lets the sequence continue if this job becomes a dead letter. ``block`` stops it
-                until the dead letter is replayed or discarded.
+            on_dead: ``block``, the default, stops the sequence if this job becomes a dead letter, until that is
+                replayed or discarded. ``continue`` lets later deliveries overtake it.
             pool: Pool whose workers run the job. Defaults to the handler's pool, or else ``default``.
             timeout: Time limit per attempt: seconds, a timedelta or a string such as ``"30s"``. Defaults to the
                 handler's.
@@ -577,7 +577,7 @@ class Producer(ReportsWrongTypes):
         connection: Any = None,
         destination: str | None = None,
         sequence: OrderKey | None = None,
-        on_dead: OnDead = "continue",
+        on_dead: OnDead | None = None,
         delay: timedelta | float | str | None = None,
         at: datetime | None = None,
         version: int | None = None,
@@ -606,8 +606,8 @@ class Producer(ReportsWrongTypes):
                 ``warning``. To send an event to several destinations one by one, use a different ``event_id`` for each.
             sequence: Key, such as an order ID. Each destination gets the events of a sequence
                 one at a time, in the order accepted.
-            on_dead: ``continue`` lets the sequence continue if a delivery becomes a dead letter. ``block`` stops it
-                until the dead letter is replayed or discarded.
+            on_dead: ``block``, the default, stops the sequence if a delivery becomes a dead letter, until that is
+                replayed or discarded. ``continue`` lets later deliveries overtake it.
             delay: Time before the first attempt, as seconds, a timedelta or text such as ``15m``.
             at: Earliest time of the first attempt, as a timezone-aware datetime. Cannot be combined with ``delay``.
             version: Version of the payload's format, from 1 to 32,767. Sent in the ``redrive-event-version`` header.

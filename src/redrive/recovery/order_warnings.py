@@ -46,5 +46,5 @@ class OrderWarnings:
         if self._excluded:
             yield (
                 f"later deliveries of the same sequence will pass {self._excluded:,} of the excluded dead letters, "
-                'unless the sequence uses on_dead="block"'
+                'if the sequence uses on_dead="continue"'
             )

@@ -95,7 +95,7 @@ class QueueRegistry(HandlerRegistry):
         policy: Policy | None = None,
         connection: Any = None,
         sequence: OrderKey | None = None,
-        on_dead: OnDead = "continue",
+        on_dead: OnDead | None = None,
         routing_key: str | None = None,
         properties: Mapping[str, Any] | None = None,
     ) -> Job:
@@ -122,8 +122,8 @@ class QueueRegistry(HandlerRegistry):
                 open transaction (the outbox pattern).
             sequence: Key, such as an order ID. Messages with this sequence and tenant are published one at a
                 time, in the order accepted.
-            on_dead: ``continue`` lets the sequence continue if this message becomes a dead letter. ``block`` stops it
-                until the dead letter is replayed or discarded.
+            on_dead: ``block``, the default, stops the sequence if this message becomes a dead letter, until that is
+                replayed or discarded. ``continue`` lets later deliveries overtake it.
             routing_key: RabbitMQ routing key, in place of the configured one. The queue must have an ``exchange``.
             properties: RabbitMQ properties: ``content_type``, ``content_encoding``, ``correlation_id``, ``reply_to``,
                 ``message_id``, ``type``, ``app_id``, ``timestamp``, ``priority`` and ``expiration``.

@@ -55,8 +55,8 @@ class Event:
         destination: Name or ID of the only destination that gets the event, if it subscribes to the event type.
         sequence: Key, such as an order ID. Each destination gets the events of a sequence
             one at a time, in the order accepted.
-        on_dead: ``continue`` lets the sequence continue if a delivery becomes a dead letter. ``block`` stops it
-            until the dead letter is replayed or discarded.
+        on_dead: ``block``, the default, stops the sequence if a delivery becomes a dead letter, until that is
+            replayed or discarded. ``continue`` lets later deliveries overtake it.
         delay: Time before the first attempt, as seconds, a timedelta or text such as ``15m``.
         at: Earliest time of the first attempt, as a timezone-aware datetime. Cannot be combined with ``delay``.
         version: Version of the payload's format, from 1 to 32,767. Sent in the ``redrive-event-version`` header.
@@ -73,7 +73,7 @@ class Event:
     occurred_at: datetime | None = None
     destination: str | None = None
     sequence: OrderKey | None = field(default=None, kw_only=True)
-    on_dead: OnDead = field(default="continue", kw_only=True)
+    on_dead: OnDead | None = field(default=None, kw_only=True)
     delay: timedelta | float | str | None = field(default=None, kw_only=True)
     at: datetime | None = field(default=None, kw_only=True)
     version: int | None = field(default=None, kw_only=True)

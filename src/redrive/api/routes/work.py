@@ -64,10 +64,10 @@ Time = Annotated[
 
 
 OnDeadOption = Annotated[
-    str,
+    str | None,
     field_doc(
-        "`continue` lets the sequence continue after a dead letter. `block` stops it until the dead letter is replayed "
-        "or discarded."
+        "`block`, the default, stops the sequence at a dead letter until that is replayed or discarded. `continue` "
+        "lets later deliveries overtake it."
     ),
 ]
 
@@ -111,7 +111,7 @@ class NewEvent:
     sequence: Annotated[
         str | None, field_doc("Each destination gets the events with this key one at a time, in the order accepted.")
     ] = None
-    on_dead: OnDeadOption = "continue"
+    on_dead: OnDeadOption = None
     delay: Time = None
     at: datetime | None = None
     version: int | None = None
@@ -193,7 +193,7 @@ def _to_event(request: NewEvent) -> Event:
         version=request.version,
         channels=request.channels or (),
         sequence=request.sequence,
-        on_dead=cast("OnDead", request.on_dead),
+        on_dead=cast("OnDead | None", request.on_dead),
     )
 
 
@@ -256,7 +256,7 @@ class NewJob:
         str | None,
         field_doc("Jobs with this key and the same tenant and destination run one at a time, in the order accepted."),
     ] = None
-    on_dead: OnDeadOption = "continue"
+    on_dead: OnDeadOption = None
     pool: str | None = None
     timeout: Time = None
     retry_on: tuple[str, ...] | None = None
@@ -303,7 +303,7 @@ def job_converter(caller: Caller) -> Callable[[NewJob], JobSpec]:
             job.max_wait,
             lock=job.lock,
             sequence=job.sequence,
-            on_dead=cast("OnDead", job.on_dead),
+            on_dead=cast("OnDead | None", job.on_dead),
             pool=job.pool,
             timeout=job.timeout,
             retry_on=job.retry_on,

@@ -56,15 +56,15 @@ SequenceOption = Annotated[
     str | None,
     typer.Option(
         "--sequence",
-        help="Run deliveries with this key one at a time, in the order accepted, per tenant and destination",
+        help="Run deliveries with this key one at a time, in the order accepted, per tenant and webhook receiver",
         metavar="KEY",
     ),
 ]
 OnDeadOption = Annotated[
-    str,
+    str | None,
     typer.Option(
         "--on-dead",
-        help="After a dead letter, continue the sequence, or block it until the dead letter is replayed or discarded",
+        help="At a dead letter, block the sequence until that is replayed or discarded (default), or continue",
         metavar="ACTION",
     ),
 ]
@@ -152,7 +152,7 @@ def enqueue(
         typer.Option("--lock", help="Run at most one job with this key at a time in the tenant", metavar="KEY"),
     ] = None,
     sequence: SequenceOption = None,
-    on_dead: OnDeadOption = "continue",
+    on_dead: OnDeadOption = None,
     pool: Annotated[
         str | None,
         typer.Option("--pool", help="Pool whose workers run the job (default: the handler's)", metavar="NAME"),
@@ -204,7 +204,7 @@ def enqueue(
             max_wait=max_wait,
             lock=lock,
             sequence=sequence,
-            on_dead=cast("OnDead", on_dead),
+            on_dead=cast("OnDead | None", on_dead),
             pool=pool,
             timeout=timeout,
             retry_on=retry_on or None,
@@ -383,7 +383,7 @@ def publish(
         ),
     ] = None,
     sequence: SequenceOption = None,
-    on_dead: OnDeadOption = "continue",
+    on_dead: OnDeadOption = None,
     delay: Delay = None,
     at: DueTime = None,
     version: Annotated[
@@ -436,7 +436,7 @@ def publish(
             version=version,
             channels=channels or (),
             sequence=sequence,
-            on_dead=cast("OnDead", on_dead),
+            on_dead=cast("OnDead | None", on_dead),
         )
     except RedriveError as exc:
         is_not_json = content_type == "application/json" and not looks_like_json(body)

@@ -541,7 +541,7 @@ def _show_order_after_halt(session: CliSession, view: RedriveView) -> None:
     failed = session.operations.dead_letters(DeadLetterFilter(redrive=view.id)).items
     if any(dead_letter.sequence is not None for dead_letter in failed):
         session.out.note(
-            'order: unless a sequence uses on_dead="block", its later deliveries will pass those that failed again; '
+            'order: if a sequence uses on_dead="continue", its later deliveries will pass those that failed again; '
             "to keep the order, recover those before you resume"
         )
 

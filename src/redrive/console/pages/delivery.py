@@ -27,6 +27,7 @@ from redrive.console.request_context import UserContext
 from redrive.domain.actor import can_access
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, ambiguity_of
 from redrive.domain.handlers import is_http_job, runs_user_code
+from redrive.domain.ordering import sequence_receiver
 from redrive.domain.outcome import Category
 from redrive.domain.policy import OnUnknown, ResolvedPolicy
 from redrive.domain.recovery import ExclusionReason, ReplayEligibility, exclusion_reason
@@ -114,6 +115,7 @@ def show(visit: UserContext) -> Response:
         state=f"{view.disposition} {view.generation} {view.attempt} {view.hold} {view.cancel_requested}",
         view=view,
         ordering=ordering,
+        sequence_receiver=sequence_receiver(view.handler, view.destination),
         blocker=blocker,
         headline=_headline(explanation, visit.now),
         explanation=explanation,
