@@ -58,7 +58,8 @@ def leave_work_unfinished(saas, files, elsewhere):
     crm = app.destinations.add("crm", DestinationSettings(hooks.url("/crm"), allow_http=True), tenant="zenith")
     saas.zenith.create(hooks.url("/customer"))
     saas.publish(tenant="zenith")
-    failed = [app.enqueue("job", {"permanent": "broken"}, tenant="zenith", sequence="s").delivery_id for _ in range(3)]
+    ordering = {"sequence": "s", "on_dead": "continue"}
+    failed = [app.enqueue("job", {"permanent": "broken"}, tenant="zenith", **ordering).delivery_id for _ in range(3)]
     app.sweeps.run("files", DUE)
     app.sweeps.run("remote_files", DUE)
     saas.work()

@@ -122,7 +122,7 @@ def finish_replays(app, clock):
 def halt_a_replay(app, clock, handler):
     """Replay a sequence of 12 jobs that still fail, and return the plan once its halt has been announced."""
     for number in range(12):
-        app.enqueue(handler, number, tenant="acme", sequence="order:1")
+        app.enqueue(handler, number, tenant="acme", sequence="order:1", on_dead="continue")
     app.run(burst=True)
     survey_after(app, clock, 40, 40)
     plan = app.plans.create(Selection(DeadLetterFilter(handler=handler)), reason="fixed", pacing=Pacing(canary=5))

@@ -214,6 +214,22 @@ def test_jobs_of_a_fifo_group_run_in_order_despite_retries(
     assert app.operations.verify().ok
 
 
+@pytest.mark.slow
+def test_consumed_group_stops_at_a_dead_letter(request: pytest.FixtureRequest, app: Redrive) -> None:
+    source, started = fifo_source(request), []
+    app.add_queues(source.create(ordered=True))
+    publish_groups(source, ["account-1", "account-1", "account-2"])
+
+    @app.handler("ship")
+    async def ship(ctx: Any, number: int) -> None:
+        started.append(number)
+        if number == 0:
+            raise Permanent("no address")
+
+    app.run(until_idle=True)
+    assert sorted(started) == [0, 2]
+
+
 @pytest.mark.full
 @both_ledgers
 def test_jobs_that_await_their_turn_count_towards_max_backlog(request: pytest.FixtureRequest, app: Redrive) -> None:

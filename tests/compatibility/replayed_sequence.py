@@ -4,6 +4,7 @@ Runs with any release's source. The argument is the URL of an empty database.
 """
 
 import sys
+from functools import partial
 
 from redrive import Permanent, Redrive
 from redrive.recovery.preview import Selection
@@ -24,7 +25,8 @@ def replay_sequence(url: str) -> list[int]:
                 app.enqueue("update", 3, key=3, sequence="order")
 
         app.init()
-        dead = tuple(app.enqueue("update", number, key=number, sequence="order").delivery_id for number in range(3))
+        enqueue = partial(app.enqueue, "update", sequence="order", on_dead="continue")
+        dead = tuple(enqueue(number, key=number).delivery_id for number in range(3))
         app.run(burst=True)
         is_fixed = True
         replay = app.plans.create(Selection(deliveries=dead), reason="fixed", start=True)

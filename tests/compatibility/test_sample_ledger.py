@@ -26,23 +26,22 @@ pytestmark = [
     pytest.mark.promise("deploy-earlier-ledger", "identity-across-versions"),
 ]
 RUNNABLE = {
-    *("ship", "track", "upgrade", "count", "recount", "sync", "limited", "replaying"),
+    *("upgrade", "count", "recount", "sync", "limited", "replaying"),
     *("march", "march payout", "update {'note': None}"),
 }
 """The calls of the stored jobs that nothing delays."""
 DEFERRED = {
-    *("pay", "receipt", "refund", "close", "reindex", "held", "paused run", "paused stop"),
+    *("pay", "receipt", "ship", "track", "refund", "close", "reindex", "held", "paused run", "paused stop"),
     *("february 2", "february payout", "february report", "onboard", "survey for default", "digest for acme"),
 }
 """The calls that await their time, an operator or another job."""
 SEQUENCES = [
-    ["pay", "receipt", "reconcile"],
-    ["ship", "track", "deliver"],
+    ["pay", "receipt", "ship", "track", "reconcile", "deliver"],
     ["refund", "close", "forget"],
     ["february 2", "february payout"],
     ["march", "march payout"],
 ]
-"""Calls that must keep their order. The last one of the first three is enqueued after the upgrade."""
+"""Calls that must keep their order. ``reconcile``, ``deliver`` and ``forget`` are enqueued after the upgrade."""
 
 
 @pytest.fixture
@@ -103,7 +102,7 @@ def test_stored_work_keeps_its_order_and_runs_once(version: str, url: str, hooks
         shop.enqueue("forget", sequence="order:3")
         app.releases.step(app.releases.going_out()[0].id)
         app.run(burst=True)
-        assert set(shop.calls) - {"deliver"} == RUNNABLE
+        assert set(shop.calls) == RUNNABLE
         check_webhooks(hooks)
         assert execute(url, "SELECT id FROM log") == [(151,)], "the open sweep needs no confirmation"
 

@@ -52,7 +52,7 @@ def test_sequence_held_after_a_410_counts_again_and_keeps_its_order_when_enabled
     gone = add_endpoint(saas, "/gone")
     add_endpoint(saas, "/healthy", "zenith")
     for _ in range(4):
-        saas.publish(sequence="a")
+        saas.publish(sequence="a", on_dead="continue")
     saas.hooks.answers["/gone"] = 410
     saas.work()
     assert saas.acme.get(gone).disabled_reason == "gone"

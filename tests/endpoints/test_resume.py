@@ -17,8 +17,8 @@ pytestmark = pytest.mark.promise("endpoint-resume")
 on_sqlite_by_default = pytest.mark.full_except("sqlite")
 
 
-def publish(saas, count, sequence="a", **options):
-    return [saas.publish(sequence=sequence, **options).deliveries[0] for _ in range(count)]
+def publish(saas, count, sequence="a", on_dead="continue", **options):
+    return [saas.publish(sequence=sequence, on_dead=on_dead, **options).deliveries[0] for _ in range(count)]
 
 
 def outage(saas, count, status=410, **options):

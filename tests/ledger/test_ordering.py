@@ -126,7 +126,7 @@ def test_retry_blocks_only_its_own_sequence_and_why_names_it(rig: Rig) -> None:
     rig.enqueue("b", sequence="b")
     rig.enqueue("crm", sequence="a", destination="crm")
     rig.enqueue("tenant", sequence="a", tenant="acme")
-    assert rig.drain() == ["b", "crm", "tenant"]
+    assert rig.drain() == ["b", "tenant"]
     assert rig.is_outstanding("other")
     rig.harness.register("w2", '[["other",1]]')
     explanation = rig.app.insight.explain(second)
@@ -134,7 +134,16 @@ def test_retry_blocks_only_its_own_sequence_and_why_names_it(rig: Rig) -> None:
     assert first in str(rig.app.insight.why(second))
     assert "blocked" in str(rig.app.insight.why())
     rig.harness.pass_time(10 * SECOND)
-    assert rig.drain() == ["a1", "a2"]
+    assert rig.drain() == ["a1", "a2", "crm"]
+
+
+def test_merged_call_changes_on_dead_only_if_it_sets_it(rig: Rig) -> None:
+    options = {"key": "a", "if_pending": "replace", "sequence": 1}
+    first = rig.enqueue("a", on_dead="continue", **options)
+    assert rig.enqueue("a", **options) == first
+    assert rig.enqueue("a", on_dead="block", **options) != first
+    rig.enqueue("b", sequence=1)
+    assert (rig.run(REFUSED), rig.run()) == (["a"], [])
 
 
 @pytest.mark.slow
@@ -142,7 +151,7 @@ def test_retry_blocks_only_its_own_sequence_and_why_names_it(rig: Rig) -> None:
 @pytest.mark.parametrize("resolution", ["replay", "discard", "correct"])
 @pytest.mark.full_except("sqlite-replay", "sqlite-correct", "postgres-discard")
 def test_followers_of_a_blocking_dead_letter_wait_without_ageing(rig: Rig, resolution: str) -> None:
-    dead = rig.enqueue("a", sequence=1, on_dead="block")
+    dead = rig.enqueue("a", sequence=1)
     follower = rig.enqueue("b", sequence=1)
     assert rig.run(REFUSED) == ["a"]
     rig.harness.pass_time(DAY)
@@ -163,7 +172,7 @@ def test_followers_of_a_blocking_dead_letter_wait_without_ageing(rig: Rig, resol
 @pytest.mark.slow
 @pytest.mark.promise("sequence-dead-letters")
 def test_replay_keeps_the_order_although_the_first_delivery_failed_last(rig: Rig) -> None:
-    dead = [rig.enqueue(name, sequence=1) for name in "abc"]
+    dead = [rig.enqueue(name, sequence=1, on_dead="continue") for name in "abc"]
     assert [rig.run(REFUSED) for _ in dead] == [["a"], ["b"], ["c"]]
     plan = rig.replay(dead[0])
     assert rig.run(REFUSED) == ["a"]
@@ -180,7 +189,7 @@ def test_replay_keeps_the_order_although_the_first_delivery_failed_last(rig: Rig
 
 @pytest.mark.slow
 def test_expired_cancelled_and_lost_deliveries_pass_the_turn_on(rig: Rig) -> None:
-    held, cancelled, *_ = [rig.enqueue(name, sequence=1) for name in "abcd"]
+    held, cancelled, *_ = [rig.enqueue(name, sequence=1, on_dead="continue") for name in "abcd"]
     rig.app.operations.pausing.hold(held, reason="check")
     rig.app.operations.cancel(cancelled, reason="obsolete")
     assert rig.run() == []
@@ -263,7 +272,7 @@ def test_verify_allows_for_a_claim_that_began_before_the_whole_previous_attempt(
 
 @pytest.mark.slow
 def test_verify_reports_a_job_that_overtook_a_replay_but_not_one_that_preceded_it(rig: Rig) -> None:
-    dead = [rig.enqueue(name, sequence=1) for name in "ab"]
+    dead = [rig.enqueue(name, sequence=1, on_dead="continue") for name in "ab"]
     assert [rig.run(REFUSED) for _ in dead] == [["a"], ["b"]]
     rig.enqueue("before", sequence=1)
     assert rig.run() == ["before"]

@@ -81,6 +81,18 @@ def test_each_destination_gets_the_events_of_a_sequence_in_order() -> None:
         assert_verified(app)
 
 
+@pytest.mark.promise("sequence-dead-letters")
+def test_dead_letter_stops_only_the_events_of_its_own_receiver() -> None:
+    app = Redrive()
+    with Sandbox(app) as sandbox:
+        failing, healthy = sandbox.inbox(), sandbox.inbox()
+        failing.queue_response(400)
+        for number in range(2):
+            app.publish("plan.changed", number, event_id=number, sequence="account-1")
+        sandbox.drain(may_die=True)
+        assert [[request.json() for request in inbox.requests] for inbox in (failing, healthy)] == [[0], [0, 1]]
+
+
 def test_messages_of_a_sequence_are_published_in_order() -> None:
     app = Redrive(queues={"orders": {"kind": "redis-stream", "url": "redis://127.0.0.1:1/0"}})
     with Sandbox(app) as sandbox:

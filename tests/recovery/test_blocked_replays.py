@@ -96,7 +96,7 @@ def test_work_without_a_worker_delays_no_other_work(rig, unserved):
 @pytest.mark.full_except("sqlite-lock")
 def test_keys_that_unblock_together_do_not_exceed_the_rate(rig, key):
     for number in range(12):
-        rig.enqueue(number, **{key: number // 2})
+        rig.enqueue(number, **{key: number // 2}, on_dead="continue")
     assert len(rig.run(REFUSED) + rig.run(REFUSED)) == 12
     for number in range(6):
         rig.enqueue("long", **{key: number})

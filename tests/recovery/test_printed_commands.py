@@ -180,7 +180,7 @@ def test_printed_commands_recover_a_job_that_failed_again_in_a_replay(
     app = testbed.app
     register(testbed, {"acme": [Permanent, Permanent, error]}, policy=ONCE)
     for key in ("first", "second"):
-        app.enqueue("charge", {}, key=key, tenant="acme", sequence="account")
+        app.enqueue("charge", {}, key=key, tenant="acme", sequence="account", on_dead="continue")
     exhaust_attempts(testbed)
     replay = app.plans.create(Selection(), reason="fixed", start=True, attended=True, pacing=Pacing(canary=1))
     for _ in range(2):

@@ -150,7 +150,7 @@ class LivenessMachine(Machine):
         sequence = self._pick("ab") if self._happens("sequence") else None
         event = self.app.publish(event_type, 0, event_id=key, tenant=tenant, sequence=sequence, version=self.version)
         requests = [
-            replace(template, key=key, sequence=sequence)
+            replace(template, key=key, sequence=sequence, blocks=bool(sequence))
             for template, event_types in self.subscribers
             if template.tenant == tenant and event_type in event_types
         ]
@@ -320,7 +320,9 @@ class RoutingMachine(LivenessMachine):
         if event_type in JOB_TYPES:
             templates = [replace(self.internal, tenant=tenant, handler=HTTP_JOB_PREFIX + event_type)]
         for template, delivery_id in zip(templates, event.deliveries, strict=True):
-            self._log("->", job := self.model.enqueue(replace(template, key=key, sequence=sequence)))
+            self._log(
+                "->", job := self.model.enqueue(replace(template, key=key, sequence=sequence, blocks=bool(sequence)))
+            )
             self.comparison.bind(job, delivery_id)
 
 

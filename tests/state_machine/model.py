@@ -39,6 +39,11 @@ class Request:
     priority: int = 2
     version: int = 1
 
+    @property
+    def receiver(self) -> str | None:
+        """A webhook's destination, which has its own sequences."""
+        return self.destination if self.handler == "webhook" else None
+
     def __repr__(self) -> str:
         options = (f"{name}={value}" for name, value in vars(self).items() if value != getattr(Request, name, None))
         return f"({' '.join(options)})"
@@ -233,7 +238,7 @@ class Model:
         key, tenant = getattr(job.request, option), job.request.tenant
         others = (other for other in self.jobs if key and other is not job)
         if option == "sequence":
-            others = (other for other in others if other.request.destination == job.request.destination)
+            others = (other for other in others if other.request.receiver == job.request.receiver)
         return [other for other in others if (getattr(other.request, option), other.request.tenant) == (key, tenant)]
 
     def _earlier_in_sequence(self, job: Job) -> list[Job]:

@@ -39,8 +39,8 @@ def to_spec(request: Request) -> JobSpec:
     policy = full_policy(POLICY, max_age=OUTAGE_S * SECOND // 2) if request.expires else POLICY
     options: dict[str, Any] = {"tenant": request.tenant, "lock": request.lock, "sequence": request.sequence}
     options |= {"destination": request.destination, "pool": request.pool, "priority": request.priority}
-    if request.blocks:
-        options["on_dead"] = "block"
+    if request.sequence:
+        options["on_dead"] = "block" if request.blocks else "continue"
     if request.merge == "debounce":
         options["debounce"] = DEBOUNCE_S
     else:

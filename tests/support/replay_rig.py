@@ -26,6 +26,8 @@ class ReplayRig:
 
     def dead(self, payloads, **options):
         """Create a dead letter for each payload, and return their delivery IDs."""
+        if "sequence" in options:
+            options.setdefault("on_dead", "continue")
         delivery_ids = [self.enqueue(payload, **options) for payload in payloads]
         while self.run(REFUSED):
             pass

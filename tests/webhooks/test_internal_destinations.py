@@ -237,6 +237,19 @@ def test_worker_finishes_a_sequence_of_several_job_types(saas):
     assert saas.received() == expected
 
 
+def test_sequence_spans_services_and_python_jobs(saas):
+    add_internal(saas)
+    add_internal(saas, "billing", "/billing")
+    ran = []
+    saas.app.handler("archive")(lambda context, payload: ran.append(payload))
+    saas.hooks.answers["/billing"] = 503
+    (pay,) = saas.publish("jobs.pay", sequence="order", destination="billing").deliveries
+    saas.publish("jobs.ship", sequence="order", destination="jobs")
+    saas.app.enqueue("archive", 1, key=1, tenant="acme", sequence="order")
+    saas.app.run(burst=True)
+    assert (set(saas.received()), ran) == ({pay}, [])
+
+
 @on_sqlite
 def test_defaults_limit_concurrency_and_retry_certificate_errors(saas):
     jobs = add_internal(saas)

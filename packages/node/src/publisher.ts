@@ -33,7 +33,7 @@ export interface PublishOptions {
   version?: number | undefined
   /** Events with the same sequence are delivered one at a time, in order. */
   sequence?: string | undefined
-  /** Whether a dead letter stops its sequence. */
+  /** Whether a dead letter stops its sequence (default `'block'`). */
   onDead?: 'continue' | 'block' | undefined
   destination?: string | undefined
   channels?: readonly string[] | undefined

@@ -7,6 +7,7 @@ import json
 from typing import Final, Literal, NamedTuple, get_args
 from uuid import UUID
 
+from redrive.domain.handlers import is_http_job, runs_user_code
 from redrive.domain.values import check_label
 from redrive.errors import InvalidInput
 
@@ -24,22 +25,24 @@ class Ordering(NamedTuple):
 
     lock: str | None
     sequence: str | None
-    blocks_when_dead: bool = False
+    blocks_when_dead: bool | None = False
+    """None if the call omits ``on_dead``: a new delivery then blocks, and a pending job keeps its own setting."""
     position: int | None = None
     """The position in the sequence that a correction or copy inherits. By default, a delivery joins at the end."""
 
 
-def parse_ordering(lock: OrderKey | None, sequence: OrderKey | None, on_dead: OnDead) -> Ordering | None:
+def parse_ordering(lock: OrderKey | None, sequence: OrderKey | None, on_dead: OnDead | None) -> Ordering | None:
     """Validate the ordering options of a call. Return None if it has neither a lock nor a sequence."""
-    if lock is None and sequence is None and on_dead == "continue":
-        return None
-    if on_dead not in get_args(OnDead):
+    if on_dead is not None and on_dead not in get_args(OnDead):
         raise InvalidInput("on_dead must be continue or block", param="on_dead")
     if sequence is None and on_dead == "block":
         raise InvalidInput(
             'on_dead="block" requires a sequence', param="on_dead", hint="pass sequence, or omit on_dead"
         )
-    return Ordering(key_name(lock, "lock"), key_name(sequence, "sequence"), on_dead == "block")
+    if sequence is None:
+        return None if lock is None else Ordering(key_name(lock, "lock"), None)
+    blocks_when_dead = None if on_dead is None else on_dead == "block"
+    return Ordering(key_name(lock, "lock"), key_name(sequence, "sequence"), blocks_when_dead)
 
 
 def key_name(key: OrderKey | None, param: str) -> str | None:
@@ -60,9 +63,14 @@ def lock_id(tenant: str, name: str) -> int:
     return _digest(tenant, name) & ~1
 
 
-def sequence_id(tenant: str, destination: str, name: str) -> int:
-    """Return the stored ID of a sequence, which is odd."""
-    return _digest(tenant, destination, name) | 1
+def sequence_receiver(handler: str, destination: str) -> str:
+    """Return the webhook destination or queue that has its own sequences, or "" for a job, whatever its destination."""
+    return "" if is_http_job(handler) or runs_user_code(handler, destination) else destination
+
+
+def sequence_id(tenant: str, handler: str, destination: str, name: str) -> int:
+    """Return the stored ID of a delivery's sequence, which is odd."""
+    return _digest(tenant, sequence_receiver(handler, destination), name) | 1
 
 
 def is_sequence(key_id: int) -> bool:

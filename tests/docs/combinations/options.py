@@ -108,6 +108,8 @@ class Lock(Option):
 
 
 class Sequence(Option):
+    outcome = "dead"
+
     def before_operation(self, scenario):
         self.follower = scenario.submit(scenario.other("follower", sequence="s"))
 
@@ -121,16 +123,12 @@ class Sequence(Option):
         return "yields" if result == "kept" and (self.can_overtake or scenario.names[0] == "follower") else result
 
     def applies(self, scenario):
-        return scenario.view.sequence == "s" and self.continues(scenario) == (self.outcome == "success")
+        return scenario.view.sequence == "s" and self.continues(scenario) == (scenario.spec.on_dead == "continue")
 
     def continues(self, scenario):
         scenario.submit(scenario.other("latecomer", sequence="s"))
         scenario.work()
         return "latecomer" in scenario.names
-
-
-class BlockingSequence(Sequence):
-    outcome = "dead"
 
 
 class Member(Option):
@@ -169,7 +167,7 @@ OPTIONS = {
     "key": [Key()],
     "lock": [Lock(lock="l")],
     "sequence": [Sequence(sequence="s")],
-    "on_dead": [BlockingSequence(sequence="s", on_dead="block")],
+    "on_dead": [Sequence(sequence="s", on_dead="continue")],
     "if_pending": [Merging(if_pending=mode) for mode in get_args(IfPending)],
     "debounce": [Merging(debounce="2s")],
     "max_wait": [Merging(debounce="2s", max_wait="3s")],

@@ -238,7 +238,7 @@ def cases():
 @pytest.mark.parametrize(("scenario", "kind", "state", "stop", "seed"), list(cases()), indirect=["scenario"])
 def test_stopped_work_runs_only_if_a_person_says_so(scenario, kind, state, stop, seed):
     chance, is_hold = random.Random(seed), stop.__name__.startswith("hold")
-    scenario.configure(**chance.choice([{}, {"sequence": "account"}, {"sequence": "account", "on_dead": "block"}]))
+    scenario.configure(**chance.choice([{}, {"sequence": "account", "on_dead": "continue"}, {"sequence": "account"}]))
     if kind == "merged":
         scenario.configure(if_pending="replace")
     work = Work(scenario, kind)

@@ -141,7 +141,8 @@ def run_script_step_by_step(url: str, migrations: tuple[SchemaMigration, ...]) -
 
 def test_no_migration_scans_or_rewrites_a_table_or_takes_an_unplanned_lock(database: str) -> None:
     create_at(database, FIRST_RELEASED_VERSION)
-    assert run_script_step_by_step(database, ALL) == {}
+    # This one must read every sequence's members. It locks no table, and only the rows of the sequences that it merges.
+    assert list(run_script_step_by_step(database, ALL)) == ["applying 0097_job_sequences"]
     assert opening.pending_migrations(database) == ((), ())
 
 

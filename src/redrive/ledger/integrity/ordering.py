@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from redrive.domain.delivery import Disposition, HoldReason
 from redrive.domain.identity import to_text
-from redrive.domain.ordering import is_sequence
+from redrive.domain.ordering import is_sequence, sequence_receiver
 from redrive.domain.units import SECOND
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables.history import ClockHistory
@@ -50,6 +50,16 @@ class _Member(NamedTuple):
     has_open_dead_letter: int
     has_turn: int
     replay: int | None
+    handler: str
+    destination: str
+    predates_merge: bool | None
+    """Whether the delivery was accepted before the migration ``job_sequences``, if that moved any."""
+
+    @property
+    def former_receiver(self) -> str:
+        """The destination of a job that was accepted when each destination had its own sequences, or else ""."""
+        is_job = not sequence_receiver(self.handler, self.destination)
+        return self.destination if self.predates_merge and is_job and is_sequence(self.key_id) else ""
 
     @property
     def id(self) -> str:
@@ -87,22 +97,25 @@ def check_keys(tx: Tx, after: int, chunk: int, times: ClockHistory) -> tuple[int
             attempts[member.key_id].append(
                 _KeyAttempt(member.started_at, _STILL_RUNNING, member.seq, member.generation, member.replay)
             )
-    for key_id, *attempt in tx.rows(sql("verify_order_attempts"), (after, last)):
-        attempts[key_id].append(_KeyAttempt(*attempt))
+    for key_id, *columns in tx.rows(sql("verify_order_attempts"), (after, last)):
+        attempts[key_id].append(_KeyAttempt(*columns))
+    # Times from before a clock repair cannot be compared with later ones.
+    repaired_until = max((old_time for old_time, _ in times.repairs), default=-1)
     is_sqlite = tx.dialect == "sqlite"
     violations: list[OrderViolation] = []
     for key_id, by_seq in members.items():
         violations += _check_turn(list(by_seq.values()))
-        # Times from before a clock repair cannot be compared with later ones.
-        repaired_until = max((old_time for old_time, _ in times.repairs), default=-1)
-        history = sorted(attempt for attempt in attempts[key_id] if attempt.started_at > repaired_until)
-        if not is_sqlite:
-            history = sorted(_correct_starts(history))
-        violations += _check_overlap(by_seq, history)
-        if is_sequence(key_id):
-            violations += _check_retries(by_seq, history)
-            violations += _check_replays(by_seq, history)
-            violations += _check_accepted_order(by_seq, history, has_one_writer=is_sqlite)
+        histories: dict[str, list[_KeyAttempt]] = defaultdict(list)
+        for attempt in sorted(attempts[key_id]):
+            if attempt.started_at > repaired_until:
+                histories[by_seq[attempt.seq].former_receiver].append(attempt)
+        for recorded in histories.values():
+            history = recorded if is_sqlite else sorted(_correct_starts(recorded))
+            violations += _check_overlap(by_seq, history)
+            if is_sequence(key_id):
+                violations += _check_retries(by_seq, history)
+                violations += _check_replays(by_seq, history)
+                violations += _check_accepted_order(by_seq, history, has_one_writer=is_sqlite)
     return last, violations
 
 
@@ -117,9 +130,12 @@ def _correct_starts(history: Sequence[_KeyAttempt]) -> Iterator[_KeyAttempt]:
 
 def _check_turn(members: Sequence[_Member]) -> Iterator[OrderViolation]:
     """Check that only the key's holder can run, and that the queue is complete."""
+    # Sequences that a migration merged may each have had a running job, and only one of those has the turn.
+    holders = {member.former_receiver for member in members if member.has_turn}
     for member in members:
         is_unfinished = member.disposition <= Disposition.LEASED
-        if is_unfinished and member.hold == HoldReason.NONE and not (member.has_turn and member.is_queued):
+        has_turn = member.has_turn or (member.disposition == Disposition.LEASED and holders - {member.former_receiver})
+        if is_unfinished and member.hold == HoldReason.NONE and not (has_turn and member.is_queued):
             yield member.violation("overlap", "the delivery is running or claimable, but does not have the turn")
         belongs = is_unfinished or bool(member.blocks_when_dead and member.has_open_dead_letter)
         awaits_sequence = member.is_in_other_queue and not is_sequence(member.key_id)

@@ -95,13 +95,13 @@ def _enrol(tx: Tx, members: Sequence[_NewMember]) -> None:
     for place, (seq, tenant, ordering) in zip(seqs, members, strict=True):
         if seq not in waiting:
             continue  # replaced by a later job of the same request
-        _, due_at, destination = waiting[seq]
+        _, due_at, handler, destination = waiting[seq]
         if ordering.lock is not None:
             queue_row = (seq, lock_id(tenant, ordering.lock), due_at)
             member_rows.append((seq, queue_row[1], place, 0, ordering.lock))
         if ordering.sequence is not None:
-            queue_row = (seq, sequence_id(tenant, destination, ordering.sequence), ordering.position or place)
-            member_rows.append((*queue_row, int(ordering.blocks_when_dead), ordering.sequence))
+            queue_row = (seq, sequence_id(tenant, handler, destination, ordering.sequence), ordering.position or place)
+            member_rows.append((*queue_row, int(ordering.blocks_when_dead is not False), ordering.sequence))
         queue_rows.append(queue_row)
     tx.run(sql("order_block_new"), (int_array(tx, waiting), ledger_now(tx, 0)))
     tx.run(sql("order_members_add"), (json.dumps(member_rows),))

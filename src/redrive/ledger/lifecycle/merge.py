@@ -170,7 +170,9 @@ class _Merger:
         if item.ordering is None:
             return False
         stored = self._ordering(job)
-        return stored is None or stored._replace(position=None) != item.ordering
+        if stored is None or (stored.lock, stored.sequence) != (item.ordering.lock, item.ordering.sequence):
+            return True
+        return item.ordering.blocks_when_dead not in (None, stored.blocks_when_dead)
 
     def _ordering(self, job: _PendingJob) -> Ordering | None:
         return load_ordering(self.tx, job.seq) if job.is_ordered else self.new_orderings.get(job.seq)

@@ -2,9 +2,10 @@
 -- 30000000000000000 is domain.ordering.BLOCKED_OFFSET_US.
 
 -- name: order_candidates (sqlite)
--- The due time and destination of each new delivery that is still waiting. $1 seqs
-SELECT s.seq, s.available_at, (SELECT d.destination FROM delivery d WHERE d.seq = s.seq)
-FROM delivery_state s WHERE s.seq IN (SELECT value FROM json_each(?1)) AND s.disposition + 0 = 0
+-- The due time, handler and destination of each new delivery that is still waiting. $1 seqs
+SELECT s.seq, s.available_at, d.handler, d.destination
+FROM delivery_state s CROSS JOIN delivery d ON d.seq = s.seq
+WHERE s.seq IN (SELECT value FROM json_each(?1)) AND s.disposition + 0 = 0
 
 -- name: order_enrol (postgres)
 -- $1 seqs $2 JSON array of their orderings
@@ -135,6 +136,16 @@ WHERE m.key_id = ?2 AND x.seq = m.seq AND i.redrive = ?1 AND i.dead_letter = x.d
   AND i.seq = m.seq AND i.state = 'to_go' AND d.seq = m.seq
 ORDER BY m.place, m.seq LIMIT ?3
 
+-- name: order_job_sequences (sqlite)
+-- For the migration "job_sequences": the deliveries that have a sequence and a destination.
+SELECT m.seq, m.key_id, d.tenant, d.handler, d.destination, m.name
+FROM order_member m CROSS JOIN delivery d ON d.seq = m.seq
+WHERE m.key_id & 1 = 1 AND d.destination <> '' AND d.handler <> 'webhook'
+
+-- name: order_member_move (sqlite)
+-- $1 new key_id $2 seq $3 old key_id
+UPDATE order_member SET key_id = ?1 WHERE seq = ?2 AND key_id = ?3
+
 -- name: verify_order_keys
 -- The next keys in ID order. $1 after $2 limit on members
 SELECT DISTINCT key_id FROM (
@@ -148,7 +159,9 @@ SELECT m.key_id, m.seq, m.name, m.place, m.blocks_when_dead, d.delivery_id, d.fi
        (SELECT count(*) FROM {schema}.order_queue q WHERE q.seq = m.seq AND q.key_id + 0 <> m.key_id),
        (SELECT count(*) FROM {schema}.dead_letter x WHERE x.seq = m.seq AND x.state || '' = 'open'),
        (SELECT count(*) FROM {schema}.order_turn t WHERE t.key_id = m.key_id AND t.seq = m.seq),
-       (SELECT g.redrive_item FROM {schema}.generation g WHERE g.seq = m.seq AND g.generation = s.generation)
+       (SELECT g.redrive_item FROM {schema}.generation g WHERE g.seq = m.seq AND g.generation = s.generation),
+       d.handler, d.destination,
+       d.first_queued_at <= (SELECT ran_at FROM {schema}.maintenance WHERE job = 'sequences merged')
 FROM {schema}.order_member m CROSS JOIN {schema}.delivery_state s CROSS JOIN {schema}.delivery d
 WHERE m.key_id > $1::bigint AND m.key_id <= $2::bigint AND s.seq = m.seq AND d.seq = m.seq
 

@@ -9,6 +9,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
+from redrive.domain.ordering import sequence_id
 from redrive.domain.ports import LIVE_US
 from redrive.errors import ADD_LEDGER_HINT, Conflict, LedgerCorrupt, NotALedger
 from redrive.ledger import migrate as migration_rules
@@ -17,6 +18,8 @@ from redrive.ledger.sqlite.connect import APPLICATION_ID, read_schema_version, t
 from redrive.ledger.sqlite.statements import order_params, sql
 
 PACKAGE: Final = "redrive.ledger.sqlite"
+_SEQUENCES_PER_DESTINATION: Final = range(22, 60)
+"""The schema versions in which a job's sequence belonged to its destination."""
 
 
 def migrations() -> tuple[SchemaMigration, ...]:
@@ -65,6 +68,8 @@ def apply(
             migration_rules.check_record(migrations(), conn.execute(sql("migration_digests")), str(path))
             if version and not force:
                 _refuse_older(conn, path, todo, now)
+            for move in _sequence_moves(conn, version, todo):
+                conn.execute(sql("order_member_move"), move)
             for migration in todo:
                 for statement in statements(migration.text):
                     conn.execute(statement)
@@ -100,9 +105,11 @@ def script(
             _refuse_older(conn, path, todo, now)
         _check_names(conn, path, todo)
         pragmas = _marker_pragmas(conn, version, todo)
+        moves = _sequence_moves(conn, version, todo)
     parts = ["PRAGMA journal_mode = WAL;\n", "BEGIN IMMEDIATE;\n"]
     if version == 0:
         parts.append(sql("migration_table") + ";\n")
+    parts += [_literal_statement("order_member_move", *move) for move in moves]
     for step in todo:
         parts.append(f"\n{step.text.strip()}\n\n")
         parts.append(_literal_statement("migration_insert", step.version, step.name, step.digest, step.breaking, now))
@@ -158,6 +165,14 @@ def _marker_pragmas(conn: sqlite3.Connection, version: int, todo: Sequence[Schem
     if not todo or not (is_new or (application_id == APPLICATION_ID and user_version == version)):
         return []
     return [f"PRAGMA application_id = {APPLICATION_ID}", f"PRAGMA user_version = {todo[-1].version}"]
+
+
+def _sequence_moves(conn: sqlite3.Connection, version: int, todo: Sequence[SchemaMigration]) -> list[tuple[int, ...]]:
+    """Return the new key ID, seq and old key ID of each job that ``job_sequences`` moves. SQLite has no SHA-256."""
+    if version not in _SEQUENCES_PER_DESTINATION or all(step.name != "job_sequences" for step in todo):
+        return []
+    members = conn.execute(sql("order_job_sequences"))
+    return [(new_id, seq, old_id) for seq, old_id, *key in members if (new_id := sequence_id(*key)) != old_id]
 
 
 def _check_names(conn: sqlite3.Connection, path: Path, todo: Sequence[SchemaMigration]) -> None:

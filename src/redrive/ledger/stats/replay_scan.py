@@ -265,7 +265,7 @@ class _ItemPicker:
         ids = [from_text("dlv", row.original) if row.original else from_text("evt", row.event) for row in rows]
         names = self.tx.rows(sql("redrive_copy_sequences"), (b"".join(ids),))
         return {
-            row.number: sequence_id(row.tenant, row.destination, name)
+            row.number: sequence_id(row.tenant, row.handler, row.destination, name)
             for row, (name,) in zip(rows, names, strict=True)
             if name is not None
         }

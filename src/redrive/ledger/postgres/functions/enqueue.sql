@@ -85,7 +85,7 @@ CREATE OR REPLACE FUNCTION {schema}.publish(event_type text, payload json DEFAUL
                                             body bytea DEFAULT NULL, delay interval DEFAULT NULL,
                                             at timestamptz DEFAULT NULL, version integer DEFAULT NULL,
                                             destination text DEFAULT NULL, sequence text DEFAULT NULL,
-                                            on_dead text DEFAULT 'continue', channels text[] DEFAULT NULL,
+                                            on_dead text DEFAULT NULL, channels text[] DEFAULT NULL,
                                             priority integer DEFAULT NULL, if_pending text DEFAULT NULL,
                                             debounce interval DEFAULT NULL, max_wait interval DEFAULT NULL)
 RETURNS SETOF {schema}.publication LANGUAGE plpgsql ROWS 1 AS $$

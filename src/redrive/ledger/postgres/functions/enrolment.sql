@@ -14,7 +14,9 @@ BEGIN
     -- Merging inserts jobs in key order. Dealing out the sorted seqs restores the order of the call.
     SELECT u.*, d.*, s.*
     FROM unnest(seqs, ARRAY(SELECT unnest(seqs) ORDER BY 1), orderings) u (seq, place, ordering),
-         LATERAL (SELECT tenant, destination FROM {schema}.delivery WHERE seq = u.seq OFFSET 0) d,
+         -- See sequence_receiver in domain/ordering.py.
+         LATERAL (SELECT tenant, CASE WHEN handler IN ('webhook', 'queue.' || destination) THEN destination ELSE '' END AS receiver
+                  FROM {schema}.delivery WHERE seq = u.seq OFFSET 0) d,
          LATERAL (SELECT available_at FROM {schema}.delivery_state WHERE seq = u.seq OFFSET 0) s
   LOOP
     IF job.ordering ->> 'lock' IS NOT NULL THEN
@@ -23,10 +25,11 @@ BEGIN
       members := array_append(members, jsonb_build_array(job.seq, key_id, job.place, 0, job.ordering -> 'lock'));
     END IF;
     IF job.ordering ->> 'sequence' IS NOT NULL THEN
-      key_id := {schema}.order_digest_1(job.tenant, job.destination, job.ordering ->> 'sequence') | 1;
+      key_id := {schema}.order_digest_1(job.tenant, job.receiver, job.ordering ->> 'sequence') | 1;
       place := coalesce((job.ordering ->> 'position')::bigint, job.place);
       members := array_append(members, jsonb_build_array(
-        job.seq, key_id, place, (job.ordering -> 'blocks_when_dead')::boolean::int, job.ordering -> 'sequence'));
+        job.seq, key_id, place, coalesce((job.ordering ->> 'blocks_when_dead')::boolean, true)::int,
+        job.ordering -> 'sequence'));
     END IF;
     queued := array_append(queued, jsonb_build_array(job.seq, key_id, place));
   END LOOP;

@@ -452,7 +452,7 @@ BEGIN
   END IF;
   PERFORM {schema}.check_label(name, place || 'sequence');
   RETURN head::jsonb || jsonb_build_object(
-    'ordering', jsonb_build_object('sequence', name, 'blocks_when_dead', on_dead IS NOT DISTINCT FROM 'block'));
+    'ordering', jsonb_build_object('sequence', name, 'blocks_when_dead', on_dead = 'block'));
 END
 $$;
 

@@ -162,6 +162,7 @@ DECLARE
   new_options  jsonb := old_options || coalesce((part ->> 'options')::json #>> '{0, 1}', '{}')::jsonb - 'priority';
   new_ordering jsonb := nullif(part #> '{orderings, 0}', 'null');
   old_place    bigint;
+  keeps_order  boolean;
   named_pool   text;
   is_unchanged constant boolean :=
     (job.payload_hash, job.envelope_version, job.scope, job.destination, job.priority, old_options) IS NOT DISTINCT FROM
@@ -178,7 +179,11 @@ BEGIN
     INTO old_ordering, old_place FROM ({statement order_of(job.seq)}) m HAVING count(*) > 0;
   END IF;
   old_ordering := nullif(old_ordering, 'null') || '{"position": null}';
-  IF part #>> '{merge, mode}' = 'keep' OR (is_unchanged AND (new_ordering IS NULL OR new_ordering = old_ordering)) THEN
+  -- A call that omits on_dead has a null blocks_when_dead, which matches either setting.
+  keeps_order := new_ordering IS NULL OR (old_ordering @> jsonb_strip_nulls(new_ordering)
+    AND (new_ordering ->> 'lock', new_ordering ->> 'sequence') IS NOT DISTINCT FROM
+        (old_ordering ->> 'lock', old_ordering ->> 'sequence'));
+  IF part #>> '{merge, mode}' = 'keep' OR (is_unchanged AND keeps_order) THEN
     IF job.fence = 0 THEN
       RETURN NULL;
     END IF;

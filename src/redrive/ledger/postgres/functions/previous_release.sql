@@ -69,7 +69,7 @@ CREATE OR REPLACE FUNCTION {schema}.publish_0_9(event_type text, payload json DE
                                                 body bytea DEFAULT NULL, delay interval DEFAULT NULL,
                                                 at timestamptz DEFAULT NULL, version integer DEFAULT NULL,
                                                 destination text DEFAULT NULL, sequence text DEFAULT NULL,
-                                                on_dead text DEFAULT 'continue', channels text[] DEFAULT NULL)
+                                                on_dead text DEFAULT NULL, channels text[] DEFAULT NULL)
 RETURNS SETOF {schema}.publication LANGUAGE plpgsql ROWS 1 AS $$
 BEGIN
   RETURN QUERY
