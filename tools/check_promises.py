@@ -33,6 +33,7 @@ NOT_SHOWING = {"skip": "is skipped", "skipif": "may be skipped", "xfail": "is ex
 FULL_TENANCY_CASES = {
     "test_calls_reach_only_the_tenants_own_endpoints": 6,
     "test_staff_need_the_declared_role": 1,
+    "test_reasons_for_shared_actions_are_withheld": 1,
     "test_publishing_and_the_audit_log_do_not_reach_another_tenants_endpoint": 1,
     "test_python_api_confines_a_restricted_user_to_the_data_they_may_access": 2,
     "test_every_page_and_form_stays_inside_the_customers_endpoints": 1,

@@ -77,7 +77,7 @@ def test_fan_out_to_child_jobs_is_not_reported_as_a_loop_and_other_tenants_canno
     assert enqueue_loops(app) == {}
     assert parent in app.operations.timeline(children[0])[0].text
     scoped = app.ledger.read_sync(
-        lambda tx: timeline.timeline(tx, timeline.resolve_seq(tx, children[0]), counted=False)
+        lambda tx: timeline.timeline(tx, timeline.resolve_seq(tx, children[0]), sees_all=False)
     )
     assert parent not in repr(scoped)
 

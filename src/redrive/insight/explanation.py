@@ -120,7 +120,7 @@ def load(tx: Tx, now: int, seq: int, *, sees_all: bool = True, sees_all_types: b
     Unless ``sees_all``, omit reasons that reveal other tenants' work. Unless ``sees_all_types``, do not name the
     delivery that blocks a sequence, which may have another event type.
     """
-    view, reasons = explain_delivery(tx, now, seq, ScopeFormatter(tx))
+    view, reasons = explain_delivery(tx, now, seq, ScopeFormatter(tx), is_confined=not sees_all)
     if view.disposition == "dead":
         reasons = explain_stopped_sequence(tx, seq)
     if not sees_all:
@@ -130,7 +130,7 @@ def load(tx: Tx, now: int, seq: int, *, sees_all: bool = True, sees_all_types: b
         reasons = [replace(cause, text="") if cause.code == "sequence" else cause for cause in reasons]
     destination_rows = [] if runs_user_code(view.handler) else tx.rows(sql("why_destination"), (view.destination,))
     names = {view.destination: destination_rows[0][1]} if destination_rows else {}
-    entries = timeline.timeline(tx, seq, counted=sees_all)
+    entries = timeline.timeline(tx, seq, sees_all=sees_all)
     details = ExplanationInput(view, timeline.load_attempts(tx, seq), entries, names, now, reasons=reasons)
     if view.disposition != "dead":
         return details

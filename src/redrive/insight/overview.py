@@ -31,6 +31,7 @@ from redrive.insight.stuck import handlers_without_worker, stuck_delivery_of
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import pauses
 from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.ledger.queries.own_reasons import without_reasons
 from redrive.ledger.records import NONE, Count, PauseView
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats import fleet, load, replays
@@ -276,6 +277,7 @@ class _Snapshot:
         health = survey_health(self.tx, self.now, tenant=self.tenant, limit=_MAX_BLOCKERS, failures=failures)
         workers = fleet.list_workers(self.tx, self.now)
         active_pauses, workload = pauses.list_active(self.tx, self.now), self._workload
+        global_pause = next((pause for pause in active_pauses if pause.kind == GateKind.ALL.label), None)
         return SystemSummary(
             now_at=self.now,
             since_at=self.since,
@@ -287,7 +289,7 @@ class _Snapshot:
             workers=len(workers),
             slots=sum(worker.slots for worker in workers),
             seen_at=min((worker.seen_at for worker in workers), default=None),
-            pause=next((pause for pause in active_pauses if pause.kind == GateKind.ALL.label), None),
+            pause=global_pause if global_pause is None or self.tenant is None else without_reasons(global_pause),
             unserved=tuple(blocker.name for blocker in health.blockers if blocker.code is BlockerCode.UNSERVED),
             stuck=stuck_delivery_of(health),
             standings=(),

@@ -25,6 +25,7 @@ from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView, gates_for_delivery
 from redrive.ledger.limits.inheritance import inherited_gate
 from redrive.ledger.queries import timeline
+from redrive.ledger.queries.own_reasons import readable_reason
 from redrive.ledger.records import DeliveryView, Record, format_span
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import backlog
@@ -77,11 +78,16 @@ class _RankedReason:
     """Whether time spent blocked is excluded from ``max_age``."""
 
 
-def explain_delivery(tx: Tx, now: int, seq: int, names: ScopeFormatter) -> tuple[DeliveryView, list[StateReason]]:
-    """Return a delivery and, unless it has finished, at least one reason for its current state."""
+def explain_delivery(
+    tx: Tx, now: int, seq: int, names: ScopeFormatter, *, is_confined: bool = False
+) -> tuple[DeliveryView, list[StateReason]]:
+    """Return a delivery and, unless it has finished, at least one reason for its current state.
+
+    With ``is_confined``, quote no reason that was written for an action on several tenants.
+    """
     view = timeline.load_delivery(tx, seq)
     if view.disposition == Disposition.WAITING.label:
-        return view, _waiting_reasons(tx, now, seq, view, names)
+        return view, _waiting_reasons(tx, now, seq, view, names, is_confined=is_confined)
     if view.disposition == Disposition.LEASED.label:
         return view, [_running_reason(view, now), *_hang_reasons(tx, now, seq, view)]
     return view, []
@@ -116,7 +122,9 @@ def _rank_cause(finder: CauseFinder, cause: Cause, now: int, handler: str) -> _R
 # --- waiting deliveries ------------------------------------------------------------------------------
 
 
-def _waiting_reasons(tx: Tx, now: int, seq: int, view: DeliveryView, names: ScopeFormatter) -> list[StateReason]:
+def _waiting_reasons(
+    tx: Tx, now: int, seq: int, view: DeliveryView, names: ScopeFormatter, *, is_confined: bool
+) -> list[StateReason]:
     """List the reasons that a delivery is waiting, starting with the one that lasts longest.
 
     Each ``_RankedReason`` has the time at which it ends and a rank, of which the lowest wins a tie. A warning is
@@ -126,10 +134,9 @@ def _waiting_reasons(tx: Tx, now: int, seq: int, view: DeliveryView, names: Scop
     if (blocker := find_blocker(tx, seq)) is not None:
         blockers.append(_RankedReason(FOREVER, 1, StateReason(blocker.kind, describe_blocker(blocker, now)), True))
     if view.hold == "operator":
-        blockers.append(
-            _RankedReason(FOREVER, 0, _hold_reason(tx, now, seq, BY_OPERATOR, "the hold is released"), True)
-        )
-    finder = CauseFinder(tx, now, view.tenant)
+        hold = _hold_reason(tx, now, seq, view.tenant if is_confined else None)
+        blockers.append(_RankedReason(FOREVER, 0, hold, True))
+    finder = CauseFinder(tx, now, view.tenant, is_confined=is_confined)
     causes = {
         cause: _rank_cause(finder, cause, now, view.handler)
         for _, cause in finder.examine(backlog.load_deliveries(tx, now, [seq]))
@@ -161,18 +168,20 @@ def _waiting_reasons(tx: Tx, now: int, seq: int, view: DeliveryView, names: Scop
     return reasons
 
 
-def _hold_reason(tx: Tx, now: int, seq: int, category: str, release_condition: str) -> StateReason:
+def _hold_reason(tx: Tx, now: int, seq: int, confined_to: str | None) -> StateReason:
     """Explain who put a delivery on hold, when and why, from the latest matching entry in its history."""
     hold_rows = [row for row in tx.rows(sql("transitions"), (seq,)) if row[2] == "held"]
-    hold_rows = [row for row in hold_rows if row[5] == category] or hold_rows
+    hold_rows = [row for row in hold_rows if row[5] == BY_OPERATOR] or hold_rows
     if not hold_rows:
-        return StateReason("held", f"held by an operator; it will be sent once {release_condition}")
+        return StateReason("held", "held by an operator; it will be sent once the hold is released")
     since, actor, hold_reason = hold_rows[-1][1], hold_rows[-1][6], hold_rows[-1][7]
+    if confined_to is not None:
+        hold_reason = readable_reason(tx, confined_to, actor, hold_reason)
     actor_text = f" by {actor}" if actor else ""
     detail = f" ({hold_reason})" if hold_reason else ""
     return StateReason(
         "held",
-        f"held{actor_text} since {format_time(since, now)}{detail}; it will be sent once {release_condition}",
+        f"held{actor_text} since {format_time(since, now)}{detail}; it will be sent once the hold is released",
         since,
     )
 

@@ -11,7 +11,7 @@ from typing import Final
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, operation
-from redrive.domain.actor import Role, has_limited_scope, tenants_of
+from redrive.domain.actor import Role, has_limited_scope, is_unrestricted_actor, tenants_of
 from redrive.domain.identity import is_id
 from redrive.errors import Forbidden
 from redrive.ledger.base import Ledger
@@ -20,6 +20,7 @@ from redrive.ledger.limits import gate_names
 from redrive.ledger.limits.pauses import SYSTEM_ACTOR
 from redrive.ledger.queries import search
 from redrive.ledger.queries.filters import AuditFilter
+from redrive.ledger.queries.own_reasons import readable_entry
 from redrive.ledger.queries.search import Page
 from redrive.ledger.records import Count, Record
 from redrive.ledger.statements import sql
@@ -73,7 +74,12 @@ class Audit:
                 _check_target(tx, actor, (filters and filters.target) or "")
             page = search.search_audit(tx, filters or AuditFilter(), after, limit)
             labels = gate_names.destination_labels(tx, tenants_of(actor))
-            return Page([AuditChange.of(entry, labels) for entry in page.items], page.next)
+            entries = page.items
+            if not is_unrestricted_actor(actor):
+                entries = [readable_entry(tx, entry) for entry in entries]
+                if filters and filters.text:  # a match would reveal the words of a withheld reason
+                    entries = [entry for entry in entries if entry in page.items]
+            return Page([AuditChange.of(entry, labels) for entry in entries], page.next)
 
         return self._ledger.read_sync(query)
 

@@ -16,6 +16,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gate_names, gates
 from redrive.ledger.queries import search, timeline
 from redrive.ledger.queries.filters import AuditFilter, DeadLetterFilter
+from redrive.ledger.queries.own_reasons import readable_entry
 from redrive.ledger.records import TimelineEntry
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import redrives
@@ -61,7 +62,7 @@ class History:
                 name = labels.get(destination, destination)
                 entries += (
                     TimelineEntry(entry.at, entry.kind, f"{name}: {entry.text}", {**entry.facts, **delivery_facts})
-                    for entry in timeline.timeline(tx, seq, counted=is_unrestricted_actor(actor))
+                    for entry in timeline.timeline(tx, seq, sees_all=is_unrestricted_actor(actor))
                 )
             if len(deliveries) > MAX_ENTRIES:
                 text = f"showing the first {MAX_ENTRIES} deliveries; see: redrive delivery list --event-id {event_id}"
@@ -155,7 +156,8 @@ def _audit_entries(tx: Tx, target: str, actor: str) -> Iterator[TimelineEntry]:
     if page.next is not None:
         text = f"showing the latest {MAX_ENTRIES} audit entries; see: redrive ledger audit list --target {target}"
         yield TimelineEntry(page.items[-1].at, "cut", text, {"told": MAX_ENTRIES})
-    for entry in reversed(page.items):
+    for stored in reversed(page.items):
+        entry = stored if is_unrestricted_actor(actor) else readable_entry(tx, stored)
         change = AuditChange.of(entry, labels)
         text = f"{change.did} by {entry.actor}" + (f": {entry.reason}" if entry.reason else "")
         text += f" ({change.change})" if change.change else ""

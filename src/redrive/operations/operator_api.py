@@ -249,11 +249,11 @@ class Operations:
 
         Args:
             delivery_id: Delivery ID.
-            actor: Requesting user. Ledger-wide sequence numbers are hidden from restricted users.
+            actor: Requesting user. Restricted users see neither ledger-wide numbers nor reasons for shared actions.
         """
-        show_counts = is_unrestricted_actor(actor)
+        sees_all = is_unrestricted_actor(actor)
         return self._ledger.read_sync(
-            lambda tx: timelines.timeline(tx, lookup.resolve_delivery(tx, actor, delivery_id), counted=show_counts)
+            lambda tx: timelines.timeline(tx, lookup.resolve_delivery(tx, actor, delivery_id), sees_all=sees_all)
         )
 
     def exceeded_limits(self, delivery_ids: Iterable[str]) -> list[str]:

@@ -29,7 +29,8 @@ from redrive.ledger.limits.gate_names import refuse_limit_only_scope
 from redrive.ledger.limits.pauses import ActivePauses
 from redrive.ledger.queries import timeline as timelines
 from redrive.ledger.queries.ambiguity import find_recovery_options
-from redrive.ledger.records import Count, PauseView, format_iso
+from redrive.ledger.queries.own_reasons import without_reasons
+from redrive.ledger.records import Count, PauseView
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.stats import in_doubt as doubts
 from redrive.ledger.stats.failures import destination_names
@@ -196,9 +197,8 @@ class Pausing:
             if row.disposition != Disposition.WAITING:
                 raise _already_ended_error(tx, delivery_id, seq, row)
             if row.hold == HoldReason.OPERATOR:
-                raise Conflict(
-                    f"delivery {delivery_id} is already held{_describe_hold(tx, seq, BY_OPERATOR)}", param="id"
-                )
+                hint = f"to see who held it and why, run: redrive show {target}"
+                raise Conflict(f"delivery {delivery_id} is already held", param="id", hint=hint)
             set_hold(tx, now, (seq, row.generation, row.fence), HoldReason.OPERATOR, BY_OPERATOR, actor, reason)
             append_audit(tx, now, actor, "delivery.held", target, reason, "waiting", "held")
             return True
@@ -297,7 +297,11 @@ def _filter_visible(tx: Tx, active: ActivePauses, actor: str, tenant: str | None
         return gate.kind is GateKind.ALL or shows_shared
 
     credentials = {key: scope for key, scope in active.credentials.items() if shows_shared and key in owners}
-    visible = tuple(pause for pause in active.pauses if is_visible(pauses.gate_of(pause)))
+    visible = tuple(
+        without_reasons(pause) if pause.kind == GateKind.ALL.label and not is_unrestricted_actor(actor) else pause
+        for pause in active.pauses
+        if is_visible(pauses.gate_of(pause))
+    )
     return ActivePauses(visible, credentials, active.django_queues if shows_shared else {})
 
 
@@ -336,13 +340,3 @@ def _already_ended_error(tx: Tx, delivery_id: str, seq: int, row: StateRow) -> C
         param="id",
         hint=f"nothing was changed{next_step}",
     )
-
-
-def _describe_hold(tx: Tx, seq: int, category: str) -> str:
-    """Return a message suffix that says who last held the delivery, when and why, or an empty string."""
-    # The history's columns are: number, at, kind, generation, fence, category, actor, reason, amount, code.
-    entries = [row for row in tx.rows(sql("transitions"), (seq,)) if row[2] == "held" and row[5] == category]
-    if not entries:
-        return ""
-    at, actor, reason = entries[-1][1], entries[-1][6], entries[-1][7]
-    return f", by {actor} since {format_iso(at)}: {reason}"

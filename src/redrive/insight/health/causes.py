@@ -24,6 +24,7 @@ from redrive.ledger.lifecycle import unreachable
 from redrive.ledger.limits import gates, pauses
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
+from redrive.ledger.queries.own_reasons import without_reasons
 from redrive.ledger.records import PauseView
 from redrive.ledger.stats import backlog
 from redrive.ledger.stats.backlog import BacklogGroup, KeyQueue, UnusableDestination
@@ -284,6 +285,8 @@ class CauseFinder:
         scope = CauseScope(view.kind, view.name, owner)
         if view.paused:
             pause = self.pauses.get(view.gate)
+            if pause and self._is_confined and owner is None:
+                pause = without_reasons(pause)
             text = partial(self.wording.paused, pause=pause)
             yield cause(BlockerCode.PAUSED, text, pause.paused_at if pause else None, view.paused_until_at)
         if view.blocked_until_at is not None:
