@@ -20,6 +20,7 @@ from redrive.errors import NotFound
 from redrive.ledger.limits import pauses
 from redrive.ledger.limits.admission import OVER_CEILING
 from redrive.ledger.queries.ambiguity import IMPORTED, effect_of, with_effects
+from redrive.ledger.queries.own_reasons import readable_pause, readable_reason
 from redrive.ledger.queries.parents import describe_parent
 from redrive.ledger.records import AttemptView, DeliveryView, TimelineEntry, format_iso, format_span, hold_word
 from redrive.ledger.statements import sql
@@ -45,6 +46,8 @@ _TRANSITION_TEXT: Final = {
     REPLACES: "replaces {reason} and continues its retry budget",
 }
 """Wording of transitions by kind. For a correction, resend or copy, the category is the ID of the linked object."""
+_OPERATOR_CODES: Final = (ReasonCode.OTHER, ReasonCode.REPLAY_STOPPED)
+"""Codes of the transitions whose reason an operator may have written."""
 _LATE_OUTCOME_TEXT: Final = {"late_": "accepted", "evidence_": "kept only as evidence"}
 """The use made of an outcome that was reported late, by the prefix of the transition's kind."""
 PURGED_HINT: Final = "retention deleted it and kept only its ID, for deduplication"
@@ -114,13 +117,13 @@ def load_attempts(tx: Tx, seq: int) -> list[AttemptView]:
     return [AttemptView.from_row(id_rows[0][0], row) for row in tx.rows(sql("attempts"), (seq,))]
 
 
-def timeline(tx: Tx, seq: int, *, counted: bool = True) -> list[TimelineEntry]:
+def timeline(tx: Tx, seq: int, *, sees_all: bool = True) -> list[TimelineEntry]:
     """Return a delivery's history, sorted by time and then by ledger order.
 
-    If ``counted`` is false, dead letter and pause numbers are omitted because they reveal totals across tenants. Raises
-    :class:`~redrive.errors.NotFound` if the delivery was purged.
+    Unless ``sees_all``, omit dead letter and pause numbers, which reveal totals across tenants, and the reasons for
+    actions on several tenants. Raises :class:`~redrive.errors.NotFound` if the delivery was purged.
     """
-    return _Timeline(tx, seq, counted=counted).entries()
+    return _Timeline(tx, seq, sees_all=sees_all).entries()
 
 
 def result_text(category: str, status: int | None, error: str | None, location: str | None = None) -> str:
@@ -137,12 +140,9 @@ def quoted_text(attempt: AttemptView) -> str:
 
 
 class _Timeline:
-    def __init__(self, tx: Tx, seq: int, *, counted: bool) -> None:
-        """Load a delivery's history. A generation is its original run (0) or one replay.
-
-        ``counted`` allows showing dead letter and pause numbers, which reveal totals across tenants.
-        """
-        self.tx, self.seq, self.counted = tx, seq, counted
+    def __init__(self, tx: Tx, seq: int, *, sees_all: bool) -> None:
+        """Load a delivery's history. A generation is its original run (0) or one replay."""
+        self.tx, self.seq, self.sees_all = tx, seq, sees_all
         self.requests = Counter[int]()
         """Attempts listed so far in each generation, including throttled ones."""
         self.now = tx.rows(sql("clock_read"))[0][0]
@@ -198,7 +198,7 @@ class _Timeline:
         due_text = f", due {format_iso(view.first_due_at)}" if view.first_due_at > view.first_queued_at else ""
         hold = hold_word(first_hold)
         hold_text = f", held ({hold})" if hold else ""
-        origin, parent = describe_parent(self.tx, self.seq, all_tenants=self.counted)
+        origin, parent = describe_parent(self.tx, self.seq, all_tenants=self.sees_all)
         is_imported = any(entry.kind == IMPORTED for entry in self.transitions)
         budget_text = "" if is_imported else f": up to {_format_attempts(budget)} until {format_iso(deadline)}"
         self.add(
@@ -370,6 +370,8 @@ class _Timeline:
 
     def _add_transition(self, transition: _Transition, count: int | None) -> None:
         """Add the entry for a transition. ``count`` is the number of deferrals or reschedules that it stands for."""
+        if transition.code in _OPERATOR_CODES and transition.kind != IMPORTED:
+            transition = transition._replace(reason=self._readable(transition.actor, transition.reason))
         number, at, kind, generation, fence, category, actor, reason, amount, _code = transition
         text = _transition_text(transition)
         if count is not None and count > 1:
@@ -393,6 +395,9 @@ class _Timeline:
             next_at=format_iso(amount) if kind == "rescheduled" else None,
         )
 
+    def _readable(self, actor: str | None, reason: str | None) -> str | None:
+        return reason if self.sees_all else readable_reason(self.tx, self.view.tenant, actor, reason)
+
     def _add_pauses(self) -> None:
         """Add the pauses that applied while the delivery was waiting. Pauses do not affect running attempts."""
         view = self.view
@@ -400,17 +405,18 @@ class _Timeline:
         registered = has_registered_destinations(view.handler)
         destination_rows = self.tx.rows(sql("why_destination"), (view.destination,)) if registered else []
         pool = None if registered else pools.pool_of(self.tx, self.seq)
-        for pause in pauses.pauses_for_delivery(self.tx, view.handler, view.destination, view.tenant, pool):
-            end = pause.over_at
+        for stored in pauses.pauses_for_delivery(self.tx, view.handler, view.destination, view.tenant, pool):
+            end = stored.over_at
             overlaps = [
-                (max(start, pause.paused_at), until)
+                (max(start, stored.paused_at), until)
                 for start, until in intervals
-                if (until is None or until > pause.paused_at) and (end is None or end > start)
+                if (until is None or until > stored.paused_at) and (end is None or end > start)
             ]
             if not overlaps:
                 continue
+            pause = stored if self.sees_all else readable_pause(self.tx, view.tenant, stored)
             scope_facts = {
-                "pause": pause.number if self.counted else None,
+                "pause": pause.number if self.sees_all else None,
                 "gate": pause.kind,
                 "name": pause.name or None,
             }
@@ -484,7 +490,7 @@ class _Timeline:
             self.tx.rows(sql("destination_gone"), (self.view.destination,))[0][0]
         )
         disabled_note = "; 410 Gone disabled its destination" if was_disabled else ""
-        label = f"dead letter {number}" if self.counted else "dead letter"
+        label = f"dead letter {number}" if self.sees_all else "dead letter"
         self.add(
             died_at,
             "dead_letter",
@@ -492,7 +498,7 @@ class _Timeline:
             fence=self._last_fence(generation),
             rank=1 << 61,
             generation=generation,
-            dead_letter=number if self.counted else None,
+            dead_letter=number if self.sees_all else None,
             state=state,
             cause=cause,
             category=category,
@@ -532,6 +538,7 @@ class _Timeline:
             started_at,
             starter,
         ) = row
+        plan_reason, approval_reason = self._readable(author, plan_reason), self._readable(approver, approval_reason)
         for kind, at, actor, reason, text in (
             ("planned", planned_at, author, plan_reason, f"added to replay {redrive} by {author}: {plan_reason}"),
             (

@@ -30,6 +30,17 @@ SELECT j.value FROM redrive r CROSS JOIN json_each(r.shown, '$.tenants') j WHERE
 SELECT DISTINCT tenants FROM {schema}.operator_token
 WHERE actor = $1::text AND role = coalesce($2::text, role) LIMIT 2
 
+-- name: audit_with_reason
+-- A tenant's entries with a reason, except those that can be one step of an action on several tenants: a trial delivery
+-- after a retry, and the console's holds and releases of up to 500 deliveries. $1 tenant $2 actor $3 reason
+SELECT DISTINCT a.action, a.after FROM {schema}.audit a
+WHERE a.tenant = $1::text AND a.actor || '' = $2::text AND a.reason = $3::text AND a.action <> 'gate.trial_requested'
+  AND (a.action NOT IN ('delivery.held', 'delivery.released') OR coalesce(a.source, '') <> 'console' OR (
+    SELECT count(*) FROM {schema}.audit b
+    WHERE b.audit BETWEEN a.audit - 1000 AND a.audit + 1000 AND abs(b.at - a.at) < 60000000
+      AND b.action || '' = a.action AND b.reason = a.reason AND b.tenant || '' <> a.tenant) = 0)
+LIMIT 20
+
 -- name: audit_unattributed
 -- $1 limit
 SELECT audit, actor, role, source, action, target, after FROM {schema}.audit WHERE tenant IS NULL
