@@ -63,7 +63,7 @@ def test_partial_search_can_be_continued_and_stays_within_the_users_tenants(rig,
     jobs = {tenant: enqueue(rig, "old", tenant) for tenant in ("zoe", "acme")}
     for key in range(4):
         enqueue(rig, key)
-    monkeypatch.setattr("redrive.operations.operator_api._MAX_CANDIDATE_IDS", 0)
+    monkeypatch.setattr(type(rig.app.operations), "find_by_key", lambda *args, **kwargs: [])
     monkeypatch.setattr("redrive.ledger.queries.text_search._RANGE_ROWS", 2)
     assert listed(get_page(rig.browser(), "/deliveries", search="old")) == set(jobs.values())
     monkeypatch.setattr(TIME_LIMIT, 0)

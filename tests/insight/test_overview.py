@@ -224,6 +224,20 @@ def test_deliveries_are_found_by_key_or_event_id(harness: LedgerHarness) -> None
     assert operations.find_by_key(event, ["zoe"]) == operations.find_by_key("A-2", ["acme", "zoe"]) == []
 
 
+@pytest.mark.parametrize("max_candidates", [20_000, 0])
+def test_search_by_key_misses_no_handler(harness: LedgerHarness, monkeypatch, max_candidates: int) -> None:
+    monkeypatch.setattr("redrive.operations.key_lookup._MAX_CANDIDATE_IDS", max_candidates)
+    monkeypatch.setattr("redrive.operations.key_lookup._NEWEST_DELIVERIES", 1)
+    harness.cancel(harness.enqueue("A-2", handler="never-deployed").seq)
+    handlers = [f"step-{number:02}" for number in range(60)]
+    for handler in handlers:
+        harness.enqueue("A-1", handler=handler)
+    operations = Operations(harness.ledger)
+    for tenants in (None, ["acme"]):
+        assert sorted(view.handler for view in operations.find_by_key("A-1", tenants)) == handlers
+        assert [view.handler for view in operations.find_by_key("A-2", tenants)] == ["never-deployed"]
+
+
 @pytest.mark.slow
 def test_overview_lists_a_destination_as_failing_only_for_unresolved_failures_in_the_time_window(
     harness: LedgerHarness,

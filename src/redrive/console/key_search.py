@@ -1,7 +1,4 @@
-"""Lookups of a whole idempotency key or event ID.
-
-A lookup derives the IDs that a key would have, so it finds deliveries that are too old for one page of a text search.
-"""
+"""Lookups of a whole idempotency key or event ID, which find deliveries too old for one page of a text search."""
 
 from __future__ import annotations
 
@@ -22,15 +19,13 @@ _RESULT_TTL_S: Final = 60.0
 
 
 def look_up_key(visit: UserContext, text: str) -> Sequence[DeliveryView]:
-    """Find the current tenant's deliveries with this key. Among thousands of tenants, it can miss a job."""
+    """Find the current tenant's deliveries with this key."""
     return visit.app.operations.find_by_key(text, None if visit.tenant is None else [visit.tenant], actor=visit.actor)
 
 
 def look_up_key_briefly(visit: UserContext, text: str) -> Sequence[DeliveryView] | None:
-    """Like :func:`look_up_key`, but return None while a lookup in every tenant continues in the background."""
-    if visit.tenant is not None:
-        return look_up_key(visit, text)
-    name = ("key", visit.event_types, text)
+    """Like :func:`look_up_key`, but return None while a slow lookup continues in the background."""
+    name = ("key", visit.tenant, visit.event_types, text)
     task = visit.background_queries.find(name)
     if task is None or task.age_s > _RESULT_TTL_S:
         task = visit.background_queries.begin([name], partial(look_up_key, visit, text))
@@ -47,7 +42,7 @@ def search_key(visit: UserContext, text: str, after: str | None) -> Page[Deliver
 
 
 def is_known_key(visit: UserContext, text: str) -> bool:
-    """Return whether a quick search finds the key. It can miss an old job."""
+    """Return whether a delivery has the key."""
     if visit.event_types is None:
         filters = DeliveryFilter(key=stored_text(text), tenant=visit.tenant)
         # Without an actor, the query has a time limit. The filter confines it, and its cursor is not shown.

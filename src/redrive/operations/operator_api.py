@@ -5,24 +5,22 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
-from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, get, operation, post
 from redrive.domain.actor import Role, can_access, is_unrestricted_actor, tenants_of
 from redrive.domain.delivery import Disposition
-from redrive.domain.identity import Key, delivery_id, event_id, from_text, is_id, look_alikes, to_text
+from redrive.domain.identity import Key, event_id, from_text, look_alikes, to_text
 from redrive.domain.job_options import metadata_of
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.results import JobProgress
-from redrive.domain.typed_keys import candidate_keys
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.cancel import cancel
 from redrive.ledger.lifecycle.continuation import close_audited, find_open_dead_letters, lock_with_continuations
-from redrive.ledger.limits import admission, gate_names
+from redrive.ledger.limits import admission
 from redrive.ledger.queries import legacy_cursors
 from redrive.ledger.queries import timeline as timelines
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
@@ -39,7 +37,6 @@ from redrive.ledger.records import (
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import fleet
 from redrive.ledger.stats.fleet import DueView, Envelopes, ListedWorker
-from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tables.pools import stored_options
@@ -60,9 +57,6 @@ if TYPE_CHECKING:
 PAGE_SIZE = 50
 MAX_PAGE = 1000
 _MAX_TIMESTAMP = 2**63 - 1
-_MAX_HANDLERS = 20
-_MAX_CANDIDATE_IDS = 20_000
-"""Maximum number of candidate IDs per key lookup. A job key has one candidate per handler and tenant."""
 
 
 class Operations:
@@ -180,8 +174,8 @@ class Operations:
     ) -> Sequence[DeliveryView]:
         """Find deliveries by idempotency key or event ID.
 
-        The lookup derives candidate IDs, so it is fast on a ledger of any size. For jobs, it tries at most 20,000
-        combinations of a tenant, a form of the key and a handler of the newest workers and deliveries.
+        A match is usually found through an index. An unknown key, or a search of thousands of tenants, scans those
+        tenants' deliveries, so name the tenant on a large ledger.
 
         Args:
             text: A job's key, the ID that an event was published with, an ``evt_`` ID, or the task, job or message ID
@@ -189,34 +183,14 @@ class Operations:
             tenants: Tenants to search. None searches all of the actor's tenants.
             actor: User whose permissions apply.
         """
-        keys = candidate_keys(text)
+        from redrive.operations.key_lookup import find_seqs
+
         allowed_tenants = (
             tenants_of(actor) if tenants is None else [lookup.resolve_owner(actor, tenant) for tenant in tenants]
         )
 
         def query(tx: Tx) -> list[DeliveryView]:
-            handlers = sorted({row[0] for row in tx.rows(sql("why_handlers"), (_MAX_HANDLERS, PAGE_SIZE))})[
-                :_MAX_HANDLERS
-            ]
-            search_tenants = allowed_tenants
-            if search_tenants is None:
-                search_tenants = gate_names.list_tenants(tx)
-            tenant_keys = [(tenant, key) for tenant in search_tenants for key in keys]
-            event_ids = [event_id(*tenant_key) for tenant_key in tenant_keys]
-            if text.lower().startswith("evt_") and is_id(text.lower()):
-                event_ids = [from_text("evt", text)]
-            job_ids = islice(
-                (delivery_id(handler, *tenant_key) for tenant_key in tenant_keys for handler in handlers),
-                _MAX_CANDIDATE_IDS,
-            )
-            stored_event_ids = [row[0] for row in tx.rows(sql("events_among"), (b"".join(event_ids),))]
-            seqs = [
-                row[0] for raw_id in stored_event_ids for row in tx.rows(sql("event_whole"), (bytes(raw_id), PAGE_SIZE))
-            ]
-            seqs += [row[0] for row in tx.rows(sql("identities_among"), (b"".join(job_ids),))]
-            seqs += [seq for seq in foreign_letters.seqs_with_key(tx, text, PAGE_SIZE) if seq not in seqs]
-            existing_seqs = [seq for seq in seqs[:PAGE_SIZE] if tx.rows(sql("stands"), (seq,))]
-            views = (timelines.load_delivery(tx, seq) for seq in existing_seqs)
+            views = (timelines.load_delivery(tx, seq) for seq in find_seqs(tx, text, allowed_tenants))
             return [
                 view
                 for view in views
