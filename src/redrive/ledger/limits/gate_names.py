@@ -144,7 +144,7 @@ def is_known_name(tx: Tx, gate: Gate) -> bool:
         return True
     if gate.kind is GateKind.DESTINATION:
         return bool(tx.rows(sql("maintenance_ran"), (_policy_job(gate.name),)))
-    return gate.kind is GateKind.HANDLER and gate.name in _waiting_handlers(tx)
+    return gate.kind is GateKind.HANDLER and gate.name in waiting_handlers(tx)
 
 
 def refuse_limit_only_scope(tx: Tx, gate: Gate) -> None:
@@ -195,7 +195,7 @@ def list_tenants(tx: Tx) -> list[str]:
     return [row[0] for row in tx.rows(sql("gate_names"), (int(GateKind.TENANT),))]
 
 
-def _waiting_handlers(tx: Tx) -> set[str]:
+def waiting_handlers(tx: Tx) -> set[str]:
     """Return the handlers with waiting deliveries, including handlers that no worker has ever registered."""
     return {tx.rows(sql("route_name"), (route,))[0][0] for (route,) in tx.rows(sql("routes_waiting"), (ALL_ROWS,))}
 
@@ -206,7 +206,7 @@ def suggest_name(tx: Tx, gate: Gate, tenant: str | None = None) -> str | None:
         known_names = [row.name for row in destinations.list_destinations(tx, tenant)]
     else:
         known_names = [row[0] for row in tx.rows(sql("gate_names"), (int(gate.kind),))]
-        known_names += _waiting_handlers(tx) if gate.kind is GateKind.HANDLER else []
+        known_names += waiting_handlers(tx) if gate.kind is GateKind.HANDLER else []
     known_names = [name for name in known_names if not name.startswith("dst_")]
     full_names = (name for name in known_names if name.endswith(f".{gate.name}"))  # a task's name includes its module
     return next(full_names, None) or closest_name(gate.name, known_names)

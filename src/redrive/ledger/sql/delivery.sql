@@ -141,6 +141,28 @@ CROSS JOIN LATERAL (SELECT event_id FROM {schema}.event WHERE event_id = substr(
 WITH RECURSIVE part (at) AS (SELECT 1 UNION ALL SELECT at + 16 FROM part WHERE at + 16 < length(?1))
 SELECT e.event_id FROM part CROSS JOIN event e ON e.event_id = substr(?1, part.at, 16)
 
+-- name: tenants_with_deliveries
+-- Every tenant that has a delivery, by loose index scan.
+WITH RECURSIVE t (name) AS (
+  SELECT min(tenant) FROM {schema}.delivery
+  UNION ALL
+  SELECT (SELECT min(x.tenant) FROM {schema}.delivery x WHERE x.tenant > t.name) FROM t WHERE t.name IS NOT NULL
+)
+SELECT name FROM t WHERE name IS NOT NULL
+
+-- name: counted_handlers
+-- The handlers that have ever run.
+SELECT DISTINCT handler FROM {schema}.work_counter
+
+-- name: jobs_with_keys
+-- Scan all deliveries for jobs with some keys. $1 JSON object whose names are the keys
+SELECT seq FROM {schema}.delivery WHERE key IN (SELECT j.key FROM json_each($1::text::json) j) AND event_seq IS NULL
+
+-- name: tenant_jobs_with_keys
+-- The same in one tenant. $1 keys $2 tenant
+SELECT seq FROM {schema}.delivery
+WHERE tenant = $2::text AND key IN (SELECT j.key FROM json_each($1::text::json) j) AND event_seq IS NULL
+
 -- name: identities_among (postgres)
 -- The seqs of the given deliveries that exist. $1 concatenated delivery IDs
 SELECT i.seq FROM generate_series(1, length($1::bytea), 16) AS part (at)
