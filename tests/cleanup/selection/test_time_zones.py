@@ -2,31 +2,24 @@
 
 from __future__ import annotations
 
-import time
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 from typing import Any
 from zoneinfo import ZoneInfo
 
 import pytest
-from tests.cleanup.archive_support import ARCHIVED, AT, add_notes, end_undo_period, run_sweep, upkeep
-from tests.cleanup.released_worker import Released
-from tests.support.managed_database import ManagedDatabase
-from tests.support.services.pgbouncer import PgBouncer
-from tests.support.services.postgres import PostgresServer
+from tests.cleanup.archive_support import ARCHIVED, AT, end_undo_period, run_sweep, upkeep
 from tests.support.swept_support import HOLDS, POLICY, SCHEMA, Swept
 
-from redrive.cleanup.catalog.server_zones import UNKNOWN_ZONE, read_server_zones
 from redrive.cleanup.checks.suggest import suggest
 from redrive.cleanup.policies.options import build
 from redrive.cleanup.policies.scope import Scope
 from redrive.cleanup.selection.rows import Rows
-from redrive.cleanup.selection.target import SweptDatabase
 from redrive.errors import ConfigError, InvalidInput
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("sweep-reads-ages")]
 
 WEST, EAST = "America/Los_Angeles", "Asia/Tokyo"
+IN_WEST = {"timezone": WEST}
 EXPIRING = {"table": "note", "tenant": "tenant", "expires": "at", "holds": False}
 
 
@@ -41,14 +34,6 @@ def make(swept: Swept, *ages: str, kind: str = "TIMESTAMP") -> None:
 
 def local(zone: str, hours: float, start: datetime = AT) -> str:
     return f"{(start + timedelta(hours=hours)).astimezone(ZoneInfo(zone)):%Y-%m-%d %H:%M:%S}"
-
-
-def in_zone(swept: Swept, zone: str) -> dict[str, str]:
-    """Set PostgreSQL's zone. For SQLite, which has none, return the option that declares it."""
-    if swept.url.startswith("sqlite"):
-        return {"timezone": zone}
-    swept.do(f"ALTER DATABASE {swept.engine.url.database} SET timezone = '{zone}'")
-    return {}
 
 
 def kept(swept: Swept, policy: dict[str, Any], at: datetime = AT, **peers: dict[str, Any]) -> list[int]:
@@ -67,28 +52,36 @@ def warnings(swept: Swept, policy: dict[str, Any]) -> list[str]:
         return [finding.what for finding in app.sweeps.check() if not finding.is_note]
 
 
-def server_zones(url: str) -> set[str]:
-    target = SweptDatabase(url, url)
-    try:
-        with target.read_transaction() as db:
-            zones = read_server_zones(db)
-            assert db.exec_driver_sql("SHOW timezone").scalar() == "UTC"
-            return set(zones) - {"UTC"}
-    finally:
-        target.close()
+@pytest.mark.parametrize(("written_in", "hours_late"), [(WEST, 5), ("UTC", 12), ("Etc/GMT+12", 0)])
+def test_time_without_a_declared_zone_expires_in_the_last_zone(swept: Swept, written_in: str, hours_late: int) -> None:
+    make(swept, *(local(written_in, hours) for hours in (-hours_late - 0.5, -hours_late + 0.5, 0.5)))
+    assert kept(swept, EXPIRING) == [1, 2]
 
 
-@pytest.mark.parametrize(("setting", "written_in"), [(WEST, WEST), ("-7", WEST), ("ABC8DEF", WEST), (EAST, "UTC")])
-def test_valid_sessions_stay_whatever_the_servers_zone(swept_managed: Swept, setting: str, written_in: str) -> None:
-    make(swept_managed, *(local(written_in, hour - 0.5) for hour in range(25)))
-    in_zone(swept_managed, setting)
-    assert kept(swept_managed, EXPIRING) == [*range(1, 25)]
+def test_hold_that_has_begun_in_an_eastern_zone_applies(swept: Swept) -> None:
+    make(swept, "2020-01-01", "2020-01-01")
+    swept.do(
+        "ALTER TABLE note ADD frozen_from TIMESTAMP",
+        f"UPDATE note SET frozen_from = '{local(EAST, -1, datetime.now(UTC))}' WHERE id = 1",
+    )
+    holds = {"where": "coalesce(frozen_from <= current_timestamp, false)"}
+    assert kept(swept, {**EXPIRING, "holds": holds}) == [1]
+
+
+def test_hold_that_began_today_does_not_pass_for_an_end_time(swept: Swept) -> None:
+    make(swept, "2020-01-01", "2020-01-01")
+    swept.do(
+        "ALTER TABLE note ADD held_at TIMESTAMP DEFAULT '2020-02-01'",
+        f"UPDATE note SET held_at = '{local(EAST, -1, datetime.now(UTC))}' WHERE id = 1",
+    )
+    with pytest.raises(ConfigError, match="held_at"):
+        kept(swept, {**EXPIRING, "holds": {"column": "held_at"}})
+    assert swept.notes() == [0, 1]
 
 
 @pytest.mark.parametrize("zone", [WEST, EAST])
 def test_declared_zone_is_exact_and_uses_the_index(swept: Swept, zone: str) -> None:
     make(swept, local(zone, -1 / 3600) + ".999999", local(zone, 0))
-    in_zone(swept, "Pacific/Honolulu")
     assert not warnings(swept, {**EXPIRING, "timezone": zone})
     assert kept(swept, {**EXPIRING, "timezone": zone}) == [1]
 
@@ -100,14 +93,14 @@ def test_time_with_its_own_offset_ignores_the_declared_zone(swept: Swept) -> Non
 
 def test_skipped_and_repeated_times_have_their_later_meaning(swept: Swept) -> None:
     make(swept, "2025-03-09 01:59", "2025-03-09 02:30", "2025-11-02 01:15")
-    policy = EXPIRING | in_zone(swept, WEST)
+    policy = EXPIRING | IN_WEST
     for at, notes in (("03-09T10:15", [1, 2]), ("11-02T08:45", [2]), ("11-02T09:16", [])):
         assert kept(swept, policy, datetime.fromisoformat(f"2025-{at}Z")) == notes
 
 
 def test_date_expires_when_the_local_day_is_over(swept: Swept) -> None:
     make(swept, "2026-08-19", "2026-08-20", kind="DATE")
-    assert kept(swept, EXPIRING | in_zone(swept, WEST)) == [1]
+    assert kept(swept, EXPIRING | IN_WEST) == [1]
 
 
 @pytest.mark.parametrize(
@@ -122,15 +115,14 @@ def test_date_expires_when_the_local_day_is_over(swept: Swept) -> None:
 )
 def test_expression_is_not_early(swept_postgres: Swept, kind: str, written_in: str, options: dict[str, str]) -> None:
     make(swept_postgres, local(written_in, -1), local(written_in, 1), kind=kind)
-    in_zone(swept_postgres, WEST)
-    assert kept(swept_postgres, EXPIRING | options) == [1]
+    assert kept(swept_postgres, EXPIRING | IN_WEST | options) == [1]
 
 
 def test_tenant_periods_and_custom_partitions_use_the_zone(swept: Swept) -> None:
     make(swept, *(local(WEST, hours) for hours in (-73, -71, -49, -47)))
     swept.do("CREATE TABLE org (id TEXT PRIMARY KEY, days INTEGER)", "INSERT INTO org VALUES ('acme', 2)")
     tenants = {"table": "org", "column": "id", "keep": "days", "unit": "d"}
-    policy = {**POLICY, "holds": False, "tenants": tenants, "partition": 1, **in_zone(swept, WEST)}
+    policy = {**POLICY, "holds": False, "tenants": tenants, "partition": 1, **IN_WEST}
     recent = {"key": "recent", "tenant": "acme", "since": AT - timedelta(hours=72)}
     assert kept(swept, {**policy, "divide": lambda db, cutoff: [recent]}) == [0, 3]
     assert kept(swept, policy, AT + timedelta(minutes=1)) == [3]
@@ -164,9 +156,8 @@ def test_holds_and_conditions_end_in_local_time(swept: Swept, option: str) -> No
         *(f"INSERT INTO note VALUES ({n}, 'acme', '2020-01-01', '{end}')" for n, end in enumerate(ends)),
         "INSERT INTO hold SELECT id, tenant, id, until FROM note",
     )
-    policy = EXPIRING | ENDING[option] | in_zone(swept, WEST)
-    assert kept(swept, policy) == [1]
-    assert sum("time zone" in text for text in warnings(swept, policy)) == (0 if "timezone" in policy else 2)
+    assert kept(swept, EXPIRING | ENDING[option]) == [0, 1]
+    assert kept(swept, EXPIRING | ENDING[option] | IN_WEST, AT + timedelta(minutes=1)) == [1]
 
 
 def make_ending(swept: Swept) -> None:
@@ -210,15 +201,15 @@ INDIRECT = {
     "row_in_view": {"where": "id IN (TABLE by_row)"},
     "operator": {"where": "(@@@ id) < now()"},
     "operator_in_view": {"where": "id IN (TABLE by_operator)"},
-    "declared": {"where": "is_over(until)", "timezone": WEST},
+    "undeclared": {"where": "is_over(until)"},
 }
 
 
 @pytest.mark.parametrize("case", INDIRECT)
 def test_functions_views_and_casts_read_local_time(swept_managed: Swept, case: str) -> None:
     make_ending(swept_managed)
-    in_zone(swept_managed, "UTC" if case == "declared" else WEST)
-    assert kept(swept_managed, EXPIRING | INDIRECT[case], datetime.now(UTC)) == [1]
+    zone, remaining = ({}, [0, 1]) if case == "undeclared" else (IN_WEST, [1])
+    assert kept(swept_managed, EXPIRING | zone | INDIRECT[case], datetime.now(UTC)) == remaining
 
 
 CAST = "CREATE CAST (bigint AS timestamptz) WITH FUNCTION end_of"
@@ -245,7 +236,7 @@ def test_custom_casts_and_extensions_read_local_time(swept_postgres: Swept, case
 def test_child_in_only_some_zones_keeps_its_parent(swept: Swept, operator: str, action: str, linked: list[int]) -> None:
     make_ending(swept)
     child = {"table": "line", "column": "note", "where": f"until {operator} current_timestamp", "action": action}
-    assert kept(swept, {**EXPIRING, "children": [child], **in_zone(swept, WEST)}) == [1]
+    assert kept(swept, {**EXPIRING, "children": [child], **IN_WEST}) == [1]
     with swept.engine.begin() as db:
         assert db.exec_driver_sql("SELECT note FROM line ORDER BY id").scalars().all() == linked
 
@@ -297,10 +288,11 @@ def test_sql_that_would_ignore_the_zone_is_refused_with_a_working_remedy(swept: 
     for where in refused:
         with swept.engine.begin() as db:
             options = {**EXPIRING, "holds": {"where": where}}
-            Rows.reflect(db, build("notes", **options))
-            with pytest.raises(ConfigError) as error:
-                Rows.reflect(db, build("notes", **options, timezone=WEST))
-        assert where in error.value.message
+            Rows.reflect(db, build("notes", **options, timezone="UTC"))
+            for zone in ({}, IN_WEST):
+                with pytest.raises(ConfigError) as error:
+                    Rows.reflect(db, build("notes", **options, **zone))
+                assert where in error.value.message
     assert kept(swept, {**EXPIRING, "holds": {"where": remedy}, "timezone": WEST}) == [1]
 
 
@@ -338,55 +330,12 @@ def test_soft_delete_writes_the_declared_zone(swept: Swept) -> None:
     assert local(EAST, -0.5, datetime.now(UTC)) < written < local(EAST, 0.5, datetime.now(UTC))
 
 
-def test_check_draft_and_log_warn_of_an_assumed_zone(swept_postgres: Swept, caplog: pytest.LogCaptureFixture) -> None:
-    swept = swept_postgres
-    make(swept, "2020-01-01", "2020-01-02")
-    assert not warnings(swept, EXPIRING)
-    in_zone(swept, WEST)
-    (warning,) = warnings(swept, EXPIRING)
-    assert "note.at" in warning
-    assert WEST in warning
+def test_check_and_draft_mention_an_assumed_zone(swept: Swept) -> None:
+    make(swept, "2020-01-01")
+    with swept.app(notes=EXPIRING) as app:
+        assert [finding.is_note for finding in app.sweeps.check() if "time zone" in finding.what] == [True]
     with swept.engine.begin() as db:
         assert "# timezone = " in suggest(db, "note")
-    for step in (lambda app: app.sweeps.run("notes"), lambda app: app.run(burst=True)):
-        with swept.app(notes={**EXPIRING, "batch": 1}) as app:
-            caplog.clear()
-            step(app)
-            assert caplog.text.count(warning) == 1
-    swept.do("ALTER TABLE note ALTER at TYPE timestamptz")
-    assert not warnings(swept, {**EXPIRING, "where": "at < now() AND tenant <> ''"})
-
-
-def test_zones_of_the_database_and_other_roles_are_found(
-    managed: ManagedDatabase, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("PGTZ", "UTC")
-    for alias in ("GMT", "Etc/Zulu", "UTC0", "0", "Africa/Abidjan"):
-        managed.run(f"ALTER DATABASE {managed.name} SET timezone = '{alias}'")
-        assert not server_zones(managed.url())
-    managed.run(f"ALTER DATABASE {managed.name} SET timezone = 'Europe/London'")
-    managed.administer(f"ALTER ROLE {managed.add_role('web')} IN DATABASE {managed.name} SET timezone = '{WEST}'")
-    assert server_zones(managed.url()) == {"Europe/London", WEST}
-
-
-def test_servers_own_zone_is_found_or_assumed_to_be_the_furthest_west(monkeypatch: pytest.MonkeyPatch) -> None:
-    with PostgresServer.start(durable=False, shared_buffers="16MB", settings={"timezone": WEST}) as server:
-        with server.connect() as conn:
-            conn.execute("CREATE ROLE plain LOGIN; CREATE ROLE fixed LOGIN; ALTER ROLE fixed SET timezone = 'UTC'")
-        plain, fixed = (server.url("postgres").replace("postgres@", f"{role}@") for role in ("plain", "fixed"))
-        assert server_zones(plain) == {WEST}
-        assert server_zones(fixed) == {UNKNOWN_ZONE}
-        with PgBouncer.start(server) as pooler:
-            monkeypatch.setenv("PGTZ", EAST)
-            assert server_zones(plain) == {EAST, UNKNOWN_ZONE}
-            assert server_zones(pooler.url("postgres")) == {EAST, WEST}
-
-
-def test_hidden_zone_delays_expiry_by_twelve_hours(swept_managed: Swept, monkeypatch: pytest.MonkeyPatch) -> None:
-    make(swept_managed, local("UTC", -12.5), local("UTC", -12))
-    monkeypatch.setenv("PGTZ", "UTC")
-    assert kept(swept_managed, EXPIRING) == [1]
-    assert "PGTZ" in warnings(swept_managed, EXPIRING)[0]
 
 
 @pytest.mark.parametrize("zone", ["", "PST", "UTC+3", "-08:00", "localtime", "America", "../UTC", 8, True])
@@ -400,38 +349,3 @@ def test_changing_the_zone_cannot_widen_a_running_sweep() -> None:
     assert declared.version != undeclared.version
     assert not declared.may_do(undeclared.subject)
     assert not undeclared.may_do(declared.subject)
-
-
-def test_sweep_of_0_8_0_continues_safely_and_records_stay_readable(swept_postgres: Swept, tmp_path: Path) -> None:
-    swept, released, policy = swept_postgres, Released("0.8.0", tmp_path / "release"), {**EXPIRING, "holds": HOLDS}
-    make(swept, local(WEST, -1), local(WEST, 1))
-    in_zone(swept, WEST)
-    version = released(
-        swept, f"install(); app.sweeps.run('notes', {AT!r}); print(app.sweeps.policy('notes').version)", policy
-    )
-    with swept.app(notes=policy) as app:
-        assert app.sweeps.policy("notes").version == version.strip()
-        app.run(burst=True)
-    assert swept.notes() == [1]
-    assert not swept.findings(notes={**policy, "timezone": WEST})
-    add_notes(swept, 2)
-    released(swept, "sweep(1)", policy)
-    assert swept.notes() == [1]
-
-
-@pytest.fixture
-def western_host():
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("TZ", WEST)
-        time.tzset()
-        yield
-    time.tzset()
-
-
-@pytest.mark.usefixtures("western_host")
-@pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
-@pytest.mark.parametrize(("options", "remaining", "warning_count"), [({}, [1], 1), ({"timezone": "UTC"}, [], 0)])
-def test_sqlite_follows_its_hosts_zone_unless_one_is_declared(swept, options, remaining, warning_count):
-    make(swept, local(WEST, -1), local(WEST, 1), f"{local('UTC', -1)}Z")
-    assert len(warnings(swept, EXPIRING | options)) == warning_count
-    assert kept(swept, EXPIRING | options) == remaining

@@ -259,7 +259,6 @@ class _DroppedTables:
             types=self._types,
             is_postgres=self._catalog.is_postgres,
             qualified_names=self._names,
-            server_zones=self._catalog.server_zones,
             hold_timezones=self._record.hold_timezones,
         )
         node_graphs = [replace(graph, root=node) for part_nodes in nodes for node in part_nodes]

@@ -21,6 +21,7 @@ from redrive.cleanup.database.columns import Types, evaluate_on_row, read, table
 from redrive.cleanup.database.guard import ANY_TENANT, NarrowedGuard, PeriodGuard
 from redrive.cleanup.database.times import is_before
 from redrive.cleanup.database.zones import (
+    ANY_ZONE,
     UTC_ONLY,
     Zones,
     in_session_zone,
@@ -313,8 +314,6 @@ class Graph:
     """Whether the role can read the swept table's ``ctid``, and no partitions or inheriting tables repeat it."""
     has_small_hold_tables: bool = False
     """Whether reading the swept table's hold tables in full is faster than searching them for each row of a batch."""
-    server_zones: Zones = UTC_ONLY
-    """The zones that are assumed for a policy without a ``timezone``."""
     hold_timezones: HoldTimezones = field(default_factory=dict)
     zone_independent_sql: frozenset[str] = frozenset()
     """The conditions and ``age`` expressions that PostgreSQL's catalog shows to read no time without a zone."""
@@ -383,7 +382,7 @@ class Graph:
 
     def zones(self, *declared: str | None) -> Zones:
         """Return the zones that a time without one may be in, given the ``timezone`` of each policy that reads it."""
-        return tuple(dict.fromkeys(zone for name in declared for zone in ((name,) if name else self.server_zones)))
+        return tuple(dict.fromkeys(zone for name in declared for zone in ((name,) if name else ANY_ZONE)))
 
     def age_lacks_zone(self, policy: RetentionPolicy, table: str) -> bool:
         """Return whether a policy's ``age`` is a time without a zone, or may be computed from one."""

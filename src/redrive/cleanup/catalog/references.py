@@ -19,7 +19,6 @@ from sqlalchemy.types import NullType, TypeEngine
 
 from redrive._compat import lazy_names
 from redrive.cleanup.catalog.policy_records import PolicyRecord, read_records
-from redrive.cleanup.catalog.server_zones import read_server_zones, resolve_zone
 from redrive.cleanup.database.columns import (
     TEXT,
     Types,
@@ -32,8 +31,7 @@ from redrive.cleanup.database.columns import (
     split_name,
     table_clause,
 )
-from redrive.cleanup.database.tables import dialect_of, statement
-from redrive.cleanup.database.zones import Zones
+from redrive.cleanup.database.tables import dialect_of, statement, temporary_setting
 from redrive.cleanup.policies.policy import DeclaredReference, RetentionPolicy, last_name
 from redrive.errors import ConfigError
 from redrive.process.shared_objects import create_dicts
@@ -97,7 +95,7 @@ class SchemaCatalog:
         self._names: dict[str, str] = {}
         self._primary_keys: dict[str, tuple[str, ...]] = {}
         self._unique_keys: dict[str, list[tuple[str, ...]]] = {}
-        self._known_zones = {"UTC": True}
+        self._known_zones = {"UTC"}
         inheritance = db.execute(statement("inheritance")).all() if self.is_postgres else []
         self._child_tables: dict[str, list[str]] = {}
         for child, parent, _ in inheritance:
@@ -123,16 +121,15 @@ class SchemaCatalog:
 
     # Time zones
 
-    @cached_property
-    def server_zones(self) -> Zones:
-        """The zones that a time without one may be in, unless a policy declares its zone."""
-        return read_server_zones(self.db)
-
     def has_zone(self, name: str) -> bool:
         """Return whether the database knows a time zone. Its list may differ from this host's, which SQLite uses."""
-        if name not in self._known_zones:
-            self._known_zones[name] = not self.is_postgres or resolve_zone(self.db, name) is not None
-        return self._known_zones[name]
+        if self.is_postgres and name not in self._known_zones:
+            try:
+                with self.db.begin_nested(), temporary_setting(self.db, "timezone", name):
+                    self._known_zones.add(name)
+            except sa.exc.DataError:
+                return False
+        return True
 
     # Tables
 

@@ -204,7 +204,6 @@ class _Builder:
             may_lack_tenant=self._may_lack_tenant(root.table),
             respelled_links={link: catalog.can_search(link.table, link.columns, link.where) for link in respelled},
             has_tenant_table=self._has_tenant_table(),
-            server_zones=catalog.server_zones,
             hold_timezones={
                 holds: tuple(sorted(zones, key=str)) for holds, zones in self._hold_timezones.items() if any(zones)
             },

@@ -24,9 +24,11 @@ def zone_independent_sql(db: Connection, graph: Graph) -> frozenset[str]:
     """Return the SQL that needs no other session zone. Raises :class:`ConfigError` if any SQL would ignore one."""
     independent, dependent = set[str](), set[str]()
     for table, sql, declared in graph.user_sql():
-        if graph.is_postgres and graph.zones(*declared) != UTC_ONLY:
+        if graph.zones(*declared) == UTC_ONLY:
+            continue
+        if graph.is_postgres:
             (dependent if _depends_on_zone(db, table, sql) else independent).add(sql)
-        elif set(declared) - {None, "UTC"}:
+        else:
             _check_sqlite_views(db, table, sql)
     return frozenset(independent - dependent)
 
@@ -61,5 +63,6 @@ def _check_sqlite_views(db: Connection, table: str, sql: str) -> None:
         for name in _names(text.lower()) & set(views):
             texts.append(views.pop(name))
             if reads_clock(texts[-1], is_postgres=False):
-                message = f"({sql}) on {table} uses the view {name}, whose current time ignores the policy's timezone"
-                raise ConfigError(message, param="where", hint="replace the view's name with its query")
+                message = f"({sql}) on {table} uses the view {name}, which reads the current time only in UTC"
+                hint = """replace the view's name with its query, or set timezone = "UTC" if your times are in UTC"""
+                raise ConfigError(message, param="where", hint=hint)

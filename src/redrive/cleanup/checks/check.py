@@ -26,7 +26,6 @@ from redrive.cleanup.checks.hold_check import Consequence, Problem, SchemaNote, 
 from redrive.cleanup.checks.indexes import index_problems
 from redrive.cleanup.checks.obstacles import find_obstacles
 from redrive.cleanup.checks.polymorphic import cross_tenant_problems, polymorphic_problems
-from redrive.cleanup.checks.time_zones import zone_problems
 from redrive.cleanup.checks.undeclared_references import proposed_reference_problems, unlinked_read_problems
 from redrive.cleanup.database import times
 from redrive.cleanup.database.columns import (
@@ -127,7 +126,11 @@ def _find_problems(db: Connection, policy: RetentionPolicy, *, read_only: bool) 
     _check_visibility(db, privileges.count_privileges(rows.graph))
     yield from run_if_permitted(index_problems, catalog, rows)
     yield from _guard_problems(db, rows.graph)
-    yield from zone_problems(rows.graph)
+    if policy.timezone is None and rows.graph.age_lacks_zone(policy, rows.graph.root.table):
+        yield note(
+            f"{policy.table}.{policy.age} has no time zone, so it is read as UTC-12 and rows expire late",
+            'set timezone to "UTC" or the IANA zone in which your application writes it',
+        )
     yield from _rows_without_tenant(db, rows) if read_only else ()  # otherwise a scan would block SQLite's writers
     for check in (
         _longer_period_problems,

@@ -14,12 +14,13 @@ from redrive.cleanup.catalog.proposals import ReferenceProposals, tenant_tables
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.schema import applicable_holds
 from redrive.cleanup.checks.hold_check import Problem, consequence
-from redrive.cleanup.database.columns import split_name
-from redrive.cleanup.database.times import has_passed
-from redrive.cleanup.legal_holds.holds import has_hold_flag
+from redrive.cleanup.database.columns import NUMBERS, split_name
+from redrive.cleanup.database.tables import own_time
+from redrive.cleanup.database.times import has_passed, is_at_or_after
 from redrive.cleanup.policies.naming import HOLD, HOLD_END, matching_names
 from redrive.cleanup.policies.policy import Child, Holds, RetentionPolicy, RowHold
 from redrive.cleanup.selection.rows import Rows
+from redrive.domain.units import DAY
 
 _Source = tuple[str, Holds | RowHold]
 
@@ -112,7 +113,7 @@ def _where_to_declare(rows: Rows, table: str) -> str:
 
 
 def past_hold_times(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
-    """Report a column that is read as the end of a hold, but whose times have all passed, as start times would."""
+    """Refuse a time column that is read as the end of a hold, unless its name or its values show that it is one."""
     db, graph = catalog.db, rows.graph
     sources = ((node.table, protection.holds, protection.unit) for node, protection, _ in rows.conditions.by_source)
     for name, holds, unit in dict.fromkeys(sources):
@@ -126,14 +127,16 @@ def past_hold_times(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
         table, column_type = graph.table(name), graph.types[name][holds.column]
         if isinstance(column_type, sa.Boolean) or (isinstance(column_type, sa.Integer) and unit is None):
             continue
-        if db.scalar(sa.select(sa.exists().where(has_hold_flag(holds, table, unit, graph)))):
+        column, is_time = table.c[holds.column], isinstance(column_type, sa.DateTime | sa.Date)
+        if not (is_time or db.scalar(sa.select(sa.exists().where(has_passed(column, unit))))):
             continue
-        column = db.dialect.identifier_preparer.quote(holds.column)
-        hint = (
-            f"if it records when a hold began, replace it with {{ where = {json.dumps(f'{column} IS NOT NULL')} }}; "
-            f'if it records when a hold ends, add where = "true" to the source'
-        )
-        if db.scalar(sa.select(sa.exists().where(has_passed(table.c[holds.column], unit, graph.hold_zones(holds))))):
-            yield True, f"{name}.{holds.column} holds no row, because all of its times are in the past", hint
-        elif isinstance(column_type, sa.DateTime | sa.Date):
-            yield False, f"{name}.{holds.column} will hold a row only while its time is in the future", hint
+        # A hold that has just begun can seem to lie in the future, in another time zone or as a date.
+        later = sa.literal(own_time(db) + 2 * DAY, sa.BigInteger())
+        is_end = is_at_or_after(column, unit if isinstance(column_type, NUMBERS) else None, later)
+        if not db.scalar(sa.select(sa.exists().where(is_end))):
+            condition = f"{db.dialect.identifier_preparer.quote(holds.column)} IS NOT NULL"
+            hint = (
+                f"if it records when a hold began, replace it with {{ where = {json.dumps(condition)} }}; "
+                f'if it records when a hold ends, add where = "true" to the source'
+            )
+            yield True, f"{name}.{holds.column} may be the start of a hold, but would hold no row once it is past", hint

@@ -21,7 +21,6 @@ from redrive.cleanup.catalog.references import ForeignKey, SchemaCatalog
 from redrive.cleanup.checks.hold_advice import ancestors, declared_sources, undeclared_columns, unreached_holds
 from redrive.cleanup.checks.indexes import missing_indexes
 from redrive.cleanup.checks.polymorphic import polymorphic_references
-from redrive.cleanup.checks.time_zones import zone_warnings
 from redrive.cleanup.database.columns import NUMBERS, split_name, table_clause
 from redrive.cleanup.policies.naming import HOLD, TENANTS, matching_names, to_snake_case
 from redrive.cleanup.policies.options import build
@@ -395,8 +394,8 @@ class _Draft:
 
     def _list_consequences(self, rows: Rows) -> None:
         """List the draft's assumed time zones, cascades and missing indexes."""
-        if warnings := [message for _, message, _ in zone_warnings(rows.graph)]:
-            self._add_comment(f"REVIEW: {'. '.join(warnings)}. Declare the zone in which your application writes.")
+        if rows.graph.age_lacks_zone(rows.policy, rows.graph.root.table):
+            self._add_comment(f"{rows.policy.age} has no time zone, and is read as UTC-12 until you set one.")
             self._lines.append('# timezone = "Area/City"')
         if cascades := dict.fromkeys(node.table for node in rows.graph.nodes[1:]):
             self._add_comment(f"ON DELETE CASCADE also deletes rows of: {', '.join(cascades)}.")

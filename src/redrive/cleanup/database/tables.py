@@ -175,8 +175,8 @@ def compose(name: str, dialect: Dialect = "postgres", /, **parts: str) -> str:
 
 
 @contextmanager
-def temporary_setting(db: Connection, name: str, value: str | None) -> Iterator[None]:
-    """Change a PostgreSQL setting within a block. None resets it. After an error, the rollback restores it."""
+def temporary_setting(db: Connection, name: str, value: str) -> Iterator[None]:
+    """Change a PostgreSQL setting within a block. After an error, the rollback restores it."""
     previous = db.scalar(sa.select(sa.func.current_setting(name)))
     db.execute(sa.select(sa.func.set_config(name, value, True)))
     yield

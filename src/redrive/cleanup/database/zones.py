@@ -21,8 +21,11 @@ from redrive.domain.units import DAY, HOUR, SECOND
 Zones = tuple[str, ...]
 """The names of the time zones in which a time may have been written."""
 UTC_ONLY: Final[Zones] = ("UTC",)
-HOST_ZONE: Final = "local time"
-"""Stands in for the zone of this process, whose name Python does not know. Only SQLite can use it."""
+ANY_ZONE: Final[Zones] = ("UTC", "Etc/GMT+12", "Etc/GMT-14")
+"""The zones of a policy without a ``timezone``: UTC, UTC-12 and UTC+14. These names have inverted signs.
+
+A time passes last in UTC-12. A condition such as ``held_from <= now()`` becomes true first in UTC+14.
+"""
 CLOCK_CHANGE_US: Final = 2 * HOUR
 """The longest daylight-saving gap or overlap."""
 _SEASON_US: Final = 122 * DAY
@@ -99,7 +102,7 @@ def sqlite_local_time(instant: int, zones: str, margin_us: int, compared_with: o
         return instant
     offsets = (
         datetime.fromtimestamp(min(max(instant + shift, DAY), _LATEST) // SECOND, UTC)
-        .astimezone(None if zone == HOST_ZONE else ZoneInfo(zone))
+        .astimezone(ZoneInfo(zone))
         .utcoffset()
         for zone in zones.split(",")
         for shift in (-margin_us, margin_us)

@@ -14,7 +14,6 @@ from typing import Any, Final
 import sqlalchemy as sa
 
 from redrive.cleanup.catalog.unlinked_reads import UnprotectedArchive
-from redrive.cleanup.checks.time_zones import log_zone_warnings
 from redrive.cleanup.database.tables import SWEEP, stop_batches
 from redrive.cleanup.deletion.batch import (
     BatchResult,
@@ -150,7 +149,6 @@ class Cleaner:
         self._narrowed_versions: dict[str, tuple[str, str]] = {}
         """By policy name, the (sweep, policy version) last checked for a lengthened retention period."""
         self._next_health_check_at: dict[str, float] = {}
-        self._warned_policies: set[str] = set()
         self.orphans = OrphanWatch()
 
     def clean(self, context: Context, job: Mapping[str, Any]) -> None:
@@ -270,9 +268,6 @@ class Cleaner:
     def _prepare(self, context: Context, target: SweptDatabase, rows: Rows) -> None:
         """Compile the statements of a partition's next batch."""
         rows.schedule_interval = self.schedule_interval
-        if rows.policy.name not in self._warned_policies:  # another process may have started the sweep
-            self._warned_policies.add(rows.policy.name)
-            log_zone_warnings(rows.graph)
         if rows.graph.has_dependents:
             with target.read_transaction(statement_ms=rows.policy.statement_timeout) as db:
                 compile_batch(db, rows, context.delivery_id)

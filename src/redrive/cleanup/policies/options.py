@@ -418,7 +418,7 @@ OPTIONS: Final = options_of(
     timezone=Option(
         _read_timezone,
         'The zone of [times that are stored without one](sweeps.md#time-zones), such as ``"Europe/Berlin"``.',
-        default_text="UTC or the server's zone, whichever deletes less",
+        default_text="UTC-12, so that no row expires early",
     ),
     expires=Option(
         _read_age,

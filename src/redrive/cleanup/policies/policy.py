@@ -256,7 +256,7 @@ class RetentionPolicy:
     history_us: int | None = None
     """How long the report and receipts of a finished sweep are kept. None keeps them forever."""
     timezone: str | None = None
-    """The IANA zone of times that are stored without one. None assumes UTC or the server's, whichever deletes less."""
+    """The IANA zone of times that are stored without one. None reads them as UTC-12, where they pass last."""
     references: tuple[DeclaredReference, ...] = ()
     """References without a foreign key. They apply to every policy of the database."""
     not_references: tuple[str, ...] = ()

@@ -17,7 +17,6 @@ from typing import Any, Final
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.checks.time_zones import log_zone_warnings
 from redrive.cleanup.database.tables import PARTITION, SWEEP, add_partitions, admit_alone, own_time
 from redrive.cleanup.deletion.batch import PartitionResult
 from redrive.cleanup.policies.omissions import SweepOmissions
@@ -109,7 +108,6 @@ def admit_sweep(
     sweep is only recorded, and waits for confirmation. A new sweep is stored with its ``omissions``.
     """
     sweep, rows = sweep_id(policy.name, due_at), target.rows(policy)
-    log_zone_warnings(rows.graph)
     without_tenant = 0
     if rows.graph.may_lack_tenant and policy.without_tenant is None:
         with target.read_transaction() as db:

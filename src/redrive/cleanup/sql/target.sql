@@ -4,13 +4,11 @@
 -- The lock timeout is below deadlock_timeout, so a batch gives up before PostgreSQL checks for a deadlock. Turning
 -- row_security off makes a statement fail where row-level security would silently hide rows, including holds.
 -- redrive's schema stays on the path after the application's is dropped, because it may still contain archives.
--- The session's time zone is saved for zone_settings, which could not otherwise see one that a pooler has set.
 SELECT set_config('lock_timeout', :lock, true), set_config('statement_timeout', :statement, true),
     set_config('idle_in_transaction_session_timeout', :idle, true), set_config('jit', 'off', true),
     set_config('row_security', 'off', true), set_config('tcp_user_timeout', :idle, true),
     set_config('tcp_keepalives_idle', '4', true), set_config('tcp_keepalives_interval', '2', true),
-    set_config('redrive.session_timezone', current_setting('timezone'), true), set_config('timezone', 'UTC', true),
-    set_config('datestyle', 'ISO, YMD', true),
+    set_config('timezone', 'UTC', true), set_config('datestyle', 'ISO, YMD', true),
     set_config('search_path', concat_ws(', ', nullif(current_setting('search_path'), ''), (
         SELECT string_agg({own_schema}, ', ' ORDER BY place)
         FROM unnest(ARRAY({search_path})) WITH ORDINALITY AS path (name, place) WHERE name <> ''
