@@ -50,7 +50,7 @@ from redrive.cleanup.runs.assessment import assess_sweep, find_exposed_tenants
 from redrive.cleanup.runs.cancellation import cancel_sweep, check_resumable, reopen_sweep
 from redrive.cleanup.runs.counting import TenantBacklog as TenantBacklog
 from redrive.cleanup.runs.counting import count_by_table, count_by_tenant, count_overdue
-from redrive.cleanup.selection.impact import Impact, short_period
+from redrive.cleanup.selection.impact import Impact
 from redrive.cleanup.selection.rows import Scope
 from redrive.cleanup.selection.target import LONG_LOCK_TIMEOUT_MS, SweptDatabase, SweptDatabases, translate_errors
 from redrive.cleanup.setup.backups import check_backups
@@ -331,8 +331,8 @@ class Sweeps:
         """Start a sweep, which workers then carry out. Idempotent for the same ``at``.
 
         ``at`` names the sweep and is the time from which ages are counted, by default now. A sweep that exceeds
-        ``max_share`` is returned with ``awaits_confirmation`` set. If it has ``unconfirmed_tenants``, only they wait.
-        Raises :class:`ConfigError` if :meth:`check` fails.
+        ``max_share``, or a large first sweep without an archive, is returned with ``awaits_confirmation`` set. If it
+        has ``unconfirmed_tenants``, only they wait. Raises :class:`ConfigError` if :meth:`check` fails.
         """
         cleanup_policy, due_at = self._cleanup_policy(policy), self._resolve_due_at(at)
         target = self._targets.for_policy(cleanup_policy)
@@ -343,11 +343,8 @@ class Sweeps:
             self._audit("sweep.run", sweep, None, actor)
         sweep_view = self.show(admit_sweep(target, cleanup_policy, due_at, self._now, self._queue, *assessment))
         self._outcomes.review([cleanup_policy])
-        if actor is None:  # unattended
-            if warning := short_period(cleanup_policy):
-                _log.warning("%s: %s", sweep, warning)
-            if sweep_view.awaits_confirmation:
-                _log.warning("%s awaits confirmation: %s", sweep, sweep_view.problem)
+        if actor is None and sweep_view.awaits_confirmation:  # unattended
+            _log.warning("%s awaits confirmation: %s", sweep, sweep_view.problem)
         return sweep_view
 
     @operation(Role.ADMIN, "confirm sweeps", endpoint=post("/sweeps/{sweep}/confirm", "confirm_sweep"))
@@ -392,7 +389,7 @@ class Sweeps:
         """Resume a sweep that was cancelled, interrupted during admission, or ended by a disabled policy.
 
         Unfinished partitions are enqueued again, in case the ledger was restored from a backup. A sweep that was
-        cancelled before it started is checked against ``max_share`` again.
+        cancelled before it started is counted again, and may need confirmation.
         """
         policy, target = self._policy_and_target(sweep)
         with target.read_transaction() as db:

@@ -76,6 +76,16 @@ def is_bare_number(text: str) -> bool:
     return re.fullmatch(_NUMBER, single_spaced(text)) is not None
 
 
+def check_period(value: object, param: str) -> None:
+    """Refuse the spellings that would make a retention period far shorter than was meant: ``3650`` and ``84m``."""
+    text = single_spaced(str(value))
+    if is_bare_number(text) and _amount(text):
+        raise ambiguous(param, "the number has no unit", "add a unit such as min, h, d, mo or y, as in 90d")
+    follows_hours = re.search(r"(?i)[0-9] ?h", text)  # as in 1h30m
+    if re.search(r"(?i)[0-9] ?m(?![a-z])", text) and not (follows_hours or text.startswith(("P", "p"))):
+        raise ambiguous(param, "m can mean minutes or months", "write mo for months, or min for minutes")
+
+
 def parse_duration(text: str, param: str) -> int:
     """Parse a duration into microseconds. Months and years have their greatest length, and twelve months are a year."""
     amounts = duration_amounts(text, param)

@@ -11,7 +11,7 @@ import re
 from datetime import UTC, datetime, timedelta
 from typing import Literal, cast
 
-from redrive.domain.quantities import is_bare_number, parse_duration
+from redrive.domain.quantities import check_period, is_bare_number, parse_duration
 from redrive.domain.units import SECOND, TEN_YEARS, Microseconds
 from redrive.errors import InvalidInput
 
@@ -175,6 +175,12 @@ def duration_with_unit(value: object, param: str) -> Microseconds:
     if not isinstance(value, timedelta | str):
         problem = "needs a unit" if type(value) in (int, float) else "must be text or a timedelta"
         raise InvalidInput(f"{param} {problem}", param=param, hint='write a duration such as "90s", "15m" or "2d"')
+    return duration_us(value, param)
+
+
+def retention_us(value: timedelta | float | str, param: str) -> int:
+    """Read a period after which data is deleted. Unlike :func:`duration_us`, refuse a bare number and ``m``."""
+    check_period(value, param)
     return duration_us(value, param)
 
 

@@ -17,7 +17,7 @@ from sqlalchemy import BigInteger, Column, Delete, Index, MetaData, String, Tabl
 from sqlalchemy.dialects import postgresql, sqlite
 from sqlalchemy.schema import CreateIndex, CreateTable
 
-from redrive.domain.values import check_label, duration_us
+from redrive.domain.values import check_label, retention_us
 from redrive.errors import InvalidInput
 from redrive.ledger.callers import (
     async_connection_error,
@@ -61,7 +61,7 @@ class Inbox:
     Args:
         source: Namespace for message IDs. Use one per sender, and one per endpoint if several endpoints receive the
             same messages.
-        keep: How long to keep IDs: a timedelta, seconds, a string such as ``90d``, or None for no expiry. Must cover
+        keep: How long to keep IDs: a timedelta, a string such as ``90d``, or None for no expiry. Must cover
             the sender's retries and replays, and be at least 10 minutes. Defaults to 365 days.
         metadata: Your SQLAlchemy ``MetaData``, to create and migrate the table together with your own.
         clock: Returns Unix time in seconds.
@@ -71,12 +71,12 @@ class Inbox:
         self,
         source: str = "",
         *,
-        keep: timedelta | float | str | None = KEEP,
+        keep: timedelta | str | None = KEEP,
         metadata: MetaData | None = None,
         clock: Callable[[], float] = time.time,
     ) -> None:
         self._prefix = f"{check_label(source, 'source', max_length=MAX_SOURCE)}." if source else ""
-        self._keep_s = None if keep is None else duration_us(keep, "keep") // 1_000_000
+        self._keep_s = None if keep is None else retention_us(keep, "keep") // 1_000_000
         if self._keep_s is not None and self._keep_s < 2 * TOLERANCE_S:
             raise InvalidInput(
                 f"keep must be at least {2 * TOLERANCE_S} s, the time for which a signature is valid",

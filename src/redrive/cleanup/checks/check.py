@@ -48,7 +48,6 @@ from redrive.cleanup.legal_holds.hold_sources import (
 )
 from redrive.cleanup.policies.policy import UNITS, RetentionPolicy, last_name
 from redrive.cleanup.policies.scope import NO_TENANT_HINT
-from redrive.cleanup.selection.impact import short_period
 from redrive.cleanup.selection.rows import Rows
 from redrive.domain.units import DAY
 from redrive.errors import ConfigError
@@ -90,8 +89,6 @@ def by_severity(findings: Iterable[PolicyFinding]) -> list[PolicyFinding]:
 
 
 def _find_problems(db: Connection, policy: RetentionPolicy, *, read_only: bool) -> Iterator[Problem]:
-    if warning := short_period(policy):
-        yield False, warning, None
     check_installed(db, policy)
     if missing_privileges := privileges.find_missing_privileges(db, privileges.inspection_privileges(policy)):
         yield from missing_privileges

@@ -39,7 +39,7 @@ from redrive.domain.options import (
     string,
 )
 from redrive.domain.policy import JOBS
-from redrive.domain.quantities import is_bare_number, parse_duration, size_in
+from redrive.domain.quantities import check_period, parse_duration, size_in
 from redrive.domain.units import DAY, YEAR
 from redrive.domain.values import check_slug, duration_us
 from redrive.errors import InvalidInput
@@ -347,8 +347,9 @@ def _read_health(raw: object, option: str) -> Health:
 
 
 def _read_keep_us(raw: timedelta | float | str, option: str) -> int:
-    """Parse a retention period into microseconds. With a unit, it can be longer than other durations."""
-    if not isinstance(raw, str) or is_bare_number(raw):
+    """Parse a retention period into microseconds. As text, it can be longer than other durations."""
+    check_period(raw, option)
+    if not isinstance(raw, str):
         return duration_us(raw, option)
     if (period_us := parse_duration(raw, option)) > _MAX_KEEP_YEARS * YEAR:
         raise InvalidInput(f"{option} is longer than {_MAX_KEEP_YEARS} years", param=option)
@@ -428,7 +429,9 @@ OPTIONS: Final = options_of(
     where=Option(_read_condition, "An SQL condition on the table's columns, such as ``status = 'closed'``."),
     soft_delete=Option(_read_identifier, "A time or flag column to set instead of deleting the row."),
     max_share=Option(
-        _read_share, 'Largest share of a table that a sweep may delete without confirmation, such as ``"20%"``.'
+        _read_share,
+        'Largest share of a table that a sweep may delete without confirmation, such as ``"20%"``.',
+        default_text="only a [first sweep](sweeps.md#confirmations) is limited",
     ),
     children=Option(
         _read_children,

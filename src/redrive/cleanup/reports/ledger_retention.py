@@ -25,7 +25,7 @@ from redrive.ledger.maintenance.purge import PURGED
 from redrive.ledger.queries.criteria import AuditFilter
 from redrive.ledger.queries.search import MAX_PAGE, search_audit
 from redrive.ledger.tables.audit import AuditEntry
-from redrive.ledger.tables.retention import FINAL_STATES, MIN_RETENTION_US, RetentionRules
+from redrive.ledger.tables.retention import FINAL_STATES, MIN_RETENTION_US, RetentionRules, parse_stored_rules
 
 
 def is_retention_run(sweep: str) -> bool:
@@ -35,7 +35,7 @@ def is_retention_run(sweep: str) -> bool:
 
 def policy(ledger: Ledger) -> RetentionPolicy:
     """Build a policy for display in reports. ``keep_us`` is the shortest retention period of the last run."""
-    rules = [RetentionRules.parse(_run_details(entry)["rules"]) for entry in _purge_entries(ledger, limit=1)]
+    rules = [parse_stored_rules(_run_details(entry)["rules"]) for entry in _purge_entries(ledger, limit=1)]
     keep_us = (rules[0].shortest if rules else None) or MIN_RETENTION_US
     return RetentionPolicy(
         OWN_RETENTION, "delivery", "disposition", "ended_at", keep_us, Holds("dead_letter", "seq"), key="seq"
@@ -97,7 +97,7 @@ def _to_sweep_view(entry: AuditEntry) -> SweepView:
     Fields that apply only to sweeps of application tables are 0 or None.
     """
     details = _run_details(entry)
-    rules, began_at = RetentionRules.parse(details["rules"]), entry.at - details["duration_us"]
+    rules, began_at = parse_stored_rules(details["rules"]), entry.at - details["duration_us"]
     ended_at = entry.at // SECOND * SECOND
     return SweepView(
         id=f"{OWN_RETENTION}:{format_due_time(ended_at)}",

@@ -100,7 +100,7 @@ class SweepView(Record):
     blocked: int = 0
     """Expired rows that were kept because another row refers to them, or because a child has not expired."""
     awaits_confirmation: bool = False
-    """Whether the sweep, or only its ``unconfirmed_tenants``, waits for confirmation, usually for ``max_share``."""
+    """Whether the sweep, or only its ``unconfirmed_tenants``, waits for confirmation, usually for its size."""
     problem: str | None = None
     """The reason why the sweep is incomplete and needs an operator. None if it is complete or still progressing."""
     archive: ArchiveView | None = None

@@ -25,7 +25,7 @@ from redrive.cleanup.policies.scope import NO_TENANT, ledger_tenant
 from redrive.cleanup.runs.confirmation import supersede_earlier
 from redrive.cleanup.runs.history import check_within_history
 from redrive.cleanup.runs.positions import erase_earlier
-from redrive.cleanup.selection.custom_partitions import partitions
+from redrive.cleanup.selection.custom_partitions import CUSTOM_PARTITIONED, partitions
 from redrive.cleanup.selection.rows import Place, Rows, Scope, Value
 from redrive.cleanup.selection.target import LONG_LOCK_TIMEOUT_MS, LONG_TIMEOUT_MS, SweptDatabase, adjust_batch_size
 from redrive.domain import identity
@@ -47,8 +47,6 @@ MAX_BOUNDARIES: Final = 100
 """Maximum partitions of one tenant listed per transaction. Each requires a scan of its rows."""
 MAX_CLOCK_SKEW: Final = 5 * MINUTE
 """Tolerated clock skew between the ledger and the swept database."""
-CUSTOM_PARTITIONED: Final = "divided"
-"""``SWEEP.listed`` of a sweep that the application divides: all of its partitions are listed when it begins."""
 
 
 @dataclass(frozen=True)

@@ -14,6 +14,7 @@ from redrive.cleanup.deletion.withdrawn_versions import Withdrawal, find_withdra
 from redrive.cleanup.policies.omissions import SweepOmissions
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.runs.counting import count_by_table
+from redrive.cleanup.selection.impact import has_first_sweep_limit
 from redrive.cleanup.selection.survey import scopes
 from redrive.cleanup.selection.target import SweptDatabase
 from redrive.ledger.base import Ledger
@@ -37,9 +38,10 @@ def assess_sweep(target: SweptDatabase, ledger: Ledger, policy: RetentionPolicy,
     rows, tenants = target.rows(policy), set[str]()
     with target.read_transaction() as db:
         unreadable = rows.count_unreadable(db)
+        has_limit = policy.max_share is not None or has_first_sweep_limit(db, rows)
         stops_all = rows.graph.has_own_child_tenants and _may_have_wrongly_held(db, policy)
     reasons = [_WRONGLY_HELD] if stops_all else []
-    if policy.max_share is not None and (impact := count_by_table(target, policy, due_at)).over_limit:
+    if has_limit and (impact := count_by_table(target, policy, due_at)).over_limit:
         reasons.append(impact.over_limit)
         tenants.update(impact.over_limit_tenants)
         stops_all |= not impact.over_limit_tenants

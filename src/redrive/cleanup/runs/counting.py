@@ -10,7 +10,7 @@ from redrive.cleanup.checks import privileges
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.reports import report
 from redrive.cleanup.runs.admission import CHUNK_SIZE
-from redrive.cleanup.selection.impact import Impact, measure_impact
+from redrive.cleanup.selection.impact import Impact, has_first_sweep_limit, measure_impact
 from redrive.cleanup.selection.rows import Rows, Scope, Value
 from redrive.cleanup.selection.survey import scopes
 from redrive.cleanup.selection.target import LONG_TIMEOUT_MS, SweptDatabase, translate_errors
@@ -64,12 +64,12 @@ def count_by_tenant(target: SweptDatabase, rows: Rows, cutoff_at: int, after: st
 
 def count_by_table(target: SweptDatabase, policy: RetentionPolicy, due_at: int) -> Impact:
     """Return the effect on each table of a sweep that is due at ``due_at``."""
-    rows = target.rows(_without_partitioner(policy))
+    rows, divided_rows = target.rows(_without_partitioner(policy)), target.rows(policy)
     with target.read_transaction(snapshot=True) as db:
         for _, message, hint in privileges.find_missing_privileges(db, privileges.count_privileges(rows.graph)):
             raise ConfigError(message, param="cleanup", hint=hint)
         return replace(
-            measure_impact(db, rows, due_at - policy.keep_us),
+            measure_impact(db, rows, due_at - policy.keep_us, is_first_sweep=has_first_sweep_limit(db, divided_rows)),
             upper_bound=policy.divide is not None,
             archive_us=policy.archive_us,
         )

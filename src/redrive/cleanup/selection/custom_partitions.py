@@ -16,6 +16,8 @@ from redrive.domain.values import check_slug, utc_us
 from redrive.errors import InvalidInput
 from redrive.ledger.times import format_iso
 
+CUSTOM_PARTITIONED: Final = "divided"
+"""``SWEEP.listed`` of a sweep that the application divides: all of its partitions are listed when it begins."""
 CHUNK_SIZE: Final = 1000
 """Tenants looked up per statement."""
 MAX_KEY: Final = 64

@@ -19,15 +19,18 @@ from redrive.cleanup.database.tables import SWEEP
 from redrive.cleanup.legal_holds.conditions import Test
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import Scope
-from redrive.cleanup.selection.custom_partitions import CHUNK_SIZE
+from redrive.cleanup.selection.custom_partitions import CHUNK_SIZE, CUSTOM_PARTITIONED
 from redrive.cleanup.selection.rows import Rows
 from redrive.cleanup.selection.stuck_rows import count_stuck
 from redrive.cleanup.selection.survey import HoldCount, SweepSurvey, count_sweep_rows, scopes
 from redrive.cleanup.selection.tenant_counts import count_each, count_matching, run_each
 from redrive.domain.units import DAY
 from redrive.ledger.records import Record
-from redrive.ledger.times import format_span
 
+FIRST_SWEEP_SHARE: Final = 0.2
+"""The largest share of a table that a new or widened policy may delete irreversibly without confirmation."""
+FIRST_SWEEP_MINIMUM: Final = 100
+"""The smallest number of a table's rows for which that share is checked."""
 TENANT_SHARE: Final = 0.9
 """The largest share of one tenant's rows that needs no confirmation, unless ``max_share`` is larger."""
 TENANT_MINIMUM: Final = 100
@@ -73,9 +76,7 @@ class Impact(Record):
     """Expired rows that must stay because of a row in another table, by that table."""
     max_share: float | None
     over_limit: str | None
-    """The reason why the sweep would wait for confirmation, if it exceeds ``max_share``."""
-    warning: str | None
-    """Set if the retention period is suspiciously short."""
+    """The reason why the sweep would wait for confirmation: it exceeds ``max_share``, or is a large first sweep."""
     upper_bound: bool = False
     """Whether the policy has a ``divide`` function, which may leave out some of the counted rows."""
     archive_us: int | None = None
@@ -99,12 +100,42 @@ class _TenantLoss(NamedTuple):
     has_own_period: bool
 
 
-def measure_impact(db: Connection, rows: Rows, cutoff_at: int) -> Impact:
+def has_first_sweep_limit(db: Connection, rows: Rows) -> bool:
+    """Return whether a policy has neither an archive nor ``max_share``, and may select more than its last sweep did.
+
+    Only a longer ``keep`` is known to select fewer rows. Any other change counts as widening the policy.
+    """
+    policy = rows.policy
+    if policy.max_share is not None or policy.archive_us is not None:
+        return False
+    last = _last_started_sweep(db, policy)
+    # A cancelled sweep may have been a mistake, and one for a time long ago has not reached today's rows.
+    if last is None or last.cancelled_at is not None or last.began_at - last.due_at > BACKLOG_AGE:
+        return True
+    last_keep_us = last.due_at - last.admitted_cutoff_at
+    return not (
+        policy.keep_us >= last_keep_us
+        and replace(policy, keep_us=last_keep_us, enabled=True).version == last.policy_version
+        and rows.graph.can_continue_sweep(last.subject)  # the version omits the archive and inherited holds
+        and (policy.divide is not None or last.listed != CUSTOM_PARTITIONED)
+    )
+
+
+def _last_started_sweep(db: Connection, policy: RetentionPolicy) -> sa.Row[Any] | None:
+    started = sa.select(SWEEP).where(SWEEP.c.policy == policy.name, SWEEP.c.admitted_at.is_not(None))
+    return db.execute(started.order_by(SWEEP.c.began_at.desc()).limit(1)).first()
+
+
+def measure_impact(db: Connection, rows: Rows, cutoff_at: int, *, is_first_sweep: bool = False) -> Impact:
     """Count the effect of a sweep. Reads every affected table in full."""
     policy, totals = rows.policy, count_sweep_rows(db, rows, cutoff_at)
     action = "delete" if policy.deletes else "anonymise" if policy.anonymise else "soft-delete"
-    max_share = policy.max_share or 1.0
-    excess, waiting_tenants = _find_excess(db, rows, cutoff_at, totals, max_share)
+    excess, waiting_tenants = _find_excess(db, rows, cutoff_at, totals, policy.max_share or 1.0)
+    limit = f"max_share is {(policy.max_share or 1.0) * 100:g}%"
+    if is_first_sweep:
+        tables, blocked_by = _table_impacts(totals), totals.counts.blocked_by
+        excess = _describe_excess(tables, blocked_by, FIRST_SWEEP_SHARE, FIRST_SWEEP_MINIMUM)
+        limit = "the policy is new or changed, and has no archive"
     return Impact(
         policy=policy.name,
         action=action,
@@ -116,8 +147,7 @@ def measure_impact(db: Connection, rows: Rows, cutoff_at: int) -> Impact:
         held=totals.counts.held,
         blocked_by=dict(totals.counts.blocked_by),
         max_share=policy.max_share,
-        over_limit=f"the sweep would {action} {excess}, but max_share is {max_share * 100:g}%" if excess else None,
-        warning=short_period(policy),
+        over_limit=f"the sweep would {action} {excess}, but {limit}" if excess else None,
         invalid_period_tenants=find_invalid_periods(db, rows.graph),
         over_limit_tenants=waiting_tenants,
         stuck_by=count_stuck(db, rows, totals.blocked_scopes, totals.counts),
@@ -173,22 +203,23 @@ def _find_excess(
 
 def _affects_whole_policy(db: Connection, rows: Rows, tenant_count: int, limit: float) -> bool:
     """Return whether the policy has changed since its last sweep, or too many of its tenants would lose their rows."""
-    started = SWEEP.c.policy == rows.policy.name, SWEEP.c.admitted_at.is_not(None)
-    version = db.scalar(sa.select(SWEEP.c.policy_version).where(*started).order_by(SWEEP.c.began_at.desc()).limit(1))
-    if tenant_count > MAX_WAITING_TENANTS or not (version is None or rows.policy.has_rules_of(version)):
+    last = _last_started_sweep(db, rows.policy)
+    if tenant_count > MAX_WAITING_TENANTS or not (last is None or rows.policy.has_rules_of(last.policy_version)):
         return True
     required_count = 2 if tenant_count == 1 else math.ceil(tenant_count / limit)
     return len(db.execute(*rows.tenants(None, 0, required_count)).all()) < required_count
 
 
-def _describe_excess(tables: Sequence[TableImpact], blocked_by: Mapping[str, int], limit: float) -> str | None:
-    """Describe the tables that would lose more than the share ``limit`` of their rows."""
-    if over_limit := [table for table in tables if table.share > limit]:
+def _describe_excess(
+    tables: Sequence[TableImpact], blocked_by: Mapping[str, int], limit: float, minimum: int = 1
+) -> str | None:
+    """Describe the tables that would lose more than the share ``limit`` of their rows, and at least ``minimum``."""
+    if over_limit := [table for table in tables if table.share > limit and table.affected >= minimum]:
         return " and ".join(map(str, over_limit))
     # Deleting the leaves of a tree unblocks their parents within the same sweep.
     root = tables[0]
     max_affected = root.affected + blocked_by.get(root.table, 0)
-    if root.affected and (share := max_affected / root.total) > limit:
+    if root.affected and max_affected >= minimum and (share := max_affected / root.total) > limit:
         return f"up to {TableImpact(root.table, max_affected, root.total, share)}"
     return None
 
@@ -232,16 +263,6 @@ def _with_coverage(db: Connection, rows: Rows, sources: list[HoldCount]) -> tupl
         ):
             protected_counts.update(dict(zip(active_sources, totals, strict=True)))
     return tuple(replace(source, covered=protected_counts[source.table, source.source]) for source in sources)
-
-
-def short_period(policy: RetentionPolicy) -> str | None:
-    """Return a warning if rows are kept for less than a day, which usually means that the unit is wrong."""
-    if policy.keep_us >= DAY or not policy.keep_us:
-        return None
-    return (
-        f"rows of {policy.table} are kept for ONLY {format_span(policy.keep_us)} after {policy.age}. "
-        'In keep, "m" means minutes and a bare number means seconds; use "d", "mo" or "y" for days, months or years'
-    )
 
 
 def format_percent(share: float) -> str:

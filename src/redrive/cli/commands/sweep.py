@@ -29,6 +29,7 @@ from redrive.cli.output import Cell, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_instant
 from redrive.domain.handlers import OWN_RETENTION
+from redrive.domain.quantities import check_period, is_bare_number
 from redrive.domain.selectors import without_none
 from redrive.errors import InvalidInput
 from redrive.ledger.records import format_span
@@ -46,7 +47,7 @@ Policy = Annotated[str, typer.Argument(help="Name of the cleanup policy", metava
 At = Annotated[
     str | None, typer.Option("--at", help="Timestamp at which row ages are measured (default: now)", metavar="TIME")
 ]
-NoCounts = Annotated[bool, typer.Option("--no-counts", help="Skip the printed row counts; max_share still applies")]
+NoCounts = Annotated[bool, typer.Option("--no-counts", help="Skip the printed row counts; a large sweep still needs confirmation")]
 MAX_TENANTS_SHOWN = 20
 """The number of tenants in a plan's table. JSON output includes all of them."""
 _Result = TypeVar("_Result", "TenantBacklog", "TenantView")
@@ -127,7 +128,7 @@ def plan(
 def run(session: CliSession, policy: Policy, at: At = None, no_counts: NoCounts = False) -> int | None:
     """Start a sweep, in which workers delete the expired rows. Idempotent for the same --at.
 
-    Exits with 5 if the sweep exceeds max_share and waits for confirmation.
+    Exits with 5 if the sweep would delete so many rows that it waits for confirmation.
 
     Example: redrive sweep run notes
     """
@@ -372,6 +373,8 @@ def extend(
     Example: redrive sweep extend notes:2026-08-21T02:00Z --until 2027-06-01T00:00Z --reason "under review"
     """
     check_reason(reason)
+    if not is_bare_number(until):  # a Unix time
+        check_period(until, "until")
     describe_change(f"keep the archive of {sweep} until {until}")
     view = _sweeps(session).extend(
         sweep, until=read_instant(until, "until"), reason=reason, **without_none(tenant=tenant), actor=session.actor

@@ -94,12 +94,11 @@ def print_impact_counts(out: Output, impact: Impact, *, suggest_check: bool = Tr
     _print_remaining_rows(out, impact, suggest_check=suggest_check)
     if impact.invalid_period_tenants:
         out.warn(describe_invalid_periods(impact.invalid_period_tenants))
-    if impact.warning:
-        out.warn(impact.warning)
     if impact.over_limit_tenants:
         out.warn(f"because of max_share, the rows of {name_tenants(impact.over_limit_tenants)} require confirmation")
     elif impact.over_limit:
-        out.warn("this exceeds max_share, so the sweep requires confirmation")
+        cause = "this exceeds max_share" if impact.max_share else "the policy is new or changed, and has no archive"
+        out.warn(f"{cause}, so the sweep requires confirmation")
 
 
 def _print_remaining_rows(out: Output, impact: Impact, *, suggest_check: bool) -> None:

@@ -17,7 +17,7 @@ from redrive.domain.units import DAY, MINUTE
 from redrive.ledger.base import Ledger
 from redrive.ledger.checks import CheckResult, warning
 from redrive.ledger.statements import sql
-from redrive.ledger.tables.retention import FINAL_STATES, RetentionRules
+from redrive.ledger.tables.retention import FINAL_STATES, RetentionRules, parse_stored_rules
 from redrive.ledger.tx import Tx
 
 REFRESH_US: Final = 5 * MINUTE
@@ -74,13 +74,13 @@ def read_periods(ledger: Ledger, handlers: Iterable[str] | None = None) -> dict[
     records = [record for record in records if not record.is_outdated(now, own_handlers)]
     uses = Counter(record.handler for record in records)
     rarest = {record.rules: record.handler for record in sorted(records, key=lambda record: -uses[record.handler])}
-    return {RetentionRules.parse(text): handler for text, handler in rarest.items()}
+    return {parse_stored_rules(text): handler for text, handler in rarest.items()}
 
 
 def effective_periods(tx: Tx, now: int, rules: RetentionRules | None) -> RetentionRules | None:
     """Return the periods that workers apply to the ledger, as seen by a process whose own periods are ``rules``."""
     records = [record for record in _read_records(tx) if not record.is_outdated(now, ())]
-    recorded = [RetentionRules.parse(text) for text in {record.rules for record in records}]
+    recorded = [parse_stored_rules(text) for text in {record.rules for record in records}]
     if rules is None and any(now - record.seen_at < _ACTIVE_US for record in records):
         rules = recorded[0]
     return longest_periods(rules, recorded) if rules is not None and recorded else rules

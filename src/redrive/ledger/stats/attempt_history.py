@@ -15,7 +15,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.queries import schema
 from redrive.ledger.queries.filters import MAX_SEQ, keys_between
 from redrive.ledger.statements import prefer_index_scans, sql
-from redrive.ledger.tables.retention import FINAL_STATES, RetentionRules
+from redrive.ledger.tables.retention import FINAL_STATES, RetentionRules, parse_stored_rules
 from redrive.ledger.tx import Tx, int_array
 
 PAGE_DELIVERIES: Final = 2_000
@@ -140,7 +140,7 @@ def complete_since(tx: Tx) -> int:
 
     Retention deletes successes but keeps open dead letters, so older history overstates failures.
     """
-    parse, since = cache(RetentionRules.parse), 0
+    parse, since = cache(parse_stored_rules), 0
     for at, details in tx.rows(sql("tuning_purges"), (_MAX_PURGES,)):
         purge = json.loads(details)
         rules = parse(purge.get("rules", ""))

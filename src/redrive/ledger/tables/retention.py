@@ -18,7 +18,7 @@ from typing import Any, Final, Self
 from redrive.domain.delivery import Disposition
 from redrive.domain.options import errors_at, option, optional, options_of, read_table
 from redrive.domain.units import DAY, HOUR, duration_text
-from redrive.domain.values import duration_us
+from redrive.domain.values import retention_us
 from redrive.errors import ConfigError
 from redrive.ledger.record_base import Record
 from redrive.ledger.statements import sql
@@ -36,7 +36,7 @@ FINAL_STATES: Final = (Disposition.DELIVERED, Disposition.NO_OP, Disposition.DEA
 
 def _period(description: str, default: int | None = None) -> Any:
     default_text = None if default else f'``"{FOREVER}"``'
-    return option(default, optional(duration_us, FOREVER), description, unit="us", default_text=default_text)
+    return option(default, optional(retention_us, FOREVER), description, unit="us", default_text=default_text)
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,9 +151,17 @@ class RetentionRules(Record):
         return f"a delivery's idempotency key expires {description}"
 
     def __str__(self) -> str:
-        return ", ".join(
-            f"{name}={FOREVER if period_us is None else duration_text(period_us)}" for name, period_us in self.items()
-        )
+        periods = (f"{name}={FOREVER if us is None else duration_text(us)}" for name, us in self.items())
+        return _spell_out_minutes(", ".join(periods))
+
+
+def parse_stored_rules(text: str) -> RetentionRules:
+    """Parse rules that the ledger has stored, where ``m`` always means minutes."""
+    return RetentionRules.parse(_spell_out_minutes(text))
+
+
+def _spell_out_minutes(text: str) -> str:
+    return re.sub(r"(?<=[0-9])m\b", "min", text)
 
 
 @dataclass(frozen=True, slots=True)
@@ -242,7 +250,7 @@ def read_default_rules(tx: Tx, configured: RetentionRules | None = None, since: 
 
 def _stored_rules(tx: Tx) -> RetentionRules | None:
     text = tx.rows(sql("retention_default_rules"))[0][0]
-    return None if text is None else RetentionRules.parse(text)
+    return None if text is None else parse_stored_rules(text)
 
 
 def accepts_default_rules(tx: Tx, since: int) -> bool:
