@@ -304,7 +304,7 @@ def show(visit: UserContext) -> Response:
 
 
 def confirm(visit: UserContext) -> Response:
-    """Confirm and start a sweep that would delete a larger fraction of the rows than ``max_share`` allows."""
+    """Confirm and start a sweep that awaits confirmation."""
     sweep = visit.request.path_params["id"]
     visit.app.sweeps.confirm(sweep, reason=visit.form.get("reason", ""), actor=visit.actor)
     return visit.redirect(f"/sweeps/{sweep}")
