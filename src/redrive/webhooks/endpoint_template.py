@@ -22,6 +22,7 @@ from redrive.domain.policy import (
     ResolvedPolicy,
     policy_from_table,
 )
+from redrive.domain.quantities import check_period
 from redrive.domain.values import (
     check_event_type,
     check_event_version,
@@ -129,6 +130,11 @@ def _read_period(raw: Any, name: str) -> timedelta:
     return timedelta(microseconds=period_us)
 
 
+def _read_window(raw: Any, name: str) -> timedelta:
+    check_period(raw, name)
+    return _read_period(raw, name)
+
+
 def _read_handler(raw: Any, name: str) -> str:
     """Read a handler's name, which a task also has."""
     return check_slug(getattr(raw, "name", raw), name)
@@ -226,7 +232,7 @@ class EndpointTemplate:
     recover_pace: Rate | str = option("20/s", _read_rate, "Rate at which recovered or resumed deliveries become due.")
     recover_window: _Duration | None = option(
         "30d",
-        lambda raw, name: None if raw is None else optional(_read_period, "forever")(raw, name),
+        lambda raw, name: None if raw is None else optional(_read_window, "forever")(raw, name),
         'Time for which a failed delivery can be resent or recovered, or ``"forever"``. Its dead letter is then closed,'
         " so that ledger retention can delete it, unless it stops a sequence.",
     )
