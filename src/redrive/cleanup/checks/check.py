@@ -26,6 +26,7 @@ from redrive.cleanup.checks.hold_check import Consequence, Problem, SchemaNote, 
 from redrive.cleanup.checks.indexes import index_problems
 from redrive.cleanup.checks.obstacles import find_obstacles
 from redrive.cleanup.checks.polymorphic import cross_tenant_problems, polymorphic_problems
+from redrive.cleanup.checks.trigger_deletions import trigger_problems
 from redrive.cleanup.checks.undeclared_references import proposed_reference_problems, unlinked_read_problems
 from redrive.cleanup.database import times
 from redrive.cleanup.database.columns import (
@@ -141,10 +142,22 @@ def _find_problems(db: Connection, policy: RetentionPolicy, *, read_only: bool) 
     hold_problems = try_hold(db, rows, policy, read_only=read_only)
     yield from hold_problems
     if not any(is_fatal for is_fatal, _, _ in hold_problems):  # otherwise the same statements would fail again
-        hold_checks = past_hold_times, undeclared_holds, ignored_holds
+        hold_checks = past_hold_times, undeclared_holds, trigger_problems, ignored_holds
         child_checks = polymorphic_problems, cross_tenant_problems
         for inspect in (_period_problems, *hold_checks, *child_checks, find_obstacles):
             yield from run_if_permitted(inspect, catalog, rows)
+
+
+def find_unchecked_holds(db: Connection, rows: Rows) -> ConfigError | None:
+    """Repeat the checks for holds that a batch would miss, which a migration can add after a sweep has started."""
+    catalog = SchemaCatalog(db)
+    catalog.declare(rows.policy)
+    catalog.preload(rows.graph.types)
+    for inspect in (undeclared_holds, trigger_problems):
+        for stops, message, hint in run_if_permitted(inspect, catalog, rows):
+            if stops:
+                return ConfigError(message, param="cleanup", hint=hint)
+    return None
 
 
 def run_if_permitted(
@@ -206,7 +219,10 @@ def _bypassed_policies(graph: Graph) -> Iterator[Problem]:
                     hint = f'add the job to the after_delete of {policy.name}, with table = "{peer.table}"'
                     yield False, f"{subject} get no {job.handler} job", hint
             if peer.archive_us is not None and policy.archive_us is None:
-                yield False, f"{subject} are not archived", f"add archive to {policy.name}"
+                is_overridden = last_name(peer.table) in map(last_name, policy.delete_unexpired)
+                stops = peer.database == policy.database and not is_overridden
+                hint = f"add archive to {policy.name}, or remove it from {peer.name}"
+                yield stops, f"{subject} are not archived, although {peer.name} has an archive", hint
 
 
 def _check_visibility(db: Connection, needs: Iterable[privileges.RequiredPrivilege]) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
@@ -12,12 +13,12 @@ from redrive.cleanup.catalog.graph import Graph, Node, Owner, TableLink
 from redrive.cleanup.catalog.links import nullable_columns
 from redrive.cleanup.catalog.proposals import ReferenceProposals, tenant_tables
 from redrive.cleanup.catalog.references import SchemaCatalog
-from redrive.cleanup.catalog.schema import applicable_holds
+from redrive.cleanup.catalog.schema import applicable_holds, applicable_peers
 from redrive.cleanup.checks.hold_check import Problem, consequence
 from redrive.cleanup.database.columns import NUMBERS, split_name
 from redrive.cleanup.database.tables import own_time
 from redrive.cleanup.database.times import has_passed, is_at_or_after
-from redrive.cleanup.policies.naming import HOLD, HOLD_END, matching_names
+from redrive.cleanup.policies.naming import HOLD, HOLD_DETAIL, HOLD_END, matching_names
 from redrive.cleanup.policies.policy import Child, Holds, RetentionPolicy, RowHold
 from redrive.cleanup.selection.rows import Rows
 from redrive.domain.units import DAY
@@ -40,14 +41,29 @@ def declared_sources(owners: Iterable[RetentionPolicy | Child]) -> Iterator[_Sou
         yield from declared_sources(owner.children)
 
 
-def undeclared_columns(catalog: SchemaCatalog, table: str, policies: Iterable[RetentionPolicy]) -> list[str]:
-    """Return the columns of a table that are named like a hold, unless a policy declares a hold on its rows."""
-    for protected, holds in declared_sources(policies):
-        if catalog.overlap(holds.table if isinstance(holds, Holds) else protected, table):
-            return []
+def undeclared_columns(catalog: SchemaCatalog, table: str, policies: Sequence[RetentionPolicy]) -> list[str]:
+    """Return the columns of a table that are named like a hold, and that no policy declares or dismisses."""
+    columns = catalog.columns(table)
     # A foreign key counts only if the table that it refers to is also named like a hold.
     references = {name for key in catalog.of(table) for name in key.columns if not matching_names([key.to], HOLD)}
-    return [name for name in matching_names(catalog.columns(table), HOLD) if name not in references]
+    names = [name for name in matching_names(columns, HOLD) if name not in references]
+    for protected, holds in declared_sources(policies) if names else ():
+        if isinstance(holds, Holds) and catalog.overlap(holds.table, table):
+            return []
+        if isinstance(holds, RowHold) and catalog.overlap(protected, table):
+            declared = re.findall(r"\w+", str(holds).lower())
+            names = [name for name in names if name.lower() not in declared and not matching_names([name], HOLD_DETAIL)]
+    return [name for name in names if not _is_dismissed(catalog, policies, table, name)]
+
+
+def _is_dismissed(
+    catalog: SchemaCatalog, policies: Sequence[RetentionPolicy], table: str, column: str | None = None
+) -> bool:
+    """Return whether any policy's ``not_holds`` lists a table, or one of its columns."""
+    names = [name for policy in policies for name in policy.not_holds]
+    if column is not None:
+        names = [name.rpartition(".")[0] for name in names if name.endswith(f".{column}")]
+    return any(catalog.has_table(name) and catalog.overlap(name, table) for name in names)
 
 
 def unreached_holds(catalog: SchemaCatalog, graph: Graph, policies: Sequence[RetentionPolicy]) -> Iterator[_Source]:
@@ -88,21 +104,28 @@ def ignored_holds(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
 
 
 def undeclared_holds(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
-    """Report apparent hold sources that no policy declares, on the deleted rows or on rows that they refer to."""
-    graph = rows.graph
-    policies = (graph.policy, *graph.policy.peers)
+    """Refuse apparent hold sources that no policy declares, on the deleted rows or on rows that they refer to."""
+    return undeclared_holds_on(catalog, rows, [node.table for node in rows.graph.nodes])
+
+
+def undeclared_holds_on(catalog: SchemaCatalog, rows: Rows, tables: Iterable[str]) -> Iterator[Problem]:
+    """Refuse the apparent hold sources of some tables and their ancestors, unless they are declared or dismissed."""
+    policies, proposals = (rows.policy, *applicable_peers(catalog, rows.policy)), ReferenceProposals(catalog)
     hold_tables = [holds.table for _, holds in declared_sources(policies) if isinstance(holds, Holds)]
-    for table in ancestors(catalog, (node.table for node in graph.nodes)):
+    for table in ancestors(catalog, tables):
         sources = [f"{table}.{name}" for name in undeclared_columns(catalog, table, policies)]
+        referrers = [*(key.table for key in catalog.to(table)), *(link.table for link in proposals.to(table))]
         sources += [
-            key.table
-            for key in catalog.to(table)
-            if matching_names([split_name(key.table)[1]], HOLD)
-            and not any(catalog.overlap(key.table, declared) for declared in hold_tables)
+            name
+            for name in referrers
+            if matching_names([split_name(name)[1]], HOLD)
+            and not any(catalog.overlap(name, declared) for declared in hold_tables)
+            and not _is_dismissed(catalog, policies, name)
         ]
         for source in dict.fromkeys(sources):
-            message = f"{source} looks like a legal hold, but no policy declares it, so it protects nothing"
-            yield False, message, f"add it to holds in {_where_to_declare(rows, table)}"
+            message = f"{source} looks like a legal hold, but no policy declares it"
+            hint = f'add it to holds in {_where_to_declare(rows, table)}; if it is no hold, add "{source}" to not_holds'
+            yield True, message, hint
 
 
 def _where_to_declare(rows: Rows, table: str) -> str:

@@ -154,6 +154,9 @@ def process_batch(
         return _postpone_partition(db, partition, now, POLICY_WITHDRAWN if is_withdrawn else POLICY_MISMATCH, versions)
     if not rows.graph.unique:
         raise ConfigError(f"the key of {policy.table} is not unique", param="key", hint="run: redrive sweep check")
+    if rows.refusal is not None:
+        rows.outdated = True  # the next attempt reads the schema again
+        raise rows.refusal
     admitted_scope, cutoff_at = _read_boundaries(db, rows, policy, sweep, partition)
     # The scope may shrink from the one authorised when the sweep began, but must never grow beyond it.
     scope = replace(admitted_scope, cutoff_at=min(cutoff_at, admitted_scope.cutoff_at))

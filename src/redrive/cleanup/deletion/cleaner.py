@@ -14,6 +14,7 @@ from typing import Any, Final
 import sqlalchemy as sa
 
 from redrive.cleanup.catalog.unlinked_reads import UnprotectedArchive
+from redrive.cleanup.checks.check import find_unchecked_holds
 from redrive.cleanup.database.tables import SWEEP, stop_batches
 from redrive.cleanup.deletion.batch import (
     BatchResult,
@@ -266,8 +267,12 @@ class Cleaner:
         return min(self._sizes.get(policy.name, initial_size), policy.batch)
 
     def _prepare(self, context: Context, target: SweptDatabase, rows: Rows) -> None:
-        """Compile the statements of a partition's next batch."""
+        """Check the schema, and compile the statements of a partition's next batch."""
         rows.schedule_interval = self.schedule_interval
+        if not rows.is_checked:
+            with target.read_transaction() as db:
+                rows.refusal = find_unchecked_holds(db, rows)
+            rows.is_checked = True
         if rows.graph.has_dependents:
             with target.read_transaction(statement_ms=rows.policy.statement_timeout) as db:
                 compile_batch(db, rows, context.delivery_id)

@@ -10,6 +10,8 @@ HOLD: Final = r"(.*_)?(legal|on)?(holds?|held|litigations?)(_.*)?"
 """The name of a column or table that stores legal holds."""
 HOLD_END: Final = r".*(until|till|through|(?<!susp)end|expir|releas|lift).*"
 """The name of a column that stores when a hold ends."""
+HOLD_DETAIL: Final = r".*_(at|on|since|date|by|id|reason|notes?|comment|ref|reference)"
+"""The name of a column that only describes a hold, if another column of its table stores that hold."""
 TENANTS: Final = tuple(
     rf"{word}(_?(id|uuid))?" for word in ("tenant", "org(ani[sz]ation)?", "workspace", "company", "account", "team")
 )

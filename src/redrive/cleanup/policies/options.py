@@ -376,6 +376,13 @@ def _qualified_names_reader(max_parts: int) -> Reader:
     return read
 
 
+def _read_triggers(raw: object, option: str) -> tuple[tuple[str, tuple[str, ...]], ...]:
+    if not isinstance(raw, Mapping) or not all(isinstance(tables, list | tuple) for tables in raw.values()):
+        hint = 'for example, triggers = { remove_files = ["attachment"], write_audit = [] }'
+        raise InvalidInput("triggers must give a list of tables for each trigger", param=option, hint=hint)
+    return tuple((str(name), _qualified_names_reader(2)(tables, option)) for name, tables in raw.items())
+
+
 def _read_identifier(value: object, option: str, max_parts: int = 1) -> str:
     """Validate a column name, or a table name with an optional schema."""
     parts = value.split(".") if isinstance(value, str) else []
@@ -485,6 +492,11 @@ OPTIONS: Final = options_of(
         _qualified_names_reader(3),
         "Columns that only look like references, as ``table.column``, and tables that ``where`` only reads.",
     ),
+    not_holds=Option(
+        _qualified_names_reader(3),
+        "Tables, and columns as ``table.column``, that are [only named like holds](holds.md#undeclared-holds).",
+    ),
+    triggers=Option(_read_triggers, "The tables that [each of your triggers](holds.md#triggers) deletes from."),
     not_owned_by=Option(_qualified_names_reader(3), "Foreign-key columns through which legal holds are not inherited."),
     delete_unexpired=Option(
         _qualified_names_reader(2), "Child tables whose rows are deleted before their own policies would delete them."

@@ -263,6 +263,10 @@ class RetentionPolicy:
     """Columns that only look like references, as ``table.column``, and tables that ``where`` only reads."""
     without_tenant: str | None = None
     """``sweep`` or ``ignore``, for expired rows without a tenant. None keeps them and reports them as stuck."""
+    not_holds: tuple[str, ...] = ()
+    """Tables, and columns as ``table.column``, that are only named like legal holds."""
+    triggers: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    """The names of the application's triggers, each with the tables that it deletes from."""
 
     @property
     def sweeps_without_tenant(self) -> bool:
@@ -436,11 +440,12 @@ def last_name(table: str) -> str:
 _UNVERSIONED: Final = frozenset(
     {"database", "batch", "partition", "divide", "tenants", "health", "lock_timeout", "statement_timeout"}
     | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate", "allow_scans", "history_us"}
-    | {"not_references"}
+    | {"not_references", "not_holds", "triggers"}
 )
 _OMITTED_IF_UNSET: Final = frozenset(
     {"where", "active", "extra_holds", "expires", "soft_delete", "max_share", "peers", "without_tenant"}
     | {"not_owned_by", "delete_unexpired", "set_null", "timezone", "forever", "references", "not_references"}
+    | {"not_holds", "triggers"}
     | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate", "allow_scans", "history_us"}
 )
 

@@ -29,7 +29,7 @@ _SQLITE_TOKEN: Final = re.compile(
     re.DOTALL | re.VERBOSE,
 )
 _COMMENT: Final = re.compile(r"--[^\n]*|/\*.*?\*/", re.DOTALL)
-_DELETED_TABLE: Final = re.compile(r'\bdelete\s+from\s+(?:only\s+)?(?:"?\w+"?\.)?[`\[]?("[^"]+"|[\w%]+)')
+_DELETED_TABLE: Final = re.compile(r'\bdelete\s+from\s+(?:only\s+)?(?:"?\w+"?\.)?[`\[]?("[^"]+"|[\w%]+)', re.IGNORECASE)
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -85,12 +85,17 @@ class ApplicationTriggers:
         self.fired = tuple(sorted(fired))
         self._sources = {(row.name, row.sql) for row in rows if any(row.name == trigger.name for trigger in fired)}
 
+    def deleted_tables(self, trigger: str) -> set[str]:
+        """Return the unqualified tables that a trigger's own source deletes from."""
+        sources = (_COMMENT.sub(" ", source) for name, source in self._sources if name == trigger)
+        tables = (table for source in sources for table in _DELETED_TABLE.findall(source))
+        return {table.strip('"') if table.startswith('"') else table.lower() for table in tables}
+
     def check_deletions(self, archived_tables: Iterable[str]) -> None:
         """Raise :class:`Conflict` if a trigger's own source deletes from a table that is not archived."""
-        archived = {last_name(table).lower() for table in archived_tables}
-        for name, source in sorted(self._sources):
-            tables = {table.strip('"') for table in _DELETED_TABLE.findall(_COMMENT.sub(" ", source.lower()))}
-            if missing := sorted(tables - archived):
+        archived = set(map(last_name, archived_tables))
+        for name, _ in sorted(self._sources):
+            if missing := sorted(set(map(str.lower, self.deleted_tables(name))) - archived):
                 raise Conflict(
                     f"trigger {name} deletes rows of {', '.join(missing)}, which the sweep did not archive",
                     param="allow_incomplete",

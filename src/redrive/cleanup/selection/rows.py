@@ -92,6 +92,10 @@ class Rows:
         self.conditions = self.conditions_type(graph, tenant_text)
         self.outdated = False
         """Whether a batch has found that the schema has changed since it was read."""
+        self.is_checked = False
+        """Whether the schema has been searched for holds that a batch would miss."""
+        self.refusal: ConfigError | None = None
+        """The error with which batches stop if that search found any."""
         self.schedule_interval: Callable[[str], int | None] = lambda policy_name: None
         self.built: dict[tuple[object, ...], Any] = {}
         """Cache of the statements built by :func:`cached_statement` methods."""
