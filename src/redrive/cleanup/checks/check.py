@@ -21,6 +21,7 @@ from redrive.cleanup.catalog.recorded_references import unrecorded_references, w
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.row_security import check_row_security
 from redrive.cleanup.checks import privileges, replication
+from redrive.cleanup.checks.django_models import on_delete_problems
 from redrive.cleanup.checks.hold_advice import ignored_holds, past_hold_times, undeclared_holds
 from redrive.cleanup.checks.hold_check import Consequence, Problem, SchemaNote, consequence, note, try_hold
 from redrive.cleanup.checks.indexes import index_problems
@@ -103,6 +104,7 @@ def _find_problems(db: Connection, policy: RetentionPolicy, *, read_only: bool) 
     yield from _key_problems(catalog, rows.graph)
     yield from _reference_notes(catalog, rows.graph)
     yield from _bypassed_policies(rows.graph)
+    yield from on_delete_problems(rows.graph)
     if missing_privileges := privileges.find_missing_privileges(db, privileges.sweep_privileges(rows.graph)):
         yield from missing_privileges
         return

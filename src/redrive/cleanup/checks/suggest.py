@@ -18,6 +18,7 @@ from sqlalchemy import Connection
 from redrive.cleanup.catalog.links import nullable_columns
 from redrive.cleanup.catalog.proposals import ReferenceProposals, declaration, tenant_tables
 from redrive.cleanup.catalog.references import ForeignKey, SchemaCatalog
+from redrive.cleanup.checks.django_models import ModelRelations
 from redrive.cleanup.checks.hold_advice import ancestors, declared_sources, undeclared_columns, unreached_holds
 from redrive.cleanup.checks.indexes import missing_indexes
 from redrive.cleanup.checks.polymorphic import polymorphic_references
@@ -88,6 +89,8 @@ class _Draft:
         self._key = next((key for key in catalog.unique_keys(table) if required.issuperset(key)), ())
         self._hold_tables = [name for name in tables if name != table and matching_names([split_name(name)[1]], HOLD)]
         self._proposals = ReferenceProposals(catalog)
+        self._models = ModelRelations()
+        self._has_guessed_set_null = False
         self._proposed_keys: dict[str, dict[ForeignKey, str]] = {}
         """For each table that the draft can delete from, the proposed references to it and their declarations."""
         self._optional_tenants: dict[str, None] = {}
@@ -118,7 +121,7 @@ class _Draft:
                 "them and clear the reference. Until then, a foreign key or declared reference "
                 "keeps the row that it refers to, and a polymorphic reference (with where) is left dangling."
             )
-            if '"set_null"' in _to_toml(children):
+            if self._has_guessed_set_null:
                 self._add_comment(
                     "REVIEW: set_null is drafted for nullable columns, so those rows are KEPT. "
                     "To delete them instead, remove action from their entry."
@@ -323,17 +326,28 @@ class _Draft:
                 continue
             seen_keys.add((table, key.columns))
             child = {"table": table, "column": _one_or_list(key.columns)}
-            if key.action != "CASCADE" and (nullable := nullable_columns(catalog, table, key.columns)):
-                if matching_names(nullable, *TENANTS) == list(nullable):
-                    self._optional_tenants[f"{table}.{nullable[0]}"] = None
-                else:
-                    yield child | {"action": "set_null"}
+            action = "delete" if key.action == "CASCADE" else self._choose_action(table, key)
+            if action == "set_null":
+                yield child | {"action": action}
+            if action != "delete":
                 continue
             if any(catalog.overlap(table, ancestor) for ancestor in path):
                 continue
             nested = list(self._children(*path, table))
             if nested or key.action != "CASCADE":
                 yield child | ({"children": nested} if nested else {})
+
+    def _choose_action(self, table: str, key: ForeignKey) -> str:
+        """Return ``delete``, ``set_null`` or ``keep`` for a reference: as its Django model does, or by its columns."""
+        if action := self._models.action(table, key.columns, key.to):
+            return action
+        if not (nullable := nullable_columns(self._catalog, table, key.columns)):
+            return "delete"
+        if matching_names(nullable, *TENANTS) == list(nullable):
+            self._optional_tenants[f"{table}.{nullable[0]}"] = None
+            return "keep"
+        self._has_guessed_set_null = True
+        return "set_null"
 
     def _keys_to(self, table: str) -> list[ForeignKey]:
         """Return the known and the proposed references to a table, and note the proposed ones for the draft."""
