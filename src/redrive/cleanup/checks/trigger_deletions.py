@@ -54,7 +54,7 @@ def trigger_problems(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
         if not is_listed and (may_delete_held_rows or (tables and policy.archive_us is not None)):
             risk = "under a legal hold" if protected else "that the archive would lack"
             entry = f"triggers = {{ {json.dumps(trigger.name)} = [...] }}"
-            hint = f"list every table that it or its functions delete from in {entry}, or [] if there is none"
+            hint = f"add {entry} with every table whose rows it or its functions delete, or [] if there is none"
             hint += f"; its source names {', '.join(tables)}" if tables else ""
             yield True, f"{trigger} could delete rows {risk}", hint
         yield from undeclared_holds_on(catalog, rows, _with_cascades(catalog, tables))

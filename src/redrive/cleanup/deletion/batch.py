@@ -152,11 +152,7 @@ def process_batch(
         return stopped
     if is_withdrawn or not rows.graph.can_continue_sweep(sweep.subject):
         return _postpone_partition(db, partition, now, POLICY_WITHDRAWN if is_withdrawn else POLICY_MISMATCH, versions)
-    if not rows.graph.unique:
-        raise ConfigError(f"the key of {policy.table} is not unique", param="key", hint="run: redrive sweep check")
-    if rows.refusal is not None:
-        rows.outdated = True  # the next attempt reads the schema again
-        raise rows.refusal
+    _check_schema(rows)
     admitted_scope, cutoff_at = _read_boundaries(db, rows, policy, sweep, partition)
     # The scope may shrink from the one authorised when the sweep began, but must never grow beyond it.
     scope = replace(admitted_scope, cutoff_at=min(cutoff_at, admitted_scope.cutoff_at))
@@ -207,6 +203,15 @@ def process_batch(
     db.execute(_UPDATE_PARTITION, {"mine": delivery, **changes})
     again, parents = pass_ended and result is None, removal.parents if removal.deleted else None
     return BatchResult(removal.deleted, result, removal.chosen, again, rejected=rejection_message, parents=parents)
+
+
+def _check_schema(rows: Rows) -> None:
+    """Raise :class:`ConfigError` if a migration since the sweep began has made its batches unsafe."""
+    if not rows.graph.unique:
+        raise ConfigError(f"the key of {rows.policy.table} is not unique", param="key", hint="run: redrive sweep check")
+    if rows.refusal is not None:
+        rows.outdated = True  # the next attempt reads the schema again
+        raise rows.refusal
 
 
 def compile_batch(db: Connection, rows: Rows, delivery: str) -> None:

@@ -25,7 +25,7 @@ from redrive.ledger.maintenance.purge import PURGED
 from redrive.ledger.queries.criteria import AuditFilter
 from redrive.ledger.queries.search import MAX_PAGE, search_audit
 from redrive.ledger.tables.audit import AuditEntry
-from redrive.ledger.tables.retention import FINAL_STATES, MIN_RETENTION_US, RetentionRules, parse_stored_rules
+from redrive.ledger.tables.retention import FINAL_STATES, MIN_RETENTION_US, parse_stored_rules
 
 
 def is_retention_run(sweep: str) -> bool:

@@ -47,7 +47,9 @@ Policy = Annotated[str, typer.Argument(help="Name of the cleanup policy", metava
 At = Annotated[
     str | None, typer.Option("--at", help="Timestamp at which row ages are measured (default: now)", metavar="TIME")
 ]
-NoCounts = Annotated[bool, typer.Option("--no-counts", help="Skip the printed row counts; a large sweep still needs confirmation")]
+NoCounts = Annotated[
+    bool, typer.Option("--no-counts", help="Skip the printed row counts; a large sweep still needs confirmation")
+]
 MAX_TENANTS_SHOWN = 20
 """The number of tenants in a plan's table. JSON output includes all of them."""
 _Result = TypeVar("_Result", "TenantBacklog", "TenantView")

@@ -15,7 +15,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.queries import schema
 from redrive.ledger.queries.filters import MAX_SEQ, keys_between
 from redrive.ledger.statements import prefer_index_scans, sql
-from redrive.ledger.tables.retention import FINAL_STATES, RetentionRules, parse_stored_rules
+from redrive.ledger.tables.retention import FINAL_STATES, parse_stored_rules
 from redrive.ledger.tx import Tx, int_array
 
 PAGE_DELIVERIES: Final = 2_000
