@@ -20,6 +20,7 @@ POLICY = {
     "keep": "180d",
     "holds": {"table": "legal_hold", "object": "note_id", "tenant": "tenant_id", "released": "released_at"},
     "partition": 10_000_000,
+    "max_share": "100%",
 }
 HOLDS = """
 CREATE TABLE legal_hold (id bigserial PRIMARY KEY, tenant_id text, note_id bigint, released_at timestamptz);

@@ -115,7 +115,8 @@ def sweep(page: Path) -> None:
     redrive("retention", "install")
     redrive("retention", "check")
     redrive("sweep", "plan", "notes")
-    name = redrive("sweep", "run", "notes", "--at", at).partition(": ")[0]
+    name = redrive("sweep", "run", "notes", "--at", at, expected=5).partition(": ")[0]  # a large first sweep waits
+    redrive("sweep", "confirm", name, "--reason", "checked the plan")
     redrive("worker", "--burst")
     redrive("sweep", "report", name)
     redrive("sweep", "report", name, "--html", str(page))
