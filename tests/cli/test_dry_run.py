@@ -38,7 +38,7 @@ READ_ONLY: Final = {
 LONG_RUNNING: Final = {"up", "worker", "worker relay"}
 NEEDS_BROKER: Final = {"queue setup", "dead import", "dead peek"}
 NEEDS_TWO_DATABASES: Final = {"ledger copy", "ledger reopen", "ledger adopt", "ledger rename-environment"}
-CLEANUP: Final = POLICY + 'archive = "7d"\nmax_share = 0.5\n'
+CLEANUP: Final = POLICY.replace("100%", "50%") + 'archive = "7d"\n'
 
 
 def visible_commands(command: Any = None, path: str = "") -> Iterator[tuple[str, Any]]:

@@ -24,6 +24,9 @@ table = "note"
 tenant = "tenant_id"
 age = "created_at"
 keep = "180d"
+timezone = "UTC"
+max_share = "100%"
+triggers = { refuse = [] }
 holds = { table = "legal_hold", object = "note_id", tenant = "tenant_id", released = "released_at" }
 """
 SHORT_LEASE = {"REDRIVE_LEASE": "1s"}

@@ -12,7 +12,8 @@ import sqlalchemy as sa
 
 from redrive import Redrive
 
-POLICY = {"table": "note", "tenant": "tenant", "age": "at", "keep": "180d"}
+POLICY = {"table": "note", "tenant": "tenant", "age": "at", "keep": "180d", "max_share": "100%"}
+"""Its ``max_share`` lets a first sweep of any size start without confirmation."""
 HOLDS = {"table": "hold", "object": "note", "tenant": "tenant", "released": "released"}
 SCHEMA = (
     "CREATE TABLE {note} (id INTEGER PRIMARY KEY, tenant {tenant} NOT NULL, at {time} NOT NULL)",

@@ -54,7 +54,7 @@ def test_parent_is_archived_as_it_was_before_the_triggers_of_its_children(swept:
         action = "EXECUTE FUNCTION subtract()"
     swept.do(f"CREATE TRIGGER subtract AFTER DELETE ON line FOR EACH ROW {action}")
     before = contents(swept)
-    with swept.app(notes=ARCHIVED) as app:
+    with swept.app(notes={**ARCHIVED, "triggers": {"subtract": []}}) as app:
         sweep = run_sweep(app)
         assert [row["row"].get("total") for row in app.sweeps.export(sweep)] == [50, 50, None, None]
         app.sweeps.restore(sweep, reason="mistake")

@@ -129,6 +129,7 @@ def test_locked_children_are_deleted_despite_updates_null_keys_and_self_referenc
     )
     copies = {"table": "copy", "column": ["file", "name"], "children": [{"table": "copy", "column": "source"}]}
     policies["notes"]["children"][0]["children"].append(copies)
+    policies["notes"]["triggers"] = {"edit": []}
     with swept.app(**policies) as app:
         app.sweeps.run("notes")
         app.run(burst=True)

@@ -24,7 +24,7 @@ from redrive.errors import Conflict
 from redrive.testing.clock import Clock
 
 CHILDREN = POLICY + 'children = [{ table = "line", column = "note_id" }]\n'
-LIMITED = CHILDREN + 'max_share = "60%"\n'
+LIMITED = CHILDREN.replace("100%", "60%")
 SCHEDULE = '[schedules.yearly]\ncron = "0 2 1 1 *"\nhandler = "sweep"\npayload = { policy = "notes" }\n'
 
 
@@ -118,7 +118,7 @@ def test_scheduled_sweep_that_would_delete_too_much_of_a_table_waits_for_confirm
 
 @pytest.mark.slow
 def test_sweep_exactly_at_the_maximum_deletion_ratio_needs_no_confirmation(shop: Shop) -> None:
-    shop.settings(CHILDREN + "max_share = 0.75\n")
+    shop.settings(CHILDREN.replace('"100%"', "0.75"))
     ok("sweep", "run", "notes")
     run_worker()
     assert shop.count("note") == 5

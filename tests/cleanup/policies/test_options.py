@@ -54,7 +54,7 @@ def test_a_policys_version_is_the_same_in_every_release() -> None:
         ({"table": "note; DROP TABLE note"}, "table is not a valid name"),
         ({"age": "created_at, id"}, "age is not a valid name"),
         ({"tenant": "crm.tenant_id"}, "tenant is not a valid name"),
-        ({"keep": "5m"}, "keep must"),
+        ({"keep": "5min"}, "keep must"),
         ({"keeps": "5m"}, "cleanup.notes: keeps is not a setting"),
         ({"holds": {"table": "hold", "objects": "x"}}, "holds.objects is not a setting"),
         ({"holds": {"table": "hold", "object": "x", "relased": "y"}}, "holds.relased is not a setting"),

@@ -380,7 +380,7 @@ def test_rows_kept_by_a_trigger_are_reported_and_not_retried_forever(
     shop.settings(f"{POLICY}batch = {batch}\n")
     ok("init")
     ok("retention", "install")
-    shop.do("CREATE TRIGGER keep BEFORE DELETE ON note BEGIN SELECT RAISE(IGNORE); END")
+    shop.do("CREATE TRIGGER refuse BEFORE DELETE ON note BEGIN SELECT RAISE(IGNORE); END")
     notes = shop.add("acme", 200, 3)
     ok("sweep", "run", "notes", "--at", AT)
     run_worker()

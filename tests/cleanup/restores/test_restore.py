@@ -269,7 +269,7 @@ def test_row_is_not_archived_if_a_trigger_skips_its_deletion(swept: Swept) -> No
             "CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'",
             "CREATE TRIGGER keep BEFORE DELETE ON note FOR EACH ROW WHEN (OLD.id = 2) EXECUTE FUNCTION keep()",
         )
-    with swept.app(notes=ARCHIVED) as app:
+    with swept.app(notes={**ARCHIVED, "triggers": {"keep": []}}) as app:
         sweep = app.sweeps.run("notes", AT).id
         run_batch(app, sweep, "acme", 10)
         assert [(row["table"], row["record"]) for row in app.sweeps.export(sweep)] == [("note", "1"), ("line", "1")]

@@ -8,11 +8,11 @@ from itertools import count
 from typing import Any
 
 import pytest
-from tests.support.swept_support import POLICY, Swept
+from tests.support.swept_support import Swept
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("sweep-confirms-first")]
 
-NOTES = {**POLICY, "holds": False}
+NOTES = {"table": "note", "tenant": "tenant", "age": "at", "keep": "180d", "holds": False}
 on_sqlite = pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
 _seconds: Iterator[int] = count()
 

@@ -104,7 +104,7 @@ def test_only_a_period_needs_the_privilege_to_delete_history(swept_postgres: Swe
 def test_period_is_at_least_a_day_and_does_not_change_the_version() -> None:
     assert build("notes", **NOTES, history="7y").version == build("notes", **NOTES).version
     with pytest.raises(InvalidInput, match="one day"):
-        build("notes", **NOTES, history="12m")
+        build("notes", **NOTES, history="12min")
 
 
 def test_status_says_what_is_kept_forever(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

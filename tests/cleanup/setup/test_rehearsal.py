@@ -76,8 +76,9 @@ def test_check_warns_of_a_delete_trigger_whose_changes_are_not_archived(swept: S
     make_notes(swept)
     swept.do("CREATE TABLE summary AS SELECT id FROM note")
     add_trigger(swept, "DELETE", "DELETE FROM summary WHERE id = old.id")
-    assert "summary" in errors(rehearse(swept))
-    with swept.app(notes=ARCHIVED) as app:
+    policy = ARCHIVED | {"triggers": {"reaction": ["summary"]}}
+    assert "summary" in errors(rehearse(swept, policy))
+    with swept.app(notes=policy) as app:
         assert [finding.is_note for finding in app.sweeps.check() if "reaction" in finding.what] == [False]
 
 
@@ -112,7 +113,8 @@ def test_rehearsal_interrupts_a_slow_statement(swept: Swept, monkeypatch: pytest
     make_notes(swept)
     count = "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 10000000) SELECT max(i) FROM n"
     add_trigger(swept, "DELETE", f"INSERT INTO line (id) VALUES (old.id + ({count}))")
-    assert ("interrupted" if swept.engine.name == "sqlite" else "statement timeout") in errors(rehearse(swept))
+    rehearsal = rehearse(swept, ARCHIVED | {"triggers": {"reaction": []}})
+    assert ("interrupted" if swept.engine.name == "sqlite" else "statement timeout") in errors(rehearsal)
 
 
 @pytest.mark.critical
