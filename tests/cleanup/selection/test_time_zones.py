@@ -330,7 +330,8 @@ def test_soft_delete_writes_the_declared_zone(swept: Swept) -> None:
     assert local(EAST, -0.5, datetime.now(UTC)) < written < local(EAST, 0.5, datetime.now(UTC))
 
 
-def test_check_and_draft_mention_an_assumed_zone(swept: Swept) -> None:
+def test_check_and_draft_mention_an_assumed_zone(swept_postgres: Swept) -> None:
+    swept = swept_postgres
     make(swept, "2020-01-01")
     with swept.app(notes=EXPIRING) as app:
         assert [finding.is_note for finding in app.sweeps.check() if "time zone" in finding.what] == [True]

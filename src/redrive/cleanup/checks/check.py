@@ -126,7 +126,8 @@ def _find_problems(db: Connection, policy: RetentionPolicy, *, read_only: bool) 
     _check_visibility(db, privileges.count_privileges(rows.graph))
     yield from run_if_permitted(index_problems, catalog, rows)
     yield from _guard_problems(db, rows.graph)
-    if policy.timezone is None and rows.graph.age_lacks_zone(policy, rows.graph.root.table):
+    # SQLite's types do not show whether its text has an offset.
+    if policy.timezone is None and catalog.is_postgres and rows.graph.age_lacks_zone(policy, rows.graph.root.table):
         yield note(
             f"{policy.table}.{policy.age} has no time zone, so it is read as UTC-12 and rows expire late",
             'set timezone to "UTC" or the IANA zone in which your application writes it',
