@@ -18,17 +18,15 @@ from tests.support.cli_rig import ok
 DUE = datetime(2026, 8, 21, 2, tzinfo=UTC)
 AT = "2026-08-21T02:00Z"
 SWEEP = f"notes:{AT}"
-POLICY = """
+MINIMAL_POLICY = """
 [cleanup.notes]
 table = "note"
 tenant = "tenant_id"
 age = "created_at"
 keep = "180d"
-timezone = "UTC"
-max_share = "100%"
-triggers = { refuse = [] }
 holds = { table = "legal_hold", object = "note_id", tenant = "tenant_id", released = "released_at" }
 """
+POLICY = MINIMAL_POLICY + 'timezone = "UTC"\nmax_share = "100%"\ntriggers = { refuse = [] }\n'
 SHORT_LEASE = {"REDRIVE_LEASE": "1s"}
 """The environment of a worker that will be killed. Any other worker would lose such a lease on a busy machine."""
 LINES = (

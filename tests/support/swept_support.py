@@ -15,6 +15,9 @@ from redrive import Redrive
 POLICY = {"table": "note", "tenant": "tenant", "age": "at", "keep": "180d", "max_share": "100%"}
 """Its ``max_share`` lets a first sweep of any size start without confirmation."""
 HOLDS = {"table": "hold", "object": "note", "tenant": "tenant", "released": "released"}
+_FLAGGED_TABLES = ("note", "memo", "line", "ticket", "folder", "contacts", "matter", "file", "page", "tag", "other")
+SPARE_FLAGS = [*(f"{table}.held" for table in (*_FLAGGED_TABLES, "org", "account", "author")), "upload.is_held"]
+"""The hold flags of shared test schemas, which only some of their tests declare."""
 SCHEMA = (
     "CREATE TABLE {note} (id INTEGER PRIMARY KEY, tenant {tenant} NOT NULL, at {time} NOT NULL)",
     "CREATE INDEX {note}_age ON {note} (tenant, at, id)",
@@ -67,7 +70,9 @@ class Swept:
     @contextmanager
     def app(self, clock: Callable[[], int] | None = None, /, **policies: dict[str, Any]) -> Iterator[Redrive]:
         """An application with these policies, for which everything is installed."""
-        cleanup = {name: {"database": self.url, **policy} for name, policy in policies.items()}
+        cleanup = {
+            name: {"database": self.url, "not_holds": SPARE_FLAGS, **policy} for name, policy in policies.items()
+        }
         with Redrive(self.ledger, cleanup=cleanup, clock=clock) as app:
             app.init()
             app.sweeps.install(forget=list(policies) if self.retires_holds else ())

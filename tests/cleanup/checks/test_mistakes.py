@@ -51,11 +51,12 @@ def test_legal_hold_start_date_column_is_not_mistaken_for_its_end_date(swept: Sw
     swept.retires_holds = True
     starts, ends = ("legal_hold_set_at", "hold_date", "heldOn", "hold_start"), ("hold_expires_at", "holdEndDate")
     make_notes(swept, "hold_is_on BOOLEAN", *(f'"{name}" {swept.time}' for name in (*starts, *ends)))
-    policies = {name: {**NOTES, "holds": {"column": name}} for name in starts}
+    notes = {**NOTES, "not_holds": [f"note.{name}" for name in (*starts, *ends, "hold_is_on")]}
+    policies = {name: {**notes, "holds": {"column": name}} for name in starts}
     hints = {name: only_hint(swept.findings(notes=policy)) for name, policy in policies.items()}
-    assert not swept.findings(notes={**NOTES, "holds": [{"column": name} for name in (*ends, "hold_is_on")]})
+    assert not swept.findings(notes={**notes, "holds": [{"column": name} for name in (*ends, "hold_is_on")]})
     swept.do("""UPDATE note SET "heldOn" = '2021-01-01 00:00:00' WHERE id = 2""")
-    swept.sweep(notes=NOTES | tomllib.loads(hints["heldOn"].removeprefix("use ")))
+    swept.sweep(notes=notes | tomllib.loads(hints["heldOn"].removeprefix("use ")))
     assert swept.notes() == [2]
 
 

@@ -328,7 +328,9 @@ def test_trigger_that_updates_the_locked_parents_hides_no_child(swept_postgres: 
         CREATE TRIGGER touch BEFORE DELETE ON page FOR EACH ROW EXECUTE FUNCTION touch()""")
     for setting in ("hashjoin", "hashagg", "sort"):  # the remaining plan reads one parent at a time
         writer.execute(f'ALTER DATABASE "{writer.info.dbname}" SET enable_{setting} = off')
-    with open_batch(swept_postgres, {"notes": with_pages(ARCHIVED, "delete") | {"triggers": {"touch": []}}}, lambda _: None) as db:
+    with open_batch(
+        swept_postgres, {"notes": with_pages(ARCHIVED, "delete") | {"triggers": {"touch": []}}}, lambda _: None
+    ) as db:
         assert read(db, "SELECT count(*) FROM redrive_archive_row") == {5}
 
 

@@ -68,19 +68,16 @@ def test_sweep_preview_counts_affected_rows_in_every_table_and_legal_holds(shop:
     for impact in (planned, checked):
         assert [tuple(table.values()) for table in impact["tables"]] == [("note", 5, 10, 0.5), ("line", 3, 4, 0.75)]
         assert [(hold["open"], hold["protected"]) for hold in impact["holds"]] == [(2, 1)]
-        assert impact["warning"] is None
     assert shop.count("note") == 10
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("keep", ['"84m"', "3650"])
-@pytest.mark.full_except("3650")
-def test_retention_period_under_one_day_triggers_a_warning_in_every_command(shop: Shop, keep: str) -> None:
-    shop.settings(CHILDREN.replace('"180d"', keep))
-    for command in (("retention", "check"), ("sweep", "plan"), ("sweep", "run")):
-        result = ok(*command, "notes")
-        assert '"mo"' in result.err
-        assert all(part in result.out for part in ("from before 20", "50%", "75%", "2 open"))
+def test_large_first_sweep_exits_with_5_and_extend_refuses_m(shop: Shop) -> None:
+    shop.settings(MINIMAL_POLICY)
+    shop.add("acme", 200, 120)
+    assert "requires confirmation" in ok("sweep", "plan", "notes").err
+    assert run("sweep", "run", "notes", "--at", AT).code == 5
+    assert "mo for months" in run("sweep", "extend", f"notes:{AT}", "--until", "in 6m", "--reason", "review").err
 
 
 @pytest.mark.slow

@@ -15,7 +15,7 @@ import pytest
 from tests.cleanup.released_worker import Released
 from tests.compatibility.record import commits, extract
 from tests.support.cli_rig import environment
-from tests.support.swept_support import HOLDS, POLICY, Swept
+from tests.support.swept_support import HOLDS, POLICY, SPARE_FLAGS, Swept
 
 from redrive import Redrive
 from redrive.errors import ConfigError
@@ -116,6 +116,7 @@ def in_database(swept: Swept, policies: Policies) -> Policies:
 
 
 def application(swept: Swept, policies: Policies) -> Redrive:
+    policies = {name: {"not_holds": SPARE_FLAGS, **policy} for name, policy in policies.items()}
     app = Redrive(swept.ledger, cleanup=in_database(swept, policies))
     app.init()
     return app

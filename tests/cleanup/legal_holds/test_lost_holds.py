@@ -17,7 +17,7 @@ import pytest
 from tests.cleanup.archive_support import end_undo_period, role_url, upkeep
 from tests.compatibility.record import commits, extract
 from tests.support.cli_rig import environment
-from tests.support.swept_support import POLICY, Swept
+from tests.support.swept_support import POLICY, SPARE_FLAGS, Swept
 
 from redrive import Redrive
 from redrive.errors import ConfigError
@@ -108,7 +108,8 @@ def create(swept: Swept, path: HoldPath) -> None:
 
 def application(swept: Swept, policies: Policies) -> Redrive:
     """Return an application without installing it."""
-    app = Redrive(swept.ledger, cleanup={name: {"database": swept.url, **policy} for name, policy in policies.items()})
+    shared = {"database": swept.url, "not_holds": SPARE_FLAGS}
+    app = Redrive(swept.ledger, cleanup={name: shared | policy for name, policy in policies.items()})
     app.init()
     return app
 

@@ -11,7 +11,7 @@ import pytest
 import sqlalchemy as sa
 from packaging.version import Version
 from tests.compatibility.record import commits, extract
-from tests.support.cleanup_rig import AT, POLICY, SWEEP, Shop, run_worker
+from tests.support.cleanup_rig import AT, MINIMAL_POLICY, SWEEP, Shop, run_worker
 from tests.support.cli_rig import environment, ok, run
 
 pytestmark = [pytest.mark.full, pytest.mark.real_migrations]
@@ -31,6 +31,7 @@ def shop(url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[
     """A shop in which nothing is installed."""
     monkeypatch.chdir(tmp_path)
     empty = Shop(url, tmp_path)
+    empty.settings(MINIMAL_POLICY)
     yield empty
     empty.engine.dispose()
 
@@ -86,7 +87,7 @@ def test_first_sweep_is_refused_if_cleanup_tables_are_in_a_replication_publicati
 
 def test_install_removes_an_unused_legal_hold_trigger_from_an_earlier_release(shop: Shop, source: str) -> None:
     install_release(shop, source)
-    shop.settings(POLICY.partition("holds =")[0] + "holds = false\n")
+    shop.settings(MINIMAL_POLICY.partition("holds =")[0] + "holds = false\n")
     ok("retention", "install")
     shop.place("acme", 1)
     assert shop.count("redrive_hold_change") == 0

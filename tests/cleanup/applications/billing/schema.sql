@@ -7,7 +7,7 @@ AS 'SELECT CAST(md5(CAST(number AS text)) AS uuid)';
 
 CREATE TABLE organizations (id uuid PRIMARY KEY);
 CREATE TABLE customers (
-    id uuid PRIMARY KEY, organization_id uuid NOT NULL REFERENCES organizations, created_at timestamp, on_hold boolean
+    id uuid PRIMARY KEY, organization_id uuid NOT NULL REFERENCES organizations, created_at timestamp, is_active boolean
 );
 CREATE TABLE legal_holds (organization_id uuid, customer_id uuid, released_at timestamp);
 CREATE TABLE payment_methods (id uuid PRIMARY KEY, customer_id uuid REFERENCES customers);
