@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from starlette.testclient import TestClient
-from tests.support.cleanup_rig import AT, DUE, POLICY, SWEEP, Shop, run_worker
+from tests.support.cleanup_rig import AT, DUE, MINIMAL_POLICY, POLICY, SWEEP, Shop, run_worker
 from tests.support.cli_rig import ok, run
 from tests.support.console_rig import SAME_ORIGIN
 from tests.support.exposition import read

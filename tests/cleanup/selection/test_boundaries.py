@@ -48,7 +48,7 @@ def times_around(limit: datetime, resolution: timedelta) -> list[datetime]:
 def removable_keys(swept: Swept, policies: dict[str, Any], cutoffs: list[datetime]) -> dict[Any, set[int]]:
     """Return the keys that a batch of each policy would select at each cutoff."""
     keys = {}
-    with swept.app(**policies) as app:
+    with swept.app(**{name: policy | {"timezone": "UTC"} for name, policy in policies.items()}) as app:
         for name in policies:
             target = app.cleanup_policies.target(name)
             rows = target.rows(app.sweeps.policy(name))

@@ -48,7 +48,7 @@ def sqlite(tmp_path: Path) -> Iterator[tuple[sa.Engine, str]]:
 def eligible_by_tenant(url: str, **options: str) -> dict[str, int]:
     """How many rows of each tenant would go."""
     policy = {"table": "note", "tenant": "tenant", "age": "age", "keep": "180d", "holds": False, **options}
-    with Redrive(url, cleanup={"notes": policy}) as app:
+    with Redrive(url, cleanup={"notes": policy | {"timezone": "UTC"}}) as app:
         app.init()
         app.sweeps.install()
         return {
@@ -172,7 +172,7 @@ def test_sweep_supports_postgresql_key_tenant_and_age_types(
         db.execute(sa.text(f"INSERT INTO note VALUES {rows}".replace("Z'", "+00'")))
     assert eligible_by_tenant(database) == {tenant_literal.strip("'"): 1}
     policy = {"table": "note", "tenant": "tenant", "age": "age", "keep": "180d", "holds": False, "partition": 1}
-    with Redrive(database, cleanup={"notes": policy}) as app:
+    with Redrive(database, cleanup={"notes": policy | {"timezone": "UTC"}}) as app:
         app.sweeps.run("notes", datetime.fromisoformat(AT))
         app.run(burst=True)
         (sweep,) = app.sweeps.latest()

@@ -8,13 +8,15 @@ from __future__ import annotations
 
 import secrets
 import uuid
+from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection, and_, func, or_
 
-from redrive.cleanup.catalog.graph import Node, Owner, Protection, TenantPath
+from redrive.cleanup.catalog.graph import Node, Owner, Protection, TenantPath, time_options
 from redrive.cleanup.database.columns import TEXT, any_row, columns_equal, read, split_name, table_clause
+from redrive.cleanup.database.zones import EASTERNMOST_ZONE
 from redrive.cleanup.legal_holds.holds import applies_to, open_holds, refers_to_row
 from redrive.cleanup.policies.policy import Holds, RetentionPolicy, as_tuple
 from redrive.cleanup.policies.scope import Key, Scope
@@ -90,6 +92,9 @@ def _test_trial_hold(
     db: Connection, rows: Rows, holds: Holds, protection: Protection, scope: Scope, key: Key
 ) -> list[Problem]:
     """Place a hold on a removable row, check that it protects the row, and roll it back."""
+    # A release time that defaults to the present would otherwise leave the hold open for a few hours.
+    zones = {**rows.graph.hold_timezones, time_options(holds): (EASTERNMOST_ZONE,)}
+    rows = Rows(rows.policy, replace(rows.graph, hold_timezones=zones)) if holds.released else rows
     savepoint, reason = db.begin_nested(), "the INSERT added no row"
     try:
         insert = _build_hold_insert(db, rows, holds, protection, rows.parameters(scope, [key]))

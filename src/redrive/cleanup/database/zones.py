@@ -21,7 +21,8 @@ from redrive.domain.units import DAY, HOUR, SECOND
 Zones = tuple[str, ...]
 """The names of the time zones in which a time may have been written."""
 UTC_ONLY: Final[Zones] = ("UTC",)
-ANY_ZONE: Final[Zones] = ("UTC", "Etc/GMT+12", "Etc/GMT-14")
+EASTERNMOST_ZONE: Final = "Etc/GMT-14"
+ANY_ZONE: Final[Zones] = ("UTC", "Etc/GMT+12", EASTERNMOST_ZONE)
 """The zones of a policy without a ``timezone``: UTC, UTC-12 and UTC+14. These names have inverted signs.
 
 A time passes last in UTC-12. A condition such as ``held_from <= now()`` becomes true first in UTC+14.
