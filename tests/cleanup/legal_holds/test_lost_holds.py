@@ -108,7 +108,7 @@ def create(swept: Swept, path: HoldPath) -> None:
 
 def application(swept: Swept, policies: Policies) -> Redrive:
     """Return an application without installing it."""
-    shared = {"database": swept.url, "not_holds": [*SPARE_FLAGS, "old_matter.held"]}
+    shared = {"database": swept.url, "not_holds": [*SPARE_FLAGS, "old_matter.held", "old_file.held", "lawsuit.held"]}
     app = Redrive(swept.ledger, cleanup={name: shared | policy for name, policy in policies.items()})
     app.init()
     return app
