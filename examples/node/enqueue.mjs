@@ -31,16 +31,8 @@ try {
     [JSON.stringify(['pack', 'ship'].map((step) => (
       { handler: step, key: ['order', order], payload: { order }, tenant: 'acme', delay: '5 minutes' })))])
 
-  // A conflict does not abort the transaction. The caller decides whether to roll back.
-  const conflict = [...job.rows, ...event.rows, ...batch.rows].some((row) => row.decided === 'conflict')
-  await client.query(conflict ? 'ROLLBACK' : 'COMMIT')
-
-  console.log(JSON.stringify({
-    committed: !conflict,
-    job: job.rows[0],
-    event: event.rows[0],
-    batch: batch.rows
-  }, null, 2))
+  await client.query('COMMIT')
+  console.log(JSON.stringify({ job: job.rows[0], event: event.rows[0], batch: batch.rows }, null, 2))
 } catch (error) {
   await client.query('ROLLBACK').catch(() => {})
   // The hint explains how to fix the error.

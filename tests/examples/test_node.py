@@ -56,10 +56,10 @@ def run(
     )
 
 
-def decisions(process: subprocess.CompletedProcess[str]) -> tuple[bool, list[str], Any]:
+def decisions(process: subprocess.CompletedProcess[str]) -> tuple[list[str], Any]:
     assert (process.returncode, process.stderr) == (0, "")
     output = json.loads(process.stdout)
-    return output["committed"], [row["decided"] for row in (output["job"], output["event"], *output["batch"])], output
+    return [row["decided"] for row in (output["job"], output["event"], *output["batch"])], output
 
 
 @pytest.mark.full
@@ -68,16 +68,16 @@ def test_node_example_enqueues_jobs_idempotently_through_sql(example: Path, data
     with Redrive(database) as app:
         app.init()
         register_handlers(app, "invoice", "pack", "ship")
-        committed, decided, first = decisions(run(example, database, "1001", "129.5"))
-        assert (committed, decided) == (True, ["created"] * 4)
-        committed, decided, second = decisions(run(example, database, "1001", "129.5"))
-        assert (committed, decided) == (True, ["duplicate"] * 4)
+        decided, first = decisions(run(example, database, "1001", "129.5"))
+        assert decided == ["created"] * 4
+        decided, second = decisions(run(example, database, "1001", "129.5"))
+        assert decided == ["duplicate"] * 4
         assert [second["job"]["delivery_id"], second["event"]["event_id"]] == [
             first["job"]["delivery_id"],
             first["event"]["event_id"],
         ]
-        committed, decided, _ = decisions(run(example, database, "1001", "130"))
-        assert (committed, decided) == (False, ["conflict", "conflict", "duplicate", "duplicate"])
+        changed = run(example, database, "1001", "130")
+        assert (changed.returncode, changed.stdout, "conflicts" in changed.stderr) == (1, "", True)
 
         # Python names the same work alike.
         payload = {"order": 1001, "amount": 129.5}

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 from collections.abc import Iterator
 from typing import Any
 
 import psycopg
+import pytest
 from tests.support.policies import full_policy
 from tests.support.waiting import DEADLINE_S
 
@@ -32,6 +34,12 @@ class Ledger:
 
     def rows(self, query: str, *params: object) -> list[tuple[Any, ...]]:
         return self.conn.execute(query, params).fetchall()
+
+    def rejection(self, statement: str, *values: Any) -> tuple[str | None, Any]:
+        """Run a call that must be rejected, in a savepoint. Return its SQLSTATE and its detail."""
+        with pytest.raises(psycopg.Error) as caught, self.conn.transaction():
+            self.rows(statement, *values)
+        return caught.value.sqlstate, json.loads(caught.value.diag.message_detail or "null")
 
     def row(self, query: str, *params: object) -> tuple[Any, ...]:
         (row,) = self.rows(query, *params)

@@ -195,36 +195,43 @@ def test_sql_enqueue_into_a_full_queue_is_rejected_with_a_retry_delay(shop: Ledg
     with shop.conn.transaction():
         assert shop.row(call, "1") == ("created", None)
         assert shop.row(call, "2") == ("created", None)
-        assert shop.row(call, "3") == ("refused", 5.0)
+        assert shop.rejection(call, "3") == ("RD101", {"n": 1, "retry_after": 5})
         assert shop.row(call, "2") == ("duplicate", None)
         assert shop.row("SELECT count(*) FROM redrive.delivery") == (2,), "the transaction goes on"
-    assert rejections(shop.app) == {"too_much_waiting": 1}
     shop.work()
     assert shop.row(call, "3") == ("created", None)
 
 
-def test_sql_batch_enqueue_rejects_only_the_jobs_over_the_queue_depth_limit(shop: Ledger) -> None:
+def test_sql_batch_enqueue_over_the_queue_depth_limit_adds_nothing(shop: Ledger) -> None:
     set_max_waiting(shop.app, tenant("acme"), 2)
-    items = [
-        *({"handler": "job", "key": key, "tenant": "acme", "policy": {"max_attempts": key}} for key in (1, 2, 3, 3, 4)),
-        {"handler": "job", "key": 3, "tenant": "other"},
-        {"handler": "job", "key": 1, "tenant": "acme", "policy": {}},
-    ]
-    rows = shop.rows("SELECT n, decided, room_in FROM redrive.enqueue_many(%s)", json.dumps(items))
-    assert rows == [
-        (1, "created", None),
-        (2, "created", None),
-        (3, "refused", 5.0),
-        (4, "refused", 5.0),
-        (5, "refused", 5.0),
-        (6, "created", None),
-        (7, "duplicate", None),
-    ]
-    assert shop.count("identity") == 3
-    assert {json.loads(spec)["max_attempts"] for (spec,) in shop.rows("SELECT spec FROM redrive.policy")}.isdisjoint(
-        {4}
-    ), "the policies of refused jobs are not stored"
-    assert rejections(shop.app) == {"too_much_waiting": 3}
+    items = [{"handler": "job", "key": key, "tenant": name} for name in ("other", "acme") for key in (1, 2, 3)]
+    assert shop.rejection("SELECT redrive.enqueue_many(%s)", json.dumps(items)) == ("RD101", {"n": 6, "retry_after": 5})
+    assert shop.count("identity") == 0
+
+
+@pytest.mark.promise("sql-functions")
+@pytest.mark.parametrize(
+    "call",
+    [
+        "enqueue('job', to_json(NEW.total), to_json(NEW.id))",
+        "publish('order.paid', to_json(NEW.total), to_json(NEW.id))",
+        "enqueue_many(json_build_array(json_build_object('handler', 'job', 'payload', NEW.total, 'key', NEW.id)))",
+        "publish_many(json_build_array(json_build_object('event_type', 'a', 'body', NEW::text, 'event_id', NEW.id)))",
+    ],
+    ids=lambda call: call.partition("(")[0],
+)
+@pytest.mark.full_except("enqueue", "publish_many")
+def test_trigger_that_ignores_the_result_commits_no_order_without_its_work(shop: Ledger, call: str) -> None:
+    subscribe(shop, "crm", "**")
+    set_max_waiting(shop.app, tenant("default"), 2)
+    shop.conn.execute(f"""
+        CREATE TABLE sale (id int, total int);
+        CREATE FUNCTION sold() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM redrive.{call}; RETURN NULL; END $$;
+        CREATE TRIGGER sold AFTER INSERT ON sale FOR EACH ROW EXECUTE FUNCTION sold()""")
+    shop.conn.execute("INSERT INTO sale VALUES (1, 10), (2, 20)")
+    assert shop.rejection("INSERT INTO sale VALUES (1, 99) RETURNING id")[0] == "RD100"
+    assert shop.rejection("INSERT INTO sale VALUES (3, 30) RETURNING id")[0] == "RD101"
+    assert (shop.rows("SELECT * FROM sale ORDER BY id"), shop.count()) == ([(1, 10), (2, 20)], 2)
 
 
 def test_sql_batch_with_repeated_keys_is_rejected_in_one_pass_when_the_queue_is_full(shop: Ledger) -> None:
@@ -234,8 +241,7 @@ def test_sql_batch_with_repeated_keys_is_rejected_in_one_pass_when_the_queue_is_
     items = [{"handler": "job", "key": n % 2 + 1, "tenant": "acme"} for n in range(400)]
     last_seq_sql = "SELECT last_value FROM redrive.delivery_seq"
     (before,) = shop.row(last_seq_sql)
-    rows = shop.rows("SELECT decided FROM redrive.enqueue_many(%s)", json.dumps(items))
-    assert rows == [("refused",)] * 400
+    assert shop.rejection("SELECT redrive.enqueue_many(%s)", json.dumps(items))[0] == "RD101"
     (after,) = shop.row(last_seq_sql)
     assert after - before <= 800
 
@@ -246,15 +252,14 @@ def test_sql_publish_refuses_the_whole_event_if_one_destination_is_full(shop: Le
     set_max_waiting(shop.app, Gate(GateKind.DESTINATION, full), 1)
     call = "SELECT decided, cardinality(deliveries), room_in FROM redrive.publish(%s, '1', %s)"
     assert shop.row(call, "order.paid", "1") == ("created", 2, None)
-    assert shop.row(call, "order.paid", "2") == ("refused", 0, 5.0)
+    assert shop.rejection(call, "order.paid", "2") == ("RD101", {"n": 1, "retry_after": 5})
     assert shop.row(call, "order.paid", "1") == ("duplicate", 2, None)
     events = [{"event_type": kind, "payload": 1, "event_id": n} for n, kind in enumerate(("order.x", "user.x"), 5)]
-    rows = shop.rows(
-        "SELECT n, decided, cardinality(deliveries), room_in FROM redrive.publish_many(%s)", json.dumps(events)
+    assert shop.rejection("SELECT redrive.publish_many(%s)", json.dumps(events)) == (
+        "RD101",
+        {"n": 1, "retry_after": 5},
     )
-    assert rows == [(1, "refused", 0, 5.0), (2, "created", 1, None)]
-    assert (shop.count("event"), shop.count()) == (2, 3)
-    assert rejections(shop.app) == {"too_much_waiting": 2}
+    assert (shop.count("event"), shop.count()) == (1, 2)
 
 
 def test_producer_role_needs_no_extra_grants_for_queue_depth_limits(shop: Ledger, database: str) -> None:
@@ -277,7 +282,10 @@ def test_producer_role_needs_no_extra_grants_for_queue_depth_limits(shop: Ledger
                 decided: str = shop.row(call, key, tenant_name)[0]
                 return decided
 
-        assert [produce(key, "acme") for key in "121"] == ["created", "refused", "duplicate"]
+        assert [produce(key, "acme") for key in "11"] == ["created", "duplicate"]
+        with pytest.raises(psycopg.Error) as caught:
+            produce("2", "acme")
+        assert caught.value.sqlstate == "RD101"
         produce("1", "flagged")
         with pytest.raises(psycopg.errors.InsufficientPrivilege):
             produce("2", "flagged")

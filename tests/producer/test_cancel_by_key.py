@@ -195,3 +195,14 @@ def test_documented_grants_suffice_to_close_a_dead_letter_and_other_roles_cannot
             conn.execute(f"SET LOCAL ROLE {role}; {query}")
         conn.execute(f"{own_grants} SET LOCAL ROLE {role}")
         assert conn.execute("SELECT * FROM redrive.cancel('acme', '1')").fetchone() == (1, 0, 0)
+
+
+@on_postgres
+def test_role_that_cannot_merge_cancels_a_job_that_another_role_merged(saas):
+    add_internal(saas)
+    with psycopg.connect(saas.url) as conn:
+        role, cancel_grants = create_producer_role(conn)
+        conn.execute("SELECT redrive.publish('jobs.index', '1', '7', 'acme', destination => 'jobs', debounce => '1h')")
+        conn.execute(f"{cancel_grants} SET LOCAL ROLE {role}")
+        assert conn.execute("SELECT * FROM redrive.cancel('acme', '7')").fetchone() == (1, 0, 0)
+        conn.rollback()

@@ -123,7 +123,7 @@ export class Publisher<Events = Record<string, unknown>> {
     data: Events[Type],
     options: PublishOptions,
   ): Promise<Publication> {
-    const [publication] = await this.callPublish(db, 'publish', this.fields(type, data, options), [type])
+    const [publication] = await this.callPublish(db, 'try_publish', this.fields(type, data, options), [type])
     return publication
   }
 
@@ -133,7 +133,7 @@ export class Publisher<Events = Record<string, unknown>> {
       const { body, ...fields } = this.fields(type, data, options)
       return { ...fields, body: body && decodeText(body) }
     })
-    return items.length ? this.callPublish(db, 'publish_many', { items }, events.map(({ type }) => type)) : []
+    return items.length ? this.callPublish(db, 'try_publish_many', { items }, events.map(({ type }) => type)) : []
   }
 
   /**

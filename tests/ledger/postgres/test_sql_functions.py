@@ -34,12 +34,11 @@ def test_job_is_created_deduplicated_and_executed(ledger: Ledger) -> None:
     first_row = ledger.row(call, '{"total": 12.50, "order": 7}', '["order", 7]')
     assert first_row == (identity.to_text("dlv", identity.delivery_id("job", "default", ("order", 7))), "created")
     assert ledger.row(call, '{"order":7,"total":12.5}', '["order",7]') == (first_row[0], "duplicate")
-    assert ledger.row(call, '{"order":7,"total":12.6}', '["order",7]') == (first_row[0], "conflict")
+    assert ledger.rejection(call, '{"order":7,"total":12.6}', '["order",7]') == ("RD100", {"n": 1})
     ledger.work()
     assert ledger.ran == [(first_row[0], {"order": 7, "total": 12.5})]
     assert ledger.rows("SELECT decided, path, producer FROM redrive.repeat ORDER BY repeat") == [
         ("duplicate", "sql", "shop-frontend"),
-        ("conflict", "sql", "shop-frontend"),
     ]
     report = ledger.app.operations.verify()
     assert report.ok, report.problems
@@ -136,8 +135,8 @@ def test_sql_enqueue_follows_the_callers_transaction(ledger: Ledger) -> None:
     with ledger.conn.transaction():
         ledger.conn.execute("INSERT INTO orders VALUES (2)")
         assert ledger.row("SELECT decided FROM redrive.enqueue('job', '1', key => '1')") == ("created",)
-        assert ledger.row("SELECT decided FROM redrive.enqueue('job', '2', key => '1')") == ("conflict",)
-        ledger.conn.execute("INSERT INTO orders VALUES (3)")  # the transaction is alive
+        assert ledger.rejection("SELECT redrive.enqueue('job', '2', key => '1')") == ("RD100", {"n": 1})
+        ledger.conn.execute("INSERT INTO orders VALUES (3)")  # a savepoint keeps the transaction usable
     assert ledger.rows("SELECT n FROM orders ORDER BY n") == [(2,), (3,)]
     assert ledger.row("SELECT payload FROM redrive.delivery") == (b"1",)
 
@@ -221,29 +220,31 @@ def test_sql_enqueue_notifies_workers_only_when_the_notify_setting_is_on(ledger:
 
 
 @pytest.mark.promise("sql-functions")
-def test_sql_enqueue_many_reports_each_job_as_created_duplicate_or_conflict(ledger: Ledger) -> None:
+def test_sql_enqueue_many_reports_each_job_as_created_or_duplicate_and_raises_on_a_conflict(ledger: Ledger) -> None:
     ledger.app.enqueue("job", {"n": 1}, key=("old", 1))
     twice = policy_table(full_policy(max_attempts=2))
     items: list[dict[str, Any]] = [
         {"handler": "job", "key": ["old", 1], "payload": {"n": 1}},
-        {"handler": "job", "key": ["old", 1], "payload": {"n": 2}},
         {"handler": "job", "key": "nul", "payload": "a\x00b", "tenant": "acme", "delay": 1.5},
         {"handler": "job", "key": "nul", "payload": "a\x00b"},
         {"handler": "job", "key": "nul", "payload": "a\x00b", "scope": None, "at": "2031-01-01T00:00:00.5+01:00"},
         {"handler": "other", "key": "a\x00", "policy": twice, "priority": 0, "delay": "00:00:02"},
         {"handler": "job", "key": "twice", "payload": 1},
-        {"handler": "job", "key": "twice", "payload": 2},
     ]
+    for conflicting in ({**items[0], "payload": {"n": 2}}, {**items[-1], "payload": 2}):
+        assert ledger.rejection("SELECT redrive.enqueue_many(%s)", json.dumps([*items, conflicting])) == (
+            "RD100",
+            {"n": 7},
+        )
+    assert ledger.count() == 1
     rows = ledger.rows("SELECT n, delivery_id, decided FROM redrive.enqueue_many(%s)", json.dumps(items))
     assert [(n, decided) for n, _, decided in rows] == [
         (1, "duplicate"),
-        (2, "conflict"),
+        (2, "created"),
         (3, "created"),
-        (4, "created"),
-        (5, "duplicate"),
+        (4, "duplicate"),
+        (5, "created"),
         (6, "created"),
-        (7, "created"),
-        (8, "conflict"),
     ]
     ids = [identity.delivery_id(item["handler"], item.get("tenant", "default"), item["key"]) for item in items]
     assert [delivery for _, delivery, _ in rows] == [identity.to_text("dlv", raw) for raw in ids]

@@ -32,6 +32,11 @@ class Shop:
             *(conn or self.conn).execute(f"SELECT event_id, decided, deliveries FROM {call}", params).fetchone()
         )
 
+    def rejection(self, *arguments, **options):
+        with pytest.raises(psycopg.Error) as caught, self.conn.transaction():
+            self.publish(*arguments, **options)
+        return caught.value.sqlstate
+
     def show(self, publication):
         return self.app.operations.show(publication.deliveries[0])
 
@@ -54,7 +59,7 @@ def shop(database, monkeypatch):
 def test_key_matches_only_a_pending_job(shop):
     first, merged = shop.publish("if_pending => 'keep'"), shop.publish("if_pending => 'keep'")
     assert (first.decided, merged) == ("created", first._replace(decided="duplicate"))
-    assert shop.publish("if_pending => 'keep'", payload=2).decided == "conflict"
+    assert shop.rejection("if_pending => 'keep'", payload=2) == "RD100"
     assert shop.publish("if_pending => 'keep'", payload=3, tenant="zenith").decided == "created"
     assert sorted(shop.work()) == [1, 3]
     later = shop.publish("if_pending => 'keep'", payload=2)
@@ -104,15 +109,15 @@ def test_debounce_postpones_up_to_max_wait_and_reschedule_moves_the_job(shop):
 
 def test_job_of_another_type_is_never_replaced(shop):
     first = shop.publish("if_pending => 'replace'")
-    assert shop.publish("if_pending => 'replace'", payload=2, event_type="jobs.mail").decided == "conflict"
+    assert shop.rejection("if_pending => 'replace'", payload=2, event_type="jobs.mail") == "RD100"
     assert shop.show(first).disposition == "waiting"
 
 
-def test_refused_job_leaves_the_transaction_usable(shop):
+def test_full_queue_refuses_a_new_job_but_not_a_replacement(shop):
     shop.app.limits.set(Gate(GateKind.TENANT, "acme"), max_waiting=1)
     with shop.conn.transaction():
         shop.publish("if_pending => 'replace'")
-        assert shop.publish("if_pending => 'replace'", key="other").decided == "refused"
+        assert shop.rejection("if_pending => 'replace'", key="other") == "RD101"
         assert shop.publish("if_pending => 'replace'", payload=2).decided == "created"
     assert shop.work() == [2]
 

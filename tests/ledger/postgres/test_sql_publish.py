@@ -53,9 +53,9 @@ def test_sql_republish_of_an_event_creates_no_deliveries_for_destinations_added_
     assert (published, decided, set(deliveries)) == (identity.to_text("evt", event_id), "created", expected)
     subscribe(ledger, "late", "**")
     assert ledger.row(call, '{"a":2,"b":1}', '"evt-1"') == (published, "duplicate", deliveries)
-    assert ledger.row(call, '{"a":2,"b":2}', '"evt-1"')[1] == "conflict"
+    assert ledger.rejection(call, '{"a":2,"b":2}', '"evt-1"') == ("RD100", {"n": 1})
     other_type_call = "SELECT decided FROM redrive.publish('order.sent', '{\"a\":2,\"b\":1}', '\"evt-1\"')"
-    assert ledger.row(other_type_call) == ("conflict",)
+    assert ledger.rejection(other_type_call) == ("RD100", {"n": 1})
     duplicate = ledger.app.publish("order.paid", {"a": 2, "b": 1}, event_id="evt-1")
     assert (duplicate.event_id, duplicate.created, list(duplicate.deliveries)) == (published, False, deliveries)
     with pytest.raises(Conflict):
@@ -87,24 +87,27 @@ def test_bytes_are_published_as_they_are(ledger: Ledger) -> None:
 
 @pytest.mark.slow
 @pytest.mark.promise("sql-functions")
-def test_sql_publish_many_reports_each_event_as_created_duplicate_or_conflict(ledger: Ledger) -> None:
+def test_sql_publish_many_reports_each_event_as_created_or_duplicate_and_raises_on_a_conflict(ledger: Ledger) -> None:
     subscribe(ledger, "a", "order.*")
     events = [
         {"event_type": "order.paid", "payload": {"n": 1}, "event_id": "e1"},
-        {"event_type": "order.paid", "payload": {"n": 1.0}, "event_id": "e1"},
         {"event_type": "order.paid", "payload": {"n": 1}, "event_id": "e1"},
         {"event_type": "user.new", "body": '{"n": "\x00"}'.replace("\x00", "\\u0000"), "event_id": ["e", 2]},
         {"event_type": "order.sent", "body": "n,\x00\n", "content_type": "text/csv", "event_id": "e3", "scope": "s"},
         {"event_type": "order.sent", "payload": None, "event_id": "e4", "occurred_at": "2026-01-01T00:00:00Z"},
     ]
+    conflicting = {**events[0], "payload": {"n": 1.0}}
+    assert ledger.rejection("SELECT redrive.publish_many(%s)", json.dumps([*events, conflicting])) == (
+        "RD100",
+        {"n": 6},
+    )
     rows = ledger.rows("SELECT n, event_id, decided, deliveries FROM redrive.publish_many(%s)", json.dumps(events))
     assert [(n, decided, len(deliveries)) for n, _, decided, deliveries in rows] == [
         (1, "created", 1),
-        (2, "conflict", 1),
-        (3, "duplicate", 1),
-        (4, "created", 0),
+        (2, "duplicate", 1),
+        (3, "created", 0),
+        (4, "created", 1),
         (5, "created", 1),
-        (6, "created", 1),
     ]
     assert ledger.rows("SELECT payload, occurred_at FROM redrive.event ORDER BY event_seq") == [
         (b'{"n":1}', None),
@@ -127,6 +130,8 @@ BAD: list[tuple[str, str]] = [
     ("enqueue('webhook', key => '1')", "webhooks"),
     ("enqueue('job', key => '1', tenant => '')", "tenant must not be empty"),
     ("enqueue('job', key => '1', tenant => NULL)", "tenant must not be empty"),
+    ("""enqueue_many('[{"handler": "job", "key": 1, "tenant": null}]')""", "tenant must not be empty"),
+    ("""publish_many('[{"event_type": "a", "event_id": 1, "tenant": null}]')""", "tenant must not be empty"),
     ("enqueue('job', key => '1', tenant => ' a')", "tenant begins or ends with white space"),
     ("enqueue('job', key => '1', scope => E'a\\nb')", "scope contains a control character"),
     ("enqueue('job', key => '1', destination => repeat('x', 201))", "destination is longer than 200"),
@@ -221,10 +226,12 @@ def test_documented_grants_are_necessary_and_sufficient(ledger: Ledger, database
             for _ in range(2):
                 ledger.rows("SELECT * FROM redrive.enqueue_many(%s)", jobs)
                 ledger.rows("SELECT * FROM redrive.publish('a', '1', '1')")
-            assert ledger.rows("SELECT decided FROM redrive.enqueue_many(%s)", changed) == [("conflict",)]
-            assert ledger.row("SELECT decided FROM redrive.publish('a', '2', '1')") == ("conflict",)
+            assert ledger.rejection("SELECT decided FROM redrive.enqueue_many(%s)", changed)[0] == "RD100"
+            assert ledger.rejection("SELECT decided FROM redrive.publish('a', '2', '1')")[0] == "RD100"
             assert ledger.row("SELECT decided FROM redrive.publish('b', '2', '2', tenant => 'nobody')") == ("created",)
-            assert ledger.row("SELECT decided FROM redrive.publish('b', '3', '2', tenant => 'nobody')") == ("conflict",)
+            assert (
+                ledger.rejection("SELECT decided FROM redrive.publish('b', '3', '2', tenant => 'nobody')")[0] == "RD100"
+            )
 
     ledger.conn.execute(f"CREATE ROLE {role} LOGIN")
     try:

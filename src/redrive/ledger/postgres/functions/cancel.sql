@@ -21,10 +21,12 @@ BEGIN
 END
 $$;
 
+-- Return the jobs and dead letters of a key. Any role that can cancel finds those that another role merged.
 CREATE OR REPLACE FUNCTION {schema}.pending_dead_letters_1(of_key bytea) RETURNS bigint[]
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
 DECLARE
-  seqs constant bigint[] := ARRAY({statement dead_letters_of_pending_key(of_key)});
+  seqs constant bigint[] := ARRAY({statement deliveries_of_job_key(of_key)})
+                            || ARRAY({statement dead_letters_of_pending_key(of_key)});
 BEGIN
   IF seqs <> '{}' THEN
     PERFORM {schema}.require_merging_1();
@@ -56,13 +58,9 @@ BEGIN
   IF handler IS NULL THEN
     of_key := {schema}.event_id(tenant, {schema}.key_of(key, 'key'));
     seqs := ARRAY({statement deliveries_of_event_key(of_key)});
-    IF has_table_privilege('{schema}.pending_key', 'SELECT') THEN  -- only roles that merge jobs need this privilege
-      seqs := seqs || ARRAY({statement deliveries_of_job_key(of_key)});
-    END IF;
   ELSE
     PERFORM {schema}.check_slug(handler, 'handler');
     of_key := {schema}.delivery_id(handler, tenant, {schema}.key_of(key, 'key'));
-    seqs := ARRAY({statement deliveries_of_job_key(of_key)});
   END IF;
   SELECT 0, 0, 0 INTO cancelled, running, finished;
   seqs := ARRAY(SELECT DISTINCT unnest(seqs || {schema}.pending_dead_letters_1(of_key)) ORDER BY 1);

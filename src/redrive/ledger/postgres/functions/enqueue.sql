@@ -1,12 +1,7 @@
 -- The public SQL API (docs/reference/sql.md): enqueue or publish from any language with one SELECT in your transaction.
--- Invalid input raises SQLSTATE 22023. Duplicates and conflicts do not raise, so they do not abort the transaction.
+-- Invalid input raises SQLSTATE 22023. A conflict or a refusal raises too, because a caller may ignore the result.
 
--- Enqueue one job. decided is one of:
---
---   created    the job was enqueued
---   duplicate  the job already exists, and delivery_id identifies it
---   conflict   the key already exists with a different payload; nothing was enqueued
---   refused    a queue depth limit was reached; nothing was enqueued; retry after room_in seconds
+-- Enqueue one job. decided is created, or duplicate if the job already exists.
 CREATE OR REPLACE FUNCTION {schema}.enqueue(handler text, payload json DEFAULT NULL, key json DEFAULT NULL,
                                             tenant text DEFAULT 'default', scope text DEFAULT NULL,
                                             destination text DEFAULT '', delay interval DEFAULT NULL,
@@ -18,7 +13,9 @@ DECLARE
 BEGIN
   job := {schema}.delivery_of(handler, payload, key, tenant, scope, destination, delay, at, priority, policy, '');
   RETURN QUERY
-  SELECT {schema}.to_text('dlv', job.id), a.decided, {schema}.room_of(a.info)
+  SELECT {schema}.to_text('dlv', job.id),
+         {schema}.require_accepted(a.decided, {schema}.room_of(a.info), 1, format('job %s with key %s', handler, key)),
+         NULL::double precision
   FROM {schema}.accept_2(environment, '[' || job.kind || ']', '{1}', '{1}', json_build_array(job.key_shown)::text,
     job.id, job.hash, job.body, ARRAY[octet_length(job.body)],
     CASE WHEN job.spec IS NULL THEN '{}' ELSE json_build_object(job.policy_version, job.spec)::text END,
@@ -27,8 +24,8 @@ BEGIN
 END
 $$;
 
--- Enqueue a batch, given as an array of objects whose fields are enqueue()'s arguments. Each item gets its own result,
--- but one invalid item fails the whole call. delay is seconds or an interval string. at must include a time zone.
+-- Enqueue a batch, given as an array of objects whose fields are enqueue()'s arguments. An item that is invalid,
+-- in conflict or refused fails the whole call. delay is seconds or an interval string. at must include a time zone.
 CREATE OR REPLACE FUNCTION {schema}.enqueue_many(items json, environment text DEFAULT NULL)
 RETURNS TABLE (n integer, delivery_id text, decided text, room_in double precision) LANGUAGE plpgsql AS $$
 DECLARE
@@ -42,7 +39,7 @@ BEGIN
            {schema}.text_of({schema}.member_of(b.members, b.vals, 'handler'), b.place || 'handler'),
            {schema}.member_of(b.members, b.vals, 'payload'),
            {schema}.member_of(b.members, b.vals, 'key'),
-           coalesce({schema}.text_of({schema}.member_of(b.members, b.vals, 'tenant'), b.place || 'tenant'), 'default'),
+           {schema}.text_of(coalesce({schema}.member_of(b.members, b.vals, 'tenant'), '"default"'), b.place || 'tenant'),
            {schema}.text_of({schema}.member_of(b.members, b.vals, 'scope'), b.place || 'scope'),
            {schema}.text_of({schema}.member_of(b.members, b.vals, 'destination'), b.place || 'destination'),
            {schema}.interval_of({schema}.member_of(b.members, b.vals, 'delay'), b.place || 'delay'),
@@ -67,7 +64,8 @@ BEGIN
   INTO batch FROM sized AS s;
   IF batch.calls IS NOT NULL THEN
     RETURN QUERY
-    SELECT a.ord, {schema}.to_text('dlv', batch.ids[a.ord]), a.decided, {schema}.room_of(a.info)
+    SELECT a.ord, {schema}.to_text('dlv', batch.ids[a.ord]),
+           {schema}.require_accepted(a.decided, {schema}.room_of(a.info), a.ord, 'item ' || a.ord), NULL::double precision
     FROM {schema}.accept_2(environment, batch.kinds, batch.kind, batch.calls, batch.keys, batch.id_bytes, batch.hashes,
                            batch.bodies, batch.ends, batch.policies, 'sql', {schema}.producer(),
                            {schema}.wake()) AS a
@@ -89,6 +87,56 @@ CREATE OR REPLACE FUNCTION {schema}.publish(event_type text, payload json DEFAUL
                                             priority integer DEFAULT NULL, if_pending text DEFAULT NULL,
                                             debounce interval DEFAULT NULL, max_wait interval DEFAULT NULL)
 RETURNS SETOF {schema}.publication LANGUAGE plpgsql ROWS 1 AS $$
+BEGIN
+  RETURN QUERY
+  SELECT p.event_id,
+         {schema}.require_accepted(p.decided, p.room_in, 1, format('event %s with ID %s', event_type, publish.event_id)),
+         p.deliveries, p.room_in
+  FROM {schema}.try_publish(event_type, payload, publish.event_id, tenant, scope, content_type, occurred_at, environment,
+                            body, delay, at, version, destination, sequence, on_dead, channels, priority, if_pending,
+                            debounce, max_wait) AS p;
+END
+$$;
+
+-- Publish a batch, given as an array of objects whose fields are publish()'s arguments. body is a string.
+CREATE OR REPLACE FUNCTION {schema}.publish_many(items json, environment text DEFAULT NULL)
+RETURNS SETOF {schema}.numbered_publication LANGUAGE plpgsql AS $$
+BEGIN
+  RETURN QUERY
+  SELECT p.n, p.event_id, {schema}.require_accepted(p.decided, p.room_in, p.n, 'item ' || p.n), p.deliveries, p.room_in
+  FROM {schema}.try_publish_many(items, environment) AS p;
+END
+$$;
+
+-- Return decided, or raise if it is conflict or refused.
+CREATE OR REPLACE FUNCTION {schema}.require_accepted(decided text, room_in double precision, n integer, subject text)
+RETURNS text LANGUAGE plpgsql AS $$
+BEGIN
+  IF decided = 'conflict' THEN
+    RAISE EXCEPTION 'redrive: % conflicts with earlier work that has the same key', subject
+    USING ERRCODE = 'RD100', DETAIL = json_build_object('n', n), HINT = 'nothing was added; use a new key for changed work';
+  ELSIF decided = 'refused' THEN
+    RAISE EXCEPTION 'redrive: % exceeds a queue depth limit', subject
+    USING ERRCODE = 'RD101', DETAIL = json_build_object('n', n, 'retry_after', room_in),
+          HINT = 'nothing was added; retry later, add fewer items at once, or raise the limit';
+  END IF;
+  RETURN decided;
+END
+$$;
+
+-- This and try_publish_many return conflict or refused in decided. The Node package calls them and throws, which leaves
+-- its caller's transaction usable.
+CREATE OR REPLACE FUNCTION {schema}.try_publish(event_type text, payload json DEFAULT NULL, event_id json DEFAULT NULL,
+                                                tenant text DEFAULT 'default', scope text DEFAULT NULL,
+                                                content_type text DEFAULT 'application/json',
+                                                occurred_at timestamptz DEFAULT NULL, environment text DEFAULT NULL,
+                                                body bytea DEFAULT NULL, delay interval DEFAULT NULL,
+                                                at timestamptz DEFAULT NULL, version integer DEFAULT NULL,
+                                                destination text DEFAULT NULL, sequence text DEFAULT NULL,
+                                                on_dead text DEFAULT NULL, channels text[] DEFAULT NULL,
+                                                priority integer DEFAULT NULL, if_pending text DEFAULT NULL,
+                                                debounce interval DEFAULT NULL, max_wait interval DEFAULT NULL)
+RETURNS SETOF {schema}.publication LANGUAGE plpgsql ROWS 1 AS $$
 DECLARE
   event record;
 BEGIN
@@ -106,8 +154,7 @@ BEGIN
 END
 $$;
 
--- Publish a batch, given as an array of objects whose fields are publish()'s arguments. body is a string.
-CREATE OR REPLACE FUNCTION {schema}.publish_many(items json, environment text DEFAULT NULL)
+CREATE OR REPLACE FUNCTION {schema}.try_publish_many(items json, environment text DEFAULT NULL)
 RETURNS SETOF {schema}.numbered_publication LANGUAGE plpgsql AS $$
 DECLARE
   batch record;
@@ -145,7 +192,7 @@ BEGIN
            {schema}.text_of({schema}.member_of(b.members, b.vals, 'event_type'), b.place || 'event_type'),
            {schema}.member_of(b.members, b.vals, 'payload'),
            {schema}.member_of(b.members, b.vals, 'event_id'),
-           coalesce({schema}.text_of({schema}.member_of(b.members, b.vals, 'tenant'), b.place || 'tenant'), 'default'),
+           {schema}.text_of(coalesce({schema}.member_of(b.members, b.vals, 'tenant'), '"default"'), b.place || 'tenant'),
            {schema}.text_of({schema}.member_of(b.members, b.vals, 'scope'), b.place || 'scope'),
            coalesce({schema}.text_of({schema}.member_of(b.members, b.vals, 'content_type'), b.place || 'content_type'),
                     'application/json'),
@@ -162,6 +209,7 @@ BEGIN
   END IF;
 END
 $$;
+GRANT EXECUTE ON FUNCTION {schema}.require_accepted, {schema}.try_publish, {schema}.try_publish_many TO PUBLIC;   -- see submit.sql
 
 -- Call publish_2 for the SQL API, and add the new deliveries to the sequences that their heads name.
 CREATE OR REPLACE FUNCTION {schema}.publish_in_order_1(env text, heads text, ids bytea, hashes bytea, payloads bytea,
