@@ -47,7 +47,7 @@ def purge(url: str, days_ahead: int) -> None:
         database, now_us = sql.Identifier(conn.info.dbname), time.time_ns() // 1000 + days_ahead * DAY_US
         conn.execute(sql.SQL("ALTER DATABASE {} SET redrive.now = {}").format(database, str(now_us)))
         with application(url) as app:
-            app.operations.purge(RetentionRules(delivered=DAY_US), actor="benchmark")
+            app.operations.purge(RetentionRules.parse("delivered=1d"), actor="benchmark")
         conn.execute(sql.SQL("ALTER DATABASE {} RESET redrive.now").format(database))
         # Workers delete old per-minute statistics themselves, but none runs while the clock is ahead.
         conn.execute("DELETE FROM redrive.tenant_minute")

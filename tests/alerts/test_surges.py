@@ -18,7 +18,7 @@ from tests.support.reads_support import BUSY, OK, REFUSED
 from redrive import DestinationSettings, Event, JobSpec, Redrive, __version__
 from redrive.alerts.surges import history
 from redrive.domain.delivery import AttemptCompletion
-from redrive.domain.units import HOUR, MINUTE, SECOND
+from redrive.domain.units import MINUTE, SECOND
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.times import format_iso
@@ -293,7 +293,7 @@ def test_earlier_dead_letters_that_are_gone_still_count_as_usual(mailer, monkeyp
     else:
         mailer.app.dead_letters.discard(Selection(), reason="obsolete")
         mailer.clock.advance("2h")
-        mailer.app.operations.purge(RetentionRules(dead=HOUR, cancelled=HOUR), actor="test")
+        mailer.app.operations.purge(RetentionRules(dead="1h", cancelled="1h"), actor="test")
     mailer.send(TENANTS * 3)
     mailer.send(TENANTS[:10], REFUSED)
     assert "surge" not in mailer.news()
@@ -416,7 +416,7 @@ def test_short_retention_of_successes_causes_no_surge(mailer, subject):
         submit([tenant], REFUSED)
         mailer.clock.advance("10m")
     mailer.clock.advance("1h")
-    assert mailer.app.operations.purge(RetentionRules(delivered=HOUR), actor="test").delivered
+    assert mailer.app.operations.purge(RetentionRules(delivered="1h"), actor="test").delivered
     submit(tenants[:1], REFUSED)
     assert "surge" not in mailer.news("4m")
 

@@ -343,7 +343,7 @@ def test_pagination_continues_after_the_cursor_row_is_purged(
     )
     assert [delivery["id"] for delivery in page["items"]] == [delivered[2], delivered[1]]
     console.desk.pass_time(3 * DAY)
-    assert console.app.operations.purge(RetentionRules(delivered=DAY), actor="ops").delivered == 3
+    assert console.app.operations.purge(RetentionRules(delivered="1d"), actor="ops").delivered == 3
     assert [delivery["id"] for delivery in ada.get("/deliveries", after=page["next"])["items"]] == dead[::-1]
     older = console.browser("own", Role.VIEWER, ["acme"]).get(link(console_html, "Older")).text
     assert all(delivery_id in older for delivery_id in dead)

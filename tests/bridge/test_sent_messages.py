@@ -45,7 +45,7 @@ def drain(table: dict[str, Any], count: int) -> list[Any]:
 
 
 def replay_all(app: Redrive) -> None:
-    pacing = Pacing(rate=Rate(1000, 1_000_000))
+    pacing = Pacing(rate=Rate(1000, per_us=1_000_000))
     app.plans.create(Selection(), reason="fixed", start=True, attended=True, pacing=pacing)
     app.run(until_idle=True)
 

@@ -288,7 +288,7 @@ def test_retention_forgets_successes(rig: TaskRig) -> None:
     rig.report(success(failure(), START))
     for days, is_remembered in ((29, True), (2, False)):
         rig.harness.pass_time(days * DAY)
-        purge(rig.ledger, RetentionRules(delivered=DAY, no_op=DAY, cancelled=DAY, dead=30 * DAY))
+        purge(rig.ledger, RetentionRules(delivered="1d", no_op="1d", cancelled="1d", dead="30d"))
         oldest_at = rig.ledger.read_sync(lambda tx: tx.rows(sql("task_results_oldest")))[0][0]
         assert (oldest_at is not None) is is_remembered
 

@@ -26,9 +26,7 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_init_gives_a_new_project_a_retention_period_for_every_final_delivery_state() -> None:
     assert ok("init", "-o", "json").json["config_written"] == "redrive.toml"
-    assert load().default_retention == RetentionRules(
-        delivered=30 * DAY, no_op=30 * DAY, dead=90 * DAY, cancelled=30 * DAY
-    )
+    assert load().default_retention == RetentionRules(delivered="30d", no_op="30d", dead="90d", cancelled="30d")
     (size,) = [check for check in ok("check", "-o", "json").json["checks"] if check["check"] == "size"]
     assert (size["state"], size["advice"]) == ("ok", None)
 
@@ -140,7 +138,7 @@ def test_default_retention_stops_applying_once_a_worker_has_run_with_its_own_rul
     ok("worker", "--burst")
     assert ok("purge", "--dry-run", "-o", "json").json["rules"] is not None
     with Redrive() as earlier_process, Redrive(retention={"delivered": "3650d"}) as app:
-        earlier_process.set_default_retention(RetentionRules(delivered=30 * DAY))
+        earlier_process.set_default_retention(RetentionRules(delivered="30d"))
         assert earlier_process.retention is not None
         app.run(burst=True)
         assert earlier_process.retention is None

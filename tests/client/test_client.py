@@ -112,14 +112,16 @@ def test_replay_is_planned_and_approved_through_the_client(testbed: ConsoleRig, 
     )
     selection = Selection(DeadLetterFilter(destination=testbed.ids["hooks"]))
     assert ada.plans.preview(selection).selected == 3
-    plan = ada.plans.create(selection, reason="mended", pacing=Pacing(rate=Rate(10, 1_000_000), canary=0))
+    plan = ada.plans.create(selection, reason="mended", pacing=Pacing(rate=Rate(10, per_us=1_000_000), canary=0))
     assert plan.awaits_approval
     with pytest.raises(Forbidden):
         ada.plans.approve(plan.id, reason="fine")
     ben.plans.approve(plan.id, reason="fine", digest=plan.digest)
     ada.releases.start(plan.id)
     assert ada.releases.halt_all(reason="wait") == [plan.id]
-    assert ada.releases.resume(plan.id, reason="go on", rate=Rate(5, 1_000_000)).pace == Rate(5, 1_000_000)
+    assert ada.releases.resume(plan.id, reason="go on", rate=Rate(5, per_us=1_000_000)).pace == Rate(
+        5, per_us=1_000_000
+    )
     testbed.release(OK)
     replay = ada.releases.watch(plan.id, stop=threading.Event(), wait_s=5, seen=lambda view: None)
     assert (replay.state, replay.delivered, replay.approver) == ("done", 3, "ben")

@@ -18,7 +18,6 @@ from redrive.config.settings import DEFAULT, NAMES, Settings, default_actor, env
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import Gate, GateKind, Limit, Rate, WhenFull
 from redrive.domain.recovery_rules import RecoveryRules
-from redrive.domain.units import DAY
 from redrive.errors import ConfigError
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.webhooks.guard import AddressPolicy
@@ -103,10 +102,10 @@ def toml(name: str, text: str, value: Any) -> str:
 def test_retention_is_read_from_a_file_table_or_a_variable(tmp_path: Path) -> None:
     (tmp_path / "redrive.toml").write_text('[retention]\ndelivered = "90d"\nidentity = "forever"\n')
     settings = load(environ={}, cwd=tmp_path)
-    assert settings.retention == RetentionRules(delivered=90 * DAY, identity=None)
+    assert settings.retention == RetentionRules(delivered="90d", identity=None)
     displayed = {name: value for name, value, _ in settings.items()}["retention"]
     assert RetentionRules.parse(displayed) == settings.retention
-    assert load(environ={"REDRIVE_RETENTION": "no_op=7d"}, cwd=tmp_path).retention == RetentionRules(no_op=7 * DAY)
+    assert load(environ={"REDRIVE_RETENTION": "no_op=7d"}, cwd=tmp_path).retention == RetentionRules(no_op="7d")
     (tmp_path / "redrive.toml").write_text('[retention]\ndelivered = "90d"\nidentity = "1d"\n')
     with pytest.raises(ConfigError, match=r"redrive\.toml: retention: identity .*least 90d"):
         load(environ={}, cwd=tmp_path)
@@ -486,7 +485,7 @@ def test_limits_and_breaker_can_only_be_set_in_a_file(tmp_path: Path) -> None:
     )
     settings = load(environ={}, cwd=tmp_path)
     assert settings.limits == {
-        Gate(GateKind.ALL): Limit(Rate(500, 1_000_000)),
+        Gate(GateKind.ALL): Limit(Rate(500, per_us=1_000_000)),
         Gate(GateKind.TENANT, "acme"): Limit(weight=3, max_waiting=10, when_full=WhenFull.FLAG),
         Gate(GateKind.HANDLER, "mail"): Limit(concurrency=5),
     }
@@ -498,7 +497,9 @@ def test_limits_and_breaker_can_only_be_set_in_a_file(tmp_path: Path) -> None:
         "everything: 500/s, burst 50; tenant acme: weight 3, at most 10 waiting, then flag; "
         "handler mail: at most 5 at once"
     )
-    assert load(environ={}, cwd=tmp_path, profile="p").limits == {Gate(GateKind.ALL): Limit(Rate(1, 1_000_000), 1)}
+    assert load(environ={}, cwd=tmp_path, profile="p").limits == {
+        Gate(GateKind.ALL): Limit(Rate(1, per_us=1_000_000), 1)
+    }
     with pytest.raises(ConfigError, match=r"REDRIVE_LIMITS: limits .*table.* file"):
         load(environ={"REDRIVE_LIMITS": "all=1/s"}, cwd=tmp_path)
 

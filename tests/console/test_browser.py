@@ -166,7 +166,7 @@ def test_pages_are_accessible_and_fit_the_viewport(chromium: Browser, testbed: C
             problems += page_problems(page, path, looks=((390,), (1280,))[index % 2])
         new_ids = testbed.publish(3)
         testbed.work(BUSY)
-        pacing = Pacing(rate=Rate(1, SECOND), canary=0)
+        pacing = Pacing(rate=Rate(1, per_us=SECOND), canary=0)
         running_plan = plans.create(Selection(deliveries=tuple(new_ids)), reason="mended", actor="dev", pacing=pacing)
         releases.start(running_plan.id)
         releases.step(running_plan.id)

@@ -11,7 +11,6 @@ from hypothesis import strategies as st
 from redrive.domain import gates
 from redrive.domain.gates import MAX_TOKENS, Gate, GateKind, Limit, Rate, WhenFull
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
-from redrive.domain.units import Microseconds
 from redrive.errors import InvalidInput
 
 NOW = 1_800_000_000_000_000
@@ -52,8 +51,8 @@ def test_out_of_range_rate_is_rejected(text: str) -> None:
         Rate.parse(text)
 
 
-rates = st.builds(Rate, st.integers(1, MAX_TOKENS), st.integers(1000, 31 * 86_400_000_000).map(Microseconds))
-sound_rates = st.builds(Rate, st.integers(1, MAX_TOKENS), st.integers(1000, 86_400_000_000).map(Microseconds))
+rates = st.builds(Rate, st.integers(1, MAX_TOKENS), per_us=st.integers(1000, 31 * 86_400_000_000))
+sound_rates = st.builds(Rate, st.integers(1, MAX_TOKENS), per_us=st.integers(1000, 86_400_000_000))
 
 
 @given(rates)
@@ -145,8 +144,8 @@ def test_tokens_taken_from_the_bucket_at_once_number_between_one_and_the_burst_s
     ("fields", "param", "message"),
     [
         ({"burst": 5}, "burst", "requires a rate"),
-        ({"rate": Rate(1, 1_000_000), "burst": 0}, "burst", "must be 1 to"),
-        ({"rate": Rate(1, 86_400_000_000), "burst": 367}, "burst", "more than a year"),
+        ({"rate": Rate(1, per_us=1_000_000), "burst": 0}, "burst", "must be 1 to"),
+        ({"rate": Rate(1, per_us=86_400_000_000), "burst": 367}, "burst", "more than a year"),
         ({"concurrency": 0}, "concurrency", "must be 1 to"),
         ({"concurrency": True}, "concurrency", "must be 1 to"),
         ({"concurrency": 100_001}, "concurrency", "must be 1 to 100,000"),

@@ -281,7 +281,7 @@ def test_dead_letter_gauge_counts_only_unresolved_dead_letters(harness: LedgerHa
     page = scrape(harness)
     assert page("redrive_deliveries", disposition="dead") == 2
     assert page("redrive_oldest_dead_letter_age_seconds") == pytest.approx(120, abs=0.1)
-    pacing = Pacing(rate=Rate(10, SECOND), canary=0)
+    pacing = Pacing(rate=Rate(10, per_us=SECOND), canary=0)
     plan = Plans(harness.ledger).create(Selection(), reason="mended", pacing=pacing)
     Releases(harness.ledger).start(plan.id)
     page = scrape(harness)
@@ -306,7 +306,7 @@ def test_dead_letter_counter_survives_discard_and_purge(fresh_harness: LedgerHar
         run_delivery(harness, REFUSED)
         harness.change("UPDATE @dead_letter SET state = 'discarded'")
         harness.pass_time(2 * DAY)
-        assert purge(harness.ledger, RetentionRules(dead=DAY)).dead == 1
+        assert purge(harness.ledger, RetentionRules(dead="1d")).dead == 1
     enqueue_until_published(harness, lambda: scrape(harness)("redrive_dead_letters_total") >= 3)
     assert scrape(harness)("redrive_dead_letters_total") == 3
 
@@ -424,7 +424,7 @@ def test_replay_outcomes_are_counted_once_and_outlive_the_replay(harness: Ledger
     expected = {("delivered",): 2, ("failed",): 1, ("skipped",): 1}
     assert scrape(harness).all("redrive_replay_outcomes_total", "outcome") == expected
     harness.pass_time(30 * DAY)
-    assert purge(harness.ledger, RetentionRules(delivered=DAY, dead=DAY)).delivered == 2
+    assert purge(harness.ledger, RetentionRules(delivered="1d", dead="1d")).delivered == 2
     assert scrape(harness).all("redrive_replay_outcomes_total", "outcome") == expected
 
 

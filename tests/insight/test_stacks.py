@@ -100,7 +100,7 @@ def test_an_async_timeout_shows_where_the_handler_waited_and_a_snooze_has_no_sta
 @pytest.mark.slow
 @pytest.mark.promise("stack-retention")
 def test_retention_deletes_a_stack_only_after_its_last_attempt(scenario: ConsoleRig) -> None:
-    desk, rules = scenario.desk, RetentionRules(delivered=HOUR)
+    desk, rules = scenario.desk, RetentionRules(delivered="1h")
     permanent = replace(failure_in("shared"), kind=OutcomeKind.PERMANENT)
     history(scenario, "delivered", [failure_in("shared"), failure_in("own"), OK])
     dead = history(scenario, "dead", [permanent])

@@ -26,7 +26,7 @@ from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.stats import snapshots
 from redrive.ledger.tables.retention import RetentionRules
 
-WEEK = RetentionRules(delivered=7 * DAY, no_op=7 * DAY, dead=7 * DAY, cancelled=7 * DAY)
+WEEK = RetentionRules(delivered="7d", no_op="7d", dead="7d", cancelled="7d")
 
 
 @pytest.fixture(params=LEDGERS)
@@ -73,7 +73,7 @@ def test_growing_ledger_without_retention_is_reported_as_unbounded(harness: Ledg
     enqueue(harness, 1)
     assert [result.state for result in check_storage(harness.ledger, None)] == ["warning"]
     assert [result.state for result in check_storage(harness.ledger, WEEK)] == ["ok"]
-    partial = read_storage(harness.ledger, RetentionRules(delivered=DAY, no_op=DAY))
+    partial = read_storage(harness.ledger, RetentionRules(delivered="1d", no_op="1d"))
     assert (partial.eventual_size, partial.kept_forever) == (None, ("dead", "cancelled"))
     name = "redrive_ledger_eventual_size_bytes"
     assert read(render_metrics(harness.ledger))(name) == math.inf

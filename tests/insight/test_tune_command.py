@@ -225,7 +225,7 @@ def test_retry_success_rate_is_not_skewed_when_successes_are_purged_sooner_than_
         run_tune(deployment, *extra_args)["totals"]["deliveries"]
         for extra_args in ((), ("--since", "2027-01-17T00:00Z"))
     ] == [3, 1]
-    assert deployment.app.operations.purge(RetentionRules(delivered=DAY), actor="test").delivered == 1
+    assert deployment.app.operations.purge(RetentionRules(delivered="1d"), actor="test").delivered == 1
     finding = run_tune(deployment)
     assert (finding["by_attempt"][0]["cumulative"], finding["caveats"][0]["code"]) == (1, "retention")
 

@@ -23,7 +23,7 @@ from redrive.ledger.tables.retention import PurgeCounts, RetentionRules
 from redrive.operations.pausing import Pausing
 from redrive.webhooks.settings import DestinationSettings
 
-RULES = RetentionRules(delivered=DAY, no_op=DAY, dead=DAY, cancelled=DAY)
+RULES = RetentionRules(delivered="1d", no_op="1d", dead="1d", cancelled="1d")
 
 
 @pytest.fixture(params=LEDGERS)
@@ -83,7 +83,7 @@ def test_retried_enqueue_request_without_an_idempotency_key_is_deduplicated_unti
     app.enqueue("job", key=key)
     harness.attempt(OK)
     harness.pass_time(HOUR - 1)
-    assert purge(harness.ledger, RetentionRules(delivered=HOUR)) == PurgeCounts()
+    assert purge(harness.ledger, RetentionRules(delivered="1h")) == PurgeCounts()
     assert not app.enqueue("job", key=key).created
 
 
@@ -142,7 +142,7 @@ def test_purge_deletes_old_worker_rows_that_are_no_longer_referenced(harness: Le
     assert purge(harness.ledger, RULES) == PurgeCounts(delivered=1)
     harness.pass_time(2 * DAY)
     harness.change("UPDATE @worker SET seen_at = ? WHERE name = 'running'", harness.now)
-    assert purge(harness.ledger, RetentionRules(no_op=DAY)) == PurgeCounts()
+    assert purge(harness.ledger, RetentionRules(no_op="1d")) == PurgeCounts()
     assert purge(harness.ledger, RULES, dry_run=True) == PurgeCounts(workers=2, dry_run=True)
     assert purge(harness.ledger, RULES, chunk=1) == PurgeCounts(workers=2)
     names = [row[0] for row in harness.ask("SELECT name FROM @worker ORDER BY worker")]

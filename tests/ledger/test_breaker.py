@@ -472,7 +472,7 @@ def test_adaptive_rate_limit_follows_429_responses(queue: QueueHarness) -> None:
 
 @pytest.mark.promise("paced-by-answers")
 def test_operator_rate_limit_is_not_lowered_by_429_responses(queue: QueueHarness) -> None:
-    limit = Limit(Rate(50, SECOND))
+    limit = Limit(Rate(50, per_us=SECOND))
     queue.desk.ledger.transact_sync(lambda tx, now: gate_store.set_limit(tx, now, GATE, limit, actor="ada"))
     report(queue, throttled(90, ok=10))
     assert current_rate(queue) == (50, SECOND, "operator")
@@ -481,7 +481,7 @@ def test_operator_rate_limit_is_not_lowered_by_429_responses(queue: QueueHarness
 @pytest.mark.promise("paced-by-answers")
 def test_configured_rate_limit_replaces_the_one_learned_from_429_responses(queue: QueueHarness) -> None:
     report(queue, throttled(90, ok=10))
-    apply = {GATE: Limit(Rate(50, SECOND))}
+    apply = {GATE: Limit(Rate(50, per_us=SECOND))}
     queue.desk.ledger.transact_sync(lambda tx, now: gate_store.apply_configured(tx, now, {}, actor="c"))
     assert current_rate(queue) == (10, SECOND, "answers")
     queue.desk.ledger.transact_sync(lambda tx, now: gate_store.apply_configured(tx, now, apply, actor="c"))

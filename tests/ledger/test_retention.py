@@ -68,8 +68,8 @@ TABLES = (
     "repeat_count",
     "transition",
 )
-RULES = RetentionRules(delivered=2 * DAY, no_op=3 * DAY, dead=4 * DAY, cancelled=5 * DAY, identity=30 * DAY)
-ALL = RetentionRules(delivered=DAY, no_op=DAY, dead=DAY, cancelled=DAY, identity=30 * DAY)
+RULES = RetentionRules(delivered="2d", no_op="3d", dead="4d", cancelled="5d", identity="30d")
+ALL = RetentionRules(delivered="1d", no_op="1d", dead="1d", cancelled="1d", identity="30d")
 
 
 @pytest.fixture(params=LEDGERS)
@@ -143,7 +143,7 @@ def test_state_without_a_retention_period_is_never_purged(ledger_harness: Ledger
     seq, _ = finish_delivery(ledger_harness, "k", state)
     ledger_harness.pass_time(3000 * DAY)
     other_periods = {
-        other_state: DAY for other_state in ("delivered", "no_op", "dead", "cancelled") if other_state != state
+        other_state: "1d" for other_state in ("delivered", "no_op", "dead", "cancelled") if other_state != state
     }
     assert purge(ledger_harness.ledger, RetentionRules(**other_periods)) == PurgeCounts()
     assert tables_with_rows(ledger_harness, seq)
@@ -312,7 +312,7 @@ def publish_result(
 @pytest.mark.promise("retention-events")
 def test_events_without_deliveries_are_kept_for_at_least_a_day(ledger_harness: LedgerHarness) -> None:
     ledger_harness.publish("e1", [])
-    rules = RetentionRules(delivered=HOUR)
+    rules = RetentionRules(delivered="1h")
     ledger_harness.pass_time(DAY - 1)
     assert not purge(ledger_harness.ledger, rules).anything
     ledger_harness.pass_time(1)
@@ -438,7 +438,7 @@ def test_repeated_purges_delete_exactly_the_expired_deliveries(
 ) -> None:
     """Against one plain look at everything, with spans so small that each of them matters."""
     monkeypatch.setattr(purging, "_SPAN", 3)
-    rules = RetentionRules(delivered=2 * HOUR, no_op=HOUR, dead=2 * DAY, cancelled=DAY, identity=3 * DAY)
+    rules = RetentionRules(delivered="2h", no_op="1h", dead="2d", cancelled="1d", identity="3d")
     rng, churn, total_purged = random.Random(seed), Churn(ledger_harness, seed), 0
     discarded: set[int] = set()
     newest = 0
@@ -615,7 +615,7 @@ def test_purge_concurrent_with_workers_and_producers_loses_no_work(
 ) -> None:
     """What ended goes at once, and its tombstone too: the same few keys are new, duplicate and gone all the time."""
     monkeypatch.setattr(retention, "MIN_RETENTION_US", 0)
-    rules = RetentionRules(delivered=0, no_op=0, dead=0, cancelled=0, identity=0)
+    rules = RetentionRules(delivered="0s", no_op="0s", dead="0s", cancelled="0s", identity="0s")
     stop = threading.Event()
     errors: list[BaseException] = []
     created: list[bytes] = []

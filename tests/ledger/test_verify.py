@@ -612,7 +612,7 @@ def test_setting_the_ledger_clock_back_does_not_leave_limits_or_replays_waiting_
 ) -> None:
     create_dead_letters(harness, "dead", "dead too")
     harness.pass_time(9 * HOUR)
-    plan = start_replay(harness, pacing=Pacing(rate=Rate(1, MINUTE), canary=0))
+    plan = start_replay(harness, pacing=Pacing(rate=Rate(1, per_us=MINUTE), canary=0))
     harness.attempt(OK)
     limited, blocked, failing = (Gate(GateKind.DESTINATION, name) for name in ("limited", "blocked", "failing"))
     Limits(harness.ledger).set(limited, rate="1/min")

@@ -56,7 +56,7 @@ def dead_letter_api(harness: LedgerHarness) -> DeadLetters:
 def test_discarded_dead_letter_is_never_replayed_and_records_the_actor(harness: LedgerHarness) -> None:
     first, second, remaining = (create_dead_letter(harness, key) for key in "abc")
     plan = Plans(harness.ledger).create(
-        Selection(deliveries=(first, remaining)), reason="mended", pacing=Pacing(Rate(1000, 1_000_000))
+        Selection(deliveries=(first, remaining)), reason="mended", pacing=Pacing(Rate(1000, per_us=1_000_000))
     )
     harness.pass_time(SECOND)
     assert dead_letter_api(harness).discard(Selection(deliveries=(first,)), reason="test data", actor="ann") == 1

@@ -310,7 +310,7 @@ def test_replayed_delivery_that_got_a_429_is_still_retried_after_an_operator_end
 def test_resumed_replay_sends_only_a_small_trial_batch_until_its_outcomes_are_known(harness: LedgerHarness) -> None:
     create_dead_letters(harness, *(f"k{n}" for n in range(60)))
     releases = Releases(harness.ledger)
-    view = start_replay(harness, pacing=Pacing(rate=Rate(40, SECOND), canary=3))
+    view = start_replay(harness, pacing=Pacing(rate=Rate(40, per_us=SECOND), canary=3))
     while view.progress.delivered < 3:
         attempt_all(harness)
         harness.pass_time(SECOND)
@@ -319,7 +319,7 @@ def test_resumed_replay_sends_only_a_small_trial_batch_until_its_outcomes_are_kn
         harness.pass_time(SECOND // 10)
         view = step_replay(harness, view)
     assert releases.halt(view.id, reason="wrong secret").progress.in_flight == 0
-    releases.resume(view.id, reason="try", rate=Rate(2, SECOND))
+    releases.resume(view.id, reason="try", rate=Rate(2, per_us=SECOND))
     assert harness.reserve(100) == []
     started_count = 0
     for _ in range(5):
@@ -506,7 +506,7 @@ def test_random_operator_and_worker_actions_never_leave_a_stopped_replay_with_qu
     views: list[RedriveView] = []
 
     def plan() -> None:
-        pacing = Pacing(rate=Rate(rng.choice((3, 50)), SECOND), canary=rng.choice((0, 2)), halt_percent=100)
+        pacing = Pacing(rate=Rate(rng.choice((3, 50)), per_us=SECOND), canary=rng.choice((0, 2)), halt_percent=100)
         views.append(plans.create(Selection(generations=99), reason="mended", pacing=pacing, start=True, attended=True))
 
     def end_some() -> None:

@@ -50,7 +50,7 @@ def test_replayed_deliveries_respect_pauses_and_limits(harness: LedgerHarness) -
     pausing.pause(JOB, reason="moving")
     assert harness.reserve(10) == []
     pausing.resume(JOB, reason="moved")
-    Limits(harness.ledger).set(JOB, rate=Rate(2, HOUR), reason="slow")
+    Limits(harness.ledger).set(JOB, rate=Rate(2, per_us=HOUR), reason="slow")
     assert len(harness.reserve(10)) <= 2
     harness.pass_time(SECOND)
     assert harness.reserve(10) == []
@@ -63,7 +63,7 @@ def test_delivery_put_on_hold_by_an_operator_does_not_block_the_rest_of_a_replay
     harness: LedgerHarness, canary: int
 ) -> None:
     first, second = create_dead_letters(harness, "k0", "k1")
-    view = start_replay(harness, pacing=Pacing(rate=Rate(1, SECOND), canary=canary))
+    view = start_replay(harness, pacing=Pacing(rate=Rate(1, per_us=SECOND), canary=canary))
     (held_id,) = [
         delivery.id
         for delivery in Operations(harness.ledger).search(DeliveryFilter(dispositions=[Disposition.WAITING])).items
@@ -81,8 +81,8 @@ def test_every_replay_action_is_audited_with_the_plan_digest(harness: LedgerHarn
     view = start_replay(harness)
     releases = Releases(harness.ledger)
     releases.halt(view.id, reason="wrong secret", actor="ann")
-    releases.resume(view.id, reason="right after all", rate=Rate(1000, SECOND))
-    releases.set_rate(view.id, Rate(500, SECOND), reason="slower")
+    releases.resume(view.id, reason="right after all", rate=Rate(1000, per_us=SECOND))
+    releases.set_rate(view.id, Rate(500, per_us=SECOND), reason="slower")
     harness.pass_time(SECOND)
     while not step_replay(harness, view).state.is_final:
         attempt_all(harness)
@@ -99,7 +99,7 @@ def test_every_replay_action_is_audited_with_the_plan_digest(harness: LedgerHarn
 @pytest.mark.full
 def test_large_replay_keeps_to_its_rate_in_every_second(harness: LedgerHarness) -> None:
     """By the ledger's own clock, on which a step takes no time."""
-    total, rate = 1200, Rate(400, SECOND)
+    total, rate = 1200, Rate(400, per_us=SECOND)
     for n in range(total):
         harness.enqueue(f"k{n}")
     while leases := harness.reserve(500):

@@ -288,7 +288,9 @@ def test_replay_in_which_a_delivery_expired_unattempted_does_not_count_towards_i
 @pytest.mark.promise("replay-at-a-rate")
 def test_replay_does_not_exceed_its_rate_limit(harness: LedgerHarness) -> None:
     create_dead_letters(harness, *(f"k{n}" for n in range(30)))
-    plan = Plans(harness.ledger).create(Selection(), reason="mended", pacing=Pacing(rate=Rate(5, SECOND), canary=0))
+    plan = Plans(harness.ledger).create(
+        Selection(), reason="mended", pacing=Pacing(rate=Rate(5, per_us=SECOND), canary=0)
+    )
     releases = Releases(harness.ledger)
     releases.start(plan.id)
     begin = harness.now
@@ -353,7 +355,7 @@ def test_replay_enqueues_at_most_one_seconds_worth_of_its_rate_while_no_worker_t
     """Behind a pause or without a worker no more is let out than goes out in a second."""
     create_dead_letters(harness, *(f"k{n}" for n in range(30)))
     plan = Plans(harness.ledger).create(
-        Selection(), reason="mended", pacing=Pacing(Rate(4, SECOND), canary=0), start=True
+        Selection(), reason="mended", pacing=Pacing(Rate(4, per_us=SECOND), canary=0), start=True
     )
     for _ in range(20):
         harness.pass_time(SECOND)
@@ -395,13 +397,13 @@ def test_plan_from_a_preview_excludes_newer_dead_letters(harness: LedgerHarness)
 def test_replay_can_be_halted_resumed_at_a_lower_rate_and_ended(harness: LedgerHarness) -> None:
     create_dead_letters(harness, *(f"k{n}" for n in range(30)))
     plans, releases = Plans(harness.ledger), Releases(harness.ledger)
-    view = start_replay(harness, pacing=Pacing(rate=Rate(10, SECOND), canary=0))
+    view = start_replay(harness, pacing=Pacing(rate=Rate(10, per_us=SECOND), canary=0))
     assert releases.halt_all(reason="wait", actor=ADA) == [view.id]
     harness.pass_time(HOUR // 2)
     assert (view.released, step_replay(harness, view).released) == (1, 0)
     with pytest.raises(Conflict, match="planned rate of 10/s"):
-        releases.resume(view.id, reason="faster", rate=Rate(11, SECOND))
-    assert str(releases.resume(view.id, reason="slower", rate=Rate(2, SECOND)).pace) == "2/s"
+        releases.resume(view.id, reason="faster", rate=Rate(11, per_us=SECOND))
+    assert str(releases.resume(view.id, reason="slower", rate=Rate(2, per_us=SECOND)).pace) == "2/s"
     step_replay(harness, view)
     attempt_all(harness)
     harness.pass_time(SECOND)
@@ -425,7 +427,7 @@ def test_replay_plan_expires_if_it_is_not_started(harness: LedgerHarness) -> Non
     assert plans.show(expired_plan.id).standing(harness.now) is ReplayState.EXPIRED
     with pytest.raises(Conflict, match="is expired"):
         releases.start(expired_plan.id)
-    view = start_replay(harness, pacing=Pacing(rate=Rate(1, HOUR), canary=0))
+    view = start_replay(harness, pacing=Pacing(rate=Rate(1, per_us=HOUR), canary=0))
     attempt_all(harness)
     harness.pass_time(3 * HOUR)
     assert step_replay(harness, view).released == 2, "a release may take longer than that"
@@ -454,7 +456,7 @@ def test_large_replay_requires_approval_by_a_second_user(harness: LedgerHarness)
     with pytest.raises(Forbidden, match="approval threshold"):
         plans.set_approval_threshold(9, reason="faster", actor=BEN)
     plans.set_approval_threshold(2, reason="two people, whatever is configured", actor=Actor("zoe", Role.ADMIN, "cli"))
-    view = plans.create(Selection(), reason="mended", actor=ADA, pacing=replace(FAST, rate=Rate(10, SECOND)))
+    view = plans.create(Selection(), reason="mended", actor=ADA, pacing=replace(FAST, rate=Rate(10, per_us=SECOND)))
     with pytest.raises(Conflict, match="second person"):
         releases.start(view.id, actor=ADA)
     with pytest.raises(Forbidden, match="approver role"):
@@ -545,7 +547,7 @@ def test_replay_items_are_paged_after_retention_deletes_some(harness: LedgerHarn
         harness.end(lease, REFUSED if index in (3, 5) else OK)
     step_replay(harness, plan)
     harness.pass_time(3 * DAY)
-    purge(harness.ledger, RetentionRules(delivered=DAY))
+    purge(harness.ledger, RetentionRules(delivered="1d"))
     all_items, next_cursor = plans.items(plan.id, limit=7)
     assert ([item.delivery is None for item in all_items].count(True), next_cursor) == (5, None)
     for limit in (1, 2, 3):
@@ -588,7 +590,7 @@ def test_replaying_jobs_that_failed_a_previous_replay_needs_evidence_of_a_fix_or
 def test_timeline_shows_the_replays_approval_and_policy(harness: LedgerHarness) -> None:
     (delivery,) = create_dead_letters(harness, "a")
     plans, operations = Plans(harness.ledger, RecoveryRules(approve_over=0)), Operations(harness.ledger)
-    view = plans.create(Selection(), reason="new secret", actor=ADA, pacing=replace(FAST, rate=Rate(10, SECOND)))
+    view = plans.create(Selection(), reason="new secret", actor=ADA, pacing=replace(FAST, rate=Rate(10, per_us=SECOND)))
     plans.approve(view.id, reason="seen the test", actor=BEN)
     Releases(harness.ledger).start(view.id, actor=ADA)
     step_replay(harness, view)
@@ -607,7 +609,7 @@ def test_timeline_shows_the_replays_approval_and_policy(harness: LedgerHarness) 
 def test_database_constraints_prevent_changing_an_approved_plan(harness: LedgerHarness) -> None:
     create_dead_letters(harness, "a", "b", "c")
     plans = Plans(harness.ledger, RecoveryRules(approve_over=2))
-    view = plans.create(Selection(), reason="mended", actor=ADA, pacing=replace(FAST, rate=Rate(10, SECOND)))
+    view = plans.create(Selection(), reason="mended", actor=ADA, pacing=replace(FAST, rate=Rate(10, per_us=SECOND)))
     for change in (
         "approver = author, approved_digest = digest",
         "approver = 'ben'",
@@ -643,7 +645,7 @@ def test_plan_creation_enforces_role_and_tenant_limits(harness: LedgerHarness) -
     create_dead_letters(harness, "c", tenant="zoe")
     rules = RecoveryRules.parse({"operator": {"deliveries": 1, "rate": "2/s"}, "proof_for": ["permanent"]})
     plans = Plans(harness.ledger, rules)
-    slow = Pacing(rate=Rate(2, SECOND))
+    slow = Pacing(rate=Rate(2, per_us=SECOND))
     acme = Selection(DeadLetterFilter(tenant="acme"))
     refused = [
         (acme, slow, ADA, "at most 1 "),
@@ -788,7 +790,9 @@ def test_new_replay_begins_within_a_second_even_while_another_replay_is_making_n
 def test_killed_replay_continues_without_loss_or_duplicates(harness: LedgerHarness) -> None:
     """Killed at statements all over a step, and between two steps."""
     deliveries = create_dead_letters(harness, *(f"k{n}" for n in range(40)))
-    plan = Plans(harness.ledger).create(Selection(), reason="mended", pacing=Pacing(rate=Rate(50, SECOND), canary=0))
+    plan = Plans(harness.ledger).create(
+        Selection(), reason="mended", pacing=Pacing(rate=Rate(50, per_us=SECOND), canary=0)
+    )
     Releases(harness.ledger).start(plan.id)
     for number in (1, 3, 5, 6, 8, 10, 13):
         child = [

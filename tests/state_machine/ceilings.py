@@ -46,7 +46,7 @@ def _to_gate(scope: Scope) -> gates.Gate:
 
 
 def _to_rate(rate: Rate) -> gates.Rate:
-    return gates.Rate(1, int(rate.interval_s * SECOND))
+    return gates.Rate(1, per_us=int(rate.interval_s * SECOND))
 
 
 class ShortLeaseFleet(Fleet):

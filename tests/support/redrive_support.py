@@ -14,7 +14,7 @@ from redrive.recovery.plans import Pacing, Plans
 from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases
 
-FAST = Pacing(rate=Rate(1_000_000, 1_000_000), canary=0)
+FAST = Pacing(rate=Rate(1_000_000, per_us=1_000_000), canary=0)
 
 
 def create_dead_letters(harness: LedgerHarness, *keys: str, outcome: Any = REFUSED, **fields: Any) -> list[str]:

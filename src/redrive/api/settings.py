@@ -12,8 +12,9 @@ from redrive._compat import lazy_names
 from redrive.api.authorization import Caller
 from redrive.api.durations import read_duration
 from redrive.api.requests import FieldFormat, FieldParser, RequestSchemas, field_doc
+from redrive.domain.options import errors_at
 from redrive.domain.policy import DURATION_FIELDS, ResolvedPolicy, given_fields
-from redrive.domain.units import Microseconds, looks_like_unix_seconds
+from redrive.domain.units import Microseconds
 from redrive.errors import ConfigError, Forbidden, InvalidInput
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 
@@ -71,7 +72,7 @@ def _read_settings(value: Any, param: str, caller: Caller) -> dict[str, Any]:
 
 
 def _mark_expiry(secret: Any) -> Any:
-    """Keep a secret's ``until`` from logging a warning about its unit. :func:`apply_update` refuses it instead."""
+    """Accept any ``until`` for now, so that a stored one can be sent back. :func:`apply_update` checks new ones."""
     if isinstance(secret, dict) and type(secret.get("until")) is int:
         return {**secret, "until": Microseconds(secret["until"])}
     return secret
@@ -118,13 +119,9 @@ def locate_setting_errors() -> Iterator[None]:
 def _check_expiries(stored_secrets: Sequence[SigningSecret], secrets: Sequence[SigningSecret]) -> None:
     """Refuse a new ``until`` in Unix seconds or milliseconds, which would expire the secret at once."""
     for index, secret in enumerate(secrets):
-        if secret not in stored_secrets and looks_like_unix_seconds(secret.until or 0):
-            param = f"settings.secrets[{index}].until"
-            raise InvalidInput(
-                f"{param} is in Unix microseconds, so {secret.until} is a time in 1970",
-                param=param,
-                hint="multiply seconds by 1,000,000, or milliseconds by 1,000",
-            )
+        if secret.until is not None and secret not in stored_secrets:
+            with errors_at(param=f"settings.secrets[{index}].until"):
+                replace(secret, until=int(secret.until))  # without the mark, the secret validates its expiry
 
 
 def _merge_policy(base: ResolvedPolicy, overrides: Mapping[str, Any]) -> ResolvedPolicy:

@@ -6,7 +6,6 @@ import importlib
 import os
 import sys
 import traceback
-import warnings
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
 from pathlib import Path
@@ -18,7 +17,6 @@ from redrive.cli.output import Output, OutputMode
 from redrive.config.settings import ADDRESS_SETTINGS, Settings, load
 from redrive.domain.actor import Actor, Role
 from redrive.domain.hints import HintBuilder
-from redrive.domain.units import UnitWarning
 from redrive.errors import ConfigError, Conflict, RedriveError
 
 if TYPE_CHECKING:
@@ -244,8 +242,6 @@ class CliSession:
         """Import ``module:attribute`` with the working directory on the path, as ``python -m`` would."""
         from redrive.app import Redrive
 
-        if not self.out.is_table:
-            warnings.simplefilter("ignore", UnitWarning)  # JSON output reserves stderr for one error document
         restore_collections_at_exit()
         module_name, _, attribute = name.partition(":")
         cwd = str(Path.cwd())

@@ -11,6 +11,7 @@ from functools import cache
 from typing import Any, TypeVar, Union, get_args, get_origin, get_type_hints
 
 from redrive.domain.gates import Rate
+from redrive.domain.units import Microseconds
 from redrive.domain.values import utc_us
 
 T = TypeVar("T")
@@ -36,7 +37,11 @@ def decode(hint: Any, shown: Any) -> Any:
 def _field_specs(cls: Any) -> tuple[tuple[str, Any, bool], ...]:
     hints = get_type_hints(cls)
     return tuple(
-        (field.name, hints[field.name], field.default is MISSING and field.default_factory is MISSING)
+        (
+            field.name,
+            Microseconds if getattr(field.metadata.get("option"), "unit", None) == "us" else hints[field.name],
+            field.default is MISSING and field.default_factory is MISSING,
+        )
         for field in fields(cls)
     )
 
@@ -60,4 +65,6 @@ def _decode_value(hint: Any, name: str, raw: Any) -> Any:
         return hint(raw)
     if hint is int and isinstance(raw, str):
         return utc_us(datetime.fromisoformat(raw), name)
+    if hint is Microseconds:
+        return Microseconds(raw)
     return raw

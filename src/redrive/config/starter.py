@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import Final
 
 from redrive.config.settings import FILE, Settings
-from redrive.domain.units import DAY, SECOND
+from redrive.domain.units import SECOND
 from redrive.ledger.tables.retention import RetentionRules
 
-STARTER_RETENTION: Final = RetentionRules(delivered=30 * DAY, no_op=30 * DAY, cancelled=30 * DAY, dead=90 * DAY)
+STARTER_RETENTION: Final = RetentionRules.parse("delivered=30d, no_op=30d, cancelled=30d, dead=90d")
 """The periods in :data:`STARTER`."""
 STARTER: Final = """\
 # How long the ledger keeps finished deliveries, unless the `retention` setting or your application says otherwise.

@@ -14,16 +14,15 @@ import enum
 import hashlib
 import math
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import KW_ONLY, dataclass, field
 from typing import Any, Final, NamedTuple
-from warnings import warn
 
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.handlers import ALERT_TENANT, WEBHOOK
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.quantities import parse_rate
 from redrive.domain.selectors import refuse_missing, without_none
-from redrive.domain.units import MINUTE, Microseconds, UnitWarning, looks_like_seconds
+from redrive.domain.units import MINUTE
 from redrive.domain.values import check_label, tenant_name
 from redrive.errors import InvalidInput
 
@@ -167,6 +166,7 @@ class Rate:
     """A rate limit of ``tokens`` attempts per ``per_us`` microseconds."""
 
     tokens: int
+    _: KW_ONLY  # so that a period cannot be given without its unit
     per_us: int
 
     def __post_init__(self) -> None:
@@ -177,13 +177,6 @@ class Rate:
         if not 1000 <= self.per_us <= 31 * 86_400_000_000:
             raise InvalidInput(
                 "the period of a rate must be 1 ms to 31 days", param="rate", hint="for example 10/s or 500/h"
-            )
-        if self.per_us % 1000 and looks_like_seconds(self.per_us):  # whole milliseconds are a plausible period
-            suggestion = f'for seconds, write Rate.parse("{self.tokens}/{self.per_us}s")'
-            warn(
-                f"the period of Rate({self.tokens}, {self.per_us}) is in microseconds: {suggestion}",
-                UnitWarning,
-                stacklevel=3,
             )
 
     @property
@@ -209,7 +202,7 @@ class Rate:
     def parse(cls, text: str) -> Rate:
         """Parse text such as ``5/s``, ``0.5/s``, ``1000 per day`` or ``30/10s``. Raises :class:`InvalidInput`."""
         tokens, per_us = parse_rate(text)
-        return cls(tokens, Microseconds(per_us))
+        return cls(tokens, per_us=per_us)
 
 
 _UNITS: Final = {"d": 86_400_000_000, "h": 3_600_000_000, "min": 60_000_000, "s": 1_000_000, "ms": 1000, "us": 1}
@@ -315,15 +308,15 @@ def next_adaptive_rate(before: Rate | None, succeeded: int, refused: int) -> Rat
     observed success rate. It then drops by 30% after any 429, and otherwise grows by 25%.
     """
     if before is None:
-        return Rate(min(max(1, succeeded), MAX_ADAPTIVE_RATE // 60), 1_000_000)
+        return Rate(min(max(1, succeeded), MAX_ADAPTIVE_RATE // 60), per_us=1_000_000)
     current_per_minute = before.per_second * 60
     per_minute = math.floor(current_per_minute * 0.7) if refused else math.ceil(current_per_minute * 1.25)
     if per_minute > MAX_ADAPTIVE_RATE:
         return None
     return (
-        Rate(per_minute // 60, 1_000_000)
+        Rate(per_minute // 60, per_us=1_000_000)
         if per_minute >= 60 and per_minute % 60 == 0
-        else Rate(max(1, per_minute), MINUTE)
+        else Rate(max(1, per_minute), per_us=MINUTE)
     )
 
 

@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Self
-from warnings import warn
 
 from redrive.domain.actor import Role
 from redrive.domain.gates import Rate
 from redrive.domain.options import errors_at, integer_in, option, optional, options_of, read_table
-from redrive.domain.units import HOUR, MINUTE, UnitWarning, looks_like_seconds
-from redrive.domain.values import duration_us
+from redrive.domain.units import HOUR, MINUTE, Microseconds
+from redrive.domain.values import duration_us, duration_with_unit
 from redrive.errors import ConfigError, InvalidInput
 
 
@@ -66,14 +65,14 @@ class RecoveryRules:
         'Dead-letter causes, such as ``"permanent"``, that can be replayed only if the ledger shows a change since the '
         "failure. For other causes, a stated reason is enough.",
     )
-    good_for: int = option(2 * HOUR, duration_us, "Time until a plan expires.", unit="us")
+    good_for: int = option(Microseconds(2 * HOUR), duration_us, "Time until a plan expires.", unit="us")
     operator: ReplayLimit = option(  # noqa: RUF009 - declares a field
-        ReplayLimit(5000, Rate(10, 1_000_000)),
+        ReplayLimit(5000, Rate(10, per_us=1_000_000)),
         _parse_role_limit,
         "Maximum size and rate of a replay for the operator role.",
     )
     approver: ReplayLimit = option(  # noqa: RUF009 - declares a field
-        ReplayLimit(100_000, Rate(100, 1_000_000)),
+        ReplayLimit(100_000, Rate(100, per_us=1_000_000)),
         _parse_role_limit,
         "Maximum size and rate of a replay for the approver role.",
     )
@@ -85,9 +84,7 @@ class RecoveryRules:
     )
 
     def __post_init__(self) -> None:
-        if looks_like_seconds(self.good_for):
-            suggestion = f'for seconds, write RecoveryRules.parse({{"good_for": "{self.good_for}s"}})'
-            warn(f"good_for={self.good_for} is {self.good_for} microseconds: {suggestion}", UnitWarning, stacklevel=3)
+        object.__setattr__(self, "good_for", duration_with_unit(self.good_for, "good_for"))
 
     @classmethod
     def parse(cls, raw: RecoveryRules | Mapping[str, Any]) -> Self:

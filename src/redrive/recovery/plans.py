@@ -38,7 +38,7 @@ from redrive.recovery.kinds.registry import kind_of, kind_of_preview, kind_of_se
 from redrive.recovery.preview import PlanPreview, Selection, restrict_selection
 from redrive.recovery.resend import Resend
 
-DEFAULT_RATE: Final = Rate(10, 1_000_000)
+DEFAULT_RATE: Final = Rate(10, per_us=1_000_000)
 """Default replay rate of 10 per second, low enough not to overload a receiver that has just recovered."""
 _CHUNK_SIZE: Final = 2000
 """Number of items written per transaction, so that other writers are not blocked for long."""

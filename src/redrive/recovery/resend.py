@@ -22,7 +22,7 @@ from redrive.domain.identity import from_text, webhook_delivery_id
 from redrive.domain.internal import delivery_handler
 from redrive.domain.recovery import ExclusionReason
 from redrive.domain.selectors import RemembersArguments, refuse_missing_fields
-from redrive.domain.units import warn_of_unix_seconds
+from redrive.domain.units import refuse_unix_seconds
 from redrive.domain.values import tenant_name
 from redrive.errors import InvalidInput
 from redrive.ledger.lifecycle import event_copies
@@ -91,7 +91,7 @@ class Resend(RemembersArguments):
         if self.tenant is not None:
             object.__setattr__(self, "tenant", tenant_name(self.tenant))
         refuse_missing_fields(self, ("deliveries", *FILTERS))
-        warn_of_unix_seconds(self, "since", "until")
+        refuse_unix_seconds(self, "since", "until")
         if self.backfill and self.destination is None:
             raise InvalidInput("a backfill requires a destination", param="destination")
         for name in OVERRIDES:

@@ -17,7 +17,7 @@ from redrive.domain.channels import read_channels
 from redrive.domain.event_filter import EventFilter
 from redrive.domain.policy import WEBHOOKS, OnUnknown, PolicyField, ResolvedPolicy
 from redrive.domain.services import SERVICE_KEY
-from redrive.domain.units import Microseconds, warn_of_unix_seconds
+from redrive.domain.units import Microseconds, refuse_unix_seconds
 from redrive.domain.values import check_label, check_slug
 from redrive.errors import InvalidInput
 from redrive.process.argument_types import constructor_reports_wrong_types
@@ -60,7 +60,7 @@ class SigningSecret:
     until: int | None = None
 
     def __post_init__(self) -> None:
-        warn_of_unix_seconds(self, "until")
+        refuse_unix_seconds(self, "until")
 
 
 @constructor_reports_wrong_types

@@ -8,7 +8,6 @@ from tests.docs.combinations.scenario import SUBJECT, TENANT
 
 from redrive import JobSpec
 from redrive.domain.gates import Gate, GateKind
-from redrive.domain.units import HOUR
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.recovery.preview import Selection
@@ -126,7 +125,7 @@ def resend_as_customer(scenario):
 
 def purge(scenario):
     scenario.clock.advance("2h")
-    scenario.app.operations.purge(RetentionRules(delivered=HOUR), actor="ada")
+    scenario.app.operations.purge(RetentionRules(delivered="1h"), actor="ada")
     assert scenario.subject not in [view.id for view in scenario.app.operations.search().items]
 
 

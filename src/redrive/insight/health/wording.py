@@ -416,7 +416,7 @@ class ScopeWording:
             "rate" in view.inherited or (own_rate and template and gates.get_limit(self._tx, template).rate)
         ):
             rate = Rate.parse(view.rate)  # without a rate of its own, the scope would inherit the template's
-            new_rate = str(Rate(min(2 * rate.tokens, MAX_TOKENS), rate.per_us))
+            new_rate = str(Rate(min(2 * rate.tokens, MAX_TOKENS), per_us=rate.per_us))
         summary = f"waiting for {limit}, next token {format_relative_time(view.next_token_at or self._now, self._now)}"
         remedy = "raise or remove the limit" if new_rate == "none" else "wait, or set a higher rate for this scope"
         return Wording(summary, remedy, f"redrive limit set {self._options(view)} --rate {new_rate}")

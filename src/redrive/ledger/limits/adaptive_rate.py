@@ -22,7 +22,7 @@ STEP_US: Final = 900_000
 """Minimum interval between changes to an adaptive rate, regardless of the number of workers."""
 QUIET_US: Final = 60_000_000
 """Idle time after which a destination's adaptive rate limit is removed."""
-_MIN_INTERNAL_RATE: Final = Rate(1, 1_000_000)
+_MIN_INTERNAL_RATE: Final = Rate(1, per_us=1_000_000)
 
 
 class RateChange(NamedTuple):
@@ -48,7 +48,7 @@ def compute_changes(
     ``internal`` destination stays high enough to notice its recovery.
     """
     current_rates = {
-        Gate(GateKind(kind), name): (Rate(tokens, per_us), changed_at)
+        Gate(GateKind(kind), name): (Rate(tokens, per_us=per_us), changed_at)
         for kind, name, tokens, per_us, changed_at in tx.rows(sql("gates_paced"))
     }
     counts_by_scope: dict[Gate, list[int]] = {}

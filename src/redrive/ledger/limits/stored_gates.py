@@ -7,7 +7,6 @@ from collections.abc import Collection, Iterable
 from typing import Final, NamedTuple
 
 from redrive.domain.gates import Gate, GateKind, Limit, Rate, WhenFull
-from redrive.domain.units import Microseconds
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Params, Tx
 
@@ -57,7 +56,7 @@ class StoredGate(NamedTuple):
 
     @property
     def rate(self) -> Rate | None:
-        return None if self.tokens is None or self.per_us is None else Rate(self.tokens, Microseconds(self.per_us))
+        return None if self.tokens is None or self.per_us is None else Rate(self.tokens, per_us=self.per_us)
 
     @property
     def limit(self) -> Limit:

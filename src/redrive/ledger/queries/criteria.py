@@ -16,7 +16,7 @@ from redrive.domain.delivery import DeadLetterCause, DeadLetterState, Dispositio
 from redrive.domain.ordering import OrderKey, key_name
 from redrive.domain.outcome import Category
 from redrive.domain.selectors import ExplicitEmpty, RemembersArguments
-from redrive.domain.units import warn_of_unix_seconds
+from redrive.domain.units import refuse_unix_seconds
 from redrive.domain.values import tenant_name
 from redrive.errors import InvalidInput
 from redrive.ledger.times import format_iso
@@ -64,7 +64,7 @@ class _KeywordFilters(RemembersArguments):
         for name, key in (("lock", self.lock), ("sequence", self.sequence)):
             if not isinstance(key, str | None):
                 object.__setattr__(self, name, key_name(key, name))
-        warn_of_unix_seconds(self, "since", "until", "accepted_since", "accepted_until", "dead_since", "dead_until")
+        refuse_unix_seconds(self, "since", "until", "accepted_since", "accepted_until", "dead_since", "dead_until")
 
 
 @dataclass(frozen=True, slots=True)
@@ -239,4 +239,4 @@ class AuditFilter:
     until: int | None = None
 
     def __post_init__(self) -> None:
-        warn_of_unix_seconds(self, "since", "until")
+        refuse_unix_seconds(self, "since", "until")

@@ -17,7 +17,7 @@ from typing import Any, Final, Self
 
 from redrive.domain.delivery import Disposition
 from redrive.domain.options import errors_at, option, optional, options_of, read_table
-from redrive.domain.units import DAY, HOUR, duration_text
+from redrive.domain.units import DAY, HOUR, Microseconds, duration_text
 from redrive.domain.values import retention_us
 from redrive.errors import ConfigError
 from redrive.ledger.record_base import Record
@@ -25,7 +25,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
 FOREVER: Final = "forever"
-DEFAULT_TOMBSTONE_US: Final = 365 * DAY
+DEFAULT_TOMBSTONE_US: Final = Microseconds(365 * DAY)
 """Default tombstone retention in microseconds. It is raised to match any longer delivery retention period."""
 _EXPLICIT_RULES: Final = "explicit retention"
 MIN_RETENTION_US: Final = HOUR
@@ -42,6 +42,8 @@ def _period(description: str, default: int | None = None) -> Any:
 @dataclass(frozen=True, slots=True)
 class RetentionRules(Record):
     """Retention periods for finished deliveries, in microseconds. None keeps them forever.
+
+    Create the rules with :meth:`parse`, because a number without a unit is refused.
 
     Raises:
         ConfigError: A period is under one hour, or ``identity`` is shorter than another period.
@@ -60,7 +62,9 @@ class RetentionRules(Record):
     )
 
     def __post_init__(self) -> None:
-        for name, period_us in self.items():
+        for name, period in self.items():
+            period_us = period if period is None or isinstance(period, Microseconds) else retention_us(period, name)
+            object.__setattr__(self, name, period_us)
             if period_us is not None and period_us < MIN_RETENTION_US:
                 raise ConfigError(
                     f"retention: {name} must be at least {duration_text(MIN_RETENTION_US)}", param="retention"
