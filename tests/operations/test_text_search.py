@@ -176,7 +176,7 @@ def test_only_operators_search_payloads_and_every_search_is_audited(rig, monkeyp
             assert job in ok(*command, "--all", env=env).out
 
 
-def test_query_string_that_would_narrow_a_post_is_refused(rig):
+def test_query_string_of_a_post_is_refused(rig):
     headers = {"authorization": f"Bearer {rig.token('al', Role.OPERATOR)}"}
     with (
         closing(AsgiServer(Api(rig.app), "127.0.0.1", 0, only=True)) as server,
@@ -185,4 +185,6 @@ def test_query_string_that_would_narrow_a_post_is_refused(rig):
         for name in ("tenant", "restrict", "dry_run"):
             response = client.post(f"/deliveries/search?{name}=acme", json={"text": "1"})
             assert (response.status_code, response.json()["error"]["param"]) == (400, name)
-        assert client.post("/deliveries/search?tenant=acme&trace=1", json={"text": "1", "tenant": "acme"}).is_success
+        for query in ("handler=mail", "dryRun=true", "tenant=globex"):
+            assert client.post(f"/deliveries/search?{query}", json={"text": "1", "tenant": "acme"}).status_code == 400
+        assert client.post("/deliveries/search", json={"text": "1", "tenant": "acme"}).is_success

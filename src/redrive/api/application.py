@@ -233,10 +233,9 @@ class Api:
             params = await self._read_body(
                 request, allow_empty=set(route.fields.required) <= set(route.path_parameters)
             )
-            # Ignoring one of these would make the request do more than its sender intended.
-            for name in ("dry_run", RESTRICT_PARAMETER, *route.fields.shapes.keys() & {"tenant"}):
-                if name in request.query_params and name not in params and name not in request.path_params:
-                    raise errors.BadRequest(f"send {name} in the JSON body, not in the query string", param=name)
+            if request.query_params:  # ignoring a filter or dry_run would do more than the sender intended
+                name = min(request.query_params)[:100]
+                raise errors.BadRequest(f"send {name!a} in the JSON body, not in the query string", param=name)
         path_params = request.path_params
         if duplicates := params.keys() & path_params.keys():
             raise errors.BadRequest(
