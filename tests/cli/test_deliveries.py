@@ -228,7 +228,10 @@ def test_only_the_unknown_option_replaces_the_handlers_hold(folder: Path) -> Non
     enqueue(1, "a", "--max-age", "2h")
     enqueue(1, "b", "--default-policy", "--max-age", "2h")
     enqueue(1, "c", "--unknown", "retry")
-    assert budgets() == [(3, "hold"), (24, "hold"), (3, "retry")]
+    ok("worker", "--app", "shop:app", "--burst")
+    ok("enqueue", "work", "1", "--key", "d", "--allow-unknown")
+    ok("enqueue", "work", "1", "--key", "e", "--allow-unknown", "--default-policy")
+    assert budgets() == [(3, "hold"), (24, "hold"), (3, "retry"), (3, "hold"), (24, "hold")]
 
 
 @pytest.mark.slow

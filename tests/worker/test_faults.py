@@ -47,7 +47,7 @@ def test_job_whose_retry_policy_row_is_missing_does_not_block_storing_other_outc
     """Its policy is gone, so that nothing can be decided about it: no outcome is invented, and the rest goes on."""
     with make_app(tmp_path) as app:
 
-        @app.handler("bad", policy=Policy(max_attempts=9))
+        @app.handler("bad")
         async def bad(context: Context, payload: Any) -> None:
             raise Retry
 
@@ -56,7 +56,7 @@ def test_job_whose_retry_policy_row_is_missing_does_not_block_storing_other_outc
             if context.attempt == 1:
                 raise Retry(after=0)
 
-        app.enqueue("bad", key=1)
+        app.enqueue("bad", key=1, policy=Policy(max_attempts=9))  # a worker stores its handlers' policies again
         tamper(app, "DELETE FROM policy")
         good_ids = [app.enqueue("good", key=n).delivery_id for n in range(5)]
 
