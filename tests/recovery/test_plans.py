@@ -26,7 +26,7 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.release import ReplayState
-from redrive.domain.units import HOUR, SECOND
+from redrive.domain.units import HOUR, SECOND, Microseconds
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.insight.why import Insight
 from redrive.ledger.queries.filters import DeadLetterFilter
@@ -247,3 +247,11 @@ def test_empty_selection_is_refused_rather_than_selecting_everything() -> None:
         Selection(deliveries=())
     everything = Selection(doubts_settled=True)
     assert replace(everything, generations=4) == Selection(doubts_settled=True, generations=4)
+
+
+def test_stored_plan_with_a_time_in_unix_seconds_can_be_started(harness: LedgerHarness) -> None:
+    create_dead_letters(harness, "a", "b")
+    plans = Plans(harness.ledger)
+    selection = Selection(DeadLetterFilter(since=Microseconds(1_790_000_000)))
+    plan = plans.create(selection, reason="fixed", pacing=FAST)
+    assert Releases(harness.ledger).start(plan.id).selected == 2

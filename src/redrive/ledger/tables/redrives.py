@@ -13,6 +13,7 @@ from redrive.domain.gates import Rate
 from redrive.domain.identity import from_text, to_text
 from redrive.domain.recovery import RecoveryOption
 from redrive.domain.release import ReplayProgress, ReplayState
+from redrive.domain.units import Microseconds
 from redrive.errors import NotFound
 from redrive.ledger.records import ErrorGroup, Record
 from redrive.ledger.statements import sql
@@ -86,7 +87,7 @@ class RedriveView(Record):
             expires_at=expires_at,
             author=author,
             reason=reason,
-            selection=json.loads(selection),
+            selection=_load_selection(selection),
             shown=json.loads(preview_json),
             digest=digest,
             selected=selected,
@@ -407,3 +408,11 @@ def _item_result(disposition: int, category: str | None, withdrawal_category: st
     if disposition != Disposition.DEAD:
         return "skipped", Disposition(disposition).label  # cancelled
     return ("to_go", None) if withdrawal_category is None else ("skipped", "expired")
+
+
+def _load_selection(text: str) -> dict[str, Any]:
+    """Parse a stored selection. Its times are marked as microseconds, so that no filter refuses them."""
+    return {
+        name: Microseconds(value) if name.endswith(("since", "until")) and type(value) is int else value
+        for name, value in json.loads(text).items()
+    }
