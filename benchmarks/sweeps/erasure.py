@@ -105,7 +105,10 @@ def erase(app: Redrive, sweep: str, tenant: str) -> None:
 
 def measure(database: str, context: Context) -> Figures:
     """Return the median milliseconds of each operation at each size. The sizes alternate."""
-    settings = {"secret_keys": ["k" * 32], "address_policy": AddressPolicy.build(["127.0.0.0/8"], [443], False)}
+    settings = {
+        "secret_keys": ["k" * 32],
+        "endpoint_address_policy": AddressPolicy.build(["127.0.0.0/8"], [443], False),
+    }
     times: dict[str, list[float]] = {}
     with ExitStack() as stack:
         ledgers = {}

@@ -46,7 +46,9 @@ def run(receiver_url: str) -> None:
     import shop  # only now, because its database is in the current directory
 
     app, stopped = shop.app, threading.Event()
-    app.address_policy = AddressPolicy.build(["127.0.0.1/32"], [int(receiver_url.rpartition(":")[2])], allow_http=True)
+    app.endpoint_address_policy = AddressPolicy.build(
+        ["127.0.0.1/32"], [int(receiver_url.rpartition(":")[2])], allow_http=True
+    )
     # Give up and notify within seconds instead of days.
     app.endpoint_template = replace(app.endpoint_template, policy={"max_attempts": 3}, failing_after="1s")
     app.init()

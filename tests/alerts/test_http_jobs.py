@@ -49,6 +49,7 @@ def test_broken_job_type_gives_one_alert_and_one_recovery_while_other_types_run(
     with Receiver(respond) as service, Receiver(respond) as customer:
         options = {
             "address_policy": loopback_policy(service.port, customer.port),
+            "endpoint_address_policy": loopback_policy(customer.port),
             "secret_keys": [KEY],
             "alerts": "page",
         }

@@ -133,7 +133,7 @@ def test_ten_thousand_failing_endpoints_give_one_alert(url, monkeypatch):
     options = {"secret_keys": ["any text of 32 characters or more"], "worker": WorkerSettings(slots=20)}
     with receiver() as hooks, create_app(url, clock, alerts=hooks.url(SECRET_PATH), **options) as app:
         app.init()
-        app.address_policy, hooks.answers["/hook"] = loopback_policy(hooks.port), 500
+        app.endpoint_address_policy, hooks.answers["/hook"] = loopback_policy(hooks.port), 500
         for tenant in tenants:
             app.endpoints(tenant).create(hooks.url("/hook"))
             app.publish("order.paid", {}, event_id=1, tenant=tenant)

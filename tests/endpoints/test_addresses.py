@@ -2,7 +2,6 @@
 
 import asyncio
 import socket
-import sys
 from dataclasses import replace
 from pathlib import Path
 
@@ -28,7 +27,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.promise("endpoint-addresses")]
 on_sqlite = pytest.mark.parametrize("saas", ["sqlite"], indirect=True)
 PRIVATE_SETTINGS = 'allow_http = true\nallowed_private = ["127.0.0.1/32"]\nallowed_ports = [3000]\n'
 PUBLIC = "93.184.216.34"
-RANGES = ["127.0.0.0/8", "::1/128", "::ffff:0:0/96", "10.0.0.0/8"]
+RANGES = ["127.0.0.0/8", "::/64", "10.0.0.0/8"]
 
 
 @pytest.fixture(autouse=True)
@@ -59,6 +58,10 @@ def dialled(monkeypatch):
     return addresses
 
 
+def allow_ranges(saas, *ports, **options):
+    saas.app.address_policy = saas.app.endpoint_address_policy = AddressPolicy.build(RANGES, *ports, **options)
+
+
 def add_service(saas, url):
     return saas.app.destinations.add("jobs", DestinationSettings(url, ("jobs.**",), allow_http=True), internal=True)
 
@@ -69,14 +72,20 @@ def refusal(call, *arguments, **options):
     return caught.value.message, caught.value.hint
 
 
-def test_own_rules_allow_public_endpoints_and_refuse_private_ones(saas, dialled, tmp_path, monkeypatch):
+def test_endpoints_do_not_inherit_the_rules_of_destinations(saas, dialled, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    Path("redrive.toml").write_text(PRIVATE_SETTINGS + "endpoint_allowed_private = []")
+    Path("redrive.toml").write_text(PRIVATE_SETTINGS)
     settings, private_url = load(environ={}), "http://127.0.0.1:3000/admin"
-    saas.app.address_policy = settings.addresses()
+    saas.app.address_policy = saas.app.endpoint_address_policy = settings.addresses()
     earlier = saas.acme.create(private_url)
     saas.app.endpoint_address_policy = settings.endpoint_addresses()
-    for url in (private_url, "https://127.0.0.1/", "https://localhost/", "https://public.test:3000/"):
+    for url in (
+        private_url,
+        "https://127.0.0.1/",
+        "https://localhost/",
+        "https://public.test:3000/",
+        "http://public.test/",
+    ):
         refusal(saas.acme.create, url)
     for url in ("https://public.test/", "https://alias.test/"):
         saas.acme.create(url, actor=CUSTOMER)
@@ -92,13 +101,9 @@ def test_own_rules_allow_public_endpoints_and_refuse_private_ones(saas, dialled,
     assert dialled == {(PUBLIC, 443), ("127.0.0.1", 3000)}
 
 
-@pytest.mark.parametrize(
-    ("service", "has_own_rules"), [("127.0.0.1", False), ("jobs.test", False), ("jobs.test", True)]
-)
-def test_no_spelling_of_an_internal_address_is_saved_or_called(saas, dialled, service, has_own_rules):
-    saas.app.address_policy = AddressPolicy.build(RANGES, [3000, 3001], allow_http=True)
-    if has_own_rules:
-        saas.app.endpoint_address_policy = AddressPolicy.build([*RANGES[:1], "::/64", RANGES[-1]], [3000, 3001], True)
+@pytest.mark.parametrize("service", ["127.0.0.1", "jobs.test"])
+def test_no_spelling_of_an_internal_address_is_saved_or_called(saas, dialled, service):
+    allow_ranges(saas, [3000, 3001], allow_http=True)
     urls = [f"http://{host}:3000/" for host in (service, "localhost", "127.0.0.2", "[::1]", "[::ffff:127.0.0.1]")]
     earlier = [saas.acme.create(url) for url in (*urls, "http://alias.test:3000/")]
     add_service(saas, f"http://{service}:3000/jobs")
@@ -136,7 +141,8 @@ def test_portal_and_api_refuse_an_internal_address(saas):
 def test_open_connection_is_not_reused_after_an_internal_destination_moves_to_it(saas):
     async def scenario(jobs):
         endpoint = saas.acme.create(f"http://alias.test:{saas.hooks.port}/acme")
-        cache, sender = DestinationCache(saas.app.ledger, saas.app.address_policy, signing=saas.app.signing), Sender()
+        policy, sender = saas.app.address_policy, Sender()
+        cache = DestinationCache(saas.app.ledger, policy, signing=saas.app.signing, endpoint_policy=policy)
 
         async def send():
             cache.invalidate()
@@ -153,13 +159,13 @@ def test_open_connection_is_not_reused_after_an_internal_destination_moves_to_it
             await sender.close()
 
     with receiver() as service:
-        saas.app.address_policy = AddressPolicy.build(RANGES, [saas.hooks.port, service.port], allow_http=True)
+        allow_ranges(saas, [saas.hooks.port, service.port], allow_http=True)
         asyncio.run(scenario(add_service(saas, service.url("/jobs"))))
 
 
 @on_sqlite
 def test_private_endpoint_waits_while_the_internal_host_does_not_resolve(saas, names, dialled):
-    saas.app.address_policy = AddressPolicy.build(RANGES)
+    allow_ranges(saas)
     add_service(saas, "https://unknown.test/")
     for host in ("alias.test", "public.test"):
         saas.acme.create(f"https://{host}/")
@@ -173,45 +179,20 @@ def test_private_endpoint_waits_while_the_internal_host_does_not_resolve(saas, n
 
 
 @on_sqlite
-@pytest.mark.parametrize("source", [None, "environment", "application"])
-def test_check_warns_unless_endpoints_have_their_own_rules(saas, tmp_path, monkeypatch, source):
-    add_service(saas, saas.hooks.url("/jobs"))
-    monkeypatch.chdir(tmp_path)
-    Path("redrive.toml").write_text(PRIVATE_SETTINGS)
-    if source == "environment":
-        monkeypatch.setenv("REDRIVE_ENDPOINT_ALLOWED_PORTS", "443")
-    elif source == "application":
-        application = f"redrive.Redrive({saas.url!r}, endpoint_address_policy=redrive.AddressPolicy())"
-        Path("strict_shop.py").write_text(f"import redrive\napp = {application}\n")
-        monkeypatch.syspath_prepend(tmp_path)
-        monkeypatch.setenv("REDRIVE_APP", "strict_shop:app")
-    output = ok("check", "--ledger", saas.url, "--environment", "development", "-o", "json").out
-    sys.modules.pop("strict_shop", None)
-    assert ("127.0.0.1/32" in output) == (source is None)
-
-
-@on_sqlite
-@pytest.mark.parametrize("own", [None, AddressPolicy()])
-def test_worker_warns_unless_endpoints_have_their_own_rules(saas, caplog, own):
-    saas.app.endpoint_address_policy = own
-    saas.work()
-    assert caplog.text.count("127.0.0.0/8") == (own is None)
-
-
-@on_sqlite
 def test_flags_give_endpoints_their_own_rules(saas, monkeypatch):
     monkeypatch.setenv("REDRIVE_SECRET_KEYS", "env:REDRIVE_SECRET_KEY")
     command = ("destination", "test", saas.acme.create(saas.hooks.url("/acme")).id, "--ledger", saas.url)
     flags = ("--endpoint-allow-http", "--endpoint-allowed-ports", str(saas.hooks.port))
     assert run(*command, *flags, "--allowed-private", "127.0.0.0/8").code
+    assert run(*command, "--allow-http", "--allowed-ports", flags[-1], "--allowed-private", "127.0.0.0/8").code
     ok(*command, *flags, "--endpoint-allowed-private", "127.0.0.0/8")
     assert len(saas.received()) == 1
 
 
 def test_sandbox_lets_endpoints_reach_its_inbox_and_restores_their_rules():
-    app = Redrive(secret_keys=[KEY], endpoint_address_policy=AddressPolicy())
+    app = Redrive(secret_keys=[KEY])
     with Sandbox(app) as sandbox:
         endpoints = app.endpoints("acme")
         endpoint = endpoints.create(sandbox.inbox().url)
         assert app.destinations.test(endpoint.id).outcome.status is not None
-    assert app.endpoint_address_policy == AddressPolicy()
+    assert app.endpoint_address_policy is None

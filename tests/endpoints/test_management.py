@@ -7,7 +7,7 @@ import pytest
 from standardwebhooks import Webhook
 from tests.support.endpoints_rig import CUSTOMER, concurrently
 
-from redrive import AddressPolicy, Conflict, DestinationSettings, ForbiddenAddress, InvalidInput, NotFound
+from redrive import Conflict, DestinationSettings, ForbiddenAddress, InvalidInput, NotFound
 from redrive.errors import QuotaExceeded, RateLimited
 
 pytestmark = pytest.mark.slow
@@ -122,7 +122,7 @@ def test_url_password_is_sent_as_basic_authentication_and_never_shown(saas):
 
 @on_sqlite_by_default
 def test_urls_follow_the_address_policy(saas):
-    with saas.application(address_policy=AddressPolicy()) as strict:
+    with saas.application(endpoint_address_policy=None) as strict:
         endpoint = strict.endpoints("acme").create("https://acme.example/hooks")
         for url in ("http://acme.example", "https://127.0.0.1", "https://a:b@localhost", "https://acme.example:22"):
             for call in (strict.endpoints("acme").create, partial(strict.endpoints("acme").update, endpoint)):

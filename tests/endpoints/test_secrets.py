@@ -73,7 +73,7 @@ def test_no_secret_is_in_a_dump_log_audit_entry_error_or_repr(saas, caplog):
     results = []
     with closing(SandboxReceiver()) as inbox:
         policy = AddressPolicy.build(["127.0.0.0/8"], [inbox.port], allow_http=True)
-        with saas.application(address_policy=policy, secret_keys=KEY) as app:
+        with saas.application(endpoint_address_policy=policy, secret_keys=KEY) as app:
             app.signer("oauth")(lambda webhook: results.append(webhook) or {"X-Grant": token})
             acme, url = app.endpoints("acme"), inbox.url.replace("://", f"://{user}:{quote(password, safe='')}@")
             endpoint = acme.create(
@@ -329,7 +329,7 @@ def test_backup_and_ledger_copy_keep_the_secrets_encrypted_and_usable(saas, tmp_
     ok("ledger", "copy", "--ledger", saas.url, "--to", database)
     for url in (f"sqlite:///{tmp_path}/backup.db", database):
         assert not any(text.encode() in dump(url) for text in ("badger", endpoint.secret, KEY))
-        with Redrive(url, secret_keys=KEY, address_policy=saas.app.address_policy) as app:
+        with Redrive(url, secret_keys=KEY, endpoint_address_policy=saas.app.address_policy) as app:
             app.run(burst=True)
             assert not app.publish(
                 "order.paid", {"order": 1}, event_id=1, tenant="acme", destination=endpoint.id

@@ -104,7 +104,7 @@ def test_django_options_reach_the_worker(saas, tmp_path):
     project.settings = {"OPTIONS": {"secret_keys": [KEY], "endpoint_template": {"signatures": ["standard", "github"]}}}
     with (project.folder / "shop/settings.py").open("a") as file:
         policy = f"AddressPolicy.build(['127.0.0.0/8'], [{saas.hooks.port}], allow_http=True)"
-        file.write(f"from redrive import AddressPolicy\nREDRIVE['OPTIONS']['address_policy'] = {policy}\n")
+        file.write(f"from redrive import AddressPolicy\nREDRIVE['OPTIONS']['endpoint_address_policy'] = {policy}\n")
     project.manage("migrate")
     secret = project.shell(
         "from redrive.contrib.django import app; from django.db import transaction\n"

@@ -35,7 +35,7 @@ def test_invalid_certificate_is_retried(saas, tmp_path):
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(certificate, key)
     with ScriptedServer([ReadRequest(), Send(OK)], [ReadRequest(), Send(OK)], tls=context) as server:
-        saas.app.address_policy = AddressPolicy.build(["127.0.0.0/8"], [server.port])
+        saas.app.endpoint_address_policy = AddressPolicy.build(["127.0.0.0/8"], [server.port])
         saas.acme.create(f"https://127.0.0.1:{server.port}/")
         (delivery_id,) = saas.publish().deliveries
         saas.work()
@@ -135,13 +135,3 @@ def test_misspelled_format_is_refused_before_the_template_is_stored(saas):
     with saas.application(endpoint_template={"signatures": ["strpe"]}) as web, pytest.raises(ConfigError):
         web.endpoints("acme").create(saas.hooks.url("/"))
     assert saas.acme.create(saas.hooks.url("/")).signatures == ("standard",)
-
-
-@on_sqlite_by_default
-def test_event_type_outside_the_catalog_is_logged_once_unless_it_has_a_destination(saas, caplog):
-    with saas.application(endpoint_template={"event_types": ["order.paid"]}) as web:
-        endpoint = web.endpoints("acme").create(saas.hooks.url("/"))
-        web.publish("audit.targeted", {}, event_id="targeted", tenant="acme", destination=endpoint.id)
-        for number, event_type in enumerate(["order.paid", "fraud.scored", "fraud.scored"]):
-            web.publish(event_type, {}, event_id=number, tenant="acme")
-    assert [record.args for record in caplog.records if record.name == "redrive.webhooks"] == [("fraud.scored",)]

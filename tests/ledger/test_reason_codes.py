@@ -43,7 +43,9 @@ def rig(request, tmp_path, monkeypatch):
     monkeypatch.setenv("REDRIVE_SECRET_KEY", KEY)
     policy = AddressPolicy.build(["127.0.0.0/8"], [443])
     location = ledger_location(request, tmp_path)
-    with replay_rig(location, secret_keys=["env:REDRIVE_SECRET_KEY"], address_policy=policy) as rig:
+    with replay_rig(
+        location, secret_keys=["env:REDRIVE_SECRET_KEY"], address_policy=policy, endpoint_address_policy=policy
+    ) as rig:
         yield rig
 
 

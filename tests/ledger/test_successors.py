@@ -272,7 +272,7 @@ def test_customers_resend_precedes_newer_pending_events(
     harness = rig.harness
     monkeypatch.setenv("KEY", "any text of 32 characters or more")
     policy = AddressPolicy.build(["127.0.0.0/8"], [8443], allow_http=True)
-    options = {"secret_keys": ["env:KEY"], "address_policy": policy}
+    options = {"secret_keys": ["env:KEY"], "endpoint_address_policy": policy}
     with Redrive(harness.url, environment="test", clock=harness.clock, **options) as app:
         endpoints = app.endpoints("acme")
         endpoints.create("https://127.0.0.1:8443/hooks")

@@ -171,7 +171,7 @@ def test_blocked_urls_and_quotas_are_explained_without_hints(shop, visitor):
         [None],
         False,
     )
-    shop.app.address_policy = AddressPolicy.build([], [shop.hooks.port])
+    shop.app.endpoint_address_policy = AddressPolicy.build([], [shop.hooks.port])
     for blocked in (url, url.replace("http", "https")):
         page = visitor.post("/endpoints/new", url=blocked)
         assert (list(errors(page)), "allowed_private" in page.text) == (["url"], False)

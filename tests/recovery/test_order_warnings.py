@@ -22,7 +22,8 @@ JOBS = Selection(DeadLetterFilter(handler="job"))
 @pytest.fixture(params=LEDGERS)
 def rig(request, tmp_path, monkeypatch):
     monkeypatch.setenv("REDRIVE_SECRET_KEY", KEY)
-    options = {"secret_keys": ["env:REDRIVE_SECRET_KEY"], "address_policy": AddressPolicy.build(["127.0.0.0/8"], [443])}
+    policy = AddressPolicy.build(["127.0.0.0/8"], [443])
+    options = {"secret_keys": ["env:REDRIVE_SECRET_KEY"], "address_policy": policy, "endpoint_address_policy": policy}
     with replay_rig(ledger_location(request, tmp_path), **options) as rig:
         yield rig
 

@@ -61,6 +61,7 @@ class Scene:
     def listen(self):
         hooks = self.stack.enter_context(receiver())
         self.app.address_policy = AddressPolicy.build(["127.0.0.0/8"], [hooks.port], allow_http=True)
+        self.app.endpoint_address_policy = self.app.address_policy
         return hooks
 
     def pass_time(self, duration):

@@ -119,7 +119,7 @@ def blocked_world(location, folder, monkeypatch):
     with console_rig(location) as rig, receiver() as hooks:
         policy = AddressPolicy.build(["127.0.0.0/8"], [443, hooks.port], allow_http=True)
         options = {"secret_keys": ["env:REDRIVE_SECRET_KEY"], "address_policy": policy, "clock": rig.desk.clock}
-        with Redrive(rig.desk.url, environment="test", **options) as app:
+        with Redrive(rig.desk.url, environment="test", endpoint_address_policy=policy, **options) as app:
             app.handler("job")(lambda ctx, payload: None)
             monkeypatch.setitem(sys.modules, "blocked_shop", ModuleType("blocked_shop"))
             sys.modules["blocked_shop"].app = app

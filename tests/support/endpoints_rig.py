@@ -29,6 +29,7 @@ class Saas:
         """Return another process's view of the same ledger. Close it after use."""
         policy = AddressPolicy.build(["127.0.0.0/8"], [self.hooks.port], allow_http=True)
         defaults = {"secret_keys": ["env:REDRIVE_SECRET_KEY"], "address_policy": policy, "clock": self.clock}
+        defaults["endpoint_address_policy"] = policy
         defaults["worker"] = WorkerSettings(solo_children=0)  # or each run searches every loaded module for the app
         return Redrive(self.url, **{**defaults, **options})
 

@@ -36,11 +36,14 @@ def app(saas, tmp_path, monkeypatch):
         allowed_private = ["127.0.0.0/8"]
         allowed_ports = [{saas.hooks.port}]
         allow_http = true
+        endpoint_allowed_private = ["127.0.0.0/8"]
+        endpoint_allowed_ports = [{saas.hooks.port}]
+        endpoint_allow_http = true
         secret_keys = ["env:REDRIVE_SECRET_KEY"]
         signature_formats.legacy.header = "X-Legacy"
         endpoint_template.signatures = ["legacy"]
     """)
-    with closing(saas.application(address_policy=None, secret_keys=None)) as app:
+    with closing(saas.application(address_policy=None, endpoint_address_policy=None, secret_keys=None)) as app:
         yield app
 
 
@@ -55,9 +58,9 @@ def test_flask_uses_the_configured_proxy_addresses_and_signature(saas, app):
     assert "x-legacy" in map(str.lower, headers)
 
 
-@pytest.mark.parametrize(("rule", "faulty_fields"), [("", []), ("endpoint_allowed_private = []", ["url"])])
-def test_portal_follows_the_address_rules(saas, app, rule, faulty_fields):
-    FILE.write_text(FILE.read_text() + rule)
+@pytest.mark.parametrize(("prefix", "faulty_fields"), [("", []), ("#", ["url"])])
+def test_portal_follows_the_address_rules(saas, app, prefix, faulty_fields):
+    FILE.write_text(FILE.read_text().replace("endpoint_allow", f"{prefix}endpoint_allow"))
     init_flask(app)
     assert list(errors(Visitor(app).post("/endpoints/new", url=saas.hooks.url("/")))) == faulty_fields
 

@@ -237,6 +237,8 @@ class EventToInsert(NamedTuple):
     delay_us: int = 0
     available_at: int | None = None
     channels: tuple[str, ...] = ()
+    is_listed: bool | None = None
+    """Whether the publisher's event catalog lists the type. None leaves that to the stored catalog."""
 
     def delayed_until(self, now: int) -> int | None:
         """Return when the event is due if it is accepted at ``now``, or None if it is due at once."""

@@ -23,7 +23,6 @@ class EndpointsConfig(NamedTuple):
     """The parts of an application that endpoints need."""
 
     ledger: Ledger
-    address_policy: AddressPolicy
     signing: SigningConfig
     template: EndpointTemplate | None
     """None if this process has none, in which case the workers' template applies."""

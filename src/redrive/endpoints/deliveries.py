@@ -193,7 +193,7 @@ class EndpointDeliveries(TenantService):
             (result,) = self._ledger.submit_own(tx, now, request)
             if result.decided is not AcceptResult.CREATED:
                 raise RateLimited("too many deliveries are waiting; try again later")
-            if not result.deliveries:  # the catalog lists a job type of an internal destination
+            if not result.deliveries:  # a job type, or one that this process's catalog lacks
                 raise Conflict(f"events of type {entry.name} are not sent to endpoints", param="event_type")
             redelivery.allow_attempt_now(tx, now, locked)
             (delivery,) = delivery_records(tx, now, [timeline.load_delivery(tx, result.deliveries[0].seq)])

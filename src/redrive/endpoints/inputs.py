@@ -15,7 +15,6 @@ from redrive.domain.values import check_label
 from redrive.errors import InvalidInput
 from redrive.webhooks.endpoint_addresses import EndpointAddresses
 from redrive.webhooks.endpoint_template import CatalogEntry
-from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.headers import MASK, MAX_HEADERS, check_headers
 from redrive.webhooks.settings import MAX_FILTERS
 from redrive.webhooks.signature_formats import STANDARD, Scheme, SignatureFormat
@@ -35,7 +34,7 @@ class EndpointUrl(NamedTuple):
     """The credentials as a header value. None if the URL has none, or has ``***`` to keep the stored ones."""
 
 
-def read_url(raw: object, address_policy: AddressPolicy) -> EndpointUrl:
+def read_url(raw: object, addresses: EndpointAddresses) -> EndpointUrl:
     """Validate a URL against the SSRF policy, and separate its credentials."""
     text = string(raw, "url").strip()
     url = EndpointUrl(text)
@@ -44,7 +43,7 @@ def read_url(raw: object, address_policy: AddressPolicy) -> EndpointUrl:
         user, _, password = user_info.encode("utf-8", "replace").partition(b":")
         token = b64encode(unquote_to_bytes(user) + b":" + unquote_to_bytes(password)).decode()
         url = EndpointUrl(scheme + remainder, bool(user_info), None if user_info in (MASK, "") else f"Basic {token}")
-    EndpointAddresses(address_policy).check_target(parse_url(url.address))
+    addresses.check_target(parse_url(url.address))
     return url
 
 

@@ -35,7 +35,7 @@ class MissedEvents(NamedTuple):
 def find_missed(tx: Tx, endpoint: StoredEndpoint, limit: int = 2**62) -> MissedEvents:
     """Classify up to ``limit`` failed events. Held ones are omitted, and so are unsubscribed ones that stop nothing."""
     rows = tx.rows(sql("endpoint_failed_events"), (endpoint.id, limit))
-    is_subscribed, held_seqs = cache(endpoint.subscribes_to), find_held(tx, [row[0] for row in rows])
+    is_subscribed, held_seqs = cache(endpoint.receives), find_held(tx, [row[0] for row in rows])
     events = [
         event
         for event in map(FailedEvent._make, rows)

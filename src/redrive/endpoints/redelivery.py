@@ -85,7 +85,7 @@ def check_enabled(endpoint: StoredEndpoint) -> None:
 
 def check_subscribed(endpoint: StoredEndpoint, event_type: str) -> None:
     """Raise :class:`Conflict` unless an endpoint subscribes to the event type."""
-    if not endpoint.subscribes_to(event_type):
+    if not endpoint.receives(event_type):
         raise Conflict(f"the endpoint does not subscribe to {event_type}", param="event_type")
 
 
@@ -206,7 +206,7 @@ def recover(
     with its audit entry. If the call is interrupted, repeat it to schedule the rest.
     """
     called_at, caller = ledger.estimate(), automatic_caller()
-    is_subscribed = cache(endpoint.subscribes_to)
+    is_subscribed = cache(endpoint.receives)
 
     def select(tx: Tx) -> tuple[list[int], int]:
         """Return the oldest deliveries to recover, with one extra if there are more, and the first free due time."""

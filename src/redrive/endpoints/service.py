@@ -387,8 +387,8 @@ class Endpoints(EndpointDeliveries):
         return self._record(stored)
 
     def _read_url(self, raw: object) -> EndpointUrl:
-        addresses = EndpointAddresses(self._config.address_policy, self._config.endpoint_address_policy)
-        url = inputs.read_url(raw, addresses.policy)
+        addresses = EndpointAddresses(self._config.endpoint_address_policy)
+        url = inputs.read_url(raw, addresses)
         addresses.refuse_internal(self._ledger, parse_url(url.address))
         return url
 

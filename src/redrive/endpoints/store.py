@@ -27,6 +27,7 @@ from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.destinations import REMOVED_SUFFIX, DestinationRow
+from redrive.ledger.tables.subscriptions import catalog_allows, read_catalog
 from redrive.ledger.tx import Tx, int_array
 from redrive.webhooks.endpoint_template import EndpointTemplate, own_headers
 from redrive.webhooks.model import read_records
@@ -58,6 +59,7 @@ class StoredEndpoint(NamedTuple):
     """Whether its Authorization header holds the user name and password of its URL."""
     own_signatures: bool
     first_failure_at: int | None
+    catalog: frozenset[str]
     blocker: BlockingEvent | None = None
     """An enabled endpoint's oldest blocking event, if it was read ``with_blocker``."""
 
@@ -92,8 +94,12 @@ class StoredEndpoint(NamedTuple):
         return "manual" if self.row.disabled_code == ReasonCode.CUSTOMER else "staff"
 
     def subscribes_to(self, event_type: str) -> bool:
-        """Return whether the endpoint gets events of this type."""
+        """Return whether the endpoint's filters match an event type."""
         return not event_type.startswith(_OWN_EVENTS) and matches_any(self.settings.filters(), event_type)
+
+    def receives(self, event_type: str) -> bool:
+        """Return whether the endpoint subscribes to an event type that the stored catalog allows."""
+        return self.subscribes_to(event_type) and catalog_allows(self.catalog, event_type)
 
     def overlap_support(self, schemes: Mapping[str, Scheme]) -> list[bool]:
         """Return, for each of its signature schemes, whether it can carry the signatures of two secrets."""
@@ -130,7 +136,7 @@ def list_endpoints(
     """Return a tenant's endpoints, or the one with this ID. Its other destinations belong to staff, and are omitted."""
     prefer_index_scans(tx)
     rows = tx.rows(sql("endpoint_list"), (tenant, f"%{REMOVED_SUFFIX}%", endpoint_id, int(with_blocker)))
-    records = read_records(tx, [row[0] for row in rows])
+    records, catalog = read_records(tx, [row[0] for row in rows]), read_catalog(tx)
     return [
         StoredEndpoint(
             row=records[key].row,
@@ -139,6 +145,7 @@ def list_endpoints(
             url_credentials=bool(in_url),
             own_signatures=bool(is_own),
             first_failure_at=failed_at,
+            catalog=catalog,
             blocker=_read_blocker(tx, blocker_seq),
         )
         for key, text, in_url, is_own, failed_at, blocker_seq in rows
@@ -302,6 +309,7 @@ def spend_quota(tx: Tx, now: int, tenant: str, action: str, limit: Rate | str | 
 
 def save_template(tx: Tx, now: int, template: EndpointTemplate, actor: str) -> None:
     """Store the template, so that workers apply it to every endpoint and processes without one use it."""
+    destinations.bump_revision(tx)  # the catalog decides the recipients
     tx.run(sql("endpoint_template_save"), (template.spec,))
     details = {name: value for name, value in json.loads(template.spec).items() if name != "event_types"}
     append_audit(tx, now, actor, "endpoint.template", "endpoints", None, None, json.dumps(details))

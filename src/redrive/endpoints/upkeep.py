@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -47,6 +48,17 @@ def adopt_template(ledger: Ledger, template: EndpointTemplate, stop: threading.E
     if stored is None or stored.spec != template.spec:
         ledger.transact_sync(lambda tx, now: store.save_template(tx, now, template, SYSTEM_ACTOR), "operator")
     _update_endpoints(ledger, template, stop or threading.Event())
+
+
+def adopt_catalog(ledger: Ledger, template: EndpointTemplate) -> None:
+    """Replace the stored template's catalog, so that SQL can publish a new type before a worker with it starts."""
+
+    def write(tx: Tx, now: int) -> None:
+        stored = stored_template(tx) or DEFAULT_TEMPLATE
+        if stored.catalog != template.catalog:
+            store.save_template(tx, now, replace(stored, event_types=template.catalog), SYSTEM_ACTOR)
+
+    ledger.transact_sync(write, "operator")
 
 
 def maintain(ledger: Ledger, handlers: Mapping[str, JobHandler], stop: threading.Event) -> bool:

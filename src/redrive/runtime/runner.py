@@ -51,7 +51,6 @@ from redrive.runtime.selection import select_handlers
 from redrive.runtime.stop_signals import StopSignals, stop_signals
 from redrive.runtime.supervisor import EXIT_TIMEOUT_S, force_exit_after
 from redrive.runtime.ticket_worker import TicketWorker
-from redrive.webhooks.endpoint_addresses import EndpointAddresses
 from redrive.webhooks.services import DeclaredServices
 from redrive.worker import scopes
 from redrive.worker.duties import Duties
@@ -379,8 +378,6 @@ async def prepare_ledger(app: Application, stopping: asyncio.Event) -> None:
         await run_unless_stopped(stopping, to_daemon_thread(activate_stored_templates, app.ledger))
     with contextlib.suppress(LedgerBusy):  # the next worker to start records it
         await run_unless_stopped(stopping, to_daemon_thread(_record_retention, app))
-    if app.address_policy.allowed_private and not app.is_sandboxed:
-        await run_unless_stopped(stopping, to_daemon_thread(_warn_of_address_rules, app))
     if app.endpoint_template is not None:
         from redrive.endpoints import upkeep
 
@@ -394,13 +391,6 @@ def _apply_services(services: DeclaredServices) -> None:
     for finding in services.check():
         if finding.state != "ok":
             _log.warning("%s; %s", finding.value, finding.advice)
-
-
-def _warn_of_address_rules(app: Application) -> None:
-    addresses = EndpointAddresses(app.address_policy, app.endpoint_address_policy)
-    has_keys = bool(app.signing.keys)
-    for finding in addresses.check_rules(app.ledger, has_secret_keys=has_keys, django_options=app._django_options):
-        _log.warning("%s; %s", finding.value, finding.advice)
 
 
 def _record_retention(app: Application) -> None:

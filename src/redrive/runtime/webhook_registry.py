@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import logging
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from redrive.domain.options import boolean
@@ -11,6 +11,7 @@ from redrive.errors import ConfigError
 from redrive.runtime.registry import HandlerRegistry
 
 if TYPE_CHECKING:
+    from redrive.ledger.base import PublishRequest
     from redrive.webhooks.endpoint_template import EndpointTemplate
     from redrive.webhooks.proxy_setting import ProxySetting
     from redrive.webhooks.secret_keys import SecretKeys
@@ -19,8 +20,6 @@ if TYPE_CHECKING:
     from redrive.webhooks.signing_config import SigningConfig
 
 F = TypeVar("F", bound="SignFunction")
-_MAX_UNLISTED_WARNINGS = 100
-_log = logging.getLogger("redrive.webhooks")
 
 
 class WebhookRegistry(HandlerRegistry):
@@ -30,7 +29,6 @@ class WebhookRegistry(HandlerRegistry):
     _proxy: ProxySetting | None = None
     _proxy_by_name = False
     _schemes: Mapping[str, Scheme] = {}
-    _unlisted_event_types: frozenset[str] = frozenset()
     endpoint_template: EndpointTemplate | None = None
     """The settings of customers' endpoints. With None, the template that the workers last started with applies."""
     _services: Mapping[str, ServiceDeclaration] | None = None
@@ -65,18 +63,13 @@ class WebhookRegistry(HandlerRegistry):
 
             self.endpoint_template = EndpointTemplate.parse(endpoint_template)
 
-    def _warn_of_unlisted(self, event_types: Iterable[str]) -> None:
-        """Log each event type that the catalog lacks once, because it may not be meant for customers."""
-        listed = self.endpoint_template.catalog_names if self.endpoint_template is not None else None
-        if not listed or len(self._unlisted_event_types) >= _MAX_UNLISTED_WARNINGS:
-            return
-        for event_type in set(event_types) - listed - self._unlisted_event_types:
-            self._unlisted_event_types |= {event_type}
-            _log.warning(
-                "event type %s is not in the catalog, but endpoints that subscribe to all events receive it; "
-                "add it to endpoint_template.event_types, or pass destination= with an internal one if it is a job",
-                event_type,
-            )
+    def _with_catalog(self, request: PublishRequest) -> PublishRequest:
+        """Route events by this process's catalog, if it has one. During a deploy, the stored catalog may differ."""
+        listed = self.endpoint_template and self.endpoint_template.catalog_names
+        if not listed:
+            return request
+        events = [event._replace(is_listed=event.event_type in listed) for event in request.events]
+        return replace(request, events=events)
 
     def signer(self, name: str) -> Callable[[F], F]:
         """Register a sync or async function that returns the headers to add to a webhook, such as an OAuth 2 token.

@@ -471,8 +471,7 @@ class Sandbox(ReportsWrongTypes):
         secret.write_text(inbox.secret)
         ports = {443, *(open_inbox.port for open_inbox in self._inboxes)}
         self.app.address_policy = AddressPolicy.build(["127.0.0.0/8"], ports, allow_http=True)
-        if self.app.endpoint_address_policy is not None:
-            self.app.endpoint_address_policy = self.app.address_policy
+        self.app.endpoint_address_policy = self.app.address_policy
         settings = DestinationSettings(
             inbox.url, event_types, secrets=(SigningSecret(f"file:{secret}"),), allow_http=True
         )

@@ -19,7 +19,7 @@ from redrive.errors import LedgerError
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
-from redrive.ledger.tables.subscriptions import Subscriptions
+from redrive.ledger.tables.subscriptions import Subscriptions, catalog_allows, read_catalog
 from redrive.ledger.tx import Tx
 from redrive.webhooks.compiled import CACHE_TTL_S as CACHE_TTL_S
 from redrive.webhooks.compiled import PER_REQUEST_HEADERS as PER_REQUEST_HEADERS
@@ -56,7 +56,7 @@ class FanOut:
     def __init__(self) -> None:
         self._revision: int | None = None
         """The version of the destination registry for which ``_matches`` is valid."""
-        self._matches: dict[tuple[str, str, str | None], list[Subscriber]] = {}
+        self._matches: dict[tuple[str, str, str | None, bool | None], list[Subscriber]] = {}
         """The recipients, by the arguments of :meth:`subscribers`."""
 
     def refresh(self, tx: Tx) -> None:
@@ -66,14 +66,19 @@ class FanOut:
             self._matches.clear()
             self._revision = revision
 
-    def subscribers(self, tx: Tx, tenant: str, event_type: str, target: str | None = None) -> list[Subscriber]:
+    def subscribers(
+        self, tx: Tx, tenant: str, event_type: str, target: str | None = None, is_listed: bool | None = None
+    ) -> list[Subscriber]:
         """Return the recipients of a tenant's event, ordered by ID. ``target`` is the ID that the event names."""
-        subscribers = self._matches.get((tenant, event_type, target))
+        key = (tenant, event_type, target, is_listed)
+        subscribers = self._matches.get(key)
         if subscribers is None:
-            subscribers = self._matches[tenant, event_type, target] = self._match(tx, tenant, event_type, target)
+            subscribers = self._matches[key] = self._match(tx, *key)
         return subscribers
 
-    def _match(self, tx: Tx, tenant: str, event_type: str, target: str | None) -> list[Subscriber]:
+    def _match(
+        self, tx: Tx, tenant: str, event_type: str, target: str | None, is_listed: bool | None
+    ) -> list[Subscriber]:
         subscriptions = Subscriptions(tx)
         if target is None:
             rows = [*destinations.list_destinations(tx, tenant), *destinations.list_destinations(tx, NO_OWNER)]
@@ -90,7 +95,7 @@ class FanOut:
                 channels=row.channels,
             )
             for row in sorted(rows, key=lambda row: row.destination_id)
-            if subscriptions.accepts(row, event_type, is_addressed=target is not None)
+            if subscriptions.accepts(row, event_type, is_addressed=target is not None, is_listed=is_listed)
         ]
 
 
@@ -115,6 +120,7 @@ class _RegistryState(NamedTuple):
     credential_scopes: dict[str, str] | None
     """Credential scopes by destination ID. None until a destination is read, because producers do not need them."""
     internal_origins: InternalOrigins = frozenset()
+    event_catalog: frozenset[str] = frozenset()
 
 
 class _RegistryUpdate(NamedTuple):
@@ -147,7 +153,7 @@ class DestinationCache:
         self.signing = signing or SigningConfig()
         self.ledger = ledger
         self._address_policy = guard
-        self._endpoint_addresses = EndpointAddresses(guard, endpoint_policy)
+        self._endpoint_addresses = EndpointAddresses(endpoint_policy)
         self._clock = clock
         self._limit = limit
         self._secrets = SecretCache()
@@ -197,6 +203,10 @@ class DestinationCache:
         """
         scope = (self._state.credential_scopes or {}).get(destination_id)
         return destination_id if scope is None else f"credential {scope}"
+
+    def is_listed(self, event_type: str) -> bool:
+        """Return whether the stored event catalog, as of the last lookup, lets endpoints get a type."""
+        return catalog_allows(self._state.event_catalog, event_type)
 
     def schemas(self) -> Schemas:
         """Return the compiled JSON Schemas of all event types. May block."""
@@ -343,9 +353,8 @@ def _read_registry(
     revision = destinations.revision(tx)
     if revision != state.revision:
         schemas = destinations.schemas(tx)
-        state = _RegistryState(
-            revision, state.schemas if schemas == state.schemas else schemas, None, addresses.read_internal(tx)
-        )
+        schemas = state.schemas if schemas == state.schemas else schemas
+        state = _RegistryState(revision, schemas, None, addresses.read_internal(tx), read_catalog(tx))
     if revisions and state.credential_scopes is None:
         state = state._replace(credential_scopes=dict(tx.rows(sql("destination_credentials"))))
     outdated = [destination_id for destination_id, read_at in revisions.items() if read_at != revision]

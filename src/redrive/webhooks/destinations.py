@@ -101,7 +101,7 @@ class Destinations:
         ledger: Ledger that stores the destinations.
         guard: SSRF policy. URLs are checked when they are saved and again for every new connection.
         signing: The application's secret keys and signature formats.
-        endpoint_policy: SSRF policy of customers' endpoints, if they have their own.
+        endpoint_policy: SSRF policy of customers' endpoints. By default, only public HTTPS is allowed.
     """
 
     def __init__(

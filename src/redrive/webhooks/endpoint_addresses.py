@@ -1,21 +1,19 @@
 """The addresses that customers' endpoints may reach.
 
-Endpoints follow their own SSRF policy, or else inherit the application's. Either way, a range that contains an internal
-destination does not open that destination's private address and port.
+Endpoints have their own SSRF policy. A range that it allows does not open an internal destination's private address
+and port.
 """
 
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
 from redrive.domain.internal import NO_OWNER
 from redrive.errors import ForbiddenAddress
 from redrive.ledger.base import Ledger
-from redrive.ledger.checks import CheckResult, warning
-from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 from redrive.webhooks.guard import NAT64, AddressPolicy, IPAddress, is_port_allowed
@@ -26,7 +24,6 @@ InternalOrigins = frozenset[tuple[str, int]]
 """The host and port of each internal destination."""
 
 _PUBLIC_ONLY: Final = AddressPolicy()
-_DJANGO_SETTING: Final = "REDRIVE['OPTIONS']['endpoint_address_policy']"
 _NAT64: Final = ipaddress.IPv6Network(NAT64)
 _THIS_HOST: Final = ipaddress.IPv4Address("127.0.0.1")
 
@@ -58,17 +55,11 @@ class InternalHosts:
         )
 
 
-@dataclass(frozen=True, slots=True)
 class EndpointAddresses:
-    """The address rules of endpoints, from the application's SSRF policy and their own, if they have one."""
+    """The address rules of endpoints. Without a policy, they reach only public HTTPS addresses."""
 
-    inherited: AddressPolicy
-    own: AddressPolicy | None = None
-
-    @property
-    def policy(self) -> AddressPolicy:
-        """The SSRF policy that applies."""
-        return self.own or self.inherited
+    def __init__(self, policy: AddressPolicy | None) -> None:
+        self.policy = policy or _PUBLIC_ONLY
 
     def read_internal(self, tx: Tx) -> InternalOrigins:
         """Read the internal destinations' origins, unless the policy blocks every private address anyway."""
@@ -79,12 +70,12 @@ class EndpointAddresses:
     def internal_hosts(self, origins: InternalOrigins, port: int) -> InternalHosts | None:
         """Return the hosts that endpoints must not reach on a port, if there are any.
 
-        An address that the endpoints' own policy lists singly is exempt, for a gateway that serves customers too.
+        An address that the policy lists singly is exempt, for a gateway that serves customers too.
         """
         names = frozenset(host for host, internal_port in origins if internal_port == port)
         if not names:
             return None
-        networks = self.own.allowed_private if self.own else ()
+        networks = self.policy.allowed_private
         return InternalHosts(names, frozenset(network[0] for network in networks if network.num_addresses == 1))
 
     def check_target(self, target: ParsedUrl) -> None:
@@ -106,39 +97,6 @@ class EndpointAddresses:
             hosts = self.internal_hosts(ledger.read_sync(self.read_internal), target.port)
             if hosts is not None and hosts.includes(target.host):
                 raise _not_public_error(target)
-
-    def check_rules(
-        self, ledger: Ledger, *, has_secret_keys: bool, django_options: Mapping[str, Any] | None
-    ) -> list[CheckResult]:
-        """Return a warning about unsafe or inconsistent rules, unless nothing suggests that endpoints will be used."""
-        finding = self._check_inheritance(is_django=django_options is not None) or self._check_django(django_options)
-        if finding is None:
-            return []
-        is_used = has_secret_keys or ledger.read_sync(lambda tx: tx.rows(sql("endpoint_or_internal_exists"))[0][0])
-        return [finding] if is_used else []
-
-    def _check_inheritance(self, *, is_django: bool) -> CheckResult | None:
-        if self.own is not None or not self.inherited.allowed_private:
-            return None
-        ranges = ", ".join(map(str, self.inherited.allowed_private))
-        fix = (
-            f"set {_DJANGO_SETTING} = redrive.AddressPolicy() in Django's settings"
-            if is_django
-            else "set endpoint_allowed_private = [] in redrive.toml, "
-            "or pass endpoint_address_policy=AddressPolicy() to Redrive"
-        )
-        problem = f"customers' endpoints inherit allowed_private, so customers can send requests to {ranges}"
-        return warning("endpoint addresses", problem, f"to allow only public HTTPS, {fix}")
-
-    def _check_django(self, options: Mapping[str, Any] | None) -> CheckResult | None:
-        """Warn if Django's web processes, which have only ``options``, accept other endpoints than workers do."""
-        if options is None:
-            return None
-        if self.policy == (options.get("endpoint_address_policy") or options.get("address_policy") or _PUBLIC_ONLY):
-            return None
-        problem = "Django's web processes ignore the address rules in redrive.toml and REDRIVE_ variables"
-        advice = f"move the endpoints' rules to {_DJANGO_SETTING}, so that the portal and workers allow the same URLs"
-        return warning("endpoint addresses", problem, advice)
 
 
 def _not_public_error(target: ParsedUrl) -> ForbiddenAddress:

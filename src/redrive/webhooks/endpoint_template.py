@@ -182,8 +182,8 @@ class EndpointTemplate:
     event_types: Mapping[str, Any] | tuple[CatalogEntry, ...] = option(
         (),
         _read_catalog,
-        "The event catalog: a ``description``, an ``example`` payload and a ``version`` for each event type.",
-        default_text="none, so any filter is accepted",
+        "The only types that endpoints get, each with a ``description``, an ``example`` payload and a ``version``.",
+        default_text="none, so endpoints can get every type",
     )
     policy: PolicyField = option(
         WEBHOOKS, _read_policy, "Retry policy.", default_text="24 attempts over 2.8 to 5.6 days"
@@ -276,7 +276,7 @@ class EndpointTemplate:
 
     @property
     def catalog(self) -> tuple[CatalogEntry, ...]:
-        """The event types that customers see."""
+        """The event types that customers see and receive."""
         assert isinstance(self.event_types, tuple)
         return self.event_types
 

@@ -53,8 +53,8 @@ _UNSUBSCRIBED: Final = Outcome(OutcomeKind.PERMANENT, Category.POLICY)
 _UNDECODABLE: Final = Outcome(OutcomeKind.PERMANENT, Category.UNDECODABLE)
 _UNREADABLE: Final = Outcome(OutcomeKind.DEFERRED, Category.UNDECODABLE)
 _PAYLOAD_INVALID: Final = Outcome(OutcomeKind.PERMANENT, Category.PAYLOAD_INVALID)
-_AWAITING_SIGNATURE: Final = replace(OWN_FAULT, flags=Flag.TOLD_TO_WAIT)
-"""A key or signing function is unavailable. This never counts as an attempt, however long it lasts."""
+_AWAITING_CONFIGURATION: Final = replace(OWN_FAULT, flags=Flag.TOLD_TO_WAIT)
+"""A key, signing function or catalog entry is missing. This never counts as an attempt, however long it lasts."""
 _NO_SCHEME_HEADERS: Final = SchemeHeaders()
 
 
@@ -164,6 +164,10 @@ class WebhookHandler:
             return _FORBIDDEN
         if destination.destination.is_endpoint and not destination.subscribes_to(lease.event_type or ""):
             return _UNSUBSCRIBED  # unsubscribing cancels deliveries, but may have missed this one
+        if destination.destination.is_endpoint and not self._catalog.is_listed(lease.event_type or ""):
+            # The delivery predates the catalog, or its publisher has a newer one.
+            _log.error("%s is not sent to endpoints until endpoint_template.event_types lists it", lease.event_type)
+            return _AWAITING_CONFIGURATION
         try:
             body: bytes = self._decoders.decode(
                 lease.envelope_version, lease.content_type, lease.payload, lease.payload_hash
@@ -201,8 +205,8 @@ class WebhookHandler:
             _log.error("destination %s: %s", lease.destination, exc)
             if destination.destination.is_endpoint or destination.uses_other_schemes:
                 if was_confirm_called:  # the attempt has started, so it is recorded instead of deferred
-                    return mark_no_effect(replace(_AWAITING_SIGNATURE, kind=OutcomeKind.RETRYABLE))
-                return _AWAITING_SIGNATURE
+                    return mark_no_effect(replace(_AWAITING_CONFIGURATION, kind=OutcomeKind.RETRYABLE))
+                return _AWAITING_CONFIGURATION
             return mark_no_effect(OWN_FAULT) if was_confirm_called else OWN_FAULT
         outcome = await self._send(lease, destination, request, guard, added.credentials, is_probe=is_probe)
         if request_span is not None:

@@ -135,7 +135,7 @@ def send(
     assert compiled is not None
     if compiled.forbidden:
         if destination.is_endpoint:
-            EndpointAddresses(guard, endpoint_policy).check_target(parse_url(destination.settings.url))
+            EndpointAddresses(endpoint_policy).check_target(parse_url(destination.settings.url))
         destination.settings.target(guard)  # raises with the specific reason, if the URL itself is blocked
         raise ForbiddenAddress("SSRF protection blocks this destination", param="url")
     return run_coroutine(_exchange(catalog, lease or new_lease(destination), compiled))

@@ -202,7 +202,7 @@ def build_deliveries(tx: Tx, event: EventToInsert, fan_out: FanOut) -> list[NewD
             hold=HoldReason.NONE if subscriber.enabled else HoldReason.DESTINATION_DISABLED,
             key_text=event.event_key,
         )
-        for subscriber in fan_out.subscribers(tx, event.tenant, event.event_type, event.destination)
+        for subscriber in fan_out.subscribers(tx, event.tenant, event.event_type, event.destination, event.is_listed)
         if event.destination is not None or listens_to(subscriber.channels, event.channels)
     ]
 

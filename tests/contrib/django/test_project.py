@@ -302,28 +302,6 @@ def test_migrate_warns_of_a_pending_upgrade_and_reports_its_steps(project: Proje
 
 
 @pytest.mark.full
-def test_address_warnings_name_the_setting_that_web_processes_read(on_sqlite: Project) -> None:
-    setting = "REDRIVE['OPTIONS']['endpoint_address_policy']"
-    file, key = on_sqlite.folder / "redrive.toml", on_sqlite.folder / "key"
-    key.write_text("k" * 43 + "=")
-    on_sqlite.settings = {"OPTIONS": {"secret_keys": [f"file:{key}"]}}
-    on_sqlite.manage("migrate")
-
-    def is_warned(rules: str, command: str = "check -o json") -> bool:
-        file.write_text(f'allowed_private = ["127.0.0.0/8"]\n{rules}')
-        return setting in on_sqlite.manage("redrive", *command.split(), "--config", str(file))
-
-    assert is_warned("", "worker --until-idle")
-    assert not is_warned("endpoint_allowed_private = []"), "web processes have the same rules by default"
-    with (on_sqlite.folder / "shop/settings.py").open("a", buffering=1) as settings:
-        settings.write("import redrive\n")
-        settings.write("REDRIVE['OPTIONS']['address_policy'] = redrive.AddressPolicy(allow_http=True)\n")
-        assert is_warned("endpoint_allowed_private = []")
-        settings.write(f"{setting} = redrive.AddressPolicy()\n")
-        assert not is_warned("")
-
-
-@pytest.mark.full
 def test_configuration_errors_name_the_setting(on_sqlite: Project) -> None:
     on_sqlite.database = {"OPTIONS": {}}
     assert "redrive.W001" in on_sqlite.manage("check")

@@ -34,7 +34,7 @@ def app(shop):
         return name and SimpleNamespace(email=name, account_id=name, is_staff=name == "staff", is_authenticated=True)
 
     shop.jobs.configure_webhooks(secret_keys="k" * 32)
-    shop.jobs.address_policy = AddressPolicy.build(["127.0.0.0/8"], {443})
+    shop.jobs.endpoint_address_policy = AddressPolicy.build(["127.0.0.0/8"], {443})
     shop.jobs.init()
     return app
 

@@ -120,6 +120,7 @@ class EventScenario(JobScenario):
         self.receiver._record_request = self._respond
         addresses = AddressPolicy.build(["127.0.0.0/8"], [self.receiver.port], allow_http=True)
         super().__init__(url, clock, address_policy=addresses, secret_keys=["env:REDRIVE_SECRET_KEY"])
+        self.app.endpoint_address_policy = addresses
         self.app.configure_webhooks(endpoint_template={"policy": POLICY, "overrides": {"422": "permanent"}})
         self.customer = self.app.endpoints(TENANT)
         self.endpoint = self.customer.create(self.receiver.url, channels=["project"]).id

@@ -37,7 +37,7 @@ class Portal(TransactionTestCase):
     def test_logged_in_user_manages_the_endpoints_of_their_tenant(self):
         listener = self.enterContext(socket.create_server(("127.0.0.1", 0)))
         port = listener.getsockname()[1]
-        app.address_policy = AddressPolicy.build(["127.0.0.1/32"], [port], allow_http=True)
+        app.endpoint_address_policy = AddressPolicy.build(["127.0.0.1/32"], [port], allow_http=True)
         app.configure_webhooks(secret_keys="any text of 32 characters or more")
         ada, outsider = log_in("ada@acme"), log_in("bob@zenith", is_superuser=True)
         assert reverse("redrive_portal:portal", kwargs={"org": "acme"}) == HOME
@@ -62,7 +62,7 @@ class Portal(TransactionTestCase):
     @patch.object(app, "_hosted_settings", None)
     def test_configured_proxy_is_not_bypassed(self):
         port = self.enterContext(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
-        app.address_policy = AddressPolicy.build(["127.0.0.1/32"], [port], allow_http=True)
+        app.endpoint_address_policy = AddressPolicy.build(["127.0.0.1/32"], [port], allow_http=True)
         app.destinations.add("orders", DestinationSettings(f"http://127.0.0.1:{port}/", allow_http=True))
         with self.assertRaisesMessage(RedriveError, "UNSET_PROXY"):
             app.destinations.test("orders")
