@@ -140,8 +140,8 @@ class Redrive(
         worker: Worker settings, such as concurrency and lease duration.
         max_payload_bytes: Maximum payload size, up to 256 MiB. Defaults to 1 MiB.
         address_policy: SSRF policy for webhooks. By default, only public HTTPS on port 443 is allowed.
-        endpoint_address_policy: SSRF policy for customers' endpoints. By default they inherit ``address_policy``, but
-            cannot reach the private address and port of an internal destination.
+        endpoint_address_policy: SSRF policy for customers' endpoints, which ``address_policy`` does not affect. By
+            default, only public HTTPS on port 443 is allowed.
         retention: When workers delete finished deliveries, such as ``{"delivered": "90d"}``. By default nothing is
             deleted, unless ``redrive init`` stored periods in the ledger.
         limits: Limits that workers apply unless an operator has overridden them, such as ``{"tenant": {"*": {"rate":
@@ -179,7 +179,6 @@ class Redrive(
     """The Flask application in whose contexts jobs and hooks run. The Flask extension sets this."""
     _is_hidden_from_alembic: Callable[[], bool] | None = None
     """Returns whether autogenerate ignores the ledger's tables. The Flask extension sets this."""
-    _django_options: Mapping[str, Any] | None = None
     """Under Django, ``REDRIVE["OPTIONS"]``, which web processes and workers share."""
     _is_hosted = False
     """Whether a web application serves this one, so that its test requests use the configured proxy."""
@@ -329,8 +328,7 @@ class Redrive(
 
     def _event_request(self, events: Iterable[Event], connection: Any) -> PublishRequest:
         """Build a publish request. With ``check_schemas``, reject payloads that do not match their event's schema."""
-        request = super()._event_request(events, connection)
-        self._warn_of_unlisted(event.event_type for event in request.events if event.destination is None)
+        request = self._with_catalog(super()._event_request(events, connection))
         if self.check_schemas:
             from redrive.webhooks.catalog import DestinationCache
 
@@ -360,7 +358,7 @@ class Redrive(
 
     @property
     def endpoint_address_policy(self) -> AddressPolicy | None:
-        """The SSRF policy of customers' endpoints, or None if they inherit :attr:`address_policy`."""
+        """The SSRF policy of customers' endpoints, or None for public HTTPS on port 443."""
         return self._endpoint_address_policy
 
     @endpoint_address_policy.setter
@@ -388,7 +386,6 @@ class Redrive(
             app = webhook_settings.with_hosted_settings(self)
             return EndpointsConfig(
                 self.ledger,
-                app.address_policy,
                 app.signing,
                 app.endpoint_template,
                 lambda event: self._event_request([event], None),

@@ -362,19 +362,17 @@ class Settings:
         (),
         types.NETWORKS,
         "Private networks that customers' endpoints may reach.",
-        default_text="none, or ``allowed_private`` if endpoints have no address setting",
+        default_text="none",
     )
     endpoint_allowed_ports: tuple[int, ...] = setting(
         (443,),
         types.PORTS,
         "Ports that customers' endpoints may use.",
-        default_text="443, or ``allowed_ports`` if endpoints have no address setting",
     )
     endpoint_allow_http: bool = setting(
         False,
         types.BOOLEAN,
         "Let customers' endpoints use plain HTTP.",
-        default_text="false, or ``allow_http`` if endpoints have no address setting",
     )
     services: Mapping[str, ServiceDeclaration] | None = setting(
         None, types.table(_parse_services, "summary"), "Your own services, which run jobs as HTTP requests."

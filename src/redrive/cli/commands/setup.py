@@ -109,6 +109,10 @@ def init(
     wrote_config = is_new_project and write_starter(Path.cwd(), app.ledger.read_sync(history_start))
     has_recorded = options.record(created=created)
     changed_services = _apply_services(session, force=force_services)
+    if app.endpoint_template is not None:
+        from redrive.endpoints.upkeep import adopt_catalog
+
+        adopt_catalog(app.ledger, app.endpoint_template)
     if not session.out.is_table:
         session.out.document(
             {
@@ -349,14 +353,9 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
         if not app.signing.keys and check_keys(app.ledger, app.signing.keys):
             session.import_app()  # secrets are stored, and the application may have their keys
             app = session.app()
-        is_django = (session.settings.app or "").startswith("redrive.contrib.django")
-        if is_django or _check_endpoint_addresses(app):
-            session.import_app()  # the application may give endpoints their own policy
-            app = session.app()
-            findings += _check_endpoint_addresses(app)
         findings += [*check_expiry(app.ledger), *check_keys(app.ledger, app.signing.keys)]
     else:
-        session.out.note("size, secrets and addresses were not checked; fix the failures and run redrive check again")
+        session.out.note("size and secrets were not checked; fix the failures and run redrive check again")
     rollback_limit = None
     if has_schema:
         with contextlib.suppress(RedriveError):  # the failed checks above explain why the ledger cannot be read
@@ -432,13 +431,6 @@ def _handler_names(session: CliSession) -> tuple[str, ...] | None:
     except RedriveError as exc:
         session.out.note(f"waiting jobs were compared with the running workers only: {exc.message}")
         return None
-
-
-def _check_endpoint_addresses(app: Redrive) -> list[CheckResult]:
-    from redrive.webhooks.endpoint_addresses import EndpointAddresses
-
-    addresses = EndpointAddresses(app.address_policy, app.endpoint_address_policy)
-    return addresses.check_rules(app.ledger, has_secret_keys=bool(app.signing.keys), django_options=app._django_options)
 
 
 def _check_ca_certificates() -> CheckResult:

@@ -49,7 +49,6 @@ class DjangoRedrive(Redrive):
     def __init__(self, config: Config) -> None:
         check_keys("REDRIVE['OPTIONS']", config.options, _OPTIONS)
         self.config = config
-        self._django_options = config.options
         self.was_used = False
         """Whether a test ledger needs emptying, which is too slow to do after every test."""
         self.savepoint_mirror: SavepointMirror | None = None

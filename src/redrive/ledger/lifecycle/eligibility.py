@@ -7,6 +7,7 @@ and are found by :func:`find_withdrawn`. A hold is not final, but it outlasts th
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from functools import cache, partial
 
 from redrive.domain.delivery import DeadLetterState, Disposition
 from redrive.domain.event_filter import filter_matches
@@ -18,6 +19,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables import message_copies, redrives
 from redrive.ledger.tables.destinations import REMOVED_SUFFIX
 from redrive.ledger.tables.redrives import DeadLetterStatus
+from redrive.ledger.tables.subscriptions import catalog_allows, read_catalog
 from redrive.ledger.tx import Tx, int_array
 
 
@@ -50,13 +52,16 @@ def find_withdrawn(tx: Tx, seqs: Collection[int], *, lock: bool = False) -> dict
         return {}
     if lock and tx.dialect == "postgres":
         tx.rows(sql("withdrawal_lock_batches"), (int_array(tx, seqs),))
-    withdrawn = {}
+    withdrawn, catalog = {}, cache(partial(read_catalog, tx))
     for seq, is_cancelled, destination, filters, event_type in tx.rows(sql("withdrawal_facts"), (int_array(tx, seqs),)):
         if is_cancelled:
             withdrawn[seq] = ExclusionReason.BATCH_CANCELLED
         elif destination is not None and REMOVED_SUFFIX in destination:
             withdrawn[seq] = ExclusionReason.DESTINATION_REMOVED
-        elif filters and not any(filter_matches(pattern, event_type or "") for pattern in filters.split()):
+        elif filters and not (
+            catalog_allows(catalog(), event_type)
+            and any(filter_matches(pattern, event_type or "") for pattern in filters.split())
+        ):
             withdrawn[seq] = ExclusionReason.UNSUBSCRIBED
     return withdrawn
 

@@ -366,6 +366,8 @@ def _event_header(event: EventToInsert, request: PublishRequest) -> dict[str, An
     }
     if event.version or event.delay_us or event.available_at:
         header |= {"payload_version": event.version, "delay": event.delay_us, "due": event.available_at}
+    if event.is_listed is not None:
+        header["is_listed"] = event.is_listed
     if event.channels:
         header["channels"] = stored_channels(event.channels)
     if request.is_ordered and event.ordering is not None:

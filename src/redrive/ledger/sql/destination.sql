@@ -280,9 +280,6 @@ WHERE d.destination = $1::text AND d.seq > $2::bigint AND (d.handler = 'webhook'
   AND (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = d.seq) <= 1
 ORDER BY d.seq LIMIT $3::bigint
 
--- name: endpoint_or_internal_exists
-SELECT EXISTS (SELECT 1 FROM {schema}.managed_endpoint) OR EXISTS (SELECT 1 FROM {schema}.destination WHERE tenant = '')
-
 -- name: destination_settings_set
 -- Store a change that neither producers nor senders need to reload. $1 destination $2 settings
 UPDATE {schema}.destination SET settings = $2::text WHERE destination_id = $1::text

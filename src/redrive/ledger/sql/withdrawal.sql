@@ -15,8 +15,8 @@ SELECT d.seq,
                >= max(coalesce(b.cancelled_at, b.closed_at, 9223372036854775807))
         FROM {schema}.batch_member m CROSS JOIN {schema}.batch b WHERE m.seq = d.seq AND b.batch = m.batch + 0),
        (SELECT x.name FROM {schema}.destination x WHERE d.destination <> '' AND x.destination_id = d.destination),
-       (SELECT string_agg(f.filter, ' ') FROM {schema}.managed_endpoint e CROSS JOIN {schema}.subscription f
-        WHERE d.event_seq IS NOT NULL AND e.destination_id = d.destination AND f.destination_id = d.destination),
+       (SELECT coalesce((SELECT string_agg(f.filter, ' ') FROM {schema}.subscription f WHERE f.destination_id = d.destination), '*')
+        FROM {schema}.managed_endpoint e WHERE d.event_seq IS NOT NULL AND e.destination_id = d.destination),
        (SELECT e.event_type FROM {schema}.event e WHERE e.event_seq = d.event_seq)
 FROM unnest($1::text::bigint[]) AS j (value)
 CROSS JOIN LATERAL (SELECT d.seq, d.destination, d.event_seq FROM {schema}.delivery d WHERE d.seq = j.value OFFSET 0) d
@@ -28,8 +28,8 @@ SELECT d.seq,
                >= max(coalesce(b.cancelled_at, b.closed_at, 9223372036854775807))
         FROM batch_member m CROSS JOIN batch b WHERE m.seq = d.seq AND b.batch = m.batch + 0),
        (SELECT x.name FROM destination x WHERE d.destination <> '' AND x.destination_id = d.destination),
-       (SELECT group_concat(f.filter, ' ') FROM managed_endpoint e CROSS JOIN subscription f
-        WHERE d.event_seq IS NOT NULL AND e.destination_id = d.destination AND f.destination_id = d.destination),
+       (SELECT coalesce((SELECT group_concat(f.filter, ' ') FROM subscription f WHERE f.destination_id = d.destination), '*')
+        FROM managed_endpoint e WHERE d.event_seq IS NOT NULL AND e.destination_id = d.destination),
        (SELECT e.event_type FROM event e WHERE e.event_seq = d.event_seq)
 FROM json_each(?1) j CROSS JOIN delivery d WHERE d.seq = j.value
 

@@ -4,18 +4,20 @@
 - An internal destination gets the types that it subscribes to, and every event that is addressed to it.
 - A type to which an internal destination subscribes is a job type, which no tenant's destination gets.
 - Nor does a tenant's destination get a private type, which has been used only for jobs. See ``event_type_uses.py``.
+- A customer's endpoint gets only the types in the event catalog, if there is one.
 - A destination with channels gets only the events that have one of them, or that are addressed to it.
 """
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable
-from functools import cache, cached_property, partial
+from functools import cache, cached_property, lru_cache, partial
 
 from redrive.domain.event_filter import filter_matches
 from redrive.domain.internal import OWN_EVENT_PREFIX
 from redrive.ledger.statements import sql
-from redrive.ledger.tables.destinations import DestinationRow, filters_of
+from redrive.ledger.tables.destinations import DestinationRow, filters_of, is_endpoint
 from redrive.ledger.tables.event_type_uses import is_private
 from redrive.ledger.tx import Tx
 
@@ -32,6 +34,10 @@ class Subscriptions:
     def _job_filters(self) -> list[str]:
         return [text for (text,) in self._tx.rows(sql("job_filters"))]
 
+    @cached_property
+    def _catalog(self) -> frozenset[str]:
+        return read_catalog(self._tx)
+
     def is_job_type(self, event_type: str) -> bool:
         """Return whether an internal destination's subscription keeps this type from tenants."""
         return not event_type.startswith(OWN_EVENT_PREFIX) and _matches_any(self._job_filters, event_type)
@@ -40,8 +46,13 @@ class Subscriptions:
         """Return whether no tenant's destination can get an event, because it has a job type or a private type."""
         return self.is_job_type(event_type) or self._is_private(event_type, is_addressed=is_addressed)
 
-    def accepts(self, destination: DestinationRow, event_type: str, *, is_addressed: bool) -> bool:
-        """Return whether a destination gets an event. ``is_addressed`` means that the event names this destination."""
+    def accepts(
+        self, destination: DestinationRow, event_type: str, *, is_addressed: bool, is_listed: bool | None = None
+    ) -> bool:
+        """Return whether a destination gets an event.
+
+        ``is_addressed`` means that the event names this destination. ``is_listed`` overrides the stored catalog.
+        """
         if destination.is_internal and is_addressed:
             return not destination.removed
         if destination.destination_id not in self._filters:
@@ -49,8 +60,29 @@ class Subscriptions:
         filters = self._filters[destination.destination_id]
         if destination.is_internal:
             return _matches_any(filters, event_type)
-        is_subscribed = _matches_any(filters or ["*"], event_type)
-        return is_subscribed and not self.is_only_for_jobs(event_type, is_addressed=is_addressed)
+        if not _matches_any(filters or ["*"], event_type):
+            return False
+        if is_listed is None:
+            is_listed = catalog_allows(self._catalog, event_type)
+        if not is_listed and is_endpoint(self._tx, destination.destination_id):
+            return False
+        return not self.is_only_for_jobs(event_type, is_addressed=is_addressed)
+
+
+def read_catalog(tx: Tx) -> frozenset[str]:
+    """Return the event types in the stored endpoint template."""
+    rows = tx.rows(sql("endpoint_template_find"))
+    return _catalog_of(rows[0][0]) if rows else frozenset()
+
+
+def catalog_allows(catalog: frozenset[str], event_type: str) -> bool:
+    """Return whether endpoints may get an event type. An empty catalog allows every type."""
+    return not catalog or event_type in catalog
+
+
+@lru_cache(maxsize=4)
+def _catalog_of(spec: str) -> frozenset[str]:
+    return frozenset(json.loads(spec)["event_types"])
 
 
 def _matches_any(filters: Iterable[str], event_type: str) -> bool:

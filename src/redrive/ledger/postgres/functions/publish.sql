@@ -35,6 +35,7 @@ DECLARE
   has_target boolean := false;
   private  text[];                         -- the types that tenants must not get by subscription
   private_addressed text[];                -- and those that they must not get even if an event names their destination
+  unlisted text[];                         -- the types that customers' endpoints must not get
   withheld bigint[];                       -- with explain, seqs of the unsent events whose types are only for jobs
   made_calls int[];
   made_events bigint[];                    -- event seqs, delivery seqs and IDs of the new deliveries
@@ -46,9 +47,12 @@ BEGIN
     PERFORM set_config('lock_timeout', CASE WHEN mode & 4 = 4 THEN '50ms' ELSE '1s' END, true);
   END IF;
   FOR of_type IN
-    SELECT h.type, array_remove(array_agg(h.target), NULL) AS targets
-    FROM json_to_recordset(heads::json) AS h (type text, target text) GROUP BY h.type
+    SELECT h.type, array_remove(array_agg(h.target), NULL) AS targets, bool_and(h.is_listed) AS is_listed
+    FROM json_to_recordset(heads::json) AS h (type text, target text, is_listed boolean) GROUP BY h.type
   LOOP
+    IF NOT coalesce(of_type.is_listed, {schema}.catalog_allows(of_type.type)) THEN
+      unlisted := unlisted || of_type.type;
+    END IF;
     has_new_job := false;
     has_target := has_target OR of_type.targets <> '{}';
     IF n > 1 AND of_type.targets <> '{}' THEN  -- a job protects the other events of its call
@@ -107,6 +111,7 @@ BEGIN
           WHEN d.tenant <> '' AND NOT starts_with(a.type, 'redrive.')
                AND EXISTS (SELECT 1 FROM job_filter j WHERE {schema}.filter_matches(j.filter, a.type)) THEN false
           WHEN d.tenant <> '' AND a.type = ANY (CASE WHEN a.target IS NULL THEN private ELSE private_addressed END) THEN false
+          WHEN a.type = ANY (unlisted) AND {schema}.is_endpoint(d.destination_id) THEN false
           WHEN a.target IS NULL AND strpos(d.settings, '"channels":') > 0
                AND (d.settings::jsonb -> 'channels' ?| coalesce(string_to_array(a.channels, ' '), '{}')) IS FALSE THEN false
           ELSE coalesce((SELECT bool_or({schema}.filter_matches(s.filter, a.type)) FROM {schema}.subscription s
@@ -286,6 +291,25 @@ BEGIN
   ORDER BY u.o;
 END
 $$;
+
+-- The rule of catalog_allows in tables/subscriptions.py. Publishers may not read the tables of this function and the next.
+CREATE OR REPLACE FUNCTION {schema}.catalog_allows(type_name text) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+  -- PostgreSQL rejects some Unicode escapes, which only descriptions and examples can contain.
+  listed json := (SELECT replace(spec, E'\\u', E'\\n')::json -> 'event_types' FROM {schema}.endpoint_template WHERE one = 1);
+BEGIN
+  RETURN listed IS NULL OR listed -> type_name IS NOT NULL OR NOT EXISTS (SELECT FROM json_object_keys(listed));
+END
+$$;
+
+CREATE OR REPLACE FUNCTION {schema}.is_endpoint(id text) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+  RETURN EXISTS (SELECT FROM {schema}.managed_endpoint WHERE destination_id = id);
+END
+$$;
+GRANT EXECUTE ON FUNCTION {schema}.catalog_allows, {schema}.is_endpoint TO PUBLIC;   -- see submit.sql
 
 -- The rule of Subscriptions.is_only_for_jobs in tables/subscriptions.py.
 CREATE OR REPLACE FUNCTION {schema}.is_only_for_jobs(type_name text, addressed boolean) RETURNS boolean
