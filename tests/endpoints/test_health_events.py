@@ -53,7 +53,7 @@ def test_recovered_waits_for_the_retry_of_failing(saas):
     saas.hooks.answers["/acme/jobs"] = 500
     respond(saas, saas.acme.create(saas.hooks.url("/broken")), 500, 500, 500, 200)
     assert {body["status"] for _, _, body in notices(saas)} == {"failing"}
-    saas.hooks.answers["/acme/jobs"] = 200
+    saas.hooks.answers["/acme/jobs"] = 204
     saas.work(after="1h")
     assert [body["status"] for _, _, body in notices(saas)[-2:]] == ["failing", "recovered"]
 

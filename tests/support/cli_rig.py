@@ -144,7 +144,7 @@ def call(*arguments: str, cwd: Path, **extra: str) -> CliResult:
 
 @dataclass
 class Receiver:
-    """Answers every path as ``answers`` says, 200 otherwise, and keeps what it saw.
+    """Answers every path as ``answers`` says, otherwise with 200, or 204 for a job, and keeps what it saw.
 
     To a path whose answer is 0 it says nothing, and hangs up: it may have acted all the same.
     """
@@ -175,7 +175,7 @@ def receiver() -> Iterator[Receiver]:
             headers = {name.lower(): value for name, value in self.headers.items()}
             state.seen.append((self.path, headers, body))
             extra_headers = state.act(headers, body)
-            status = state.answers.get(self.path, 200)
+            status = state.answers.get(self.path, 204 if "redrive-timeout" in headers else 200)
             if status == 0:
                 self.close_connection = True
                 return

@@ -237,12 +237,12 @@ Reply = int | tuple[int, dict[str, str], bytes] | bytes | None
 
 
 class Receiver:
-    """An HTTP receiver in a thread. ``answer(got, number)`` says what each request gets, 200 unless told otherwise."""
+    """An HTTP receiver in a thread. ``answer(got, number)`` says what each request gets: by default 200, or 204."""
 
     def __init__(self, answer: Callable[[ReceivedRequest, int], Reply] | None = None) -> None:
         self.got: list[ReceivedRequest] = []
         self.connections = 0
-        self._respond = answer or (lambda request, number: 200)
+        self._respond = answer or (lambda request, number: 204 if "redrive-timeout" in request.headers else 200)
         self._lock = threading.Lock()
         self._over = threading.Event()
 

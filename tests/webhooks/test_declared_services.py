@@ -35,6 +35,8 @@ from redrive.ledger.lifecycle.worker_report import store_report
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.probe_search import search_probe
 from redrive.ledger.limits.service_limits import limit_new_types
+from redrive.ledger.statements import sql
+from redrive.ledger.tables import destinations
 from redrive.recovery.resend import Resend
 from redrive.testing import Sandbox
 from redrive.webhooks.sender.request import Timeouts
@@ -185,24 +187,24 @@ def test_forced_declaration_applies_while_workers_disagree(saas, cli):
 
 
 PAGE = 200, {"content-type": "text/html"}, b"<!DOCTYPE html><html><body>Organisation jobs</body></html>"
-OK = 200, {"content-type": "text/html"}, b"ok"
+OK = 200, {"content-type": "application/json"}, b'{"ok": true}'
 
 
-@pytest.mark.parametrize("max_attempts", [1, 24])
-def test_web_page_is_not_a_finished_job_and_every_view_points_to_the_url(saas, cli, monkeypatch, max_attempts):
-    with Receiver(lambda *request: PAGE) as service:
+@pytest.mark.parametrize(("max_attempts", "response"), [(1, PAGE), (24, OK)])
+def test_catch_all_route_completes_no_job_and_views_point_to_the_url(saas, cli, monkeypatch, max_attempts, response):
+    with Receiver(lambda *request: response) as service:
         monkeypatch.setenv("JOBS_URL", service.url("/jobs"))
         cli(JOBS + f"max_attempts = {max_attempts}")
         jobs = [saas.publish("jobs.a").deliveries[0] for _ in range(5)]
         saas.work(after=1)
         probe = cli("", "destination test jobs", run)
     assert {saas.app.operations.show(job).disposition for job in jobs} == {"dead" if max_attempts == 1 else "waiting"}
-    assert (probe.code, "web page" in probe.out, "URL" in probe.out + probe.err) == (1, True, True)
+    assert (probe.code, "only 204" in probe.out, "URL" in probe.out + probe.err) == (1, True, True)
     (group,) = saas.app.failures.list().groups
-    assert (group.category, group.status, "allow_html" in group.message) == ("bad_response", 200, True)
+    assert (group.category, group.status, "success_status" in group.message) == ("bad_response", 200, True)
     for command in (f"show {jobs[0]}", "failures", "status"):
         output = " ".join(cli("", command, run).out.split())
-        assert ("web page" in output, "URL" in output) == (True, True), output
+        assert "URL" in output, output
 
 
 @on_sqlite
@@ -219,25 +221,47 @@ def test_success_options_apply_until_they_are_removed(saas, cli, monkeypatch):
     response = None
     with Receiver(lambda *request: response) as service:
         monkeypatch.setenv("JOBS_URL", service.url("/jobs"))
-        assert successes("allow_html = true") == [True, True, True]
-        assert successes("success_status = 204") == [False, False, True]
-        assert successes("success_status = 200") == [False, True, False]
-        assert successes("success_status = 200\nallow_html = true") == [True, True, False]
-        assert successes("") == [False, True, True]
+        assert successes("success_status = 200") == [True, True, False]
+        assert successes("") == [False, False, True]
 
 
 @on_sqlite
 def test_adoption_keeps_the_success_statuses_that_the_table_omits(saas, cli):
     add_internal(saas, acknowledge="200-202,409", overrides=(("404", "permanent"),))
-    for text in (JOBS + "allow_html = true", JOBS):
-        cli(text)
+    cli(JOBS)
     settings = saas.app.destinations.get("jobs").settings
     assert (settings.acknowledge, settings.overrides) == ("200-202,409", (("404", "permanent"),))
 
 
-def test_service_without_success_options_has_the_stored_form_of_0_9_0():
-    stored = parse(JOBS + "allow_html = false")["jobs"].rules.as_dict()
-    assert set(stored) == {"job_types", "timeout_s", "concurrency", "types", "is_declared", "long_type_count"}
+@on_sqlite
+@pytest.mark.parametrize("is_declared", [False, True])
+def test_destination_stored_by_an_earlier_release_needs_204(saas, cli, monkeypatch, is_declared):
+    monkeypatch.setenv("JOBS_URL", saas.hooks.url("/jobs"))
+    cli(JOBS) if is_declared else add_internal(saas)
+
+    def store_old_form(tx, now):
+        row = destinations.find_by_name(tx, "", "jobs")
+        stored = json.loads(row.settings) | {"acknowledge": "2xx"}
+        if is_declared:
+            stored |= {"overrides": [["2xx", "delivered"]], "service": stored["service"] | {"allow_html": True}}
+        tx.run(sql("destination_settings_set"), (row.destination_id, json.dumps(stored)))
+
+    saas.app.ledger.transact_sync(store_old_form)
+    (job,) = saas.publish("jobs.a").deliveries
+    for status, state in ((200, "waiting"), (202, "waiting"), (204, "delivered")):
+        saas.hooks.answers["/jobs"] = status
+        saas.work(after="10m")
+        assert saas.app.operations.show(job).disposition == state
+    assert len(saas.received()) == 3
+
+
+@on_sqlite
+def test_internal_destination_accepts_other_statuses_only_on_request(saas):
+    saas.hooks.answers["/jobs"] = 200
+    settings = add_internal(saas).settings
+    assert not saas.app.destinations.test("jobs").delivered
+    saas.app.destinations.update("jobs", replace(settings, acknowledge="2xx"))
+    assert saas.app.destinations.test("jobs").delivered
 
 
 @on_sqlite
@@ -469,7 +493,7 @@ def test_open_breaker_probes_with_a_short_job(saas, cli):
         (JOBS + 'types."job.a".timeout = 1', "job_types"),
         (JOBS + "timeout = [1]", "services.jobs.timeout"),
         (JOBS + "success_status = 404", "services.jobs.success_status"),
-        (JOBS + 'allow_html = "yes"', "services.jobs.allow_html"),
+        (JOBS + "allow_html = true", "allow_html"),
         (JOBS + "concurrency = 0", "services.jobs.concurrency"),
         (JOBS + 'max_attempts = "3"', "max_attempts"),
         (JOBS.replace("env:JOBS_SECRET", SECRET), "env:NAME"),

@@ -1,8 +1,6 @@
 """The outcomes that a service reports in its responses."""
 
-import gzip
 import json
-import zlib
 from contextlib import closing
 from dataclasses import replace
 
@@ -61,51 +59,6 @@ def test_any_other_failed_response_is_retried(status):
         outcome = classify(body, status)
         assert (outcome.kind, outcome.status, outcome.is_outage) == ("retryable", status, True)
     assert classify(b"", status, overrides={status: "permanent"}).kind == "permanent"
-
-
-PAGE = b'<!DOCTYPE html><html lang="en"><head><title>Organisation</title></head><body></body></html>'
-
-
-@pytest.mark.parametrize(
-    ("body", "headers", "is_truncated", "is_page"),
-    [
-        (PAGE, {}, False, True),
-        (PAGE, {"content-type": "text/plain"}, False, True),
-        (b"\xef\xbb\xbf \r\n<!-- a\n> b --><!---->\n<HTML>", {}, False, True),
-        (b'<?xml version="1.0"?>\n<!DOCTYPE html PUBLIC "-//W3C//DTD XHTML 1.1//EN">', {}, False, True),
-        (PAGE.decode().encode("utf-16"), {}, False, True),
-        (PAGE[:20], {}, True, True),
-        (b"<head><title>Sign in</title></head>", {}, False, True),
-        (gzip.compress(PAGE, mtime=0)[:-20], {"content-type": "", "content-encoding": "gzip"}, True, True),
-        (zlib.compress(PAGE), {"content-type": "", "content-encoding": "deflate"}, False, True),
-        (b"\x1b" * 500, {"content-encoding": "br"}, False, True),
-        (b"", {}, True, True),
-        (b"<!DOC", {}, True, True),
-        (b"<!-- <a> " * 7000, {}, True, True),
-        (b"", {}, False, False),
-        (b"ok", {}, False, False),
-        (b"ok", {}, True, False),
-        (b"<p>ok</p>", {}, False, False),
-        (b"<htmlish>", {}, False, False),
-        (b"<!---->" * 9000, {}, False, False),
-        (b'{"rendered": "<html>"}', {}, False, False),
-        (b'<?xml version="1.0"?><ok/>', {}, False, False),
-        (gzip.compress(b"ok" * 100_000, mtime=0), {"content-encoding": "gzip"}, False, False),
-        (b"\x8b\x00\x80ok\x03", {"content-encoding": "br"}, False, False),
-        (b"", {"content-length": "2"}, True, False),
-        (b"", {"content-type": "application/json"}, True, False),
-    ],
-    ids=lambda value: ascii(value)[:24],
-)
-def test_web_page_from_a_declared_service_is_an_outage(body, headers, is_truncated, is_page):
-    headers = {"content-type": "text/html; charset=utf-8", **headers}
-    response = Response(
-        200, tuple((name.encode(), text.encode()) for name, text in headers.items()), body, is_truncated
-    )
-    outcome = classify_job(OutcomeTable(), response, 0, is_service=True)
-    expected = ("unknown", "bad_response", True) if is_page else ("delivered", "ok", False)
-    assert (outcome.kind, outcome.category, outcome.is_outage) == expected
-    assert classify_job(OutcomeTable(), response, 0).kind == "delivered"
 
 
 def test_delay_is_bounded():

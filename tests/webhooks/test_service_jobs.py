@@ -170,7 +170,7 @@ def test_inbox_tells_a_key_that_is_reused_after_an_erasure_from_a_retry_or_repla
 
 
 def test_refused_connection_to_a_customer_uses_an_attempt(saas, closed_port):
-    saas.app.address_policy = AddressPolicy.build(["127.0.0.0/8"], [closed_port], allow_http=True)
+    saas.app.endpoint_address_policy = AddressPolicy.build(["127.0.0.0/8"], [closed_port], allow_http=True)
     saas.acme.create(f"http://127.0.0.1:{closed_port}/hooks")
     (delivery,) = saas.publish().deliveries
     saas.work()

@@ -153,7 +153,7 @@ OPTIONS: Final[Mapping[str, Any]] = {
     "acknowledge": _text_option(
         "--acknowledge",
         _RESPONSE_PANEL,
-        "HTTP statuses that count as delivered, such as 200-204 (default: 2xx)",
+        "HTTP statuses that count as delivered, such as 200-204 (default: 2xx, or 204 if internal)",
         "STATUSES",
     ),
     "duplicate_status": _option(

@@ -21,7 +21,7 @@ from redrive.webhooks.destinations import Destination, Destinations
 from redrive.webhooks.internal_settings import internal_settings
 from redrive.webhooks.masking import MaskedUrl, check_source, etag_of
 from redrive.webhooks.observation import Fault, Phase, Response, TransportFailure
-from redrive.webhooks.settings import DestinationSettings
+from redrive.webhooks.settings import DEFAULT_ACKNOWLEDGE, DestinationSettings
 from redrive.worker.parent_tenant import require_tenant
 
 if TYPE_CHECKING:
@@ -199,6 +199,8 @@ def _encode_settings(settings: DestinationSettings) -> dict[str, Any]:
     """Convert settings to request format, including those that storage omits when they are unset."""
     stored_fields = json.loads(settings.to_json())
     stored_fields["policy"] = policy_table(settings.policy)
+    if settings.acknowledge is DEFAULT_ACKNOWLEDGE:
+        stored_fields["acknowledge"] = None  # the default depends on the kind of destination
     column_fields = {"url": settings.url, "scope": settings.scope, "event_types": list(settings.event_types)}
     return {"credential_scope": None, **stored_fields, **column_fields}
 

@@ -22,14 +22,16 @@ STILL_RUNNING: Final = 409
 """The status of a delay that means that an earlier attempt is still running. No other delay is stored with a status."""
 GATEWAY_TIMEOUTS: Final = (504, 524)
 """The statuses with which a proxy stops waiting for a job that may still be running. 524 is Cloudflare's."""
+DEFAULT_SUCCESS_STATUS: Final = 204
+"""A catch-all route or a sign-in page responds with 200, which must not complete a job."""
 WRONG_SUCCESS_ADVICE: Final = (
-    "Check the service's URL: a web page (HTML), or a status other than success_status, is not a finished job. "
-    "If the job did run, correct success_status or set allow_html = true in redrive.toml"
+    "Check the service's URL: this status is not its success_status (204 by default). "
+    "If the job did run, respond with 204, or set success_status (outside redrive.toml, --acknowledge)"
 )
 
 
 def is_wrong_success(category: str | None, status: int | None) -> bool:
-    """Return whether an attempt got a 2xx response that does not count, because of its status or as a web page."""
+    """Return whether an attempt got a 2xx response that its destination does not count as a success."""
     return category == Category.BAD_RESPONSE and status is not None and 200 <= status < 300
 
 
@@ -57,9 +59,7 @@ class ServiceRules:
     long_type_count: int = field(default=0, compare=False)
     """Number of known types with a long timeout in ``types`` when the concurrency limits were last set."""
     success_status: int | None = None
-    """The only success status, if one is declared. Workers read it from ``acknowledge``, as earlier releases do."""
-    allow_html: bool = False
-    """Whether a web page can be a success. Workers read it from ``overrides``, which earlier releases preserve."""
+    """The only success status, if one is declared. Workers read it from ``acknowledge``."""
 
     def rule_for(self, event_type: str | None) -> JobTypeRule | None:
         """Return the most specific rule that matches a job type."""
@@ -84,9 +84,8 @@ class ServiceRules:
         """Return the stored form."""
         types = [{**asdict(rule), "policy_version": rule.policy.version} for rule in self.types]
         stored = {**asdict(self), "types": types}
-        for key in ("success_status", "allow_html"):
-            if not stored[key]:
-                del stored[key]  # keeps the digest of a table that an earlier release applied
+        if self.success_status is None:
+            del stored["success_status"]  # keeps the digest of a table that an earlier release applied
         return stored
 
 
@@ -121,7 +120,6 @@ def read_service(settings_json: str) -> ServiceRules | None:
         stored["is_declared"],
         stored["long_type_count"],
         stored.get("success_status"),
-        stored.get("allow_html", False),
     )
 
 

@@ -159,7 +159,7 @@ def describe_failure(category: str | None, status: int | None = None, handler: s
         return "was still running an earlier attempt"
     if is_wrong_success(category, status):
         if is_http_job(handler):
-            return f"returned a web page or an unexpected {status} (check the service's URL)"
+            return f"returned an unexpected {status} (check the service's URL)"
         return f"returned an unexpected {status}"
     if status is not None:
         return f"returned {status}"

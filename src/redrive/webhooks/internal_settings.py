@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 from redrive.domain.gates import Gate, GateKind, Limit
 from redrive.domain.internal import DEFAULT_CONCURRENCY
-from redrive.domain.services import ServiceRules
+from redrive.domain.services import DEFAULT_SUCCESS_STATUS, SERVICE_KEY, ServiceRules
 from redrive.errors import Conflict, Forbidden, InvalidInput
 from redrive.ledger.limits import gates
 from redrive.ledger.records import Record
@@ -18,7 +18,7 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.subscriptions import Subscriptions
 from redrive.ledger.tx import Tx
 from redrive.webhooks.privileged_settings import may_set_all
-from redrive.webhooks.settings import DEFAULT_CERTIFICATE, DestinationSettings
+from redrive.webhooks.settings import DEFAULT_ACKNOWLEDGE, DEFAULT_CERTIFICATE, DestinationSettings
 
 
 def require_admin(actor: str) -> None:
@@ -38,7 +38,21 @@ def internal_settings(settings: DestinationSettings) -> DestinationSettings:
     for name in ("credential_scope", "channels"):
         if getattr(settings, name):
             raise InvalidInput(f"{name} does not apply to an internal destination", param=name, hint="omit it")
+    if settings.acknowledge is DEFAULT_ACKNOWLEDGE:
+        settings = replace(settings, acknowledge=str(DEFAULT_SUCCESS_STATUS))
+    elif settings.acknowledge == DEFAULT_ACKNOWLEDGE:  # stored in this form, it would be read as the default
+        settings = replace(settings, acknowledge="200-299")
     return replace(settings, certificate="retryable") if settings.certificate is DEFAULT_CERTIFICATE else settings
+
+
+def with_current_defaults(settings: DestinationSettings, stored: str) -> DestinationSettings:
+    """Return an internal destination's loaded settings without the success rules that earlier releases stored."""
+    if json.loads(stored).get(SERVICE_KEY, {}).get("allow_html"):
+        added = [(statuses, "delivered") for statuses in settings.acknowledge.split(",")]
+        settings = replace(settings, overrides=tuple(pair for pair in settings.overrides if pair not in added))
+    if settings.acknowledge == DEFAULT_ACKNOWLEDGE:
+        settings = replace(settings, acknowledge=str(DEFAULT_SUCCESS_STATUS))
+    return settings
 
 
 def refuse_if_declared(name: str, service: ServiceRules | None) -> None:

@@ -24,7 +24,6 @@ from redrive.domain.units import SECOND, TEN_YEARS
 from redrive.webhooks.echoes import mask_echoes
 from redrive.webhooks.observation import Observation, Response
 from redrive.webhooks.outcomes import OutcomeTable
-from redrive.webhooks.web_pages import is_web_page
 from redrive.worker.error_details import MAX_MESSAGE
 from redrive.worker.outcomes import HANDLER_FAILED, outcome_of
 
@@ -47,10 +46,9 @@ def classify_job(
 ) -> Outcome:
     """Return the outcome that a failed response reports. Retry one that reports none, because a proxy may have sent it.
 
-    The request's ``credentials`` are masked in an error's message. From a declared service (``is_service``), a web page
-    is not a success unless its status has an override. Its outcome is unknown, because a job can render one too.
-    A request to a declared service uses no attempt if no connection was made, or if its signature was refused. After a
-    gateway's timeout, the retry waits for ``time_left_us``, the rest of the job's own timeout. Never raises.
+    The request's ``credentials`` are masked in an error's message. A request to a declared service (``is_service``)
+    uses no attempt if no connection was made, or if its signature was refused. After a gateway's timeout, the retry
+    waits for ``time_left_us``, the rest of the job's own timeout. Never raises.
     """
     outcome = table.classify(observation, now_us)
     if isinstance(observation, Response) and not 200 <= observation.status < 300:
@@ -58,10 +56,6 @@ def classify_job(
             return reported
         if outcome.kind is OutcomeKind.PERMANENT and observation.status not in table.overrides:
             outcome = replace(outcome, kind=OutcomeKind.RETRYABLE, disable_destination=False)
-    elif is_service and isinstance(observation, Response):
-        is_checked = observation.status not in table.overrides
-        if is_checked and is_web_page(observation):
-            outcome = replace(outcome, kind=OutcomeKind.UNKNOWN, category=Category.BAD_RESPONSE)
     is_retried = outcome.kind in (OutcomeKind.RETRYABLE, OutcomeKind.UNKNOWN)
     if is_service and is_retried:
         if outcome.category in UNSTARTED and outcome.kind is OutcomeKind.RETRYABLE and outcome.status in (None, 401):

@@ -14,6 +14,7 @@ from redrive.ledger.tables import destinations
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.times import format_iso
 from redrive.ledger.tx import Tx
+from redrive.webhooks.internal_settings import with_current_defaults
 from redrive.webhooks.masking import etag_of
 from redrive.webhooks.secret_keys import SecretKeys
 from redrive.webhooks.settings import DestinationSettings
@@ -107,12 +108,15 @@ class DestinationRecord(NamedTuple):
     def parse(self) -> Destination:
         """Build the destination. Raises :class:`InvalidInput` if this version cannot read its settings."""
         row = self.row
+        settings = DestinationSettings.from_json(
+            row.settings, url=row.url, scope=row.scope, event_types=self.event_types
+        )
         return Destination(
             row.destination_id,
             row.tenant,
             row.name,
             bool(row.enabled),
-            DestinationSettings.from_json(row.settings, url=row.url, scope=row.scope, event_types=self.event_types),
+            with_current_defaults(settings, row.settings) if row.is_internal else settings,
             row.disabled_at,
             row.disabled_why,
             row.created_at,

@@ -82,8 +82,6 @@ def _values(settings: DestinationSettings, rules: ServiceRules | None) -> dict[s
         values["concurrency"] = rules.concurrency
         if rules.success_status:
             values["success_status"] = rules.success_status
-        if rules.allow_html:
-            values["allow_html"] = "true"
         for rule in rules.types:
             own = _job_values(rule.timeout_s, rule.policy) | {"concurrency": rule.concurrency}
             values |= {f'types."{rule.pattern}".{key}': own[key] for key in own if own[key] != inherited.get(key)}

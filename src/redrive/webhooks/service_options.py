@@ -10,9 +10,9 @@ from typing import Any, Final
 from redrive.domain.event_filter import EventFilter, filter_matches
 from redrive.domain.gates import Limit
 from redrive.domain.internal import DEFAULT_CONCURRENCY
-from redrive.domain.options import Option, Reader, boolean, errors_at, integer, integer_in, read_table, string
+from redrive.domain.options import Option, Reader, errors_at, integer, integer_in, read_table, string
 from redrive.domain.policy import WEBHOOKS, OnUnknown, ResolvedPolicy, policy_from_table
-from redrive.domain.services import DEFAULT_TIMEOUT_S, JobTypeRule, ServiceRules
+from redrive.domain.services import DEFAULT_SUCCESS_STATUS, DEFAULT_TIMEOUT_S, JobTypeRule, ServiceRules
 from redrive.domain.values import check_slug, duration_us
 from redrive.errors import InvalidInput
 from redrive.webhooks.internal_settings import internal_settings
@@ -53,11 +53,9 @@ class ServiceDeclaration:
 
     def applied_to(self, base: DestinationSettings) -> DestinationSettings:
         """Return ``base`` with the declared settings, other than the URL."""
-        acknowledge = str(self.rules.success_status or base.acknowledge)
         return replace(
             base,
-            acknowledge=acknowledge,
-            overrides=(*(_html_overrides(acknowledge) if self.rules.allow_html else ()), *base.overrides),
+            acknowledge=str(self.rules.success_status) if self.rules.success_status else base.acknowledge,
             event_types=self.rules.job_types,
             secrets=tuple(map(SigningSecret, self.secrets)),
             policy=self.policy,
@@ -65,19 +63,6 @@ class ServiceDeclaration:
             allow_http=parse_url(base.url).scheme == "http",
             reports_outcomes=True,
         )
-
-
-def without_success_rules(settings: DestinationSettings, rules: ServiceRules | None) -> DestinationSettings:
-    """Return stored settings without the effects of an earlier ``success_status`` and ``allow_html``."""
-    if rules is not None and rules.allow_html:
-        added = _html_overrides(settings.acknowledge)
-        settings = replace(settings, overrides=tuple(pair for pair in settings.overrides if pair not in added))
-    return replace(settings, acknowledge="2xx") if rules is not None and rules.success_status else settings
-
-
-def _html_overrides(acknowledge: str) -> list[tuple[str, str]]:
-    """Return the overrides that make the success statuses count whatever their body."""
-    return [(statuses, "delivered") for statuses in acknowledge.split(",")]
 
 
 def _read_url(raw: object, name: str) -> str:
@@ -127,10 +112,7 @@ OPTIONS: Final = {
     "job_types": Option(_read_strings, "Types or patterns that the service runs.", default_text="required"),
     "timeout": Option(_read_timeout, "Time that a job has to respond.", DEFAULT_TIMEOUT_S, unit="s"),
     "concurrency": Option(_read_concurrency, "Maximum running jobs across all workers.", DEFAULT_CONCURRENCY),
-    "success_status": Option(
-        integer_in(200, 299), "The only status that means success, such as 204.", default_text="any 2xx"
-    ),
-    "allow_html": Option(boolean, "Count a 2xx response as a success even if it is an HTML document.", False),
+    "success_status": Option(integer_in(200, 299), "The only status that completes a job.", DEFAULT_SUCCESS_STATUS),
     "types": Option(_read_types, "A table of settings for each type or pattern.", default_text="none"),
 }
 _POLICY_READERS: Final[dict[str, Reader]] = {item.name: lambda raw, name: raw for item in fields(ResolvedPolicy)}
@@ -158,7 +140,6 @@ def _parse_service(path: str, table: object) -> ServiceDeclaration:
             concurrency=values.get("concurrency", DEFAULT_CONCURRENCY),
             types=(),
             success_status=values.get("success_status"),
-            allow_html=values.get("allow_html", False),
         )
         service = ServiceDeclaration(
             values["url"], values["secret"], _read_policy(values, WEBHOOKS), rules, frozenset(values)

@@ -39,8 +39,8 @@ from redrive.webhooks.saving import insert_destination, new_destination_id, upda
 from redrive.webhooks.secret_checks import refuse_malformed_secrets
 from redrive.webhooks.secrets import SecretCache, SecretUnavailable, parse_ref
 from redrive.webhooks.service_changes import ServiceChange
-from redrive.webhooks.service_options import ServiceDeclaration, without_success_rules
-from redrive.webhooks.settings import DestinationSettings
+from redrive.webhooks.service_options import ServiceDeclaration
+from redrive.webhooks.settings import DEFAULT_ACKNOWLEDGE, DestinationSettings
 from redrive.webhooks.url import parse_url
 
 RENEW_S: Final = 10.0
@@ -138,7 +138,9 @@ class DeclaredServices:
         """Return a service's checked settings. An adopted destination keeps those that a table cannot declare."""
         url = self._urls[name]
         base = DestinationSettings(url) if previous is None else replace(previous, url=url)
-        settings = internal_settings(self._declared[name].applied_to(without_success_rules(base, stored_rules)))
+        if stored_rules is not None and stored_rules.success_status:
+            base = replace(base, acknowledge=DEFAULT_ACKNOWLEDGE)
+        settings = internal_settings(self._declared[name].applied_to(base))
         settings.target(self._guard.for_service(parse_url(url).port))
         refuse_malformed_secrets(settings, previous)
         return settings

@@ -38,12 +38,14 @@ _STANDARD_ONLY: Final = (STANDARD,)
 _DECODER: Final = json.JSONDecoder()
 
 
-class _DefaultOutcome(str):
+class _Default(str):
     __slots__ = ()
 
 
-DEFAULT_CERTIFICATE: Final[str] = _DefaultOutcome("permanent")
+DEFAULT_CERTIFICATE: Final[str] = _Default("permanent")
 """The default of ``certificate``. Unlike an explicit ``"permanent"``, an internal destination replaces it."""
+DEFAULT_ACKNOWLEDGE: Final[str] = _Default("2xx")
+"""The default of ``acknowledge``, which an internal destination also replaces."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +79,8 @@ class DestinationSettings:
         timeouts: Request timeouts, in seconds.
         headers: Custom headers as (name, value) pairs. Credentials must be secret references.
         secrets: Up to 8 signing secrets, newest first. Without any, requests are unsigned.
-        acknowledge: Statuses that count as delivered, such as ``2xx`` or ``200-204,409``.
+        acknowledge: Statuses that count as delivered, such as ``2xx`` or ``200-204,409``. The default for an
+            internal destination is ``204``.
         duplicate_status: A status that counts as delivered and reports a duplicate.
         duplicate_header: Response header that reports a duplicate when its value is ``true``.
         overrides: (status or range, outcome) pairs, such as ``("404", "retryable")``.
@@ -113,7 +116,7 @@ class DestinationSettings:
     timeouts: Timeouts = field(default_factory=Timeouts)
     headers: tuple[tuple[str, str], ...] = ()
     secrets: tuple[SigningSecret, ...] = ()
-    acknowledge: str = "2xx"
+    acknowledge: str = DEFAULT_ACKNOWLEDGE
     duplicate_status: int | None = None
     duplicate_header: str = DUPLICATE_HEADER
     overrides: tuple[tuple[str, str], ...] = ()

@@ -121,7 +121,7 @@ def _cause(lease: Lease | ReapedAttempt, outcome: Outcome) -> str:
     """Describe the exception or category, without the exception's message."""
     subject = outcome.location or (f"service {lease.destination}" if is_http_job(lease.handler) else "the job")
     if is_wrong_success(outcome.category, outcome.status):
-        return f"{subject} returned a web page or an unexpected HTTP {outcome.status} (check its URL)"
+        return f"{subject} returned an unexpected HTTP {outcome.status} (check its URL)"
     if outcome.status is not None:
         return f"{subject} returned HTTP {outcome.status}"
     if outcome.error:

@@ -39,6 +39,7 @@ def build(secret_keys=KEYS, **options):
         endpoint_template=TEMPLATE,
         signature_formats={"netbox": SignatureFormat("X-Hook-Signature", algorithm="sha512")},
         address_policy=AddressPolicy.build(["127.0.0.0/8"], [PORT], allow_http=True),
+        endpoint_address_policy=AddressPolicy.build(["127.0.0.0/8"], [PORT], allow_http=True),
         cleanup=CLEANUP,
         worker=WorkerSettings(slots=1, solo_children=0),
         **options,

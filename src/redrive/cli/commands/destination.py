@@ -26,7 +26,6 @@ from redrive.config.settings import ENDPOINT_ADDRESS_SETTINGS
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.internal import destination_arguments
-from redrive.domain.outcome import OutcomeKind
 from redrive.domain.services import WRONG_SUCCESS_ADVICE, is_wrong_success
 from redrive.domain.units import duration_text
 from redrive.domain.values import duration_us
@@ -343,10 +342,7 @@ def _describe_test_result(destination: Destination, result: ProbeResult) -> str:
     if result.delivered:
         return f"delivered: {name} responded with {status_text}"
     if is_wrong_success(outcome.category, outcome.status):
-        # The API does not return the body, but only a web page fails with a success status.
-        is_page = settings.table().classify(observation, 0).kind is OutcomeKind.DELIVERED
-        problem = "the response is a web page (HTML)" if is_page else f"only {settings.acknowledge} is a success"
-        return f"not delivered: {status_text}, but {problem}. Outcome: {meaning}"
+        return f"not delivered: {status_text}, but only {settings.acknowledge} is a success. Outcome: {meaning}"
     return f"not delivered: {status_text}, which means {meaning} for {name}"
 
 
