@@ -11,6 +11,11 @@ from typing import Any
 from redrive import Redrive
 from redrive.errors import Conflict
 
+_JOB_SUCCESS = re.compile(
+    r"the ledger\.destinations\.(jobs|pages)\[4\]\."
+    r"(acknowledge was '2xx', and is '204'|overrides was \[\['2xx', 'delivered'\]\], and is \[\])"
+)
+"""Earlier releases let any 2xx status complete an internal destination's job."""
 PROSE_FIELDS = {"message", "hint", "text", "explanation", "detail", "summary", "description", "toml"}
 """Sentences, which may be reworded."""
 SOMETIMES_PROSE = {"did", "what", "whose", "why", "value", "notes", "problem", "remedy", "cause", "changes", "warning"}
@@ -82,7 +87,8 @@ def payload(app: Redrive, delivery_id: str) -> str | None:
 
 def changes(before: dict[str, Any], app: Redrive) -> list[str]:
     """Describe each value of a snapshot that the ledger now reports differently."""
-    return [text for text in compare("the ledger", before, read(app)) if not _is_ambiguity_correction(text, before)]
+    found = compare("the ledger", before, read(app))
+    return [text for text in found if not (_is_ambiguity_correction(text, before) or _JOB_SUCCESS.fullmatch(text))]
 
 
 def compare(path: str, before: Any, now: Any) -> Iterator[str]:

@@ -70,7 +70,7 @@ def check_limits(app: Redrive) -> None:
 def check_services(app: Redrive, server: Receiver) -> None:
     """Run the pending jobs. The service rejects its own, and is then told about that dead letter."""
     server.answers["/jobs"] = 500
-    server.bodies |= {"/jobs": b'{"outcome": "permanent"}', "/pages": b"<!doctype html><html></html>"}
+    server.bodies["/jobs"] = b'{"outcome": "permanent"}'
     app._services = settings.load(environ={}, cwd=RECORDING).services  # as `redrive worker` does
     (render_id,) = app.publish("pages.render", {}, tenant="acme").deliveries
     app.run(burst=True)
