@@ -32,7 +32,7 @@ jobs:
           python-version: "3.13"
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       - name: Check that the tag names the version of both packages
         id: versions
         run: |
@@ -132,7 +132,7 @@ jobs:
     steps:
       - uses: actions/setup-node@v6
         with:
-          node-version: 24 # trusted publishing needs npm 11.5.1 or later
+          node-version: 26 # trusted publishing needs npm 11.5.1 or later
       - uses: actions/download-artifact@v7
         with:
           name: npm

@@ -1,5 +1,5 @@
 # compose.yaml builds this from the repository's root, because the example depends on packages/node.
-FROM node:24-slim
+FROM node:26-slim
 WORKDIR /srv/packages/node
 COPY --chown=node packages/node/ ./
 RUN npm ci && npm pack

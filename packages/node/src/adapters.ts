@@ -91,7 +91,7 @@ export function fromDrizzle<Query, Tx extends DrizzleQueries<Query>>(
   options: AdapterOptions = {},
 ): Adapter<Tx> {
   const { client } = Object(drizzle._?.session) as { client?: unknown }
-  const isOneConnection = 'rollback' in drizzle || 'escapeLiteral' in Object(client) // a transaction, or a pg client
+  const isOneConnection = 'rollback' in drizzle || 'escapeLiteral' in (Object(client) as object) // a transaction, or a pg client
   return adapt<Drizzle<Query, Tx>, Tx>(drizzle, {
     query: (db, text, values) => db.execute(callTag(sql, text, values)) as PromiseLike<Rows>,
     transaction: isOneConnection ? undefined : (run) => drizzle.transaction((tx) => guardOrmClient(tx._?.session, 'client', () => run(tx))),
@@ -168,5 +168,5 @@ const ADAPTER_BY_MEMBER = {
 
 /** Return the call that adapts an ORM's object, or undefined for any other object. */
 export function neededAdapter(db: unknown): string | undefined {
-  return Object.entries(ADAPTER_BY_MEMBER).find(([member]) => member in Object(db))?.[1]
+  return Object.entries(ADAPTER_BY_MEMBER).find(([member]) => member in (Object(db) as object))?.[1]
 }

@@ -1,5 +1,6 @@
 import { Webhook } from 'standardwebhooks'
 import { awaitAll, type HealthEvents, type Job, type JobFunctions, type JobRequest, runningJobs } from './job.js'
+import { parseJson } from './json.js'
 import { AlreadyRunningError, isDelay, type Reply, replyToError, setupError, UnknownJobTypeError } from './outcome.js'
 import { type Chunks, type Handler, type Incoming, mount } from './servers.js'
 
@@ -99,7 +100,8 @@ function verify(verifiers: Webhook[], body: Buffer, headers: Record<string, stri
   const attempt = Number(headers['redrive-attempt']?.split('.')[1]) || 1 // The header is `generation.number`.
   for (const verifier of verifiers) {
     try {
-      const request = verifier.verify(body, headers) as JobRequest
+      verifier.verify(body, headers, { jsonParse: false })
+      const request = parseJson(body.toString()) as JobRequest
       const data = 'data_base64' in request ? Buffer.from(request.data_base64, 'base64') : request.data
       return { id, type: request.type, version: request.version, tenant: request.tenant, data, attempt, erasedAt: request.tenant_erased_at }
     } catch {

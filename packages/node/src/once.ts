@@ -30,7 +30,7 @@ export function once<Data, Db extends object>(
   options: OnceOptions = {},
 ): (job: Job<Data>) => Promise<void> {
   // Fail at startup for an ORM. A driver's pool may be a placeholder until the first job.
-  if ('adapted' in Object(pool) || neededAdapter(pool)) transactionsOf(pool)
+  if ('adapted' in (Object(pool) as object) || neededAdapter(pool)) transactionsOf(pool)
   const table = (options.table ?? 'redrive_handled').split('.').map(quoteIdentifier).join('.')
   const find = `SELECT id FROM ${table} WHERE id = $1::text`
   const record = `INSERT INTO ${table} (id) SELECT $1::text

@@ -69,19 +69,32 @@ export function setupError(status: number, name: string, message: string): Reply
 }
 
 export function replyToError(thrown: unknown): Reply {
-  const status = statusOf(thrown)
-  if (isDelay(thrown)) return { status, body: { outcome: 'delay', seconds: Math.max(1, Math.ceil(thrown.milliseconds / 1000)) } }
-  return { status, body: { outcome: status === 422 ? 'permanent' : 'error', error: describe(thrown) } }
+  // If disposal fails after a job has thrown, `using` wraps the job's error.
+  let error = thrown
+  const disposalErrors = []
+  for (; isSuppressedError(error); error = error.suppressed) disposalErrors.push(error.error)
+  const status = statusOf(error)
+  if (isDelay(error)) return { status, body: { outcome: 'delay', seconds: Math.max(1, Math.ceil(error.milliseconds / 1000)) } }
+  return { status, body: { outcome: status === 422 ? 'permanent' : 'error', error: describe(error, disposalErrors) } }
 }
 
-function describe(thrown: unknown): ErrorReport {
+// Compilers define their own class for it, which instanceof would miss.
+function isSuppressedError(thrown: unknown): thrown is { error: unknown; suppressed: unknown } {
+  return thrown instanceof Error && thrown.name === 'SuppressedError' && 'suppressed' in thrown
+}
+
+function describe(thrown: unknown, disposalErrors: unknown[]): ErrorReport {
   try {
     const { stack } = Object(thrown) as Record<string, unknown>
-    const [fullMessage, causes] = [messageOf(thrown), causesOf(thrown)]
+    const fullMessage = messageOf(thrown)
+    const details = [
+      ...causesOf(thrown).map((cause) => `caused by ${summarize(cause)}`),
+      ...disposalErrors.slice(0, MAX_CAUSES).map((error) => `disposal failed with ${summarize(error)}`),
+    ]
     // A long message, such as Drizzle's copy of the query, must not crowd out its causes.
-    const share = causes.length ? Math.floor(STORED_MESSAGE_BYTES / Math.min(causes.length + 1, 4)) : MAX_MESSAGE_BYTES
+    const share = details.length ? Math.floor(STORED_MESSAGE_BYTES / Math.min(details.length + 1, 4)) : MAX_MESSAGE_BYTES
     const message = truncate(fullMessage, share)
-    const parts = causes.map((cause) => truncate(`caused by ${summarize(cause)}`, share))
+    const parts = details.map((detail) => truncate(detail, share))
     const report: ErrorReport = {
       name: truncate(errorName(thrown), MAX_NAME_BYTES),
       message: [message, ...parts].filter(Boolean).join('; '),
@@ -94,11 +107,11 @@ function describe(thrown: unknown): ErrorReport {
   }
 }
 
-/** Return the chain of causes and the members of each `AggregateError`, nearest first. */
+/** Return the chain of causes and the members of each `AggregateError` or `SuppressedError`, nearest first. */
 function causesOf(thrown: unknown): unknown[] {
   const found = new Set([thrown])
   for (const error of found) {
-    const members: unknown[] = error instanceof AggregateError ? error.errors : []
+    const members: unknown[] = error instanceof AggregateError ? error.errors : isSuppressedError(error) ? [error.suppressed, error.error] : []
     for (const inner of [(Object(error) as Error).cause, ...members]) {
       if (inner !== undefined && inner !== null && found.size <= MAX_CAUSES) found.add(inner)
     }
@@ -116,7 +129,7 @@ function summarize(cause: unknown): string {
 function messageOf(thrown: unknown): string {
   const { message } = Object(thrown) as Record<string, unknown>
   const value = message ?? thrown
-  const text = Array.isArray(value) || !('toString' in Object(value)) ? PLAIN_OBJECT : String(value)
+  const text = Array.isArray(value) || !('toString' in (Object(value) as object)) ? PLAIN_OBJECT : String(value)
   if (text !== PLAIN_OBJECT || typeof value === 'string') return text
   const seen = new Set()
   return JSON.stringify(value, (_, member: unknown) => {

@@ -29,7 +29,7 @@ export async function withGuardedClient<Client extends PgQueries>(client: Client
 /** Guard the pg client that an ORM keeps in `owner[member]`, unless the ORM uses another driver. */
 export function guardOrmClient(owner: unknown, member: string, run: () => Promise<void>): Promise<void> {
   const members = Object(owner) as Record<string, unknown>
-  if (!('escapeLiteral' in Object(members[member]))) return run()
+  if (!('escapeLiteral' in (Object(members[member]) as object))) return run()
   return withGuardedClient(members[member] as PgQueries, (client) => {
     members[member] = client
     return run()

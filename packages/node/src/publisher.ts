@@ -1,4 +1,5 @@
 import { type Connection, queryRow, quoteIdentifier } from './database.js'
+import { encodeJson } from './json.js'
 
 /** An idempotency key, such as `['receipt', 1001]`. `1001` and `'1001'` are different keys. */
 export type Key = string | number | boolean | readonly Key[]
@@ -211,15 +212,9 @@ export class Publisher<Events = Record<string, unknown>> {
 /** Return an argument's SQL expression, and the text to send as its `parameter`. */
 function encodeArgument(name: string, value: unknown, parameter: string): [sql: string, text: string] {
   if (value instanceof Uint8Array) return [`decode(${parameter}, 'base64')`, Buffer.from(value).toString('base64')]
-  if (name === 'channels') return [`ARRAY(SELECT json_array_elements_text(${parameter}::json))`, encodeJson(value)]
+  if (name === 'channels') return [`ARRAY(SELECT json_array_elements_text(${parameter}::json))`, encodeJson(value, name)]
   const type = SQL_TYPES[name] ?? 'text'
-  return [`${parameter}::${type}`, type === 'json' ? encodeJson(value) : String(value)]
-}
-
-// The ledger rejects half of a surrogate pair, which slice() can leave. JSON.stringify escapes only such halves.
-function encodeJson(value: unknown): string {
-  const json = JSON.stringify(value) as string | undefined
-  return (json ?? 'null').replace(/\\\\|(\\ud[89a-f]..)/g, (match, surrogate) => (surrogate ? '\ufffd' : match))
+  return [`${parameter}::${type}`, type === 'json' ? encodeJson(value, name) : String(value)]
 }
 
 function decodeText(body: Uint8Array): string {

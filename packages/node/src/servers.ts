@@ -49,7 +49,7 @@ export function mount(handle: (request: Incoming) => Promise<Reply>): Handler {
 
   async function fetch(request: Request, reply?: unknown): Promise<Response> {
     // A rejection would end a server that ignores the promise.
-    if (!('bodyUsed' in Object(request))) return toResponse(refuseMounting(request, reply).result)
+    if (!('bodyUsed' in (Object(request) as object))) return toResponse(refuseMounting(request, reply).result)
     const chunks = request.bodyUsed ? undefined : (request.body ?? [])
     return toResponse(await handle({ chunks, headers: Object.fromEntries(request.headers), hasSenderLeft: () => request.signal.aborted }))
   }
@@ -59,7 +59,7 @@ export function mount(handle: (request: Incoming) => Promise<Reply>): Handler {
 }
 
 function isNodeRequest(request: unknown): request is IncomingMessage {
-  return 'resume' in Object(request)
+  return 'resume' in (Object(request) as object)
 }
 
 /** Return Node's response, and stop Fastify from sending its own. */

@@ -487,3 +487,30 @@ test('missing tenants, incomplete keys and unknown options are refused', async (
   }
   await assert.rejects(jobs.publish(admin, 'job', {}, { ...newKey(), attempts: 3 } as never), /attempts/)
 })
+
+test('a value that JSON would change is refused by name, and a bigint is exact', async () => {
+  class Money {
+    #cents = 5
+    get cents() {
+      return this.#cents
+    }
+  }
+  const events = async () => (await execute(admin, 'SELECT FROM queue.event')).length
+  const before = await events()
+  const collections = [new Set([1]), new Map([[1, 2]]), [1].values(), new Uint8Array(1)]
+  const objects = [Promise.resolve(1), new Error('no'), /a/, new Date(NaN), new Money()]
+  for (const value of [...collections, ...objects, NaN, -Infinity, 2 ** 60, undefined, () => 1, Symbol()]) {
+    const data = { order: { lines: [1, value] } }
+    await assert.rejects(jobs.publish(admin, 'job', data, newKey()), /^TypeError: data\.order\.lines\[1\] is /)
+    const items = [{ type: 'job', data: 1, ...newKey() }, { type: 'job', data, ...newKey() }]
+    await assert.rejects(jobs.publishMany(admin, items), /^TypeError: items\[1\]\.data\.order\.lines\[1\] is /)
+  }
+  await assert.rejects(jobs.publish(admin, 'job', new Set([1]), newKey()), /^TypeError: data is /)
+  assert.equal(await events(), before)
+
+  const key = newKey()
+  const entity = new (class { id = 1234567890123456789n; note = undefined; at = new Date(0); tags = {} })()
+  await jobs.publish(admin, 'job', entity, key)
+  const stored = await execute(admin, "SELECT convert_from(payload, 'UTF8') AS text FROM queue.event WHERE event_key = $1", key.key)
+  assert.deepEqual(stored, [{ text: '{"at":"1970-01-01T00:00:00.000Z","id":1234567890123456789,"tags":{}}' }])
+})

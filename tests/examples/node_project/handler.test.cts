@@ -50,6 +50,35 @@ describe('handler', () => {
   before(() => server.listening || once(server, 'listening'))
   after(() => server.close().closeAllConnections())
 
+  test('an integer that a number would round arrives as a bigint', async () => {
+    const { rawJSON } = JSON as unknown as { rawJSON: (text: string) => object }
+    let received: unknown
+    run = ({ data }) => (received = data)
+    await send('fetch', { data: { id: rawJSON('1234567890123456789'), others: [rawJSON('-9007199254740993'), 2 ** 53 - 1, 1e21, 0.5] } })
+    assert.deepEqual(received, { id: 1234567890123456789n, others: [-9007199254740993n, 2 ** 53 - 1, 1e21, 0.5] })
+  })
+
+  test('a job keeps its error and outcome when disposal fails', async () => {
+    // The compiler would replace `await using` with its own implementation.
+    const failAndDispose = new Function(
+      'error',
+      `return async () => {
+        using lock = { [Symbol.dispose]() { throw new Error('unlock failed') } }
+        await using file = { async [Symbol.asyncDispose]() { throw new RangeError('close failed') } }
+        throw error
+      }`,
+    )
+    run = failAndDispose(new PermanentError('no such template'))
+    const { status, outcome, error } = await send('fetch')
+    assert.deepEqual([status, outcome, error.name], [422, 'permanent', 'PermanentError'])
+    assert.match(error.message, /^no such template;.*unlock failed.*RangeError: close failed/)
+
+    run = failAndDispose(new DelayedError(5000))
+    reported = undefined
+    assert.deepEqual(await send('fetch'), { status: 429, outcome: 'delay', seconds: 5 })
+    assert.ok(reported)
+  })
+
   for (const route of ['fetch', 'plain', 'raw', 'kept']) {
     test(`${route}: only verified requests within the size limit run`, async () => {
       const jobs: object[] = []

@@ -183,7 +183,7 @@ NEEDS = [
     Need("PostgreSQL", postgres_bin, ("postgresql",), f"PostgreSQL {OLDEST_POSTGRES} or later with initdb on PATH"),
     Need("pgbouncer", pgbouncer_program, ("pgbouncer",), "pgbouncer on PATH"),
     # Where Node.js comes from another source than Debian it brings npm, and Debian's npm would not fit it.
-    Need("Node.js", lambda: _find_program("node"), ("nodejs", "npm"), "Node.js 20 or later"),
+    Need("Node.js", lambda: _find_program("node"), ("nodejs", "npm"), "Node.js 26 or later"),
     Need("Chromium", chromium_program, ("chromium",), "Chromium on PATH"),
     Need("npm", lambda: _find_program("npm"), ("npm",), "npm"),
     Need("promtool", lambda: _find_program("promtool"), ("prometheus",), "promtool of Prometheus 2.40 or later"),
