@@ -12,6 +12,7 @@ import json
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
+from redrive.domain.payload import parse_decimal
 from redrive.errors import ConfigError
 
 Decoder = Callable[[bytes], Any]
@@ -36,7 +37,7 @@ def _reject_constant(constant: str) -> Any:
     raise ValueError("NaN and Infinity are not JSON")
 
 
-_JSON: Final = json.JSONDecoder(parse_constant=_reject_constant)
+_JSON: Final = json.JSONDecoder(parse_float=parse_decimal, parse_constant=_reject_constant)
 _CONTAINER_OPENERS: Final = ("{", "[")
 
 

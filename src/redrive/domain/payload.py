@@ -11,6 +11,7 @@ import math
 import re
 from collections.abc import Callable, Iterable
 from itertools import accumulate
+from typing import Self
 
 from redrive.domain.text import as_utf8
 from redrive.errors import PayloadInvalid
@@ -38,6 +39,42 @@ class _Refused(Exception):
         self.path: list[str] = []
 
 
+class LongDecimal(float):
+    """A JSON number that a float would round. ``str()`` and :func:`canonical_json` give all of its digits."""
+
+    __slots__ = ("_text",)
+    _text: str
+
+    def __new__(cls, text: str) -> Self:
+        number = super().__new__(cls, text)
+        number._text = text
+        return number
+
+    def __repr__(self) -> str:
+        return self._text
+
+    def __reduce__(self) -> tuple[type[Self], tuple[str]]:
+        return type(self), (self._text,)
+
+
+def parse_decimal(text: str) -> float:
+    """Convert a JSON number that has a fraction or an exponent, without losing a digit."""
+    number = float(text)
+    shortest = repr(number)
+    return number if shortest == text or _digits(shortest) == _digits(text) else LongDecimal(text)
+
+
+def _digits(number: str) -> str:
+    return number.lower().partition("e")[0].replace(".", "").strip("-0")
+
+
+def has_long_decimal(value: object) -> bool:
+    """Return whether a parsed JSON value contains a :class:`LongDecimal`."""
+    if isinstance(value, dict):
+        return any(map(has_long_decimal, value.values()))
+    return any(map(has_long_decimal, value)) if isinstance(value, list) else isinstance(value, LongDecimal)
+
+
 def canonical_json(value: object) -> bytes:
     """Encode a value as compact UTF-8 JSON with keys sorted by code point, so that equal values hash equally.
 
@@ -55,7 +92,16 @@ def canonical_json(value: object) -> bytes:
         _validate_value(value, 0)
     except _Refused as error:
         raise PayloadInvalid(_error_message(error), param="payload") from None
-    return _ENCODER.encode(value).encode("utf-8")
+    return _encode(value).encode("utf-8")
+
+
+def _encode(value: object) -> str:
+    """Encode a valid value. The standard encoder would round a :class:`LongDecimal`."""
+    if isinstance(value, dict):
+        return "{" + ",".join(f"{_encode(key)}:{_encode(item)}" for key, item in sorted(value.items())) + "}"
+    if isinstance(value, list | tuple):
+        return "[" + ",".join(map(_encode, value)) + "]"
+    return repr(value) if isinstance(value, LongDecimal) else "".join(_encode_chunks(value, 0))
 
 
 _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, sort_keys=True, separators=(",", ":"))
@@ -179,7 +225,7 @@ def _validated_object(pairs: list[tuple[str, object]]) -> dict[str, object]:
 
 # Built once, because json.loads with options creates a decoder per call.
 _DECODERS = {
-    hook: json.JSONDecoder(parse_constant=float, object_pairs_hook=hook)
+    hook: json.JSONDecoder(parse_float=parse_decimal, parse_constant=float, object_pairs_hook=hook)
     for hook in (None, _unique_object, _validated_object)
 }
 
@@ -254,6 +300,6 @@ MAX_LOCATION = 200
 def is_same_body(first: bytes, second: bytes) -> bool:
     """Return whether two payloads are equal, apart from the spacing and key order of JSON."""
     try:
-        return first == second or len({json.dumps(json.loads(body), sort_keys=True) for body in (first, second)}) == 1
-    except (ValueError, RecursionError):
+        return first == second or canonical_json(parse_json_bytes(first)) == canonical_json(parse_json_bytes(second))
+    except PayloadInvalid:
         return False

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Final, Protocol
 from uuid import uuid4
 
+from redrive.domain.payload import parse_decimal
 from redrive.errors import InvalidInput
 from redrive.process.argument_types import reports_wrong_types
 from redrive.webhooks import signing
@@ -58,7 +59,7 @@ class Message:
 
     def json(self) -> Any:
         """Parse the body as JSON. Raises :class:`ValueError` if it is invalid."""
-        return json.loads(self.body)
+        return json.loads(self.body, parse_float=parse_decimal)
 
 
 def verify(

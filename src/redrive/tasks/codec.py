@@ -11,6 +11,7 @@ from io import IOBase
 from types import GenericAlias
 from typing import Any, Final
 
+from redrive.domain.payload import has_long_decimal
 from redrive.errors import ConfigError, PayloadInvalid
 
 try:
@@ -90,6 +91,8 @@ class Codec:
             location, member = _find_unsupported(value)
             problem = f"this {type(member).__name__} cannot be stored as JSON"
             raise self._invalid_error(problem, _ANNOTATE_HINT, location) from None
+        if has_long_decimal(validated) and stored == validated:  # pydantic has rounded it
+            stored = validated
         restored, tags = self.load(stored), None
         if may_tag and (tags := find_tags(validated, restored)) is not None:
             restored = self.load(stored, tags)
@@ -103,8 +106,10 @@ class Codec:
         if type(stored) is self._scalar:
             return stored
         try:
-            # Only in JSON mode do strict models accept a string for a UUID or a date.
-            (value,) = self._validator.validate_json(to_json((stored,)), by_alias=False, by_name=True)
+            if has_long_decimal(stored):  # JSON mode would round it
+                (value,) = self._validator.validate_python((stored,), strict=False, by_alias=False, by_name=True)
+            else:  # only in JSON mode do strict models accept a string for a UUID or a date
+                (value,) = self._validator.validate_json(to_json((stored,)), by_alias=False, by_name=True)
         except ValidationError as exc:
             raise self._mismatch_error(exc) from None
         if tags is None:

@@ -16,7 +16,7 @@ import pytest
 from tests.ledger.postgres.sql_support import Sql, error_message, select_each, select_one, session, some_json, some_text
 from tests.support.services.postgres import PostgresServer
 
-from redrive.domain.payload import canonical_json
+from redrive.domain.payload import canonical_json, parse_json_bytes
 
 
 @pytest.fixture(scope="module")
@@ -90,8 +90,14 @@ def test_sql_canonical_json_formats_floats_like_python(sql: Sql) -> None:
         "1e15",
     ]
     texts = [text for text in texts if math.isfinite(float(text))]
-    expected = [canonical_json(json.loads(text)).decode() for text in texts]
+    expected = [canonical_json(parse_json_bytes(text.encode())).decode() for text in texts]
     assert select_each(sql, "@canonical_json(v::json)", texts) == expected
+
+
+@pytest.mark.promise("exact-decimals")
+def test_sql_canonical_json_keeps_the_digits_that_a_double_would_change(sql: Sql) -> None:
+    exact = ["[0.123456789012345678901]", '{"a":-12345678901234567.89}', "1E-400"]
+    assert select_each(sql, "@canonical_json(v::json)", [*exact, "1.1000000000000000000"]) == [*exact, "1.1"]
 
 
 @pytest.mark.promise("sql-identity")

@@ -106,7 +106,10 @@ BEGIN
       RETURN '{' || coalesce(result, '') || '}';
     ELSE
       IF token ~ '[.eE]' THEN
-        RETURN {schema}.canonical_float(token, what);
+        result := {schema}.canonical_float(token, what);
+        -- Keep the text of a number whose digits a double would change.
+        RETURN CASE btrim(replace(split_part(result, 'e', 1), '.', ''), '-0')
+                 WHEN btrim(replace(split_part(lower(token), 'e', 1), '.', ''), '-0') THEN result ELSE token END;
       END IF;
       -- 8192 bits.
       IF length(token) > 2466 AND length(ltrim(token, '-')) > 2466 THEN
