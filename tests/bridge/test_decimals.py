@@ -74,8 +74,8 @@ def test_command_and_api_keep_decimals_and_tell_them_apart(app: Redrive) -> None
     booked = []
     app.handler("book")(lambda ctx, payload: booked.append(str(payload["amount"])))
     app.run(burst=True)  # registers the handler
-    ok("enqueue", "book", f'{{"amount": {AMOUNTS[2]}}}', "--key", "1")
-    assert run("enqueue", "book", '{"amount": 0.1}', "--key", "1").code
+    ok("enqueue", "book", f'{{"amount": {AMOUNTS[2]}}}', "--key", "1", "--allow-unknown")
+    assert run("enqueue", "book", '{"amount": 0.1}', "--key", "1", "--allow-unknown").code
     token = app.tokens.create("ada", Role.ADMIN)[0]
     headers = {"authorization": f"Bearer {token}", "content-type": "application/json"}
     body = f'{{"handler": "book", "key": "2", "payload": {{"amount": {AMOUNTS[1]}}}}}'

@@ -53,7 +53,7 @@ def test_signature_examples_sign_with_an_imported_secret_and_rotate_it() -> None
         names: dict[str, Any] = {"local": local, "access_token": lambda tenant: f"token-of-{tenant}"}
         start, add_signer, rotate = examples("webhooks/protocol")[1:4]
         start = start.replace("https://acme.example/hooks", receiver.url)
-        exec(start.replace("secret_keys=", "address_policy=local, secret_keys="), names)
+        exec(start.replace("secret_keys=", "endpoint_address_policy=local, secret_keys="), names)
         app: Redrive = names["app"]
         with app:
             exec(add_signer, names)

@@ -24,7 +24,8 @@ def saas(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     with saas_rig(f"sqlite:///{tmp_path}/saas.db", monkeypatch) as rig:
         ledger = f'ledger = "{rig.url}"\nenvironment = "{rig.app.environment}"\n'
-        Path("redrive.toml").write_text(ledger + LOCAL.format(port=rig.hooks.port))
+        addresses = LOCAL.format(port=rig.hooks.port)
+        Path("redrive.toml").write_text(ledger + addresses + re.sub("(?m)^allow", "endpoint_allow", addresses))
         yield rig
 
 

@@ -30,6 +30,7 @@ def test_worker_processes_get_the_keys_and_formats(saas, tmp_path, source):
     (tmp_path / "shop.py").write_text(f"from redrive import Redrive\napp = Redrive({saas.url!r}, secret_keys={KEY!r})")
     lines = {"toml": 'secret_keys = ["env:SHOP_KEY"]\n', "variable": "", "app": 'app = "shop:app"\n'}
     common = f'ledger = "{saas.url}"\n{LOCAL.format(port=saas.hooks.port)}'
+    common = common.replace("\nallow", "\nendpoint_allow")
     (tmp_path / "redrive.toml").write_text(common + lines[source] + NETBOX)
     variables = {"SHOP_KEY": KEY, **({"REDRIVE_SECRET_KEYS": "env:SHOP_KEY"} if source == "variable" else {})}
     result = call("worker", "--burst", "--processes", "2", cwd=tmp_path, **variables)
