@@ -78,8 +78,11 @@ def test_command_and_api_keep_decimals_and_tell_them_apart(app: Redrive) -> None
     assert run("enqueue", "book", '{"amount": 0.1}', "--key", "1", "--allow-unknown").code
     token = app.tokens.create("ada", Role.ADMIN)[0]
     headers = {"authorization": f"Bearer {token}", "content-type": "application/json"}
-    body = f'{{"handler": "book", "key": "2", "payload": {{"amount": {AMOUNTS[1]}}}}}'
-    TestClient(Api(app), headers=headers).post("/api/v1/jobs", content=body).raise_for_status()
+    body = json.dumps({"jobs": [{"handler": "book", "key": "2", "payload": {"amount": "N"}}]}).replace(
+        '"N"', AMOUNTS[1]
+    )
+    response = TestClient(Api(app), headers=headers).post("/api/v1/jobs", content=body)
+    assert response.is_success, response.text
     app.run(until_idle=True)
     assert sorted(booked) == AMOUNTS[1:]
 

@@ -62,7 +62,7 @@ class Portal(TransactionTestCase):
     @patch.object(app, "_hosted_settings", None)
     def test_configured_proxy_is_not_bypassed(self):
         port = self.enterContext(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
-        app.endpoint_address_policy = AddressPolicy.build(["127.0.0.1/32"], [port], allow_http=True)
+        app.address_policy = AddressPolicy.build(["127.0.0.1/32"], [port], allow_http=True)
         app.destinations.add("orders", DestinationSettings(f"http://127.0.0.1:{port}/", allow_http=True))
         with self.assertRaisesMessage(RedriveError, "UNSET_PROXY"):
             app.destinations.test("orders")
