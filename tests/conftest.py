@@ -130,6 +130,19 @@ def no_earlier_tenants() -> None:
 
 
 @pytest.fixture(autouse=True)
+def unconfigured_applications(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Make a test's own ``Redrive`` objects ignore the configuration that it writes for commands.
+
+    They stand for an application in another directory. The manual's tests, and those marked ``configured``, read it.
+    """
+    from redrive.config.settings import Settings, use_settings
+
+    is_configured = request.node.nodeid.startswith("tests/docs/") or request.node.get_closest_marker("configured")
+    with nullcontext() if is_configured else use_settings(Settings()):
+        yield
+
+
+@pytest.fixture(autouse=True)
 def default_hints() -> None:
     """Forget the command of a framework that an earlier test has set up."""
     from redrive.hints import set_default_program

@@ -3,7 +3,7 @@ import { writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 
 // The packages are installed outside the source tree, where import does not look.
-export const require = createRequire(`${process.env.REDRIVE_BENCH_NODE}/package.json`);
+export const require = createRequire(`${process.env.BENCH_NODE}/package.json`);
 export const [role, url] = process.argv.slice(2);
 
 const BATCH = 1000;

@@ -36,7 +36,7 @@ QUEUES = {
 def measure(queue: Queue, context: Context) -> Figures:
     node, count = prepare(), context.scaled(JOBS)
     command = [node.program if queue.script.endswith(".mjs") else sys.executable, Path(__file__).parent / queue.script]
-    options = {"cwd": context.folder, "env": environment(REDRIVE_BENCH_NODE=str(node.folder))}
+    options = {"cwd": context.folder, "env": environment(BENCH_NODE=str(node.folder))}
     first_start = context.folder / FIRST_START
     first_start.write_text("")
     with context.database() as url, psycopg.connect(url, autocommit=True) as conn:

@@ -6,14 +6,14 @@ import asyncio
 import json
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from datetime import datetime, timedelta
+from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from redrive.adoption.entry import AdoptionMixin
+from redrive.config import parsers as setting_parsers
 from redrive.domain.identity import is_id
 from redrive.domain.recovery_rules import RecoveryRules
-from redrive.domain.values import utc_us
 from redrive.erasure.entry import EraseTenantMixin
 from redrive.errors import LedgerVersion, NotFound
 from redrive.ledger.base import PublishRequest
@@ -22,12 +22,14 @@ from redrive.ledger.tables.retention import RetentionRules, read_default_rules
 from redrive.log_redaction import redact_own_logs
 from redrive.process.argument_types import constructor_reports_wrong_types, require_type
 from redrive.process.deferred_import import DeferredModule
+from redrive.process.fork import FORK_LOCK
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB
 from redrive.producer.results import Job, Publication
 from redrive.queues.url import DATABASE, check_mechanism
 from redrive.runtime.batch_registry import BatchRegistry
-from redrive.runtime.engine_binding import UNSPECIFIED_LEDGER, EngineBinding, sharing_engine
+from redrive.runtime.configuration import Configured
+from redrive.runtime.engine_binding import UNSPECIFIED_LEDGER, sharing_engine
 from redrive.runtime.pools import selecting_pools
 from redrive.runtime.queue_registry import QueueRegistry
 from redrive.runtime.task_defaults import TaskDefaults, check_task_defaults
@@ -44,10 +46,8 @@ if TYPE_CHECKING:
     from redrive.bridge.settings import QueueSettings
     from redrive.cleanup.policies.policy import RetentionPolicy
     from redrive.cleanup.sweeps import Sweeps
-    from redrive.config import alert_target, webhook_settings
+    from redrive.config import alert_target
     from redrive.config import limits as limit_settings
-    from redrive.config import parsers as setting_parsers
-    from redrive.config.settings import Settings
     from redrive.doctor.diagnosis import Diagnosis
     from redrive.domain.gates import Gate, Limit
     from redrive.domain.schedule import Schedule
@@ -78,8 +78,6 @@ else:
     alert_target = DeferredModule("redrive.config.alert_target")
     embedded = DeferredModule("redrive.runtime.embedded")
     limit_settings = DeferredModule("redrive.config.limits")
-    setting_parsers = DeferredModule("redrive.config.parsers")
-    webhook_settings = DeferredModule("redrive.config.webhook_settings")
 
 __all__ = ["Context", "Job", "JobSpec", "Publication", "Redrive"]
 _RETENTION_NOTE = (
@@ -89,7 +87,7 @@ _RETENTION_NOTE = (
 _PLUMBING = (
     "accept attributed_to configured_limits configured_schedules confirms correction has_explicit_retention hurry "
     "is_sandboxed job_handlers known_schedules path place producer publish_system_event random recovery rejections "
-    "set_default_retention signing"
+    "signing"
 )
 """Members for redrive's own packages. They keep working, but completion and the reference omit them."""
 redact_own_logs()
@@ -101,7 +99,7 @@ class Redrive(
     QueueRegistry,
     WebhookRegistry,
     BatchRegistry,
-    EngineBinding,
+    Configured,
     EraseTenantMixin,
     VerbsMixin,
     AdoptionMixin,
@@ -128,6 +126,7 @@ class Redrive(
     - Act: :meth:`recover`, :meth:`resend`, :meth:`correct`, :meth:`pause`, :meth:`resume` and :meth:`cancel`.
     - Administer: :attr:`limits`, :attr:`sweeps`, :attr:`tokens` and :meth:`erase_tenant`.
 
+    An omitted argument comes from ``redrive.toml`` or a ``REDRIVE_`` variable, as in the ``redrive`` command.
     The database is not opened until first use. ``retention``, ``limits``, ``schedules``, ``recovery``, ``cleanup``,
     ``queues``, ``signature_formats`` and ``endpoint_template`` take the same structure as their tables in
     ``redrive.toml``.
@@ -135,7 +134,7 @@ class Redrive(
     Args:
         ledger: URL of the SQLite or PostgreSQL database, or a reference to it such as ``env:DATABASE_URL``.
             To choose it later, use :meth:`bind`.
-        environment: Environment name, which must match the one stored in the ledger.
+        environment: Environment name, which must match the one stored in the ledger. Defaults to ``development``.
         mechanism: How idle workers learn of due deliveries: ``database``, or the URL of a Redis, RabbitMQ or SQS queue.
         worker: Worker settings, such as concurrency and lease duration.
         max_payload_bytes: Maximum payload size, up to 256 MiB. Defaults to 1 MiB.
@@ -172,28 +171,26 @@ class Redrive(
             ``https://logs.example.com/?q={delivery_id}``.
 
     Raises:
-        InvalidInput: A setting is invalid.
+        InvalidInput: A setting is invalid, or an argument and the configuration have different values for it. A
+            different ledger or environment is reported at first use.
     """
 
     _flask_app: object = None
     """The Flask application in whose contexts jobs and hooks run. The Flask extension sets this."""
     _is_hidden_from_alembic: Callable[[], bool] | None = None
     """Returns whether autogenerate ignores the ledger's tables. The Flask extension sets this."""
-    """Under Django, ``REDRIVE["OPTIONS"]``, which web processes and workers share."""
-    _is_hosted = False
-    """Whether a web application serves this one, so that its test requests use the configured proxy."""
-    _has_webhook_settings = False
-    _hosted_settings: tuple[tuple[str, str, bool], Settings | None] | None = None
-    """The configured webhook settings, cached with the ledger, the environment and whether Flask is in use."""
+    _cleanup_policies: CleanupPolicies | None = None
+    _pending_policies: Mapping[str, RetentionPolicy] = {}
+    """The configured cleanup policies, until they are used. A process that only enqueues does not load their code."""
 
     def __init__(
         self,
         ledger: str = UNSPECIFIED_LEDGER,
         *,
-        environment: str = "development",
-        mechanism: str = DATABASE,
+        environment: str | None = None,
+        mechanism: str | None = None,
         worker: WorkerSettings | None = None,
-        max_payload_bytes: int = MIB,
+        max_payload_bytes: int | None = None,
         address_policy: AddressPolicy | None = None,
         endpoint_address_policy: AddressPolicy | None = None,
         retention: RetentionRules | Mapping[str, Any] | None = None,
@@ -206,24 +203,24 @@ class Redrive(
         path: str = "library",
         clock: Callable[[], int] | None = None,
         random: Callable[[], float] | None = None,
-        check_schemas: bool = False,
+        check_schemas: bool | None = None,
         secret_keys: str | Sequence[str] | None = None,
         signature_formats: Mapping[str, Any] | None = None,
         endpoint_template: EndpointTemplate | Mapping[str, Any] | None = None,
         task_defaults: TaskDefaults | Mapping[str, Any] | None = None,
         alerts: str | None = None,
-        alert_error_message: bool = False,
+        alert_error_message: bool | None = None,
         public_url: str | None = None,
         proxy: str | None = None,
-        proxy_by_name: bool = False,
+        proxy_by_name: bool | None = None,
         log_url: str | None = None,
     ) -> None:
         self._is_ledger_unspecified = ledger is UNSPECIFIED_LEDGER
         self._embedded_workers: set[embedded.EmbeddedWorker] = set()
         super().__init__(
             str(ledger) if self._is_ledger_unspecified else ledger,
-            environment=environment,
-            max_payload_bytes=max_payload_bytes,
+            environment="development" if environment is None else environment,
+            max_payload_bytes=MIB if max_payload_bytes is None else max_payload_bytes,
             producer=producer,
             path=path,
             clock=clock,
@@ -232,10 +229,10 @@ class Redrive(
             random=random,
         )
         self._task_defaults = check_task_defaults({} if task_defaults is None else task_defaults)
-        self.mechanism = check_mechanism(self._resolve_url(mechanism, "mechanism"))
+        self.mechanism = DATABASE if mechanism is None else check_mechanism(self._resolve_url(mechanism, "mechanism"))
         self.alerts = None if alerts is None else alert_target.parse_alert_target(alerts)
-        require_type(alert_error_message, bool, "alert_error_message")
-        self.alert_error_message = alert_error_message
+        self.alert_error_message = False if alert_error_message is None else alert_error_message
+        require_type(self.alert_error_message, bool, "alert_error_message")
         self.public_url = None if public_url is None else setting_parsers.check_public_url(public_url)
         self.log_url = None if log_url is None else setting_parsers.LOG_URL.read(log_url, "log_url")
         self._retention = None if retention is None else RetentionRules.parse(retention)
@@ -248,9 +245,8 @@ class Redrive(
         if address_policy is not None:
             self.address_policy = address_policy
         self.endpoint_address_policy = endpoint_address_policy
-        self.check_schemas = check_schemas
+        self.check_schemas = bool(check_schemas)
         self._schema_catalog: DestinationCache | None = None
-        self._cleanup_policies: CleanupPolicies | None = None
         if cleanup:
             self.cleanup_policies.add(cleanup)
         if queues:
@@ -260,6 +256,20 @@ class Redrive(
             signature_formats=signature_formats,
             endpoint_template=endpoint_template,
             proxy=proxy,
+            proxy_by_name=proxy_by_name,
+        )
+        self._load_settings(
+            ledger=None if self._is_ledger_unspecified else ledger,
+            environment=environment,
+            mechanism=mechanism,
+            max_payload_bytes=max_payload_bytes,
+            address_policy=address_policy,
+            endpoint_address_policy=endpoint_address_policy,
+            limits=limits,
+            schedules=schedules,
+            recovery=recovery,
+            check_schemas=check_schemas,
+            alert_error_message=alert_error_message,
             proxy_by_name=proxy_by_name,
         )
 
@@ -289,10 +299,6 @@ class Redrive(
     def has_explicit_retention(self) -> bool:
         """Whether :attr:`retention` was set, rather than taken from ``default_retention`` or the ledger."""
         return self._retention is not None
-
-    def set_default_retention(self, rules: RetentionRules, since: datetime | None = None) -> None:
-        """Use ``rules`` if the application sets no retention, unless the ledger's history began before ``since``."""
-        self._default_retention = rules, 0 if since is None else utc_us(since)
 
     def _report_new_ledger(self, progress: Callable[[str], None] | None) -> None:
         if self._retention is None and self._default_retention is None:
@@ -374,8 +380,7 @@ class Redrive(
         """The registry of webhook destinations."""
         from redrive.webhooks.destinations import Destinations
 
-        app = webhook_settings.with_hosted_settings(self)
-        return Destinations(self.ledger, app.address_policy, app.signing, app.endpoint_address_policy)
+        return Destinations(self.ledger, self.address_policy, self.signing, self.endpoint_address_policy)
 
     def endpoints(self, tenant: str | int) -> Endpoints:
         """Return the API with which one tenant manages its own webhook endpoints. It requires ``secret_keys``."""
@@ -383,13 +388,12 @@ class Redrive(
         from redrive.endpoints.service import Endpoints
 
         def read_config() -> EndpointsConfig:
-            app = webhook_settings.with_hosted_settings(self)
             return EndpointsConfig(
                 self.ledger,
-                app.signing,
-                app.endpoint_template,
+                self.signing,
+                self.endpoint_template,
                 lambda event: self._event_request([event], None),
-                app.endpoint_address_policy,
+                self.endpoint_address_policy,
             )
 
         return Endpoints(read_config, tenant)
@@ -452,7 +456,7 @@ class Redrive(
         """
         from redrive.insight.metrics import render_metrics
 
-        backlogs = dict if self._cleanup_policies is None else self.sweeps.backlogs
+        backlogs = dict if self._cleanup_policies is None and not self._pending_policies else self.sweeps.backlogs
         return render_metrics(self.ledger, backlogs, self.queue_status, self.retention)
 
     def queue_status(self) -> list[QueueStatus]:
@@ -505,6 +509,7 @@ class Redrive(
         """API to list, trigger and pause schedules, and to view their history."""
         from redrive.scheduling.schedules import Schedules
 
+        self._register_policies()
         return Schedules(self.ledger, self.known_schedules, lambda policy: self.sweeps.describe_problem(policy))
 
     @property
@@ -534,10 +539,30 @@ class Redrive(
         if self._original is not None:
             return self._original.cleanup_policies
         if self._cleanup_policies is None:
-            from redrive.runtime.sweep_handlers import CleanupPolicies
+            with FORK_LOCK, self._open_lock:  # two threads must not both register the handlers
+                from redrive.runtime.sweep_handlers import CleanupPolicies
 
-            self._cleanup_policies = CleanupPolicies(self)
+                if self._cleanup_policies is None:
+                    policies = CleanupPolicies(self)
+                    policies._replace(self._pending_policies)
+                    self._cleanup_policies = policies
         return self._cleanup_policies
+
+    @property
+    def _declared_policies(self) -> Mapping[str, RetentionPolicy]:
+        return self._pending_policies if self._cleanup_policies is None else self._cleanup_policies._declared
+
+    @_declared_policies.setter
+    def _declared_policies(self, policies: Mapping[str, RetentionPolicy]) -> None:
+        if self._cleanup_policies is None:
+            self._pending_policies = policies
+        else:
+            self._cleanup_policies._replace(policies)
+
+    def _register_policies(self) -> None:
+        """Register the handlers of the configured cleanup policies, which workers and schedules need."""
+        if self._pending_policies:
+            _ = self.cleanup_policies
 
     @property
     def sweeps(self) -> Sweeps:
@@ -577,6 +602,8 @@ class Redrive(
         """
         from redrive.runtime.runner import run
 
+        self._refuse_conflicts()
+        self._register_policies()
         with selecting_pools(self, pool):
             return run(self, until_idle=until_idle, burst=burst, linger=linger)
 
@@ -610,9 +637,11 @@ class Redrive(
         async def work(stop: asyncio.Event | None) -> BurstResult | None:
             from redrive.runtime import runner  # slow, so a sandbox in another thread must already see the worker
 
+            self._refuse_conflicts()
             return await runner.work(self, until_idle=until_idle, burst=burst, linger=linger, stop=stop)
 
         with embedded.logging_failure(), selecting_pools(self, pool), sharing_engine():
+            self._register_policies()
             if until_idle or burst:
                 return await work(stop)
             self._embedded_workers.add(worker := embedded.EmbeddedWorker(is_suspended=self._leaves_jobs_to_sandbox()))

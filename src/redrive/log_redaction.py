@@ -132,4 +132,5 @@ def _redacted_copy(exc: BaseException, seen: set[int] | None = None) -> Redacted
         copy = type(kind.__name__, (RedactedError,), names)(redact_credentials(_text_of(exc)))
     copy.original = exc
     setattr(copy, "__context__" if exc.__cause__ is None else "__cause__", copy_of(_previous(exc)))
-    return copy.with_traceback(exc.__traceback__)
+    copy.__traceback__ = exc.__traceback__
+    return copy

@@ -70,7 +70,7 @@ def kill_job(app, tenant="acme", key=0):
 
 
 def console(app, role=Role.OPERATOR, prefix="", **limits):
-    site = Starlette(routes=[Mount(prefix, Console(app, read_config=False))])
+    site = Starlette(routes=[Mount(prefix, Console(app))])
     browser = TestClient(site, base_url=ORIGIN, headers={"origin": ORIGIN})
     token, _ = app.tokens.create(f"user-{len(app.tokens.list())}", role, **limits)
     browser.post(f"{prefix}/sign-in", data={"token": token})
@@ -87,7 +87,7 @@ def path_of(url):
 
 def open_signed_out(app, url, prefix=""):
     """Follow a link to a console at ``prefix``, mistype the token, sign in, and return the browser and the page."""
-    site = Starlette(routes=[Mount(prefix, Console(app, read_config=False))])
+    site = Starlette(routes=[Mount(prefix, Console(app))])
     browser = TestClient(site, base_url=ORIGIN, headers={"origin": ORIGIN})
     action, fields = form(browser.get(url).text, "Sign in")
     action, fields = form(browser.post(action, data=fields | {"token": "mistyped"}).text, "Sign in")
@@ -432,12 +432,12 @@ def test_overview_starts_with_the_open_alerts_and_shows_none_to_restricted_users
     assert incidents_on(console(app).get("/").text) == []
 
 
-def test_commands_take_the_settings_from_the_file_before_the_application(tmp_path, monkeypatch):
+def test_commands_take_the_public_url_from_the_application_or_the_file(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("linked_app.py").write_text(f"import redrive\napp = redrive.Redrive(public_url='{ORIGIN}/app')")
     with receiver() as hooks:
-        for line in ("", f'public_url = "{ORIGIN}/file"', 'public_url = "/relative"'):
-            Path("redrive.toml").write_text(f'app = "linked_app:app"\nalerts = "{hooks.url(SECRET_PATH)}"\n{line}')
+        for line in ('app = "linked_app:app"', f'public_url = "{ORIGIN}/file"', 'public_url = "/relative"'):
+            Path("redrive.toml").write_text(f'alerts = "{hooks.url(SECRET_PATH)}"\n{line}')
             ok("init")
             ok("check", "--test-alert")
         urls = [notice["url"] for notice in received(hooks)]

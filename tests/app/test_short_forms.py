@@ -74,7 +74,7 @@ def app(tmp_path):
 
 @pytest.fixture
 def client(app):
-    server = AsgiServer(Api(app, read_config=False), "127.0.0.1", 0, only=True)
+    server = AsgiServer(Api(app), "127.0.0.1", 0, only=True)
     with Client(server.address, app.tokens.create("ada", Role.ADMIN)[0]) as api_client:
         yield api_client
     server.close()

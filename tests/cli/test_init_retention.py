@@ -14,7 +14,7 @@ from redrive.config.settings import load
 from redrive.domain.units import DAY
 from redrive.ledger.tables.retention import RetentionRules
 
-pytestmark = [pytest.mark.slow, pytest.mark.real_migrations]
+pytestmark = [pytest.mark.slow, pytest.mark.configured, pytest.mark.real_migrations]
 
 
 @pytest.fixture(autouse=True)
@@ -58,8 +58,9 @@ def test_retention_chosen_by_init_applies_without_its_file(
 
 
 def test_worker_stores_changed_default_retention_only_in_a_ledger_that_has_one(tmp_path: Path) -> None:
+    app, library_app = Redrive(), Redrive("sqlite:///library.db")  # before there is a file to read
     ok("init")
-    with Redrive() as app, Redrive("sqlite:///library.db") as library_app:
+    with app, library_app:
         assert library_app.retention is None
         library_app.init()
         config = tmp_path / "redrive.toml"
@@ -138,7 +139,6 @@ def test_default_retention_stops_applying_once_a_worker_has_run_with_its_own_rul
     ok("worker", "--burst")
     assert ok("purge", "--dry-run", "-o", "json").json["rules"] is not None
     with Redrive() as earlier_process, Redrive(retention={"delivered": "3650d"}) as app:
-        earlier_process.set_default_retention(RetentionRules(delivered="30d"))
         assert earlier_process.retention is not None
         app.run(burst=True)
         assert earlier_process.retention is None

@@ -92,7 +92,7 @@ def test_previews_and_approvals_name_the_event_types(saas, jobs):
     for path in ("/recover", "/redrives/new", "/bulk/discard"):
         assert "Event type: jobs.order" in page_text(browser, f"{path}?destination={jobs}"), path
     assert "Event type: jobs.later" in page_text(browser, f"/bulk/cancel?destination={jobs}")
-    server = AsgiServer(Api(saas.app, read_config=False), "127.0.0.1", 0, only=True)
+    server = AsgiServer(Api(saas.app), "127.0.0.1", 0, only=True)
     with closing(server), Client(server.address, saas.app.tokens.create("ada", Role.ADMIN)[0]) as client:
         assert client.dead_letters.preview(dead).event_types == {"jobs.order": 6}
         assert client.bulk.preview_cancel(DeliveryFilter(destination=jobs)).event_types == {"jobs.later": 1}

@@ -463,7 +463,6 @@ threaded.handler("a")(lambda context, payload: None)
     [
         (["--ledger", "sqlite:///b.db"], {}, "flag --ledger sets ledger sqlite:///b.db"),
         ([], {"REDRIVE_LEDGER": "sqlite:///b.db"}, "env REDRIVE_LEDGER sets ledger sqlite:///b.db"),
-        (["--environment", "qa"], {}, "flag --environment sets environment qa"),
     ],
 )
 def test_conflicting_ledger_settings_are_an_error(
@@ -472,8 +471,7 @@ def test_conflicting_ledger_settings_are_an_error(
     write(folder, [("two_ledgers.py", 'from redrive import Redrive\napp = Redrive("sqlite:///a.db")\n')])
     result = run("status", "--app", "two_ledgers:app", *arguments, "-o", "json", env=env)
     assert (result.code, result.error["code"]) == (2, "config")
-    app_setting = "environment development" if "--environment" in arguments else "ledger sqlite:///a.db"
-    assert result.error["message"] == f"{origin}, but app two_ledgers:app uses {app_setting.partition(' ')[2]}"
+    assert f"{origin}, but Redrive(ledger=...) uses sqlite:///a.db" in result.error["message"]
 
 
 @pytest.mark.parametrize(

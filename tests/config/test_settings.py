@@ -437,13 +437,6 @@ def test_defaults_match_worker_settings_and_address_policy() -> None:
     assert "@" in settings.actor
 
 
-def test_explicit_settings_override_the_applications_values() -> None:
-    settings = load({"slots": "3", "allowed_ports": ["8080"]}, environ={}, cwd=Path("/"))
-    assert settings.worker(WorkerSettings(slots=50, lease_s=7)) == WorkerSettings(slots=3, lease_s=7)
-    base = AddressPolicy.build(["10.0.0.0/8"], [443], True)
-    assert settings.addresses(base) == AddressPolicy.build(["10.0.0.0/8"], [8080], True)
-
-
 @pytest.mark.promise("worker-claims-free-slots")
 def test_threads_default_to_the_number_of_slots(tmp_path: Path) -> None:
     displayed = {name: (value, origin) for name, value, origin in load(environ={}, cwd=tmp_path).items()}
@@ -452,7 +445,7 @@ def test_threads_default_to_the_number_of_slots(tmp_path: Path) -> None:
     (tmp_path / "redrive.toml").write_text("threads = 4\n")
     assert load({"slots": "9"}, environ={}, cwd=tmp_path).worker().thread_limit == 4
     reset_settings = load({"threads": "slots"}, environ={}, cwd=tmp_path)
-    assert (reset_settings.threads, reset_settings.worker(WorkerSettings(slots=6, threads=2)).thread_limit) == (None, 6)
+    assert (reset_settings.threads, reset_settings.worker().thread_limit) == (None, 100)
     with pytest.raises(ConfigError, match=r"a whole number.*slots"):
         load({"threads": "many"}, environ={}, cwd=tmp_path)
 

@@ -134,7 +134,7 @@ def test_portal_and_api_refuse_an_internal_address(saas):
     url = add_service(saas, saas.hooks.url("/jobs")).settings.url
     assert list(errors(Visitor(saas.app).post("/endpoints/new", url=url))) == ["url"]
     token = saas.app.tokens.create("ada", Role.CUSTOMER, tenants=["acme"])[0]
-    ApiUser(Api(saas.app, read_config=False), token).post("/endpoints", 422, url=url)
+    ApiUser(Api(saas.app), token).post("/endpoints", 422, url=url)
     assert not saas.acme.list()
 
 

@@ -51,7 +51,7 @@ def connect(saas):
     with contextlib.ExitStack() as stack:
 
         def client(role=Role.CUSTOMER, tenants=("acme",), proxy=lambda api: api, app=saas.app, **limits):
-            server = AsgiServer(proxy(Api(app, read_config=False)), "127.0.0.1", 0, only=True)
+            server = AsgiServer(proxy(Api(app)), "127.0.0.1", 0, only=True)
             stack.callback(server.close)
             token = saas.app.tokens.create("ada", role, **without_none(tenants=tenants, **limits))[0]
             return stack.enter_context(Client(server.address, token))
@@ -61,9 +61,7 @@ def connect(saas):
 
 def user(saas, role=Role.CUSTOMER, tenants=("acme",), api=None):
     """Return a caller whose responses are checked against the OpenAPI document."""
-    return ApiUser(
-        api or Api(saas.app, read_config=False), saas.app.tokens.create("ada", role, **without_none(tenants=tenants))[0]
-    )
+    return ApiUser(api or Api(saas.app), saas.app.tokens.create("ada", role, **without_none(tenants=tenants))[0])
 
 
 @pytest.mark.slow
@@ -230,7 +228,7 @@ def test_customers_errors_name_no_settings_or_commands(saas, connect, monkeypatc
     def errors(role):
         caller = user(saas, role)
         with saas.application(secret_keys=["env:UNSET_TEST_KEY"]) as keyless:
-            keyless_caller = user(saas, role, api=Api(keyless, read_config=False))
+            keyless_caller = user(saas, role, api=Api(keyless))
             return [
                 caller.post("/endpoints", 409, url=url),
                 caller.post("/endpoints", 422, url="http://127.0.0.1:1/"),
@@ -242,7 +240,7 @@ def test_customers_errors_name_no_settings_or_commands(saas, connect, monkeypatc
     assert all(internal.search(json.dumps(error)) for error in errors(Role.ADMIN))
     secret, token = saas.app.tokens.create("old", Role.CUSTOMER, tenants=["acme"])
     saas.app.tokens.revoke(token.id)
-    api = Api(saas.app, read_config=False)
+    api = Api(saas.app)
     shown = [*errors(Role.CUSTOMER), ApiUser(api, secret).get("/status", 401), ApiUser(api, "x").get("/endpoints", 401)]
     monkeypatch.setattr(Endpoints, "_read", lambda *args: 1 / 0)
     shown.append(user(saas).get("/endpoints", 500))
@@ -255,7 +253,7 @@ def test_customers_errors_name_no_settings_or_commands(saas, connect, monkeypatc
 
 @pytest.mark.promise("customer-role")
 def test_tokens_with_the_same_name_in_two_tenants_have_separate_budgets(saas):
-    api = Api(saas.app, rate="1/min", read_config=False)
+    api = Api(saas.app, rate="1/min")
     acme, zenith = (user(saas, tenants=[tenant], api=api) for tenant in ("acme", "zenith"))
     user(saas, Role.VIEWER, None, api).get("/status", 403, restrict='{"tenants": ["zenith"]}')
     acme.get("/status", 403)

@@ -110,7 +110,7 @@ def test_client_and_cli_pass_the_options(saas, endpoint):
     at = (datetime.now(UTC) + timedelta(days=1)).replace(microsecond=0)
     token = saas.app.tokens.create("ada", Role.OPERATOR, tenants=["acme"])[0]
     command = ("publish", "a", "--unique", "--tenant", "acme", "--ledger", saas.url, "-o", "json")
-    server = AsgiServer(Api(saas.app, read_config=False), "127.0.0.1", 0, only=True)
+    server = AsgiServer(Api(saas.app), "127.0.0.1", 0, only=True)
     with closing(server), Client(server.address, token) as client:
         delayed = [
             *client.publish("a", {}, event_id=1, tenant="acme", delay=3600, version=2).deliveries,

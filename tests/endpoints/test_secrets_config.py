@@ -138,4 +138,4 @@ def test_template_in_the_file_cannot_replace_the_applications_template(saas, tmp
     (tmp_path / "shop.py").write_text(source)
     (tmp_path / "redrive.toml").write_text('app = "shop:app"\n[endpoint_template]\nmax_endpoints = 50\n')
     result = call("worker", "--burst", cwd=tmp_path)
-    assert (result.code, "different endpoint templates" in result.err) == (2, True), result
+    assert (result.code, "different values for endpoint_template" in result.err) == (2, True), result

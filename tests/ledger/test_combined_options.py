@@ -93,7 +93,7 @@ def spec(payload: Any, **options: Any) -> JobSpec:
 def client(shop: Shop) -> Iterator[Client]:
     """A client whose token is restricted to the tenant ``acme``."""
     token, _ = shop.app.tokens.create("ada", Role.OPERATOR, tenants=["acme"])
-    server = AsgiServer(Api(shop.app, read_config=False), "127.0.0.1", 0, only=True)
+    server = AsgiServer(Api(shop.app), "127.0.0.1", 0, only=True)
     try:
         with Client(server.address, token) as instance:
             yield instance

@@ -111,7 +111,7 @@ def test_purge_deletes_nothing_without_retention_rules(ledger: str, tmp_path: Pa
 
 
 @pytest.mark.promise("retention-by-disposition")
-def test_retention_settings_override_the_application_rules(ledger: str, tmp_path: Path) -> None:
+def test_only_an_option_overrides_the_applications_retention(ledger: str, tmp_path: Path) -> None:
     name = f"shop_{ledger.partition(':')[0]}"  # a module is imported once in a process
     (tmp_path / f"{name}.py").write_text(
         f"from redrive import Redrive\napp = Redrive({ledger!r}, retention={{'delivered': '96d'}})\n"
@@ -119,7 +119,7 @@ def test_retention_settings_override_the_application_rules(ledger: str, tmp_path
     assert run_json("purge", "--app", f"{name}:app")["rules"]["delivered"] == 96 * DAY
     assert run_json("purge", "--app", f"{name}:app", "--retention", "delivered=94d", "--dry-run")["delivered"] == 3
     (tmp_path / "redrive.toml").write_text(TABLE)
-    assert run_json("purge", "--app", f"{name}:app", "--dry-run")["delivered"] == 3
+    assert run("purge", "--app", f"{name}:app", "--dry-run", "-o", "json").error["param"] == "retention"
 
 
 @pytest.mark.full_except("sqlite")

@@ -119,7 +119,7 @@ def producer(request, rig):
     if request.param == "library":
         yield rig.app
         return
-    server = AsgiServer(Api(rig.app, read_config=False), "127.0.0.1", 0, only=True)
+    server = AsgiServer(Api(rig.app), "127.0.0.1", 0, only=True)
     with closing(server), Client(server.address, rig.token("ada", Role.OPERATOR)) as client:
         yield client
 
@@ -302,7 +302,7 @@ def test_verify_reports_a_batch_that_disagrees_with_its_members(rig):
 @pytest.mark.slow
 @pytest.mark.full_except("sqlite")
 def test_client_cli_and_console_follow_and_cancel_a_batch(rig, monkeypatch):
-    server = AsgiServer(Api(rig.app, read_config=False), "127.0.0.1", 0, only=True)
+    server = AsgiServer(Api(rig.app), "127.0.0.1", 0, only=True)
     try:
         with (
             Client(server.address, rig.token("ada", Role.OPERATOR, ["acme"])) as client,

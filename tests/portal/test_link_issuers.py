@@ -20,7 +20,7 @@ def shop(url, monkeypatch):
 
 def poster(shop, role, tenants=None):
     secret, _ = shop.app.tokens.create("shop", role, **without_none(tenants=tenants))
-    client = TestClient(Api(shop.app, read_config=False), headers={"authorization": f"Bearer {secret}"})
+    client = TestClient(Api(shop.app), headers={"authorization": f"Bearer {secret}"})
     return lambda path, **body: client.post(f"/api/v1{path}", json=body)
 
 

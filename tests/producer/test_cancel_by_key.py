@@ -46,7 +46,7 @@ def create_producer_role(conn):
 def cancel(request, saas):
     """Return a function that cancels through one interface, and returns (cancelled, running, finished)."""
     add_internal(saas, policy=full_policy(max_attempts=3))
-    user = ApiUser(Api(saas.app, read_config=False), saas.app.tokens.create("ada", Role.OPERATOR)[0])
+    user = ApiUser(Api(saas.app), saas.app.tokens.create("ada", Role.OPERATOR)[0])
 
     def through_sql(tenant, key, handler=None):
         with psycopg.connect(saas.url) as conn:
@@ -113,7 +113,7 @@ def test_restricted_token_cancels_only_within_its_tenants_and_event_types(saas):
     for event_type, tenant in (("jobs.remind", "zenith"), ("jobs.bill", "acme")):
         saas.app.publish(event_type, {}, event_id=1, tenant=tenant)
     token = saas.app.tokens.create("ada", Role.OPERATOR, tenants=["acme"], event_types=["jobs.remind"])[0]
-    user = ApiUser(Api(saas.app, read_config=False), token)
+    user = ApiUser(Api(saas.app), token)
     user.post("/cancel", 403, tenant="zenith", key=1)
     assert user.ask("POST", "/cancel", json={"key": 1}).is_client_error
     assert user.post("/cancel", tenant="acme", key=1) == {"cancelled": 0, "running": 0, "finished": 0}

@@ -231,7 +231,7 @@ def test_client_exports_corrects_resends_and_replays_to_another_queue(
     moved, corrected, resent = (queues.fail(body) for body in (b"moved", b"\xff", b"resent"))
     monkeypatch.setattr(export, "PAGE_SIZE", 2)
     with (
-        closing(AsgiServer(Api(app, read_config=False), "127.0.0.1", 0, only=True)) as server,
+        closing(AsgiServer(Api(app), "127.0.0.1", 0, only=True)) as server,
         Client(server.address, app.tokens.create("ops", Role.OPERATOR)[0]) as client,
     ):
         exported = list(client.dead_letters.export())

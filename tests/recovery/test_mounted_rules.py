@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import fields
 from pathlib import Path
-from typing import Any
 
 import pytest
 from tests.support.api_rig import ApiRig
@@ -14,10 +12,8 @@ from tests.support.console_forms import form
 from tests.support.console_rig import INVALID, SECOND, ConsoleRig, console_rig
 
 from redrive import Redrive
-from redrive.api import Api
-from redrive.console import Console
-from redrive.domain.recovery_rules import RecoveryRules
-from redrive.errors import ConfigError
+
+pytestmark = pytest.mark.configured
 
 FILE = Path("redrive.toml")
 
@@ -30,8 +26,9 @@ def working_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture
 def scenario(tmp_path: Path) -> Iterator[ConsoleRig]:
     """Ten dead letters, an application with the default rules, and a file that requires approval above five."""
-    FILE.write_text('environment = "test"\nrecovery.approve_over = 5')
-    with console_rig(tmp_path / "redrive.db", approve_over=RecoveryRules().approve_over) as scenario:
+    with console_rig(tmp_path / "redrive.db") as scenario:
+        FILE.write_text('environment = "test"\nrecovery.approve_over = 5')
+        scenario.app = Redrive(scenario.desk.url, clock=scenario.desk.clock)
         scenario.destination("crm")
         scenario.publish(10)
         scenario.work(INVALID)
@@ -62,48 +59,3 @@ def test_cli_suggests_a_command_that_stores_the_approval_threshold_in_the_ledger
     ok(*suggestion.split())
     assert scenario.app.plans.rules().approve_over == 5
     assert ok("plan", "rules").err == ""
-
-
-@pytest.mark.parametrize(
-    ("code", "file", "enforced", "warns"),
-    [
-        ({}, 'recovery.approve_over = "never"', None, False),
-        ({}, 'environment = "staging"\nrecovery.approve_over = "never"', 1000, True),
-        ({}, 'ledger = "sqlite:///other.db"\nrecovery.approve_over = "never"', 1000, True),
-        ({"approve_over": 50}, "recovery.approve_over = 5", 5, False),
-        ({"approve_over": 50}, 'recovery.good_for = "1h"', 50, True),
-        ({"approve_over": "never"}, "", None, False),
-    ],
-)
-def test_config_file_never_weakens_replay_rules_set_in_code_or_for_another_ledger(
-    code: dict[str, Any], file: str, enforced: int | None, warns: bool, caplog: pytest.LogCaptureFixture
-) -> None:
-    FILE.write_text(file)
-    app = Redrive(recovery=code)
-    Console(app)
-    assert (app.recovery.approve_over, bool(caplog.records)) == (enforced, warns)
-
-
-def test_stricter_value_wins_when_replay_rules_are_merged() -> None:
-    limit = {"deliveries": 1, "rate": "1/s"}
-    table = {"approve_over": 0, "proof_for": ["permanent"], "good_for": "1m", "operator": limit, "approver": limit}
-    table["approve_discard_over"] = 0
-    assert table.keys() == {field.name for field in fields(RecoveryRules)}
-    strict = RecoveryRules.parse(table)
-    assert strict.tightened_by(RecoveryRules()) == RecoveryRules().tightened_by(strict) == strict
-
-
-def test_environment_variables_select_the_config_file_and_profile(monkeypatch: pytest.MonkeyPatch) -> None:
-    Path("ops.toml").write_text("profile.prod.recovery.approve_over = 7")
-    for name, value in {"CONFIG": "ops.toml", "PROFILE": "prod", "HOST_APPLICATION_OPTION": "1"}.items():
-        monkeypatch.setenv(f"REDRIVE_{name}", value)
-    app = Redrive()
-    Api(app)
-    assert app.recovery.approve_over == 7
-
-
-def test_invalid_config_file_is_an_error_unless_config_reading_is_disabled() -> None:
-    FILE.write_text("recovery.approve_ower = 5")
-    with pytest.raises(ConfigError):
-        Console(Redrive())
-    Console(Redrive(), read_config=False)

@@ -290,7 +290,7 @@ def test_client_and_cli_manage_one_tenants_schedules(tmp_path: Path) -> None:
         app.init()
         app.tenant_schedules.set("daily digest", "report", tenant="zenith", every="2h")
         token, _ = app.tokens.create("ada", Role.OPERATOR, tenants=["acme"])
-        server = AsgiServer(Api(app, read_config=False), "127.0.0.1", 0, only=True)
+        server = AsgiServer(Api(app), "127.0.0.1", 0, only=True)
         try:
             with Client(server.address, token) as client:
                 schedules = client.tenant_schedules
@@ -487,7 +487,7 @@ def test_cli_runs_and_backfills_a_tenants_skipped_times(
     schedules.resume("digest", tenant="acme")
     monkeypatch.setitem(sys.modules, "digest_shop", SimpleNamespace(app=app))
     token, _ = app.tokens.create("ada", Role.OPERATOR)
-    with closing(AsgiServer(Api(app, read_config=False), "127.0.0.1", 0, only=True)) as server:
+    with closing(AsgiServer(Api(app), "127.0.0.1", 0, only=True)) as server:
         connection = ("--ledger", server.address) if is_remote else ("--app", "digest_shop:app")
 
         def schedule(*words: str) -> CliResult:

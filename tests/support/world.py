@@ -138,7 +138,7 @@ class World:
     def address(self):
         """The URL of the API, which starts on first use."""
         if self._address is None:
-            server = AsgiServer(Api(self.app, rate="1000000/s", read_config=False), "127.0.0.1", 0, only=True)
+            server = AsgiServer(Api(self.app, rate="1000000/s"), "127.0.0.1", 0, only=True)
             self._stack.callback(server.close)
             self._address = server.address
         return self._address

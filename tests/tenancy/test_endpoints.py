@@ -78,7 +78,7 @@ class Tenants:
         """Return a backend, and the ``actor`` argument with which it has the access of ``actor``."""
         if interface == "library":
             return self.app, actor
-        server = AsgiServer(Api(self.app, rate="1000000/s", read_config=False), "127.0.0.1", 0, only=True)
+        server = AsgiServer(Api(self.app, rate="1000000/s"), "127.0.0.1", 0, only=True)
         self._stack.callback(server.close)
         role, tenants = (actor.role, actor.tenants) if interface == "token" else (Role.ADMIN, None)
         client = Client(server.address, self.app.tokens.create("ada", role, **without_none(tenants=tenants))[0])
@@ -210,7 +210,7 @@ def test_customer_is_refused_every_other_operation(world):
 
 
 def test_customer_token_is_refused_every_other_route_whatever_it_sends_as_restrict(tenants):
-    api = Api(tenants.app, rate="1000000/s", read_config=False)
+    api = Api(tenants.app, rate="1000000/s")
     customer = ApiUser(api, tenants.app.tokens.create("ada", Role.CUSTOMER, tenants=["acme"])[0])
     before, ids = tenants.snapshot(), {"delivery": tenants.own.delivery, "destination": tenants.own.endpoint}
     open_to_customers = {route.name for name, route in ENDPOINT_ROUTES.items() if name != "portal_link"}
@@ -249,7 +249,7 @@ def test_customer_cannot_use_the_console_or_read_metrics(tenants):
         with pytest.raises(Unauthenticated):
             app.tokens.authenticate(secret, source="console")
     for secret in (link, session):
-        ApiUser(Api(app, read_config=False), secret).get("/endpoints", 401)
+        ApiUser(Api(app), secret).get("/endpoints", 401)
     mounted = TestClient(Console(app, resolve_actor=lambda request: CUSTOMER), headers=SAME_ORIGIN)
     for method, paths in (("GET", [*PAGES, "/metrics"]), ("POST", ACTIONS)):
         for path in paths:

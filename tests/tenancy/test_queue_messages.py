@@ -41,7 +41,7 @@ def app(harness):
 def test_restricted_token_sends_only_messages_that_stay_inside_its_tenants(app):
     token = app.tokens.create("ada", Role.OPERATOR, tenants=["acme"])[0]
     with (
-        closing(AsgiServer(Api(app, read_config=False), "127.0.0.1", 0, only=True)) as server,
+        closing(AsgiServer(Api(app), "127.0.0.1", 0, only=True)) as server,
         Client(server.address, token) as client,
     ):
         for queue, tenant in (("inbox", "zenith"), ("alias", "zenith"), ("shared", "acme"), ("unknown", "acme")):

@@ -78,7 +78,7 @@ def is_refused(method, secret, tenant):
 def test_only_the_selected_links_and_sessions_are_revoked(shop, interface):
     app = shop.app
     bobs_token = app.tokens.create("bob", Role.CUSTOMER, tenants=["acme"])[0]
-    with contextlib.closing(AsgiServer(Api(app, read_config=False), "127.0.0.1", 0, only=True)) as server:
+    with contextlib.closing(AsgiServer(Api(app), "127.0.0.1", 0, only=True)) as server:
         for arguments, tenants, expected in SELECTIONS:
             create_link(app, "acme", "bob")
             shop.clock.advance("13h")  # expired links and sessions are not counted

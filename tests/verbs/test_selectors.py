@@ -99,6 +99,6 @@ def test_rest_api_refuses_null_selectors(tmp_path):
         ("/pauses", {"gate": {"kind": "tenant", "name": "acme", "handler": None}}, "gate.handler"),
     ]
     with console_rig(tmp_path / "ledger.db") as rig:
-        user = ApiUser(Api(rig.app, read_config=False), rig.token("ada", Role.ADMIN))
+        user = ApiUser(Api(rig.app), rig.token("ada", Role.ADMIN))
         for path, body, selector in requests:
             assert user.post(path, 422, **body, reason="testing")["param"] == selector, path

@@ -51,7 +51,7 @@ def test_customers_choice_or_a_removal_is_no_problem_and_reports_end_after_a_wee
     endpoint = saas.acme.create(saas.hooks.url("/acme"), event_types=["invoice.*"])
     saas.app.destinations.remove(crm.destination_id, reason="replaced")
     token = saas.app.tokens.create("ada", Role.OPERATOR)[0]
-    server = AsgiServer(Api(saas.app, read_config=False), "127.0.0.1", 0, only=True)
+    server = AsgiServer(Api(saas.app), "127.0.0.1", 0, only=True)
     with closing(server), Client(server.address, token) as client:
         for destination in (endpoint.id, crm.destination_id):
             assert client.publish(

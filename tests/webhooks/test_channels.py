@@ -97,7 +97,7 @@ def test_client_and_cli_pass_channels(saas, endpoints):
     assert recipients(saas, endpoints, deliveries) == ["", "a"]
     added = ok("destination", "add", "crm", "https://crm.example/", "--channel", "a", "--channel", "b", *options)
     assert added.json["channels"] == ["a", "b"]
-    server = AsgiServer(Api(saas.app, read_config=False), "127.0.0.1", 0, only=True)
+    server = AsgiServer(Api(saas.app), "127.0.0.1", 0, only=True)
     with closing(server), Client(server.address, saas.app.tokens.create("ada", Role.ADMIN)[0]) as client:
         assert client.endpoints("acme").update(endpoints["a"], channels=["d"]).channels == ("d",)
         publication = client.publish("task.done", {}, event_id=1, tenant="acme", channels=["d"])

@@ -340,7 +340,7 @@ def test_sql_publishes_a_job_for_a_tenant_that_its_transaction_creates(saas):
 def test_client_and_cli_manage_it_without_a_tenant(saas):
     saas.app.address_policy = None
     token = saas.app.tokens.create("ada", Role.ADMIN)[0]
-    server = AsgiServer(Api(saas.app, read_config=False), "127.0.0.1", 0, only=True)
+    server = AsgiServer(Api(saas.app), "127.0.0.1", 0, only=True)
     with closing(server), Client(server.address, token) as client:
         added = client.destinations.add("mail", DestinationSettings("https://mail.example/run"), internal=True)
         assert (added.is_internal, added.settings.certificate) == (True, "retryable")

@@ -188,7 +188,7 @@ def test_console_cli_and_api_show_an_error_as_text(tmp_path):
                 assert (f"&lt;i&gt;{text}" in page, f"<i>{text}" in page) == (True, False)
         for command in ("failures", "status"):
             assert "src/mail.js:7" in run(command, "--ledger", url).out
-        server = AsgiServer(Api(app, read_config=False), "127.0.0.1", 0, only=True)
+        server = AsgiServer(Api(app), "127.0.0.1", 0, only=True)
         with closing(server), Client(server.address, token) as client:
             [group] = client.failures.list().groups
             assert (group.error, group.message) == ("<i>Name", "<i>message")
@@ -201,7 +201,7 @@ def test_only_an_internal_destination_can_opt_in(tmp_path):
     with Redrive(url) as app:
         app.init()
         app.destinations.add("customer", plain)
-        server = AsgiServer(Api(app, read_config=False), "127.0.0.1", 0, only=True)
+        server = AsgiServer(Api(app), "127.0.0.1", 0, only=True)
         with closing(server), Client(server.address, app.tokens.create("ada", Role.ADMIN)[0]) as client:
             for name, destinations in (("local", app.destinations), ("remote", client.destinations)):
                 assert destinations.add(name, reporting, internal=True).settings.reports_outcomes

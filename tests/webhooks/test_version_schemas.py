@@ -49,7 +49,7 @@ def test_check_schemas_uses_the_versions_schema_until_it_is_removed(saas):
 @on_sqlite
 def test_client_keeps_versions_apart_from_the_types_schema(saas):
     with (
-        contextlib.closing(AsgiServer(Api(saas.app, read_config=False), "127.0.0.1", 0, only=True)) as server,
+        contextlib.closing(AsgiServer(Api(saas.app), "127.0.0.1", 0, only=True)) as server,
         Client(server.address, saas.app.tokens.create("ada", Role.ADMIN)[0]) as client,
     ):
         destinations = client.destinations

@@ -64,5 +64,7 @@ def test_registering_a_sync_handler_lowers_the_default_worker_concurrency(
     app.handler("sync")(synchronous)
     app.worker_settings = replace(app.worker_settings, poll_s=2)
     assert (app.worker_settings.slots, app.worker_settings.thread_limit) == (slots, threads)
-    assert load(environ={}).worker(app.worker_settings).slots == slots
-    assert load({"slots": "100"}, environ={}).worker(app.worker_settings).slots == 100
+    app._apply_settings(load({"poll": "3"}, environ={}))
+    assert app.worker_settings.slots == slots
+    app._apply_settings(load({"slots": "100"}, environ={}))
+    assert app.worker_settings.slots == 100

@@ -43,8 +43,7 @@ def serve_console(session: CliSession) -> Iterator[None]:
 
     app, settings = session.app(), session.settings
     origin, prefix = _split_url(settings.public_url)
-    # The session has already applied the configuration, including --config and --profile.
-    site = beside(Api(app, origin=origin, read_config=False), Console(app, origin=origin, read_config=False))
+    site = beside(Api(app, origin=origin), Console(app, origin=origin))
     # A proxy expects a fixed port, so do not fall back to a free one.
     fixed_port = settings.is_set("console") or settings.is_set("public_url")
     server = AsgiServer(under_prefix(site, prefix), *address, only=fixed_port, trusted_proxies=settings.trusted_proxies)

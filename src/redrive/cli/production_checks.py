@@ -60,7 +60,7 @@ def _check_retention(retention: RetentionRules | None) -> CheckResult:
 def _check_tenant_limit(session: CliSession) -> CheckResult:
     app, each_tenant = session.app(), Gate.for_tenant(EACH)
     stored = app.ledger.read_sync(lambda tx: load_rows(tx, [each_tenant])).get(each_tenant)
-    if (stored and not stored.limit.empty) or each_tenant in (app.configured_limits or session.settings.limits or ()):
+    if (stored and not stored.limit.empty) or each_tenant in (app.configured_limits or ()):
         return ok("tenant limit", "set for every tenant")
     if set(newest_tenants(session)) <= {DEFAULT_TENANT}:
         return ok("tenant limit", "not needed while the work has no tenants")

@@ -2,21 +2,22 @@
 
 from __future__ import annotations
 
+import contextlib
 import importlib
 import os
 import sys
 import traceback
 from collections.abc import Callable, Iterable, Mapping
-from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from redrive.cli.binding import bind
 from redrive.cli.garbage import restore_collections_at_exit
 from redrive.cli.output import Output, OutputMode
-from redrive.config.settings import ADDRESS_SETTINGS, Settings, load
+from redrive.config.settings import ADDRESS_SETTINGS, Settings, env_var_name, load, use_settings
 from redrive.domain.actor import Actor, Role
 from redrive.domain.hints import HintBuilder
+from redrive.domain.options import errors_at
 from redrive.errors import ConfigError, Conflict, RedriveError
 
 if TYPE_CHECKING:
@@ -57,6 +58,9 @@ class CliSession:
         self.status = 0
         """Exit code to use if the reader closes the output pipe early."""
         self._settings: Settings | None = None
+        self._shared_settings: Settings | None = None
+        """The settings as they were loaded, without the application's values."""
+        self._resources = contextlib.ExitStack()
         self._app: Redrive | None = None
         self._remote: RemoteApp | None = None
         self._module: str | None = None
@@ -104,8 +108,7 @@ class CliSession:
 
         The configured application is imported only if ``handlers`` is true or the settings leave the ledger,
         environment or address policy unset, or use ``default_retention``. Raises :class:`ConfigError` if the
-        application and the settings name different ledgers or environments, or if the ledger URL points to an API
-        server.
+        application contradicts the settings, or if the ledger URL points to an API server.
         """
         if self._app is not None:
             return self._app
@@ -114,71 +117,47 @@ class CliSession:
             hint = "run it with a database URL: --ledger sqlite:///... or postgresql://..."
             raise ConfigError("this command needs direct database access", param="ledger", hint=hint)
         from redrive.app import Redrive
-        from redrive.config.webhook_settings import apply_webhook_settings
-        from redrive.runtime.task_defaults import store_error_messages_by_default
+        from redrive.ledger import opening
 
         needs_app = handlers or not all(map(settings.is_set, ("ledger", "environment", *ADDRESS_SETTINGS)))
         has_default_retention = settings.default_retention is not None and not settings.is_set("retention")
-        if settings.app is not None and (needs_app or has_default_retention):
+        is_framework = (settings.app or "").startswith("redrive.contrib.")  # already loaded, and perhaps under test
+        if settings.app is not None and (needs_app or has_default_retention or is_framework):
             app, self._is_app_imported = self.load_app(settings.app), True
-            settings = self._settings = _reconcile(settings, app)
-            app.worker_settings = settings.worker(app.worker_settings)
-            if settings.is_set("retention"):
-                app.retention = settings.retention
-            elif has_default_retention and app.has_explicit_retention:
+            app._apply_settings(self._share_settings())  # a framework creates it before the options are known
+            opening.check_url(app.url)
+            with errors_at(f"app {settings.app}", kind=ConfigError):
+                app._refuse_conflicts()
+            if has_default_retention and app.has_explicit_retention:
                 self.out.note(
                     f"warning: the application sets retention; remove default_retention from "
                     f"{settings.origin('default_retention')}, because it does not apply"
                 )
-            if settings.is_set("limits"):
-                app.configured_limits = settings.limits
-            if settings.is_set("schedules"):
-                app.configured_schedules = settings.schedules or {}
-            if settings.cleanup:
-                app.cleanup_policies.add(settings.cleanup)
-            if settings.queues:
-                app.add_queues(settings.queues)
-            if settings.is_set("recovery"):
-                app.recovery = settings.recovery
-            if settings.is_set("check_schemas"):
-                app.check_schemas = settings.check_schemas
-            if settings.is_set("max_payload"):
-                app.max_payload_bytes = settings.max_payload
-            if settings.store_error_message:
-                store_error_messages_by_default(app)
+            self._settings = _with_app_values(settings, app)
         else:
-            app = Redrive(
-                settings.ledger,
-                environment=settings.environment,
-                worker=settings.worker(),
-                max_payload_bytes=settings.max_payload,
-                retention=settings.retention,
-                limits=settings.limits,
-                schedules=settings.schedules,
-                cleanup=settings.cleanup,
-                queues=settings.queues,
-                recovery=settings.recovery,
-                check_schemas=settings.check_schemas,
-                task_defaults={"store_error_message": True} if settings.store_error_message else None,
-            )
-        app._services = settings.services
-        apply_webhook_settings(app, settings)
-        if settings.default_retention is not None:
-            since = settings.default_retention_since
-            app.set_default_retention(settings.default_retention, datetime.fromisoformat(since) if since else None)
-        if settings.is_set("mechanism"):
-            app.mechanism = settings.mechanism
-        elif app.mechanism != settings.mechanism:
-            self._settings = settings.with_value("mechanism", app.mechanism, f"app {settings.app}")
-        for name in ("alerts", "alert_error_message", "public_url", "log_url"):
-            if settings.is_set(name):
-                setattr(app, name, getattr(settings, name))
-            elif value := getattr(app, name):
-                self._settings = self.settings.with_value(name, value, f"app {settings.app}")
+            self._share_settings()
+            app = Redrive()
+        app._register_policies()
         app.path = "cli"
         app.producer = f"cli:{settings.actor}"[:200]
         self._app = app
         return app
+
+    def _share_settings(self) -> Settings:
+        """Give the command's settings to every ``Redrive`` object that is created until :meth:`close`."""
+        if self._shared_settings is None:
+            self._shared_settings = self.settings
+        self._resources.enter_context(use_settings(self._shared_settings))
+        return self._shared_settings
+
+    def export_selection(self) -> None:
+        """Export the options that select the ledger until :meth:`close`, for the processes that jobs start."""
+        selection = {name: self.flags.get(name) for name in ("ledger", "environment")}
+        for name, value in {**selection, "config": self.config, "profile": self.profile}.items():
+            if value is not None:
+                variable = env_var_name(name)
+                self._resources.callback(_set_variable, variable, os.environ.get(variable))
+                _set_variable(variable, value)
 
     def import_app(self) -> None:
         """Make :meth:`app` return the configured application, if there is one, even if it has run without it."""
@@ -235,6 +214,7 @@ class CliSession:
 
     def close(self) -> None:
         """Close the ledger."""
+        self._resources.close()
         if (opened := self._remote or self._app) is not None:
             opened.close()
 
@@ -243,6 +223,7 @@ class CliSession:
         from redrive.app import Redrive
 
         restore_collections_at_exit()
+        self._share_settings()
         module_name, _, attribute = name.partition(":")
         cwd = str(Path.cwd())
         if cwd not in sys.path:
@@ -287,29 +268,20 @@ def _hint_builder(options: Mapping[str, Any]) -> HintBuilder:
     return HintBuilder.from_options(options)
 
 
-def _reconcile(settings: Settings, app: Redrive) -> Settings:
-    """Fill in an unset ledger or environment from the application. Raise :class:`ConfigError` if they conflict."""
-    from redrive.ledger import opening
-
-    name = f"app {settings.app}"
-    opening.check_url(app.url)
-    for setting, app_value, is_same, display in (
-        ("ledger", app.url, opening.is_same_ledger, opening.redact_url),
-        ("environment", app.environment, str.__eq__, str),
-    ):
-        configured = getattr(settings, setting)
-        if settings.is_set(setting) and not is_same(configured, app_value):
-            hint = f"pass the same {setting} to Redrive(), or remove the {setting} setting"
-            if setting == "ledger" and app._bound_engine is not None:
-                hint = "remove the ledger setting, because the ledger follows the engine passed to bind()"
-            elif setting == "ledger":
-                hint += "; if a factory calls bind(), point --app at a module that calls the factory"
-            raise ConfigError(
-                f"{settings.origin(setting)} sets {setting} {display(configured)}, "
-                f"but {name} uses {display(app_value)}",
-                param=setting,
-                hint=hint,
-            )
-        if not settings.is_set(setting):
-            settings = settings.with_value(setting, app_value, name)
+def _with_app_values(settings: Settings, app: Redrive) -> Settings:
+    """Add the values that the application has chosen, for commands that display or use them."""
+    origin = f"app {settings.app}"
+    for name, value in (("ledger", app.url), ("environment", app.environment)):
+        if not settings.is_set(name):
+            settings = settings.with_value(name, value, origin)
+    for name in ("mechanism", "alerts", "alert_error_message", "public_url", "log_url"):
+        if getattr(app, name) != getattr(settings, name):
+            settings = settings.with_value(name, getattr(app, name), origin)
     return settings
+
+
+def _set_variable(name: str, value: str | None) -> None:
+    if value is None:
+        os.environ.pop(name, None)
+    else:
+        os.environ[name] = value

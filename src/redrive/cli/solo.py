@@ -1,8 +1,8 @@
 """The isolated child process of an embedded worker, which runs jobs suspected of crashing that worker.
 
 Started as ``python -m redrive.cli.solo FD``. The parent sends the application's location, the ledger URL and the
-settings over the descriptor, which keeps them out of the process list. No configuration file is read. The child stops
-when the parent exits and the descriptor closes.
+settings over the descriptor, which keeps them out of the process list. The child reads the parent's configuration, and
+stops when the parent exits and the descriptor closes.
 """
 
 from __future__ import annotations
@@ -12,9 +12,11 @@ import importlib.util
 import json
 import os
 import sys
+from pathlib import Path
 from types import ModuleType
 from typing import Any, Final
 
+from redrive.config.settings import Settings, load, use_settings
 from redrive.domain.breaker import BreakerRules
 from redrive.errors import ConfigError, RedriveError
 from redrive.ledger import opening
@@ -42,9 +44,11 @@ def main(fd: int) -> int:
     stop_with_parent(fd, lambda: settings.drain_s)
     mark_as_child(json.dumps(startup_message).encode() + b"\n")
     try:
-        app = _load_application(startup_message)
-        app.worker_settings = settings
-        run(app, burst=True, linger=startup_message["idle_s"], solo=fd, owned=True)
+        directory = startup_message["settings_directory"]
+        with use_settings(Settings() if directory is None else load(cwd=Path(directory), resolve=())):
+            app = _load_application(startup_message)
+            app.worker_settings = settings
+            run(app, burst=True, linger=startup_message["idle_s"], solo=fd, owned=True)
     except (RedriveError, ImportError) as exc:
         sys.stderr.write(f"redrive: {exc}\n")
         return 2
@@ -76,6 +80,8 @@ def _load_application(startup_message: dict[str, Any]) -> Any:
     import_path = f"{startup_message['module'] or startup_message['file']}:{startup_message['name']}"
     if not isinstance(app, Redrive):
         raise ConfigError(f"{import_path} is a {type(app).__name__}, not a Redrive", param="solo_app")
+    app._keep_settings()  # the parent has checked them, and sends its own ledger and worker settings
+    app._register_policies()
     check_parent(app, adopts_ledger=True)
     for name, versions in startup_message["routes"]:
         job = app.job_handlers.get(name)

@@ -6,13 +6,9 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import field
 from ipaddress import ip_network
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from redrive._compat import lazy_names
-from redrive.config.alert_target import parse_alert_target
-from redrive.config.limits import format_table
-from redrive.config.log_url import check_log_url
-from redrive.config.portal import parse_portal_options
 from redrive.domain.options import Option, Reader, boolean, integer, integer_in, one_of, optional, string
 from redrive.domain.pools import check_pool
 from redrive.domain.quantities import parse_size
@@ -21,10 +17,20 @@ from redrive.errors import InvalidInput
 from redrive.ledger.opening import check_url
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.times import read_instant
+from redrive.process.deferred_import import DeferredModule
 from redrive.queues.url import check_mechanism, redacted
-from redrive.webhooks.guard import AddressPolicy
-from redrive.webhooks.secrets import looks_like_ref, parse_ref
 from redrive.worker.settings import WorkerSettings
+
+if TYPE_CHECKING:
+    from redrive.config import alert_target, limits, log_url, portal
+    from redrive.webhooks import guard, secrets
+else:
+    alert_target = DeferredModule("redrive.config.alert_target")
+    guard = DeferredModule("redrive.webhooks.guard")
+    limits = DeferredModule("redrive.config.limits")
+    log_url = DeferredModule("redrive.config.log_url")
+    portal = DeferredModule("redrive.config.portal")
+    secrets = DeferredModule("redrive.webhooks.secrets")
 
 __getattr__ = lazy_names(__name__, "redrive.config.settings", "READERS")
 
@@ -159,9 +165,14 @@ def _strings(raw: Any, name: str) -> tuple[str, ...]:
     return tuple(string(item, name) for item in _list(raw))
 
 
+def is_reference(text: str) -> bool:
+    """Return whether the text refers to an environment variable or a file."""
+    return text.startswith(("env:", "file:"))
+
+
 def _or_reference(read: Reader) -> Reader:
     """Extend a reader to accept ``env:NAME`` and ``file:PATH``, which it leaves unresolved."""
-    return lambda raw, name: str(parse_ref(raw, name)) if looks_like_ref(str(raw)) else read(raw, name)
+    return lambda raw, name: str(secrets.parse_ref(raw, name)) if is_reference(str(raw)) else read(raw, name)
 
 
 def _parse_ledger(raw: Any, name: str) -> str:
@@ -193,21 +204,21 @@ def _parse_seconds(raw: Any, name: str) -> float:
 
 def _parse_networks(raw: Any, name: str) -> tuple[str, ...]:
     networks = _strings(raw, name)
-    AddressPolicy.build(allowed_private=networks)  # raises if a network is invalid
+    guard.AddressPolicy.build(allowed_private=networks)  # raises if a network is invalid
     return networks
 
 
 def _parse_references(raw: Any, name: str) -> tuple[str, ...]:
     references = _strings(raw, name)
-    if not all(text.startswith(("env:", "file:")) for text in references):
+    if not all(map(is_reference, references)):
         hint = "put each key in an environment variable or a file, and list env:NAME or file:/absolute/path"
         raise InvalidInput(f"{name} must list references, not the keys themselves", param=name, hint=hint)
-    return tuple(str(parse_ref(text, name)) for text in references)
+    return tuple(str(secrets.parse_ref(text, name)) for text in references)
 
 
 def _parse_ports(raw: Any, name: str) -> tuple[int, ...]:
     ports = sorted({integer(item, name) for item in _list(raw)})
-    AddressPolicy.build(allowed_ports=ports)  # raises if a port is invalid
+    guard.AddressPolicy.build(allowed_ports=ports)  # raises if a port is invalid
     return tuple(ports)
 
 
@@ -267,7 +278,7 @@ def table(parse: Callable[[Mapping[str, Any]], Any], summary: str | None = None)
 
     def display(value: Any) -> str | None:
         if value is None or summary is None:
-            return None if value is None else format_table(value)
+            return None if value is None else limits.format_table(value)
         return "; ".join(f"{name}: {getattr(entry, summary)}" for name, entry in value.items())
 
     return ValueType(read, None, display=display, is_table=True)
@@ -277,7 +288,7 @@ ADDRESS: Final = ValueType(
     _parse_listen_address, "ADDRESS", display=lambda pair: ":".join(map(str, pair)) if pair else OFF
 )
 ALERT_TARGET: Final = ValueType(
-    lambda raw, name: parse_alert_target(raw), "TARGET", display=lambda target: target and str(target)
+    lambda raw, name: alert_target.parse_alert_target(raw), "TARGET", display=lambda target: target and str(target)
 )
 BOOLEAN: Final = ValueType(boolean, "", _boolean_from_text, cli_type=bool)
 COUNT: Final = ValueType(integer, "N", _integer_from_text)
@@ -295,12 +306,12 @@ PORTS: Final = ValueType(_parse_ports, "PORT", _ports_from_text, cli_type=list[s
 PROCESSES: Final = COUNT._replace(read=integer_in(1, MAX_PROCESSES))
 PROXIES: Final = NETWORKS._replace(read=_parse_proxies)
 PORTAL_OPTIONS: Final = ValueType(
-    parse_portal_options,
+    lambda raw, name: portal.parse_portal_options(raw, name),
     None,
     display=lambda options: options and ", ".join(map("=".join, options.items())),
     is_table=True,
 )
-LOG_URL: Final = ValueType(check_log_url, "URL")
+LOG_URL: Final = ValueType(lambda raw, name: log_url.check_log_url(raw, name), "URL")
 PUBLIC_URL: Final = ValueType(_parse_public_url, "URL")
 RETENTION: Final = ValueType(
     lambda raw, name: RetentionRules.parse(raw), "RULES", display=lambda rules: rules and str(rules), is_table=True

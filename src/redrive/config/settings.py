@@ -1,6 +1,6 @@
 """Loading and validation of settings, with the origin of each value.
 
-In order of precedence:
+The command and every ``Redrive`` object load them here. In order of precedence:
 
 1. a command-line option
 2. an environment variable: ``REDRIVE_`` plus the upper-case setting name (empty means unset)
@@ -20,44 +20,49 @@ in the ledger URL are never displayed.
 
 from __future__ import annotations
 
-import getpass
+import contextlib
 import os
 import re
 import socket
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import KW_ONLY, dataclass, field, fields, replace
+from functools import reduce
 from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
 import redrive.config.parsers as types
-from redrive.config.limits import parse_breaker, parse_limits
 from redrive.config.parsers import MIB, InvalidSetting, Setting, setting
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import Gate, Limit
 from redrive.domain.options import errors_at
 from redrive.domain.recovery_rules import RecoveryRules
-from redrive.domain.services import DEFAULT_TIMEOUT_S
 from redrive.domain.spelling import closest_name, did_you_mean
-from redrive.domain.toml import decode_toml, parse_toml
 from redrive.domain.values import check_label
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.tables.retention import RetentionRules
+from redrive.process.deferred_import import DeferredModule
 from redrive.process.unix import IS_UNIX
 from redrive.queues.url import DATABASE
-from redrive.webhooks.guard import AddressPolicy
-from redrive.webhooks.secrets import looks_like_ref, resolve_setting
 from redrive.worker.settings import MAX_DRAIN_S, WorkerSettings
 
 if TYPE_CHECKING:
     from redrive.bridge.settings import QueueSettings
     from redrive.cleanup.policies.policy import RetentionPolicy
+    from redrive.config import limits as limit_tables
     from redrive.config.alert_target import AlertTarget
+    from redrive.domain import toml
     from redrive.domain.schedule import Schedule
+    from redrive.webhooks import guard, secrets
     from redrive.webhooks.endpoint_template import EndpointTemplate
     from redrive.webhooks.proxy_setting import ProxySetting
     from redrive.webhooks.service_options import ServiceDeclaration
     from redrive.webhooks.signature_formats import SignatureFormat
+else:
+    guard = DeferredModule("redrive.webhooks.guard")
+    limit_tables = DeferredModule("redrive.config.limits")
+    secrets = DeferredModule("redrive.webhooks.secrets")
+    toml = DeferredModule("redrive.domain.toml")
 
 FILE: Final = "redrive.toml"
 DEFAULT: Final = "default"
@@ -101,6 +106,8 @@ _SYNONYMS: Final = {
 
 def default_actor() -> str:
     """Return this process's ``user@host``, for the audit log."""
+    import getpass
+
     try:
         return check_label(f"{getpass.getuser()}@{socket.gethostname()}", "actor")
     except (InvalidInput, ImportError, KeyError, OSError):  # no such account, or an unprintable name
@@ -208,10 +215,13 @@ class Settings:
         worker="retry_share",
     )
     limits: Mapping[Gate, Limit] | None = setting(
-        None, types.table(parse_limits), "Rate, concurrency and queue depth limits."
+        None, types.table(lambda table: limit_tables.parse_limits(table)), "Rate, concurrency and queue depth limits."
     )
     breaker: BreakerRules = setting(
-        BreakerRules, types.table(parse_breaker), "Circuit breaker settings.", worker="breaker"
+        BreakerRules,
+        types.table(lambda table: limit_tables.parse_breaker(table)),
+        "Circuit breaker settings.",
+        worker="breaker",
     )
     schedules: Mapping[str, Schedule] | None = setting(
         None, types.table(_parse_schedules, "timing"), "Recurring jobs and events."
@@ -402,6 +412,19 @@ class Settings:
         """Return whether the setting was set explicitly."""
         return name in self.origins
 
+    def is_flag(self, name: str) -> bool:
+        """Return whether the setting comes from a command-line option."""
+        return self.origin(name).startswith("flag ")
+
+    def is_reference(self, name: str) -> bool:
+        """Return whether the setting is a URL whose reference, such as ``env:DATABASE_URL``, is still unresolved."""
+        return name in ("ledger", "mechanism") and types.is_reference(getattr(self, name))
+
+    def only(self, names: Iterable[str]) -> Settings:
+        """Return a copy in which only the named settings are set."""
+        origins = {name: self.origins[name] for name in names}
+        return Settings(**{name: getattr(self, name) for name in origins}, origins=MappingProxyType(origins))
+
     def items(self) -> Iterator[tuple[str, Any, str]]:
         """Yield (name, display value, origin) for each setting, in documentation order."""
         for name, declared in DECLARATIONS.items():
@@ -412,16 +435,16 @@ class Settings:
         changes: dict[str, Any] = {name: value}
         return replace(self, **changes, origins=MappingProxyType({**self.origins, name: origin}))
 
-    def worker(self, base: WorkerSettings | None = None) -> WorkerSettings:
-        """Return the application's worker settings (``base``), overridden by explicitly set values."""
-        base = base or WorkerSettings()
-        longest_s = max((service.longest_timeout_s for service in (self.services or {}).values()), default=0)
-        if longest_s > DEFAULT_TIMEOUT_S and base.drain_s == WorkerSettings().drain_s:
-            base = replace(base, drain_s=min(longest_s, MAX_DRAIN_S))  # so that a deploy does not repeat long jobs
-        return replace(
-            base,
-            **{attribute: getattr(self, name) for name, attribute in _WORKER_ATTRIBUTES.items() if self.is_set(name)},
-        )
+    def worker(self) -> WorkerSettings:
+        """Return the worker settings of a project without an application."""
+        values = {attribute: getattr(self, name) for name, attribute in _WORKER_ATTRIBUTES.items() if self.is_set(name)}
+        if self.services:
+            from redrive.domain.services import DEFAULT_TIMEOUT_S
+
+            longest_s = max(service.longest_timeout_s for service in self.services.values())
+            if longest_s > DEFAULT_TIMEOUT_S:  # so that a deploy does not repeat long jobs
+                values.setdefault("drain_s", min(longest_s, MAX_DRAIN_S))
+        return WorkerSettings(**values)
 
     def with_worker(self, own: WorkerSettings, origin: str) -> Settings:
         """Return a copy in which the application's worker settings fill in the values not set explicitly."""
@@ -432,25 +455,13 @@ class Settings:
                 settings = settings.with_value(name, value, origin)
         return settings
 
-    def addresses(self, base: AddressPolicy | None = None) -> AddressPolicy:
-        """Return the application's SSRF policy (``base``), overridden by explicitly set values."""
-        return self._address_policy(ADDRESS_SETTINGS, base)
+    def addresses(self) -> guard.AddressPolicy:
+        """Return the SSRF policy of your own destinations."""
+        return guard.AddressPolicy.build(self.allowed_private, self.allowed_ports, self.allow_http)
 
-    def endpoint_addresses(self, base: AddressPolicy | None = None) -> AddressPolicy | None:
-        """Return the endpoints' own SSRF policy (``base``), overridden by explicitly set values, or None if unset."""
-        names = ENDPOINT_ADDRESS_SETTINGS
-        return self._address_policy(names, base) if any(map(self.is_set, names)) else base
-
-    def _address_policy(self, names: tuple[str, str, str], base: AddressPolicy | None) -> AddressPolicy:
-        policy = AddressPolicy.build(*(getattr(self, name) for name in names))
-        if base is None:
-            return policy
-        has_networks, has_ports, has_http = map(self.is_set, names)
-        return AddressPolicy(
-            policy.allowed_private if has_networks else base.allowed_private,
-            policy.allowed_ports if has_ports else base.allowed_ports,
-            policy.allow_http if has_http else base.allow_http,
-        )
+    def endpoint_addresses(self) -> guard.AddressPolicy:
+        """Return the SSRF policy of customers' endpoints."""
+        return guard.AddressPolicy.build(*(getattr(self, name) for name in ENDPOINT_ADDRESS_SETTINGS))
 
 
 DECLARATIONS: Final = {item.name: Setting(item.name, **item.metadata) for item in fields(Settings) if item.metadata}
@@ -466,6 +477,24 @@ class _Layer(NamedTuple):
     values: Mapping[str, Any]
     where: Callable[[str], str]
     text: bool
+
+
+_command_settings: list[Settings] = []
+
+
+def current_settings() -> Settings:
+    """Return the settings for a new ``Redrive`` object: those of the running command, or else the configured ones."""
+    return _command_settings[-1] if _command_settings else load(resolve=())
+
+
+@contextlib.contextmanager
+def use_settings(settings: Settings) -> Iterator[None]:
+    """Give these settings to the ``Redrive`` objects that any thread creates during the block."""
+    _command_settings.append(settings)
+    try:
+        yield
+    finally:
+        _command_settings.pop()
 
 
 def load(
@@ -485,7 +514,7 @@ def load(
     The message gives the location but never the value.
     """
     env = os.environ if environ is None else environ
-    directory = cwd or Path.cwd()
+    directory = cwd or Path()
     config_file = config or _read_variable(env, "REDRIVE_CONFIG") or None
     profile_name = profile or _read_variable(env, "REDRIVE_PROFILE") or None
     layers = [
@@ -500,9 +529,21 @@ def load(
             # Validate every layer, so that an override cannot hide a mistake.
             value = _parse_setting(key, raw, layer)
             if key not in values:
-                values[key] = _resolve_reference(key, value, layer) if key in resolve else value
-                origins[key] = layer.where(key)
-    return Settings(**values, origins=MappingProxyType(origins))
+                values[key], origins[key] = value, layer.where(key)
+    return reduce(resolve_reference, resolve, Settings(**values, origins=MappingProxyType(origins)))
+
+
+def resolve_reference(settings: Settings, name: str) -> Settings:
+    """Replace the reference in ``ledger`` or ``mechanism``, if any, with its URL, or raise :class:`ConfigError`."""
+    if not settings.is_reference(name):
+        return settings
+    reference, origin = getattr(settings, name), settings.origin(name)
+    with errors_at(origin, param=name, kind=ConfigError):
+        url = secrets.resolve_setting(reference, name)
+        if types.is_reference(url):
+            raise InvalidInput(f"{name}: {reference} must contain a URL, not another reference")
+    url = _parse_setting(name, url, _Layer({}, lambda _: f"{origin}: {reference}", False))
+    return settings.with_value(name, url, origin)
 
 
 def flag_name(name: str) -> str:
@@ -544,7 +585,7 @@ def _file_layers(directory: Path, config_file: str | None, profile: str | None) 
     if config_file is not None or os.path.lexists(config_path):  # report a broken symlink instead of ignoring it
         sources.append((config_file or FILE, "", _load_toml(config_path, config_file or FILE)))
     pyproject_path = directory / "pyproject.toml"
-    if pyproject_path.exists():
+    if os.path.exists(pyproject_path):  # noqa: PTH110 - Path.exists raises in a directory that cannot be searched
         tool = _load_toml(pyproject_path, "pyproject.toml").get("tool", {})
         redrive_table = tool.get("redrive", {}) if isinstance(tool, dict) else {}
         if not isinstance(redrive_table, dict):
@@ -591,7 +632,7 @@ def _load_toml(path: Path, file_name: str) -> dict[str, Any]:
             if len(content) > MAX_FILE_BYTES:
                 hint = "check that this is the right file, and remove unused profiles and tables"
                 raise InvalidInput(f"{file_name} is larger than {MAX_FILE_BYTES // MIB} MiB", hint=hint)
-            return parse_toml(decode_toml(content, file_name), file_name)
+            return toml.parse_toml(toml.decode_toml(content, file_name), file_name)
     except FileNotFoundError:
         if path.is_symlink():
             raise ConfigError(f"{file_name} is a link to a file that does not exist", param="config") from None
@@ -623,13 +664,3 @@ def _parse_setting(name: str, raw: Any, layer: _Layer) -> Any:
             return READERS[name](raw, layer.text)
         except InvalidSetting as exc:
             raise InvalidInput(f"{name} must be {exc}") from None
-
-
-def _resolve_reference(name: str, value: str, layer: _Layer) -> Any:
-    if not looks_like_ref(value):
-        return value
-    with errors_at(layer.where(name), param=name, kind=ConfigError):
-        url = resolve_setting(value, name)
-        if looks_like_ref(url):
-            raise InvalidInput(f"{name}: {value} must contain a URL, not another reference")
-    return _parse_setting(name, url, layer._replace(where=lambda _: f"{layer.where(name)}: {value}"))

@@ -377,6 +377,7 @@ def build_launch(app: Application, command: Sequence[str] | None, idle_s: float)
         "has_url_source": opening.get_url_source(app.place) is not None,
         "needs_binding": app._has_connect_listeners,
         "environment": app.environment,
+        "settings_directory": app._directory_for_children,
         "max_payload_bytes": app.max_payload_bytes,
         "worker": asdict(settings),
         "routes": [[job.name, sorted(job.envelope_versions)] for job in jobs],

@@ -61,6 +61,17 @@ class QueueRegistry(HandlerRegistry):
             self._handlers[settings.handler].decoders = Decoders(dict.fromkeys(versions, decode_json))
             self.queues = MappingProxyType({**self.queues, name: settings})
 
+    @property
+    def _declared_queues(self) -> Mapping[str, QueueSettings]:
+        return self.queues
+
+    @_declared_queues.setter
+    def _declared_queues(self, queues: Mapping[str, QueueSettings]) -> None:
+        for settings in self.queues.values():
+            del self._handlers[settings.handler]
+        self.queues = MappingProxyType({})
+        self.add_queues(queues)
+
     def _describe_queues(self) -> Mapping[str, ConfiguredQueue]:
         from redrive.bridge.letters.source import describe_queues
 

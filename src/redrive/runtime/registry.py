@@ -73,6 +73,7 @@ class HandlerRegistry(Producer):
         self._task_defaults: Mapping[str, Any] = {}
         self._explicit_message_handlers: set[str] = set()
         """Handlers whose own options or task defaults set ``store_error_message``, which overrides the setting."""
+        self._store_error_message_setting = False
         self._schedules: dict[str, Schedule] = {}
         self._confirms: dict[str, Confirm] = {}
         """Functions that check whether a webhook with an unknown outcome was received, by name."""
@@ -226,7 +227,9 @@ class HandlerRegistry(Producer):
                 was_closed=job_ledger.was_closed,
                 stopped=job_ledger.stopped,
                 idempotent=idempotent,
-                store_error_message=store_error_message,
+                store_error_message=(
+                    store_error_message if name in self._explicit_message_handlers else self._stores_error_messages
+                ),
                 store_result=store_result,
                 isolate=isolate,
                 control=self._control,
@@ -379,6 +382,17 @@ class HandlerRegistry(Producer):
     def worker_settings(self, settings: WorkerSettings) -> None:
         """Replace the settings. Workers that are already running are not affected."""
         self._worker = settings._unfitted()
+
+    @property
+    def _stores_error_messages(self) -> bool:
+        """The ``store_error_message`` setting, which applies to the handlers that do not set the option."""
+        return self._store_error_message_setting
+
+    @_stores_error_messages.setter
+    def _stores_error_messages(self, is_on: bool) -> None:
+        self._store_error_message_setting = is_on
+        for name in self._handlers.keys() - self._explicit_message_handlers:
+            self._handlers[name]._store_error_message = is_on
 
     def _fit_slots(self, settings: WorkerSettings) -> WorkerSettings:
         """Lower the default slots to the size of the application's connection pool, if it is known."""

@@ -63,6 +63,10 @@ class RetentionNotSet(Retry):
 class CleanupPolicies(ReportsWrongTypes):
     """An application's cleanup policies and their sweeps."""
 
+    _declared: Mapping[str, RetentionPolicy] = {}
+    """The policies as they were registered, without the legal holds that they share."""
+    _has_cleanup_handler = False
+
     def __init__(self, app: Application) -> None:
         self._app = app
         self._policies: dict[str, RetentionPolicy] = {}
@@ -91,14 +95,20 @@ class CleanupPolicies(ReportsWrongTypes):
 
     def add(self, policies: Mapping[str, Any]) -> None:
         """Register cleanup policies, replacing any with the same name."""
-        parsed = parse_policies(policies)
-        for policy in parsed.values():
+        self._replace({**self._declared, **parse_policies(policies)})
+
+    def _replace(self, policies: Mapping[str, RetentionPolicy]) -> None:
+        """Make these the only policies."""
+        for policy in policies.values():
             _retry_policy(policy)  # raises ConfigError now instead of in the first sweep
-        if parsed and not self._policies:
+        if policies and not self._has_cleanup_handler:
             self.serve_schedules()
             register_built_in(self._app, HANDLER, SWEEP_RETRY_POLICY, self._clean)
-        self._policies.update(parsed)
-        self._policies.update(with_shared_sources(self._policies))
+            self._has_cleanup_handler = True
+        self._declared = policies
+        self._policies.update(with_shared_sources(policies))
+        for name in self._policies.keys() - policies.keys():
+            del self._policies[name]
 
     def serve_schedules(self) -> None:
         """Register the ``sweep`` handler that schedules use."""

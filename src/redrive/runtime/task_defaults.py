@@ -110,16 +110,9 @@ def with_task_defaults(handler: F) -> F:
     return cast("F", register)
 
 
-def store_error_messages_by_default(app: Any) -> None:
-    """Apply the ``store_error_message`` setting to the present and future handlers that do not set the option."""
-    app._task_defaults = {"store_error_message": True, **app._task_defaults}
-    for name in app._handlers.keys() - app._explicit_message_handlers:
-        app._handlers[name]._store_error_message = True
-
-
 def stores_error_messages(app: Any) -> bool:
     """Return whether error messages are stored for jobs without an option of their own, such as HTTP jobs."""
-    return bool(app._task_defaults.get("store_error_message"))
+    return bool(app._task_defaults.get("store_error_message", app._stores_error_messages))
 
 
 def register_built_in(app: Any, name: str, policy: ResolvedPolicy, function: Callable[..., Any]) -> None:

@@ -118,7 +118,8 @@ class Sandbox(ReportsWrongTypes):
     Nothing runs until you call :meth:`drain`. Handlers then run as they do in a worker: payloads pass through JSON,
     attempts are counted and failures are retried. Replays and batch callbacks run too. Schedules run only during
     :meth:`run_for`, or when triggered with ``app.schedules.run(name)``. The application's message brokers are not
-    contacted, and a temporary key replaces its ``secret_keys``. Waiting for a job's result also drains the sandbox.
+    contacted, and a temporary key replaces its ``secret_keys``. Apart from these stand-ins, ``redrive.toml`` and the
+    ``REDRIVE_`` variables do not apply. Waiting for a job's result also drains the sandbox.
 
     A job enqueued with a SQLAlchemy session runs if that session commits, even inside a test's outer transaction or on
     in-memory SQLite. Jobs then run one at a time on the test's connection, and ``isolate`` is ignored.
@@ -182,6 +183,7 @@ class Sandbox(ReportsWrongTypes):
         else:
             url = stack.enter_context(ledger_in(database_url, self.clock))
         stack.enter_context(embedded_workers.suspended(app))
+        stack.enter_context(app._skipping_settings())
         attributes = {name: getattr(app, name) for name in _OVERRIDDEN_ATTRIBUTES}
         app.url = url  # raises, and changes nothing, if a worker is still running
         stack.callback(self._restore, attributes, app.queues)
@@ -189,14 +191,13 @@ class Sandbox(ReportsWrongTypes):
         app.environment = ENVIRONMENT
         app.worker_settings = replace(app.worker_settings, solo_children=0)
         app.mechanism = DATABASE
-        app._services = None  # a command may have read real services from redrive.toml
         app.add_queues(
             {
                 name: replace(queue_settings, sandboxed=True, consume=None, auto_import=False)
-                for name, queue_settings in app.queues.items()
+                for name, queue_settings in {**(app._settings.queues or {}), **app.queues}.items()
             }
         )
-        if app._secret_keys:
+        if app._secret_keys or app._settings.secret_keys:
             app.configure_webhooks(secret_keys=secrets.token_hex(32))
         app._clock = self.clock
         app.close()
@@ -237,7 +238,8 @@ class Sandbox(ReportsWrongTypes):
     def _restore(self, attributes: dict[str, Any], queues: Mapping[str, Any]) -> None:
         for name, value in attributes.items():
             setattr(self.app, name, value)
-        self.app.add_queues(queues)
+        added = {name: queue for name, queue in self.app.queues.items() if not queue.sandboxed}
+        self.app._declared_queues = {**added, **queues}
         self.app._apply_pending_binding()
         for inbox in self._inboxes:
             inbox.close()
@@ -483,7 +485,6 @@ _OVERRIDDEN_ATTRIBUTES: Final = (
     "url",
     "environment",
     "mechanism",
-    "_services",
     "_worker",
     "_clock",
     "_random",

@@ -102,7 +102,7 @@ class Work:
         self.app.cancel(tenant=TENANT, reason=REASON, **{"key" if self.kind in JOBS else "event_id": "k"})
 
     def cancel_key_rest(self):
-        user = ApiUser(Api(self.app, read_config=False), self.app.tokens.create("ada", Role.OPERATOR)[0])
+        user = ApiUser(Api(self.app), self.app.tokens.create("ada", Role.OPERATOR)[0])
         user.post("/cancel", tenant=TENANT, key="k", **({"handler": SUBJECT} if self.kind in JOBS else {}))
 
     def cancel_key_sql(self):

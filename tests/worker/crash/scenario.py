@@ -44,7 +44,7 @@ from redrive.worker.settings import WorkerSettings
 SECRET: Final = "whsec_C2FVsBQIhrscChlQIMV+b5sSYspob7oD"
 """The example of the Standard Webhooks specification; it reaches the processes in their environment."""
 SECRET_VARIABLE: Final = "REDRIVE_CRASH_SECRET"
-LEDGER_VARIABLE: Final = "REDRIVE_CRASH_LEDGER"
+LEDGER_VARIABLE: Final = "CRASH_LEDGER"
 """The ledger's URL for one process, where its way there is not the others'."""
 MILLISECOND: Final = 1000
 RESPONSES: Final[dict[str, Any]] = {

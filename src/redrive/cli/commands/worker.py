@@ -265,6 +265,7 @@ def _run_worker(
 ) -> int:
     """Run a worker in this process until it exits. ``isolation_pipe`` is set only in an isolated child."""
     app = _open_app(session, announce=announce)
+    session.export_selection()
     if announce:
         session.out.note(f"redrive {command_name}: {_startup_summary(session, app)}")
     from redrive.runtime.runner import run

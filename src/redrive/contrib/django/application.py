@@ -42,7 +42,6 @@ _OPTIONS: Final = read_signature(Redrive).parameters.keys() - {"ledger", "enviro
 class DjangoRedrive(Redrive):
     """An application whose ledger is in a Django database. Writes join that database's ``atomic()`` block, if any."""
 
-    _is_hosted = True
     _sandbox_factory: Final = "redrive.contrib.django.testing:sandbox_for_current_test"
     """The function with which the ``redrive_sandbox`` fixture creates this application's sandbox."""
 
@@ -67,6 +66,10 @@ class DjangoRedrive(Redrive):
         self._worker = replace(self._worker, solo_app=self._worker.solo_app or WORKER_APP)
         self.hooks.on_worker_start(self._prepare_connections)
         self.failure_reports = FailureReports(self, f"{MANAGE_COMMAND} failures")
+
+    def _name_argument(self, argument: str) -> str:
+        names = {"ledger": f"DATABASES[{self.config.database!r}]", "environment": "REDRIVE['ENVIRONMENT']"}
+        return names.get(argument, f"REDRIVE['OPTIONS'][{argument!r}]")
 
     def _reset_after_fork(self) -> None:
         """Reset state in a forked child."""
@@ -159,6 +162,7 @@ class DjangoRedrive(Redrive):
         with self._database_lock:
             if state == self._last_database_state:
                 return
+            self._skip_settings("test database", is_testing())
             # A run with only SimpleTestCase creates no test database, and must not reach the real ledger.
             is_off_limits = is_testing() and not self.has_test_database
             shared_url = None if is_off_limits else ledger_url(self.connection, self.config.ledger_parameters)

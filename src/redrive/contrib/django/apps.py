@@ -164,10 +164,5 @@ def _check_retention(**_: object) -> list[Any]:
 
 
 def _retention_of_workers() -> RetentionRules | None:
-    """Return the periods that ``manage.py redrive worker`` would use, which also reads ``redrive.toml``."""
-    from redrive.config.settings import load
-
-    configured = load(resolve=())
-    if configured.is_set("retention"):
-        return configured.retention
-    return app.retention if app.has_explicit_retention else configured.default_retention or app.retention
+    """Return the periods that workers would use. Unlike ``app.retention``, a configured default needs no ledger."""
+    return app.retention if app.has_explicit_retention else app._settings.default_retention or app.retention

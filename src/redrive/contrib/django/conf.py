@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, fields
 from typing import Any
@@ -16,7 +15,7 @@ class Config:
     """The keys of ``settings.REDRIVE``, in lower case."""
 
     database: str = "default"
-    environment: str = field(default_factory=lambda: os.environ.get("REDRIVE_ENVIRONMENT") or "development")
+    environment: str | None = None
     ledger_parameters: Mapping[str, str] = field(default_factory=dict)
     options: Mapping[str, Any] = field(default_factory=dict)
     task_modules: Collection[str] = ()

@@ -37,7 +37,8 @@ class FlaskRedrive:
     def init_app(self, app: Flask) -> None:
         """Set up a Flask application, without opening a connection. Call this after your other extensions' set-up.
 
-        If a factory creates several Flask applications, as in tests, jobs and the ledger follow the latest one.
+        If a factory creates several Flask applications, as in tests, jobs and the ledger follow the latest one. With
+        ``TESTING``, ``redrive.toml`` and the ``REDRIVE_`` variables do not apply.
 
         Args:
             app: The Flask application.
@@ -46,10 +47,10 @@ class FlaskRedrive:
             ConfigError: Flask-SQLAlchemy is configured but not yet set up, or its database cannot hold the ledger.
         """
         set_default_program(default_program())
+        self.jobs._skip_settings("test database", app.testing)
         if self._should_bind:
             self._bind(app)
         self.jobs._flask_app = app
-        self.jobs._is_hosted = True
         self.jobs._is_hidden_from_alembic = lambda: is_ledger_hidden(app)
         app.extensions["redrive"] = self
         app.cli.add_command(RedriveCommand(self.jobs))

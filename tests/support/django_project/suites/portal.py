@@ -1,16 +1,14 @@
 """The customer portal through Django's request handler."""
 
-import os
 import re
 import socket
-from unittest.mock import patch
 from urllib.parse import urlencode
 
 from django.core.exceptions import ImproperlyConfigured
 from django.test import Client, TransactionTestCase, override_settings
 from django.urls import reverse, reverse_lazy
 
-from redrive import AddressPolicy, DestinationSettings, RedriveError
+from redrive import AddressPolicy
 from redrive.contrib.django import app
 from redrive.domain.actor import Actor, Role
 from suites.console import log_in
@@ -57,15 +55,6 @@ class Portal(TransactionTestCase):
         self.assertContains(ada.get(responses[1].url), endpoint.url)
         entry = app.audit.list().items[0].entry
         assert (entry.actor, entry.role, entry.source) == ("ada@acme", "customer", "portal")
-
-    @patch.dict(os.environ, REDRIVE_PROXY="env:UNSET_PROXY")
-    @patch.object(app, "_hosted_settings", None)
-    def test_configured_proxy_is_not_bypassed(self):
-        port = self.enterContext(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
-        app.address_policy = AddressPolicy.build(["127.0.0.1/32"], [port], allow_http=True)
-        app.destinations.add("orders", DestinationSettings(f"http://127.0.0.1:{port}/", allow_http=True))
-        with self.assertRaisesMessage(RedriveError, "UNSET_PROXY"):
-            app.destinations.test("orders")
 
     @override_settings(REDRIVE={"PORTAL": PORTAL})
     def test_only_links_work_without_a_tenant_function(self):
