@@ -29,7 +29,6 @@ from redrive.api.responses import TaggedResponse, serialize_response
 from redrive.api.router import API_PREFIX, ApiRoute, routes
 from redrive.auth.denials import DenialRecorder
 from redrive.auth.resolver import ResolveActor, is_same_origin, resolve_actor
-from redrive.config.recovery import with_file_rules
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Rate
 from redrive.domain.payload import parse_json_bytes
@@ -70,8 +69,6 @@ class Api:
         origin: Public origin, such as ``https://ops.example.com``. Needed only if a proxy rewrites the Host header.
         rate: Request rate limit per caller.
         most_bytes: Maximum request body size. Defaults to 8 MiB or twice the payload limit, whichever is larger.
-        read_config: Apply the configuration's ``[recovery]`` table and ``proxy`` to ``app``,
-            so that replays and test requests follow the same rules as on the command line.
     """
 
     def __init__(
@@ -82,11 +79,7 @@ class Api:
         origin: str | None = None,
         rate: str = "1000/s",
         most_bytes: int | None = None,
-        read_config: bool = True,
     ) -> None:
-        if read_config:
-            app._is_hosted = True
-            app.recovery = with_file_rules(app.recovery, app.url, app.environment)
         self._app = app
         self._resolve_actor = resolve_actor
         self._origin = origin

@@ -15,7 +15,6 @@ from starlette.types import Receive, Scope, Send
 from redrive.alerts.health_url import HealthUrl
 from redrive.auth.denials import DenialRecorder
 from redrive.auth.resolver import ResolveActor
-from redrive.config.recovery import with_file_rules
 from redrive.console import error_page
 from redrive.console.access import TOKEN_FIELD, Access, read_form, with_security_headers
 from redrive.console.arguments import toggle_arguments
@@ -220,8 +219,6 @@ class Console:
             default, users sign in with a token from ``app.tokens``. A synchronous function runs in a thread.
         origin: The console's public origin, such as ``https://ops.example.com``. Required only if a proxy rewrites the
             Host header. An ``https`` origin also marks cookies as ``Secure``.
-        read_config: Apply the configuration's ``[recovery]`` table and ``proxy`` to ``app``,
-            so that replays and test requests follow the same rules as on the command line.
     """
 
     def __init__(
@@ -230,11 +227,7 @@ class Console:
         *,
         resolve_actor: ResolveActor | None = None,
         origin: str | None = None,
-        read_config: bool = True,
     ) -> None:
-        if read_config:
-            app._is_hosted = True
-            app.recovery = with_file_rules(app.recovery, app.url, app.environment)
         redact_access_logs()
         self._app = app
         self._access = Access(app, resolve_actor, origin)

@@ -26,11 +26,6 @@ class ReplayLimit:
     deliveries: int
     rate: Rate
 
-    def tightened_by(self, other: ReplayLimit) -> ReplayLimit:
-        """Return the smaller size and the slower rate of the two limits."""
-        slower_rate = max(other.rate, self.rate, key=lambda rate: rate.interval_ns)
-        return ReplayLimit(min(self.deliveries, other.deliveries), slower_rate)
-
 
 def _parse_role_limit(raw: object, name: str) -> ReplayLimit:
     if not isinstance(raw, Mapping) or set(raw) != {"deliveries", "rate"}:
@@ -116,17 +111,6 @@ class RecoveryRules:
             f"plans are good for {self.good_for // MINUTE} min"
         )
 
-    def tightened_by(self, other: RecoveryRules) -> RecoveryRules:
-        """Return the stricter value of each rule."""
-        return RecoveryRules(
-            approve_over=_lowest(self.approve_over, other.approve_over),
-            approve_discard_over=_lowest(self.approve_discard_over, other.approve_discard_over),
-            proof_for=self.proof_for | other.proof_for,
-            good_for=min(self.good_for, other.good_for),
-            operator=self.operator.tightened_by(other.operator),
-            approver=self.approver.tightened_by(other.approver),
-        )
-
     def needs_second(self, count: int) -> bool:
         """Return whether a plan of ``count`` deliveries needs a second person's approval."""
         return self.approve_over is not None and count > self.approve_over
@@ -142,7 +126,3 @@ class RecoveryRules:
     def ceiling(self, role: Role) -> ReplayLimit | None:
         """Return the role's replay limits, or None if it is unlimited."""
         return self.approver if role is Role.APPROVER else None if role is Role.ADMIN else self.operator
-
-
-def _lowest(*thresholds: int | None) -> int | None:
-    return min((threshold for threshold in thresholds if threshold is not None), default=None)

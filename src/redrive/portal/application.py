@@ -138,7 +138,6 @@ class Portal:
         self._brand = Brand(name, color, logo, back_url, login_url, color_scheme)
         self._access = PortalAccess(app, resolve_tenant, origin)
         self._embedding = Embedding(embed_origins)
-        app._is_hosted = True
         redact_access_logs()
         folder = files("redrive.portal") / "static"
         self._assets = {

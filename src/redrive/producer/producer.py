@@ -261,6 +261,7 @@ class Producer(ReportsWrongTypes):
         """
         if self._needs_sandbox:
             return []  # a test's lifespan may run before its sandbox starts
+        self._refuse_conflicts()
         self.close()
         resolved_url = opening.with_absolute_path(self._url)
         migrations = opening.create(resolved_url, self.environment, self._clock, progress=progress)
@@ -283,6 +284,9 @@ class Producer(ReportsWrongTypes):
 
         return resolve_setting(value, name)
 
+    def _refuse_conflicts(self) -> None:
+        """Raise if the configuration contradicts this object, in an application that has a configuration."""
+
     def _report_new_ledger(self, progress: Callable[[str], None] | None) -> None:
         """Report the settings that a new ledger lacks, in an application that has such settings."""
 
@@ -296,6 +300,7 @@ class Producer(ReportsWrongTypes):
             )
         ledger = self._ledger
         if ledger is None:
+            self._refuse_conflicts()
             # Prevent two threads from both opening it, and a fork from interrupting its imports.
             with fork.FORK_LOCK, self._open_lock:
                 ledger = self._ledger
