@@ -531,7 +531,7 @@ class Redrive(
         def check_change(action: str, tenant: str) -> None:
             require_tenant(tenant, action)
 
-        return TenantSchedules(self.ledger, check_job, check_change, self._prepare_runs)
+        return TenantSchedules(self.ledger, check_job, check_change, self._prepare_runs, self._time_zone)
 
     @property
     def cleanup_policies(self) -> CleanupPolicies:

@@ -994,3 +994,27 @@ def test_zero_window_is_refused_unless_catch_up_ignores_it() -> None:
         build("report", every="1h", window=0)
     assert raised.value.param == "window"
     assert build("report", every="1h", window=0, catch_up="skip").window_us == 0
+
+
+@pytest.mark.promise("schedule-zone")
+@pytest.mark.parametrize(
+    ("hour", "zone", "catch_up", "runs"),
+    [
+        (9, "America/New_York", "latest", ["15T09", "16T14", "17T14"]),  # 09:00 there is yet to come, but has run
+        (12, "Asia/Tokyo", "skip", ["15T03", "16T03", "17T03"]),  # 12:00 there has passed, but has not run
+        (23, "Asia/Tokyo", "latest", ["15T14", "16T14", "17T14"]),
+    ],
+)
+@pytest.mark.slow
+def test_change_of_zone_runs_each_local_time_once(
+    harness: ScheduleHarness, hour: int, zone: str, catch_up: str, runs: list[str]
+) -> None:
+    for timezone, hours in [(None, 3), (zone, 54)]:  # the zone changes at 11:00Z
+        schedule = build("report", cron=f"0 {hour} * * *", handler="job", timezone=timezone, catch_up=catch_up)
+        for _ in range(hours):
+            harness.tick(schedule)
+            harness.tick(schedule)
+            harness.work()
+            harness.pass_time(HOUR)
+    rows = harness.ask("SELECT due_at, decision FROM @job_occurrence ORDER BY due_at")
+    assert [(format_due_time(at)[8:13], decision) for at, decision in rows] == [(run, "run") for run in runs]

@@ -531,3 +531,17 @@ def test_manual_run_needs_the_handler(shop: Shop) -> None:
     with pytest.raises(UnknownHandler):
         shop.app.tenant_schedules.run("digest")
     assert not shop.jobs()
+
+
+@pytest.mark.slow
+@pytest.mark.promise("schedule-zone")
+@pytest.mark.parametrize(
+    ("hour", "zone", "runs"), [(9, "America/New_York", ["27T09", "28T13"]), (12, "Asia/Tokyo", ["27T03", "28T03"])]
+)
+def test_change_of_zone_runs_each_local_time_once(shop: Shop, hour: int, zone: str, runs: list[str]) -> None:
+    for timezone, hours in [(None, [1, 2]), (zone, [0, 5, 22])]:  # the zone changes at 11:00Z
+        shop.app.tenant_schedules.set("digest", "report", cron=f"0 {hour} * * *", timezone=timezone)
+        for elapsed in hours:
+            shop.now += elapsed * HOUR
+            shop.app.run(burst=True)
+    assert [payload["due"][8:13] for _, payload in shop.ran] == runs

@@ -9,12 +9,12 @@ from __future__ import annotations
 import enum
 import hashlib
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
-from datetime import UTC, datetime, timedelta
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta, tzinfo
 from itertools import islice, takewhile
 from typing import Any, Final
 
-from redrive.domain.timing import Timing
+from redrive.domain.timing import Timing, with_default_zone
 from redrive.domain.units import DAY, MINUTE, SECOND
 
 MAX_START_DELAY: Final = MINUTE
@@ -86,6 +86,10 @@ class Schedule:
     """Name or ID of the only destination that gets the event."""
     version: int | None = None
     """Version of the event's payload."""
+
+    def with_default_zone(self, zone: tzinfo) -> Schedule:
+        """Return the schedule in ``zone``, if it has a cron expression without a zone of its own."""
+        return replace(self, timing=with_default_zone(self.timing, zone))
 
 
 def elapsed_due_times(timing: Timing, after: int, now: int, limit: int) -> tuple[list[int], bool]:

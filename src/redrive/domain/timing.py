@@ -7,6 +7,7 @@ hour begins with ``*``, every matching minute that occurs is due, including repe
 
 from __future__ import annotations
 
+import copy
 import itertools
 import re
 from collections.abc import Iterator
@@ -64,7 +65,7 @@ class Cron:
 
     Args:
         text: The expression, or an alias such as ``@daily``.
-        zone: The time zone of the expression. Defaults to UTC.
+        zone: The time zone of the expression. Defaults to UTC, or to Django's ``TIME_ZONE``.
 
     Raises:
         InvalidInput: The expression is malformed or matches no date.
@@ -77,11 +78,12 @@ class Cron:
         "_months",
         "_requires_both_day_fields",
         "_weekdays",
+        "has_zone",
         "text",
         "zone",
     )
 
-    def __init__(self, text: str, zone: tzinfo = UTC) -> None:
+    def __init__(self, text: str, zone: tzinfo | None = None) -> None:
         fields = _ALIASES.get(text.strip().lower(), text).upper().split()
         if len(fields) != len(_FIELDS):
             raise InvalidInput(
@@ -92,7 +94,7 @@ class Cron:
             )
         fields = ["*" if part == "?" and index in (2, 4) else part for index, part in enumerate(fields)]
         self.text = " ".join(fields)
-        self.zone = zone
+        self.zone, self.has_zone = zone or UTC, zone is not None
         minutes, hours, self._days, self._months = map(_parse_field, fields[:4], _FIELDS)
         self._minutes = tuple(60 * hour + minute for hour in sorted(hours) for minute in sorted(minutes))
         self._weekdays = frozenset(_weekdays(fields[4]))
@@ -198,6 +200,26 @@ class Every:
 
 
 Timing = Cron | Every
+
+
+def with_default_zone(timing: Timing, zone: tzinfo) -> Timing:
+    """Return the timing in ``zone``, if it is a cron expression without a zone of its own."""
+    if not isinstance(timing, Cron) or timing.has_zone:
+        return timing
+    timing = copy.copy(timing)
+    timing.zone = zone
+    return timing
+
+
+def continues_after(old: Timing, new: Timing, us: int) -> int:
+    """Return the time after which a new timing's runs are due, if the old timing's are processed up to ``us``.
+
+    If only the zone of a fixed time of day changes, the new timing continues from the same local date and time, so
+    that each day's run happens once. That time can be earlier or later than ``us``.
+    """
+    if isinstance(old, Cron) and isinstance(new, Cron) and old.text == new.text and not new._has_wildcard_time:
+        return (old.local(us).replace(tzinfo=new.zone) - _EPOCH) // _MICROSECOND
+    return us
 
 
 def _parse_field(text: str, field: _Field) -> frozenset[int]:

@@ -7,7 +7,7 @@ import random as random_module
 import secrets
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from datetime import timedelta
+from datetime import UTC, timedelta, tzinfo
 from functools import partial
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, TypeVar, Unpack
@@ -247,7 +247,7 @@ class HandlerRegistry(Producer):
         *,
         cron: str | None = None,
         every: float | timedelta | str | None = None,
-        timezone: str = "UTC",
+        timezone: str | None = None,
         jitter: float | timedelta | str = 0,
         catch_up: str = "latest",
         window: float | timedelta | str = "1d",
@@ -266,7 +266,7 @@ class HandlerRegistry(Producer):
                 its own name.
             cron: A cron expression. Pass either this or ``every``.
             every: A fixed interval between runs.
-            timezone: The IANA time zone for ``cron``. Defaults to UTC.
+            timezone: The IANA time zone for ``cron``. Defaults to UTC, or to Django's ``TIME_ZONE``.
             jitter: The maximum delay added to a run, to spread load. Defaults to 0.
             catch_up: Which missed runs to make up: ``latest`` (the default), ``all`` or ``skip`` (none).
             window: The maximum age of a missed run that is made up. Defaults to one day.
@@ -426,7 +426,13 @@ class HandlerRegistry(Producer):
     @property
     def known_schedules(self) -> Mapping[str, Schedule]:
         """All schedules, from decorators and configuration, by name."""
-        return MappingProxyType({**self._schedules, **self.configured_schedules})
+        schedules = {**self._schedules, **self.configured_schedules}
+        return MappingProxyType({name: entry.with_default_zone(self._time_zone) for name, entry in schedules.items()})
+
+    @property
+    def _time_zone(self) -> tzinfo:
+        """The zone of the cron expressions that name none."""
+        return UTC
 
     @property
     def confirms(self) -> Mapping[str, Confirm]:

@@ -40,7 +40,11 @@ def _interval(raw: Any, name: str) -> int:
 OPTIONS: Final = {
     "cron": Option(optional(string), "A [cron expression](jobs.md#cron-syntax)."),
     "every": Option(optional(_interval), 'A fixed interval, such as ``"15m"``.'),
-    "timezone": Option(string, 'Time zone for ``cron``, such as ``"Europe/Berlin"``.', "UTC"),
+    "timezone": Option(
+        optional(string),
+        'Time zone for ``cron``, such as ``"Europe/Berlin"``.',
+        default_text="UTC, or Django's ``TIME_ZONE``",
+    ),
     "handler": Option(optional(check_slug), "Handler that runs the job.", default_text="the schedule's name"),
     "event_type": Option(optional(check_event_type), "Type of an event to publish instead of running a handler."),
     "destination": Option(optional(check_label), "Name or ID of the destination that gets the event."),
@@ -110,7 +114,7 @@ def _read_schedule(name: str, table: Mapping[str, Any]) -> Schedule:
         raise InvalidInput(
             "a schedule requires either cron or every, but not both", param="cron", hint='for example cron="0 2 * * *"'
         )
-    if cron is None and timezone != "UTC":
+    if cron is None and timezone not in (None, "UTC"):
         raise InvalidInput(
             "timezone cannot be combined with every", param="timezone", hint="use cron to run at a local time"
         )
@@ -133,16 +137,16 @@ def _read_schedule(name: str, table: Mapping[str, Any]) -> Schedule:
     )
 
 
-def _read_cron(text: str, timezone: str) -> Cron:
+def _read_cron(text: str, timezone: str | None) -> Cron:
     """Parse an expression that may have its own time zone, at the end or in a leading ``CRON_TZ=`` or ``TZ=``."""
     fields, own_zone = text.split() or [""], timezone
     if fields[0].startswith(("CRON_TZ=", "TZ=")):
         own_zone = fields.pop(0).partition("=")[2]
     elif re.fullmatch(r"UTC|GMT|[A-Za-z]+/[A-Za-z]\S*", fields[-1]):
         own_zone = fields.pop()
-    if timezone not in ("UTC", own_zone):
+    if timezone not in (None, "UTC", own_zone):
         raise InvalidInput("cron and timezone name different time zones", param="timezone", hint="remove one of them")
-    return Cron(" ".join(fields), time_zone(own_zone))
+    return Cron(" ".join(fields), None if own_zone is None else time_zone(own_zone))
 
 
 def _choose_handler(name: str, values: Mapping[str, Any]) -> str:

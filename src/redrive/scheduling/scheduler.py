@@ -18,6 +18,7 @@ from typing import Final
 
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.schedule import DueDecision, Overlap, Schedule, decide_due_times, elapsed_due_times, starts_at
+from redrive.domain.timing import continues_after
 from redrive.domain.units import MINUTE
 from redrive.errors import Conflict, InvalidInput, LedgerError, RedriveError
 from redrive.ledger.base import EnqueueRequest, Ledger
@@ -277,8 +278,12 @@ class Scheduler:
 
     def _switch_timing(self, schedule: Schedule, state: ScheduleState, tx: Tx, now: int) -> bool:
         """Switch to this worker's timing, and request the old timing's missed runs that ``catch_up`` allows."""
+        since = max(now, state.decided_at)  # another worker may have advanced it during the lock wait
         try:
-            due_times, has_more = elapsed_due_times(read_timing(state.timing), state.decided_at, now, CHUNK_SIZE)
+            old_timing = read_timing(state.timing)
+            due_times, has_more = elapsed_due_times(old_timing, state.decided_at, now, CHUNK_SIZE)
+            if state.handler == schedule.handler:
+                since = continues_after(old_timing, schedule.timing, since)
         except InvalidInput as exc:  # written by another release, or in a time zone unknown to this host
             due_times, has_more = [at for at in (state.next_at,) if at <= now], False
             if due_times:
@@ -296,7 +301,10 @@ class Scheduler:
         if has_more:
             state = state._replace(decided_at=due_times[-1])
         else:
-            since = max(now, state.decided_at)  # another worker may have advanced it during the lock wait
+            passed, _ = elapsed_due_times(schedule.timing, since, now, CHUNK_SIZE)  # the new zone's clock is ahead
+            decision = DueDecision.REQUESTED if state.paused_at is None else DueDecision.PAUSED
+            schedules.record(tx, now, schedule.name, [(at, decision, None) for at in passed])
+            since = max(since, now)
             state = state._replace(
                 timing=str(schedule.timing),
                 handler=schedule.handler,

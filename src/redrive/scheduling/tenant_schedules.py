@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta, tzinfo
 from typing import Any, Final, cast
 
 from redrive.access import lookup
@@ -22,6 +22,7 @@ from redrive.domain.schedule import (
     elapsed_due_times,
     format_due_time,
 )
+from redrive.domain.timing import continues_after
 from redrive.domain.units import SECOND
 from redrive.domain.values import check_label, check_reason, utc_us
 from redrive.errors import Conflict, InvalidInput, NotFound, PayloadTooLarge, UnknownHandler
@@ -106,7 +107,9 @@ class TenantSchedules:
         check_job: Callable[[Schedule, bool, str], None],
         check_change: Callable[[str, str], None],
         prepare: PrepareRuns | None = None,
+        default_zone: tzinfo = UTC,
     ) -> None:
+        self._default_zone = default_zone
         self._ledger = ledger
         self._check_job = check_job
         self._check_change = check_change
@@ -131,7 +134,7 @@ class TenantSchedules:
         tenant: str = DEFAULT_TENANT,
         cron: str | None = None,
         every: timedelta | str | None = None,
-        timezone: str = "UTC",
+        timezone: str | None = None,
         payload: dict[str, Any] | None = None,
         catch_up: str = "latest",
         window: timedelta | str = "1d",
@@ -155,7 +158,7 @@ class TenantSchedules:
             tenant: Tenant that owns the schedule and its jobs. Defaults to the caller's only tenant, or ``default``.
             cron: A cron expression. Pass either this or ``every``.
             every: A fixed interval between runs, such as ``15m``.
-            timezone: The IANA time zone for ``cron``.
+            timezone: The IANA time zone for ``cron``. Defaults to UTC, or to Django's ``TIME_ZONE``.
             payload: Each run's payload, or a task's arguments as JSON values, up to 64 KiB. redrive adds ``due``.
             catch_up: Which missed runs to make up: ``latest``, ``all`` or ``skip`` (none).
             window: The maximum age of a missed run that is made up.
@@ -196,7 +199,7 @@ class TenantSchedules:
             overlap=overlap,
             jitter=jitter,
             **event,
-        )
+        ).with_default_zone(self._default_zone)
         if len(body := canonical_json(schedule.payload)) > MAX_PAYLOAD_BYTES:
             raise PayloadTooLarge(
                 f"the payload is {len(body)} bytes, and the limit for a schedule is {MAX_PAYLOAD_BYTES}",
@@ -506,16 +509,22 @@ def _adjust_progress(tx: Tx, now: int, old: TenantScheduleRow, new: TenantSchedu
 
 def _carry_over(tx: Tx, now: int, old: TenantScheduleRow, new: TenantScheduleRow) -> TenantScheduleRow:
     """Advance ``new`` to now. Request the first 1,000 unprocessed due times of ``old``, or skip those in its pause."""
+    since = max(now, old.decided_at)  # a worker may have advanced the schedule during the lock wait
+    timing = read_timing(new.timing)
     try:
-        due_times, _ = elapsed_due_times(read_timing(old.timing), old.decided_at, now, MAX_DUE_TIMES)
+        old_timing = read_timing(old.timing)
+        due_times, _ = elapsed_due_times(old_timing, old.decided_at, now, MAX_DUE_TIMES)
+        since = continues_after(old_timing, timing, since)
     except InvalidInput:  # this host lacks the old time zone, which must not prevent a change to another one
         due_times = []
     active_until = old.paused_at or now
     decided = [(old, at, DueDecision.REQUESTED if at <= active_until else DueDecision.PAUSED, None) for at in due_times]
+    passed, _ = elapsed_due_times(timing, since, now, MAX_DUE_TIMES)  # the new zone's clock is ahead
+    decided += [(old, at, DueDecision.PAUSED if old.paused_at else DueDecision.REQUESTED, None) for at in passed]
     tenant_schedules.record(tx, now, decided)
-    since = max(now, old.decided_at)  # a worker may have advanced the schedule during the lock wait
-    next_at = old.next_at if old.next_at <= active_until else next(read_timing(new.timing).after(since))
-    return new._replace(decided_at=since, next_at=next_at)
+    since = max(since, now)
+    waiting = [at for at in (old.next_at, *([] if old.paused_at else passed)) if at <= active_until]
+    return new._replace(decided_at=since, next_at=min(waiting, default=next(timing.after(since))))
 
 
 def _audited(row: TenantScheduleRow) -> dict[str, Any]:

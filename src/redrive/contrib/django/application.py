@@ -6,10 +6,12 @@ import contextlib
 import threading
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
+from datetime import tzinfo
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from asgiref.sync import sync_to_async
+from django.conf import settings as django_settings
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
 
@@ -24,6 +26,7 @@ from redrive.contrib.django.worker_connections import fit_to_pools, prepare_conn
 from redrive.errors import ADD_LEDGER_HINT, CREATE_LEDGER_HINT, RUN_INIT_HINT, ConfigError, RedriveError
 from redrive.ledger import opening
 from redrive.ledger.base import Ledger, WriteRequest
+from redrive.ledger.times import time_zone
 from redrive.operations.results import Results
 from redrive.process.argument_types import read_signature
 from redrive.producer.job_spec import JobSpec
@@ -80,6 +83,10 @@ class DjangoRedrive(Redrive):
     def connection(self) -> Any:
         """This thread's Django connection to the ledger's database."""
         return connections[self.config.database]
+
+    @property
+    def _time_zone(self) -> tzinfo:
+        return time_zone(django_settings.TIME_ZONE or "UTC")
 
     def _fit_slots(self, settings: WorkerSettings) -> WorkerSettings:
         return fit_to_pools(settings)
