@@ -26,7 +26,7 @@ from redrive.domain.values import check_event_version, duration_us, tenant_name
 from redrive.erasure.entry import EraseTenantMixin
 from redrive.process.argument_types import constructor_reports_wrong_types
 from redrive.producer.inheritance import with_parent_tenant
-from redrive.producer.job_spec import JobSpec
+from redrive.producer.job_spec import JobSpec, check_callback_keys
 from redrive.producer.results import Job, Publication, with_state_reader
 from redrive.tasks.scalar_codec import dump_object
 from redrive.verbs.entry import VerbsMixin
@@ -278,6 +278,7 @@ class Client(EraseTenantMixin, VerbsMixin):
         from redrive.client.batches import RemoteBatch
 
         members, callbacks = list(specs), {"on_success": on_success, "on_complete": on_complete}
+        check_callback_keys(key, **callbacks)  # the server sees only the random keys that replace missing ones
         tenant = None if tenant is None else tenant_name(tenant)
         tenant = tenant or next((spec.tenant for spec in (*members, *callbacks.values()) if spec), DEFAULT_TENANT)
         if tenant is DEFAULT_TENANT:

@@ -310,3 +310,17 @@ def _resolve_foreign_policy(
 def _overlay_cached(base: ResolvedPolicy, changes: Policy) -> ResolvedPolicy:
     """Merge two policies. The result is cached, since most jobs use the same few."""
     return base.overlay(changes)
+
+
+def check_callback_keys(batch_key: Key | Unique, **callbacks: JobSpec | None) -> None:
+    """Refuse a callback with an idempotency key in a batch without one, because a repeated call is then a new batch."""
+    for name, spec in callbacks.items():
+        has_plain_key = (
+            isinstance(spec, JobSpec) and spec.key is not UNIQUE and spec.if_pending is None and spec.debounce is None
+        )
+        if has_plain_key and batch_key is UNIQUE:
+            raise InvalidInput(
+                f"{name} has a key, but its batch has none",
+                param="key",
+                hint="nothing was enqueued; give that key to the batch, which enqueues each callback once",
+            )
