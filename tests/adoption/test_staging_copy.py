@@ -79,7 +79,7 @@ def leave_work_unfinished(saas, files, elsewhere):
     replay = app.plans.create(Selection(deliveries=tuple(failed)), reason="fixed", start=True, attended=True)
     app.releases.step(replay.id)
     app.operations.pausing.hold(app.enqueue("job", {}, tenant="zenith").delivery_id, reason="on hold")
-    app.batch([JobSpec("job", {}, "member")], on_complete=JobSpec("job", {}, "callback"), tenant="zenith")
+    app.batch([JobSpec("job", {}, "member")], on_complete=JobSpec("job", {}, "callback"), key=1, tenant="zenith")
     saas.publish(tenant="zenith")
     saas.publish(tenant="zenith", delay="1h")
     app.tenant_schedules.set("digest", "job", every="1m", tenant="zenith")

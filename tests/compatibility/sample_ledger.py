@@ -110,7 +110,7 @@ def attempt_work(shop: Shop) -> None:
     shop.onboard.using(key=1, tenant="acme").enqueue()
     app.batch([shop.spec("january")], on_success=shop.spec("january payout"), key="january")
     members = [shop.spec("february 1"), shop.spec("february 2", delay="2h")]
-    app.batch(members, on_success=shop.spec("february payout"), on_complete=shop.spec("february report"))
+    app.batch(members, on_success=shop.spec("february payout"), on_complete=shop.spec("february report"), key=2)
     app.sweeps.install()
     app.sweeps.run("logs", datetime(2021, 1, 1, tzinfo=UTC))
     app.run(burst=True)

@@ -109,10 +109,12 @@ def test_members_and_callbacks_keep_every_option(shop: Shop, interface: str, req
     members = [spec(1), spec(2, if_pending="replace")]
     callbacks = {"on_success": spec("success"), "on_complete": spec("complete", if_pending="keep")}
     if interface == "async":
-        batch = asyncio.run(shop.app.batch_async(members, **callbacks))
+        batch = asyncio.run(shop.app.batch_async(members, key=1, **callbacks))
         asyncio.run(batch.add_async([spec(3)]))
     else:
-        batch = (shop.app if interface == "sync" else request.getfixturevalue("client")).batch(members, **callbacks)
+        batch = (shop.app if interface == "sync" else request.getfixturevalue("client")).batch(
+            members, key=1, **callbacks
+        )
         batch.add([spec(3)])
     shop.work(pool="default")
     assert shop.ran == []
@@ -123,7 +125,7 @@ def test_members_and_callbacks_keep_every_option(shop: Shop, interface: str, req
 
 @pytest.mark.slow
 def test_cancelled_batch_releases_its_members_keys(shop: Shop) -> None:
-    batch = shop.app.batch([spec(1), spec(2)], on_complete=spec("complete"))
+    batch = shop.app.batch([spec(1), spec(2)], on_complete=spec("complete"), key=1)
     shop.app.enqueue_many([spec("follower")])
     assert batch.cancel(reason="wrong file").cancelled == 2
     shop.work()
@@ -223,7 +225,7 @@ def test_keys_of_another_tenant_neither_block_a_job_nor_appear_in_its_explanatio
 def fill_every_table(shop: Shop) -> None:
     shop.app.tenant_schedules.set("digest", "export", every="1h")
     shop.work(HOUR)
-    shop.app.batch([spec("flaky"), spec(2)], on_success=spec("success"))
+    shop.app.batch([spec("flaky"), spec(2)], on_success=spec("success", if_pending="keep"))
     shop.work()
     shop.app.enqueue_many([spec(3)])
     assert all(shop.count_rows().values())

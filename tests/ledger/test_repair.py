@@ -129,7 +129,7 @@ def test_repair_restores_a_missing_turn_instead_of_granting_a_second(app):
 def test_batches_settle_after_losing_their_watches(app, ran, monkeypatch):
     monkeypatch.setattr(unreachable, "PAGE_SIZE", 2)
     for key in range(5):
-        app.batch([JobSpec("job", "member", key)], on_success=JobSpec("other", "callback", key))
+        app.batch([JobSpec("job", "member", key)], on_success=JobSpec("other", "callback", key), key=key)
     delete_wakeup_records(app.ledger)
     check_recovery(app, "batch_watch", 5)
     assert ran == ["member"] * 5 + ["callback"] * 5
@@ -146,7 +146,7 @@ def test_jobs_that_complete_without_triggers_stop_no_sequence_lock_or_batch(app,
         ran.append(payload)
 
     members = [JobSpec("load", number, number, sequence=1, lock=1, delay="1m") for number in range(3)]
-    app.batch(members, on_success=JobSpec("other", "callback", 1))
+    app.batch(members, on_success=JobSpec("other", "callback", 1), key=1)
     app.run(burst=True)  # arms the watch
     clock.advance(61)
     app.run(burst=True)

@@ -13,7 +13,7 @@ from tests.operations.batch_support import POLICY, spec
 from tests.support.policies import full_policy
 from tests.support.reads_support import BUSY, LEDGERS, OK, REFUSED, LedgerHarness, ledger_location, opened
 
-from redrive import AddressPolicy, DestinationSettings, Event, Permanent, Redrive, RetentionRules
+from redrive import AddressPolicy, Batch, DestinationSettings, Event, Permanent, Redrive, RetentionRules
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import Outcome
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
@@ -97,8 +97,9 @@ def rig(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Rig]:
 @pytest.mark.slow
 @pytest.mark.full_except("sqlite-current", "postgres-released")
 @pytest.mark.parametrize("stored_by", ["current", "released"])
-def test_each_batch_gets_its_own_callback_whatever_the_callbacks_key(rig: Rig, stored_by: str) -> None:
-    callbacks = [spec(mode, "report", payload=payload, **KEYED[mode]) for mode in KEYED for payload in "aab"]
+def test_each_batch_gets_its_own_callback_despite_if_pending_or_debounce(rig: Rig, stored_by: str) -> None:
+    modes = [mode for mode in KEYED if KEYED[mode]]
+    callbacks = [spec(mode, "report", payload=payload, **KEYED[mode]) for mode in modes for payload in "aab"]
     for number, callback in enumerate(callbacks):
         rig.app.batch([spec(number, payload=number)], on_success=callback)
         if stored_by == "released":
@@ -109,6 +110,23 @@ def test_each_batch_gets_its_own_callback_whatever_the_callbacks_key(rig: Rig, s
     rig.work()
     rig.work()
     assert sorted(rig.reports) == [[number] for number in range(len(callbacks))]
+
+
+@pytest.mark.slow
+@pytest.mark.promise("successor-inherits")
+def test_keyed_callback_of_several_batches_runs_once(rig: Rig) -> None:
+    def create(attempt: int, payload: str) -> Batch:
+        return rig.app.batch([spec(1, payload=1)], on_success=spec("payout", "report", payload=payload), key=attempt)
+
+    batches = [create(1, "a"), create(2, "a")]
+    rig.work()
+    batches += [create(3, "a"), create(4, "changed")]  # these succeed at once
+    rig.work()
+    *same, changed = (batch.status().callbacks[0].delivery for batch in batches)
+    assert (rig.reports, len(set(same)), rig.app.operations.show(changed).hold) == ([[1]], 1, "operator")
+    rig.app.operations.pausing.release(changed, reason="a second payout is due")
+    rig.work()
+    assert rig.reports == [[1], [1]]
 
 
 @pytest.mark.full_except("sqlite")
@@ -123,7 +141,7 @@ def test_identical_callbacks_of_one_batch_are_one_job_that_no_other_enqueue_repl
 @pytest.mark.full_except("sqlite")
 def test_corrected_callback_reads_its_batch_although_retention_ran(rig: Rig) -> None:
     callback = spec("report", "report", payload="bad", policy=full_policy(POLICY, max_age=9 * DAY))
-    batch = rig.app.batch([spec(1, payload=1)], on_success=callback)
+    batch = rig.app.batch([spec(1, payload=1)], on_success=callback, key=1)
     rig.work()
     corrected = rig.app.dead_letters.correct(batch.status().callbacks[0].delivery, "good", reason="typo")
     rig.harness.pass_time(2 * DAY)
@@ -135,7 +153,7 @@ def test_corrected_callback_reads_its_batch_although_retention_ran(rig: Rig) -> 
 @pytest.mark.slow
 def test_corrected_member_takes_its_place_in_every_batch(rig: Rig) -> None:
     members = [spec(1, payload="bad", priority=0, lock="account"), spec(2, payload=2)]
-    batches = [rig.app.batch(members, on_success=spec(key, "report")) for key in "ab"]
+    batches = [rig.app.batch(members, on_success=spec(key, "report"), key=key) for key in "ab"]
     rig.work()
     corrected = rig.app.dead_letters.correct(next(batches[0].members("dead")).delivery, 1, reason="typo")
     assert rig.app.operations.verify().problems == ()

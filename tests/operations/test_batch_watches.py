@@ -84,7 +84,7 @@ def test_idle_page_reads_do_not_grow_with_open_batches(own_postgres, monkeypatch
 @pytest.mark.parametrize("ending", ["success", "death", "cancellation", "expiry", "replacement"])
 def test_finishing_member_signals_each_of_its_batches(rig, ending):
     member = spec(1, if_pending="replace")
-    batches = [rig.app.batch([member], on_complete=spec(key, "complete"), allow_unknown=True) for key in "ab"]
+    batches = [rig.app.batch([member], on_complete=spec(key, "complete"), key=key, allow_unknown=True) for key in "ab"]
     assert arm_all(rig.app)
     if ending == "replacement":
         rig.app.enqueue_many([spec(1, payload="new", if_pending="replace")], allow_unknown=True)
@@ -152,7 +152,7 @@ def test_cancellation_and_erasure_end_armed_batches(rig):
 @pytest.mark.slow
 @on_postgres
 def test_watch_is_not_armed_during_an_uncommitted_change(rig):
-    rig.app.batch([spec(1, if_pending="replace")], on_success=spec(1, "success"), allow_unknown=True)
+    rig.app.batch([spec(1, if_pending="replace")], on_success=spec(1, "success"), key=1, allow_unknown=True)
     with connect(rig) as connection:
         rig.app.enqueue_many([spec(1, payload="new", if_pending="replace")], connection=connection, allow_unknown=True)
         assert not arm_all(rig.app)
@@ -172,7 +172,7 @@ def test_worker_enqueues_the_callback_without_waiting_for_a_periodic_check(tmp_p
     with Redrive(f"sqlite:///{tmp_path}/ledger.db") as app:
         app.init()
         app.handler("job")(lambda context, payload: None)
-        batch = app.batch([spec(1)], on_success=spec(1, "success"), allow_unknown=True)
+        batch = app.batch([spec(1)], on_success=spec(1, "success"), key=1, allow_unknown=True)
         assert arm_all(app)
 
         async def main():

@@ -16,6 +16,7 @@ import pytest
 import sqlalchemy
 from sqlalchemy.ext.asyncio import create_async_engine
 from tests.operations.batch_support import create, enqueued_callbacks, replay, spec
+from tests.support.api_rig import ApiUser
 from tests.support.cli_rig import ok
 from tests.support.console_rig import HOUR, OK, REFUSED, ConsoleRig, console_rig
 from tests.support.reads_support import LEDGERS, ledger_location
@@ -124,9 +125,27 @@ def producer(request, rig):
         yield client
 
 
+@pytest.mark.parametrize("role", ["on_success", "on_complete"])
+def test_keyed_callback_needs_a_keyed_batch(rig, producer, role):
+    options = {role: spec(("payout", 7), "success"), "allow_unknown": True}
+    with pytest.raises(InvalidInput) as refused:
+        producer.batch([spec(1)], **options)
+    assert (refused.value.param, rig.app.operations.search().items) == ("key", [])
+    assert [producer.batch([spec(1)], key=7, **options).created for _ in range(2)] == [True, False]
+
+
+def test_keyed_callback_needs_a_keyed_batch_in_async_and_rest_calls(rig):
+    with pytest.raises(InvalidInput, match="on_success has a key"):
+        asyncio.run(rig.app.batch_async([], on_success=spec(7), allow_unknown=True))
+    user = ApiUser(Api(rig.app, read_config=False), rig.token("ada", Role.OPERATOR))
+    callback = {"handler": "job", "key": 7}
+    response = user.ask("POST", "/batches", json={"jobs": [], "on_success": callback, "unique": True})
+    assert (response.is_client_error, "on_success has a key" in response.text) == (True, True)
+
+
 def test_empty_batch_needs_a_tenant_once_its_callback_has_served_one(rig, producer):
     assert create(rig, [], "single").tenant == "default"
-    members, callback = [spec(1, tenant="acme")], spec("export", "complete")
+    members, callback = [spec(1, tenant="acme")], spec(UNIQUE, "complete")
     assert producer.batch([], on_complete=callback, key="early", allow_unknown=True).created
     assert producer.batch(members, on_complete=callback, allow_unknown=True).tenant == "acme"
     assert not producer.batch([], on_complete=callback, key="early", allow_unknown=True).created
@@ -136,8 +155,8 @@ def test_empty_batch_needs_a_tenant_once_its_callback_has_served_one(rig, produc
     assert (refused.value.param, enqueued_callbacks(rig), rig.app.batches.list().items) == ("tenant", *before)
     for tenant in ("zenith", "default"):
         assert producer.batch([], on_complete=callback, tenant=tenant, allow_unknown=True).tenant == tenant
-    assert producer.batch([], on_complete=spec("report", "report"), allow_unknown=True).tenant == "default"
-    assert producer.batch([spec(3)], on_complete=spec("other", "complete"), allow_unknown=True).tenant == "default"
+    assert producer.batch([], on_complete=spec(UNIQUE, "report"), allow_unknown=True).tenant == "default"
+    assert producer.batch([spec(3)], on_complete=spec(UNIQUE, "complete"), allow_unknown=True).tenant == "default"
     assert create(rig, [2], "with a member").tenant == "default"
 
 
@@ -186,12 +205,13 @@ def test_worker_finishes_an_interrupted_cancellation(rig, monkeypatch):
     assert (enqueued_callbacks(rig), batch.status().cancelled) == (["complete"], 3)
 
 
-def test_callback_is_enqueued_although_its_key_was_reused(rig):
+def test_callback_is_held_if_its_key_has_another_payload(rig):
     batch = create(rig, [1], on_complete=None)
     other = rig.app.enqueue_many([spec("import", "success", payload="other")], allow_unknown=True)[0]
     rig.work()
     assert enqueued_callbacks(rig) == ["success", "success"]
-    assert batch.status().callbacks[0].delivery != other.delivery_id
+    callback = rig.app.operations.show(batch.status().callbacks[0].delivery)
+    assert (callback.id != other.delivery_id, callback.hold) == (True, "operator")
 
 
 def test_members_and_callbacks_keep_their_options(rig):
@@ -274,7 +294,7 @@ def test_batch_commits_or_rolls_back_with_the_callers_transaction(rig):
         engine = create_async_engine(engine_url(rig, "asyncpg", "aiosqlite"), poolclass=sqlalchemy.NullPool)
         async with engine.begin() as connection:
             await batch.add_async(specs(), connection=connection, allow_unknown=True)
-            await rig.app.batch_async([], on_success=spec(0, "empty"), connection=connection, allow_unknown=True)
+            await rig.app.batch_async([], on_success=spec(UNIQUE, "empty"), connection=connection, allow_unknown=True)
         await rig.app.batch_async([spec(6)], allow_unknown=True)
 
     asyncio.run(add_and_create())
@@ -318,7 +338,7 @@ def test_client_cli_and_console_follow_and_cancel_a_batch(rig, monkeypatch):
                 stranger._http.post(f"/batches/{batch.id}/members", {"jobs": []})
             for call in (
                 lambda: stranger.batch([], tenant="acme"),
-                lambda: stranger.batch([], tenant="zenith", on_success=spec(1, tenant="acme"), allow_unknown=True),
+                lambda: stranger.batch([], tenant="zenith", on_success=spec(UNIQUE, tenant="acme"), allow_unknown=True),
             ):
                 with pytest.raises(Forbidden):
                     call()
@@ -394,7 +414,7 @@ def test_worker_runs_the_callback_before_it_exits(tmp_path, monkeypatch, mode):
 
     with app:
         app.init()
-        app.batch([spec(1)], on_success=spec(1, "success"))
+        app.batch([spec(1)], on_success=spec(1, "success"), key=1)
         options = {"stop": stop} if mode == "service" else {mode: True}
         asyncio.run(asyncio.wait_for(app.work(**options), 60))
     assert stop.is_set()

@@ -180,10 +180,13 @@ class Machine:
         if existing and self.random.random() < 0.3:
             members.append(self.random.choice(existing))
         names = self.random.sample(["on_success", "on_complete"], self.random.randint(1, 2))
-        callbacks = {name: replace(self._request(tenant), key="shared", payload=name) for name in names}
+        callbacks, key = {}, f"batch{len(self.model.batches)}"
+        for name in names:
+            request = self._request(tenant)
+            callbacks[name] = replace(request, key="shared" if request.merge else f"{key} {name}", payload=name)
         self._log(*members, callbacks)
         specs = {name: to_spec(request) for name, request in callbacks.items()}
-        call = partial(self.app.batch, map(to_spec, members), tenant=tenant, **specs)
+        call = partial(self.app.batch, map(to_spec, members), key=key, tenant=tenant, **specs)
         if any(map(self.model.conflicts, members)):
             self._expect_conflict(call)
             return

@@ -12,7 +12,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables.batches import PREFIX, get_batch
 from redrive.operations.batches import Batches
 from redrive.process.deferred_import import DeferredModule
-from redrive.producer.job_spec import JobSpec
+from redrive.producer.job_spec import JobSpec, check_callback_keys
 from redrive.producer.producer import Producer
 from redrive.tasks.batch import Batch
 from redrive.worker.context import current_context
@@ -44,7 +44,7 @@ class BatchRegistry(Producer):
             on_success: The job to enqueue once when every member has succeeded, even if that needs a replay.
             on_complete: The job to enqueue once when every member has finished in any state.
             key: Idempotency key, unique per tenant. Repeating the call returns the existing batch. By default, every
-                call creates a new batch.
+                call creates a new batch. Required if a callback has a key.
             tenant: Tenant that owns the batch. Defaults to the first job's. Jobs of tenant ``default`` get this tenant.
             connection: Your connection or session to the ledger's database. The write commits or rolls back with your
                 open transaction (the outbox pattern).
@@ -55,6 +55,7 @@ class BatchRegistry(Producer):
             InvalidInput: A job is invalid or belongs to another tenant.
             RedriveError: Any other error of :meth:`enqueue`. After an error, nothing has been enqueued.
         """
+        check_callback_keys(key, on_success=on_success, on_complete=on_complete)
         with batch_draft.BatchDraft(self, tenant, allow_unknown, connection) as draft:
             draft.collect(specs)
             draft.set_callbacks(on_success=on_success, on_complete=on_complete)
@@ -74,6 +75,7 @@ class BatchRegistry(Producer):
         allow_unknown: bool = False,
     ) -> Batch:
         """Create a batch without blocking the event loop. See :meth:`batch`. ``specs`` can be an async iterable."""
+        check_callback_keys(key, on_success=on_success, on_complete=on_complete)
         with batch_draft.BatchDraft(self, tenant, allow_unknown, connection) as draft:
             await draft.collect_async(specs)
             draft.set_callbacks(on_success=on_success, on_complete=on_complete)

@@ -230,7 +230,7 @@ def test_flush_leaves_nothing_that_could_act_on_a_reused_id(app: Redrive, monkey
     drain(app)
     app.enqueue_many([JobSpec("job", key=n, sequence="orders", delay="1h") for n in range(2)])
     app.enqueue("job", key=f"notes:2026-01-01T00:00:00Z/{'0' * 32}/1", tenant="2")  # as after_delete jobs have
-    app.batch([JobSpec("job", key="member")], on_complete=JobSpec("job", key="callback"))
+    app.batch([JobSpec("job", key="member")], on_complete=JobSpec("job", key="callback"), key=1)
     app.tenant_schedules.set("report", "job", every="1h", tenant="3")
     for tenant in ("4", "default"):
         settings = DestinationSettings("https://crm.test/", secrets=(SigningSecret("env:SECRET"),))

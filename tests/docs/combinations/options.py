@@ -156,7 +156,7 @@ class Callback(Option):
         self.role = role
 
     def submit(self, scenario):
-        self.batch = scenario.app.batch([], **{self.role: scenario.spec})
+        self.batch = scenario.app.batch([], key=self.role, **{self.role: scenario.spec})
         scenario.subject = self.batch.status().callbacks[0].delivery
 
     def applies(self, scenario):

@@ -13,11 +13,10 @@ import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from itertools import count
 from typing import Final
 
 from redrive.domain import identity
-from redrive.domain.delivery import AcceptResult, EnqueueResult, NewDelivery
+from redrive.domain.delivery import AcceptResult, EnqueueResult, HoldReason, NewDelivery
 from redrive.ledger.base import EnqueueRequest, Ledger
 from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel, followers_first
 from redrive.ledger.limits.admission import ENGINES_PATH
@@ -106,23 +105,31 @@ def _enqueue_callbacks(ledger: Ledger, tx: Tx, now: int, batch: int, batch_id: s
         for (text,) in tx.rows(sql("batch_callback_request"), (batch, name)):
             request = callback_request(load_request(text))  # 0.6.0 stored the merge options
             job = request.items[0]._replace(delivery_id=b"")
-            result = results[job] = results.get(job) or _enqueue_new_job(ledger, tx, now, request, batch_id, name)
+            result = results[job] = results.get(job) or _enqueue_callback(ledger, tx, now, request, batch_id, name)
             tx.run(sql("batch_callback_enqueued"), (batch, name, now, result.seq, result.delivery_id))
 
 
-def _enqueue_new_job(
+def _enqueue_callback(
     ledger: Ledger, tx: Tx, now: int, request: EnqueueRequest, batch_id: str, name: str
 ) -> EnqueueResult:
-    """Enqueue a callback. If its key is in use, derive one that is the same again after a failover."""
-    (item,), numbers = request.items, count(1)
-    while True:
-        (result,) = ledger.submit_own(tx, now, replace(request, items=[item]))
-        if result.decided is AcceptResult.CREATED:
-            return result
-        _log.warning("%s: another job has the key of %s, so the callback gets a new key", batch_id, name)
-        key = (batch_id, name, next(numbers))
+    """Enqueue a callback, or return the existing job that has its key and payload.
+
+    No caller is left to hear of a conflict. The callback is then held for an operator, under a derived key that is the
+    same again after a failover.
+    """
+    (result,) = ledger.submit_own(tx, now, request)
+    if result.decided is AcceptResult.CONFLICT:
+        (item,), key = request.items, (batch_id, name)
         delivery_id = identity.delivery_id(item.handler, item.tenant, key)
-        item = item._replace(delivery_id=delivery_id, key_text=identity.key_text(key))
+        held = item._replace(delivery_id=delivery_id, key_text=identity.key_text(key), hold=HoldReason.OPERATOR)
+        (result,) = ledger.submit_own(tx, now, replace(request, items=[held]))
+        _log.warning(
+            "%s: a job with another payload has the key of %s, so the callback is on hold; release or cancel %s",
+            batch_id,
+            name,
+            identity.to_text("dlv", delivery_id),
+        )
+    return result
 
 
 def _cancel_members(ledger: Ledger, batch: int) -> bool:

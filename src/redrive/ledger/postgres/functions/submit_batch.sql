@@ -108,7 +108,7 @@ BEGIN
   FOR callback IN SELECT jsonb_array_elements(callback_jobs) LOOP
     job := {schema}.write_jobs_1((callback -> 'parts')::json, payloads) -> 0;
     IF job ->> 2 <> 'created' THEN
-      PERFORM {schema}.reject_call_1('needs_steps');  -- the callback needs a new key
+      PERFORM {schema}.reject_call_1('needs_steps');  -- the callback's key is in use
     END IF;
     job_id := decode(job ->> 5, 'hex');
     FOR callback_name IN SELECT jsonb_array_elements_text(callback -> 'names') LOOP
