@@ -22,7 +22,8 @@ _FILLED_TABLES = _TABLES[:20]
 
 def _policy(table: str, tenant: str, children: list[dict[str, str]]) -> dict[str, Any]:
     holds = {"table": "legal_hold", "object": f"{table}_id", "tenant": "account_id", "released": "released_at"}
-    return {"table": table, "tenant": tenant, "age": "deleted_at", "keep": "30d", "holds": holds, "children": children}
+    options = {"age": "deleted_at", "keep": "30d", "max_share": "100%"}
+    return {"table": table, "tenant": tenant, **options, "holds": holds, "children": children}
 
 
 ACCOUNT_POLICIES = {

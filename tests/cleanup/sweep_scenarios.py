@@ -424,7 +424,7 @@ class Scenario:
             self._row_hold(table) if self._chance(0.4) else self._hold_table(table, by_tenant=bool(tenant))
             for _ in range(self._pick([0, 1, 1, 2]))
         ]
-        options["holds"] = holds or False
+        options |= {"holds": holds or False, "timezone": "UTC", "max_share": "100%"}
         self._index(table, "tenant", "at", *table.key)
         self._index(table, "at", *table.key)
         self.policies[name] = options

@@ -1043,7 +1043,7 @@ def test_retention_rules_round_trip_through_text_and_toml() -> None:
     ("raw", "message"),
     [
         ({"delivered": "90d", "identity": "30d"}, "identity must be at least 90d"),
-        ({"delivered": "59m"}, "delivered must be at least 1h"),
+        ({"delivered": "59min"}, "delivered must be at least 1h"),
         ({"delivered": "soon"}, "delivered"),
         ({"delivered": True}, "delivered must be a duration"),
         ({"delievered": "1d"}, "delievered is not a setting"),

@@ -30,8 +30,9 @@ def contents(connection):
 @pytest.mark.parametrize("application", ["airflow", "mastodon", "supabase"])
 def test_cleanup_policies_for_open_source_app_schemas_match_equivalent_sql_deletes(url, application, tmp_path):
     directory = APPLICATIONS / application
+    shared = {"tenant": False, "holds": False, "database": url, "timezone": "UTC", "max_share": "100%"}
     policies = {
-        name: {"table": name, "tenant": False, "holds": False, "database": url, **options}
+        name: {"table": name, **shared, **options}
         for name, options in tomllib.loads((directory / "policies.toml").read_text()).items()
     }
     with psycopg.connect(url, autocommit=True, options="-c timezone=UTC") as connection:

@@ -120,7 +120,7 @@ def test_batch_locks_only_expired_partitions_whatever_the_time_zone(swept_postgr
         *(f"CREATE TABLE day_{n} PARTITION OF note FOR VALUES FROM ({days[n]}) TO ({days[n + 1]})" for n in range(100)),
         *(f"INSERT INTO note VALUES ({number}, 'acme', {age})" for number, age in enumerate(ages)),
     )
-    offset_s = 0 if options or column_type == "timestamptz" else 5 * 3600  # other types may be in the database's zone
+    offset_s = 0 if options or column_type == "timestamptz" else 12 * 3600  # other types are read as UTC-12
     with swept.app(notes={**POLICY, "holds": False, "keep": "1d", **options}) as app:
         app.sweeps.run("notes", datetime.fromtimestamp(cutoff_s + DAY_S + offset_s, UTC))
         with first_batch(app, swept, "notes") as (db, _):

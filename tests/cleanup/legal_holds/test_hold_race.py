@@ -26,6 +26,8 @@ tenant = "tenant_id"
 age = "created_at"
 keep = "180d"
 batch = {BATCH}
+timezone = "UTC"
+max_share = "100%"
 holds = {{ column = "on_hold" }}
 
 [[cleanup.notes.children]]
@@ -172,6 +174,8 @@ tenant = "tenant_id"
 age = "created_at"
 keep = "180d"
 batch = {BATCH}
+timezone = "UTC"
+max_share = "100%"
 holds = false
 """
 TICKET_SCHEMA = (

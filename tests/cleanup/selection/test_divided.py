@@ -24,6 +24,8 @@ NOTES: dict[str, Any] = {
     "tenant": "tenant_id",
     "age": "created_at",
     "keep": "180d",
+    "timezone": "UTC",
+    "max_share": "100%",
     "holds": {"table": "legal_hold", "object": "note_id", "tenant": "tenant_id", "released": "released_at"},
 }
 YEAR = datetime(2026, 1, 1, tzinfo=UTC)

@@ -72,14 +72,12 @@ def test_check_names_an_insert_trigger_and_rehearsal_shows_its_effect(swept: Swe
 
 
 @pytest.mark.full
-def test_check_warns_of_a_delete_trigger_whose_changes_are_not_archived(swept: Swept) -> None:
+def test_rehearsal_finds_a_delete_trigger_whose_changes_are_not_archived(swept: Swept) -> None:
     make_notes(swept)
     swept.do("CREATE TABLE summary AS SELECT id FROM note")
     add_trigger(swept, "DELETE", "DELETE FROM summary WHERE id = old.id")
     policy = ARCHIVED | {"triggers": {"reaction": ["summary"]}}
     assert "summary" in errors(rehearse(swept, policy))
-    with swept.app(notes=policy) as app:
-        assert [finding.is_note for finding in app.sweeps.check() if "reaction" in finding.what] == [False]
 
 
 @pytest.mark.full

@@ -50,8 +50,8 @@ def trigger_problems(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
         if held_tables := list(filter(can_affect_holds, tables)):
             message = f"{trigger} deletes rows of {', '.join(held_tables)} without checking legal holds"
             yield True, message, f"declare those rows as children of {trigger.table}, or change the {trigger.kind}"
-        may_delete_held_rows = protected and (tables or trigger.event == "DELETE")
-        if not is_listed and (may_delete_held_rows or (tables and policy.archive_us is not None)):
+        may_delete = bool(tables) or trigger.event == "DELETE"
+        if may_delete and not is_listed and (protected or policy.archive_us is not None):
             risk = "under a legal hold" if protected else "that the archive would lack"
             entry = f"triggers = {{ {json.dumps(trigger.name)} = [...] }}"
             hint = f"add {entry} with every table whose rows it or its functions delete, or [] if there is none"

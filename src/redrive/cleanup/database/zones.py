@@ -21,8 +21,9 @@ from redrive.domain.units import DAY, HOUR, SECOND
 Zones = tuple[str, ...]
 """The names of the time zones in which a time may have been written."""
 UTC_ONLY: Final[Zones] = ("UTC",)
+WESTERNMOST_ZONE: Final = "Etc/GMT+12"
 EASTERNMOST_ZONE: Final = "Etc/GMT-14"
-ANY_ZONE: Final[Zones] = ("UTC", "Etc/GMT+12", EASTERNMOST_ZONE)
+ANY_ZONE: Final[Zones] = ("UTC", WESTERNMOST_ZONE, EASTERNMOST_ZONE)
 """The zones of a policy without a ``timezone``: UTC, UTC-12 and UTC+14. These names have inverted signs.
 
 A time passes last in UTC-12. A condition such as ``held_from <= now()`` becomes true first in UTC+14.
@@ -83,6 +84,8 @@ def local_time(
         return instant
     if not is_postgres:
         return func.redrive_local_time(instant, ",".join(zones), margin_us, compared_with, type_=sa.BigInteger())
+    if WESTERNMOST_ZONE in zones:  # a batch can repeat this expression for many paths, so keep it short
+        return instant - sa.literal(12 * HOUR, sa.BigInteger())
     times = [instant] if "UTC" in zones else []
     times += [
         _microseconds(func.timezone(zone, func.to_timestamp((instant + shift) / SECOND))) - shift

@@ -23,7 +23,7 @@ from redrive.cleanup.database.archive_tables import ARCHIVE, tables_for
 from redrive.cleanup.database.columns import TEXT
 from redrive.cleanup.policies.policy import AfterDelete, Holds, RetentionPolicy
 from redrive.cleanup.restores.restore_rehearsal import restore_privileges, restore_triggers
-from redrive.cleanup.restores.restore_triggers import CHOICE_HINT, ApplicationTriggers, TableWrite
+from redrive.cleanup.restores.restore_triggers import CHOICE_HINT
 from redrive.cleanup.selection.rows import Rows
 from redrive.errors import ConfigError
 
@@ -130,10 +130,6 @@ def _missing_job_warnings(catalog: SchemaCatalog, rows: Rows) -> Iterator[Proble
 def _restore_warnings(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
     """Report the triggers and missing privileges that affect a restore. They do not prevent sweeps."""
     db, graph = catalog.db, rows.graph
-    deletions = [TableWrite(table=node.table, event="DELETE", columns=()) for node in graph.nodes]
-    for trigger in ApplicationTriggers(db, deletions).fired:
-        hint = "if it deletes rows of another table, add that table to children, so that they are archived"
-        yield False, f"a restore does not undo the changes that {trigger} makes to other rows", hint
     for trigger in restore_triggers(db, graph):
         yield False, f"a restore would fire {trigger}", f"when you restore, {CHOICE_HINT}"
     for _, message, grant in find_missing_privileges(db, restore_privileges(db, graph)):
