@@ -16,6 +16,7 @@ from tests.support.waiting import until
 
 HOLDS = {"table": "legal_hold", "object": "note_id", "tenant": "tenant_id", "released": "released_at"}
 NOTES: dict[str, Any] = {"table": "note", "tenant": "tenant_id", "age": "created_at", "keep": "180d", "holds": HOLDS}
+NOTES |= {"timezone": "UTC", "max_share": "100%"}
 
 
 @pytest.fixture

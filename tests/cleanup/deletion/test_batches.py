@@ -21,6 +21,7 @@ pytestmark = pytest.mark.slow
 
 HOLDS = {"table": "legal_hold", "object": "note_id", "tenant": "tenant_id", "released": "released_at"}
 NOTES: dict[str, Any] = {"table": "note", "tenant": "tenant_id", "age": "created_at", "keep": "180d", "holds": HOLDS}
+NOTES |= {"timezone": "UTC", "max_share": "100%"}
 
 
 @pytest.mark.critical

@@ -26,7 +26,7 @@ from redrive.testing.clock import Clock
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical]
 NEVER_MS = int(NEVER_S * 1000)
-NOTES = {**POLICY, "holds": False, "triggers": {"on_delete": []}}
+NOTES = {**POLICY, "holds": False, "triggers": {"on_delete": []}, "not_holds": ["account.on_hold", "plan.on_hold"]}
 OWNERS = {
     table: {"table": table, "tenant": False, "age": "at", "keep": "10y", "holds": {"column": "on_hold"}}
     for table in ("plan", "account")
