@@ -1,7 +1,7 @@
 # redrive's worker, console and REST API. See "Containers" in docs/operate/deploy.md.
 FROM python:3.13-slim AS build
 WORKDIR /srv/source
-COPY pyproject.toml hatch_build.py README.md LICENSE tools/constraints.txt ./
+COPY pyproject.toml README.md LICENSE tools/constraints.txt ./
 COPY src/ src/
 RUN pip install --no-cache-dir --constraint constraints.txt uv \
     && python -m venv --without-pip /opt/redrive \

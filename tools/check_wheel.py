@@ -1,20 +1,18 @@
 """Build the wheel, install it in a fresh environment and use it outside the checkout.
 
-The wheel is built from the sdist, which also checks the sdist. It must contain exactly the files under src, the
-licence, and a type stub for each old module path.
+The wheel is built from the sdist, which also checks the sdist. It must contain exactly the files under src and the
+licence.
 """
 
 from __future__ import annotations
 
 import argparse
-import runpy
 import shutil
 import subprocess
 import sys
 import tempfile
 import tomllib
 import zipfile
-from collections.abc import Iterable
 from pathlib import Path
 
 from packaging.requirements import Requirement
@@ -82,10 +80,10 @@ def install(venv: Path, *arguments: str, locked: bool = True) -> None:
     run([UV, "pip", "install", "--python", str(venv), *constraints, *arguments], venv.parent)
 
 
-def missing_and_extra(names: set[str], root: Path, stubs: Iterable[str] = ()) -> list[str]:
-    """Compare a wheel's entries with the files under src and the generated ``stubs``."""
+def missing_and_extra(names: set[str], root: Path) -> list[str]:
+    """Compare a wheel's entries with the files under src."""
     source = root / "src"
-    expected = set(stubs) | {
+    expected = {
         path.relative_to(source).as_posix()
         for path in source.rglob("*")
         if path.is_file() and not any(is_generated(part) for part in path.relative_to(source).parts)
@@ -102,11 +100,6 @@ def missing_and_extra(names: set[str], root: Path, stubs: Iterable[str] = ()) ->
     return problems
 
 
-def alias_stubs() -> set[str]:
-    """Return the wheel entries that give type checkers the old module paths and names."""
-    return set(runpy.run_path(str(ROOT / "hatch_build.py"))["stubs"](ROOT / "src"))
-
-
 def module_names() -> list[str]:
     """Return the name of every module under src."""
     files = [path.relative_to(ROOT / "src").as_posix() for path in (ROOT / "src").rglob("*.py")]
@@ -119,7 +112,7 @@ def build(work_dir: Path) -> Path:
     run([sys.executable, "-m", "build", "--no-isolation", "--outdir", str(work_dir / "dist"), str(ROOT)], work_dir)
     (wheel,) = (work_dir / "dist").glob("*.whl")
     with zipfile.ZipFile(wheel) as archive:
-        problems = missing_and_extra(set(archive.namelist()), ROOT, alias_stubs())
+        problems = missing_and_extra(set(archive.namelist()), ROOT)
     if problems:
         raise SystemExit("\n".join(f"wheel: {problem}" for problem in problems))
     return wheel
