@@ -9,8 +9,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from redrive import _compat as _compat
-
 if TYPE_CHECKING:
     from redrive.app import Redrive
     from redrive.domain.actor import Actor, Role
@@ -179,8 +177,6 @@ __all__ = [
 def __getattr__(name: str) -> object:
     from importlib import import_module
 
-    if f"redrive.{name}" in _compat.MOVED:
-        return import_module(f"redrive.{name}")
     module = _MODULE_BY_EXPORT.get(name)
     if module is None:
         raise AttributeError(f"module 'redrive' has no attribute {name!r}")
@@ -190,7 +186,4 @@ def __getattr__(name: str) -> object:
 
 
 def __dir__() -> list[str]:
-    return [name for name in __all__ if name not in _compat.RENAMED[__name__]]
-
-
-_compat.add_aliases(globals())
+    return __all__

@@ -12,15 +12,15 @@ import pytest
 
 import redrive
 from redrive import errors
-from redrive._renamed import RENAMED
+from redrive.app import _PLUMBING
 
 
 @pytest.mark.promise("package-names")
 def test_lazy_exports_match_the_type_checking_imports() -> None:
     tree = ast.parse(Path(redrive.__file__).read_text(encoding="utf-8"))
     typed = {name.name for node in ast.walk(tree) if isinstance(node, ast.ImportFrom) for name in node.names}
-    exported = set(redrive.__all__) - set(RENAMED.get("redrive", ()))
-    assert typed - {"annotations", "TYPE_CHECKING", "import_module", "_compat"} == exported - {"__version__"}
+    exported = set(redrive.__all__)
+    assert typed - {"annotations", "TYPE_CHECKING", "import_module"} == exported - {"__version__"}
     for name in exported:
         value = getattr(redrive, name)
         assert not inspect.isclass(value) or value.__name__ == name
@@ -66,3 +66,12 @@ def test_errors_and_handler_control_flow_exceptions_survive_pickling(error: Exce
     restored = pickle.loads(pickle.dumps(error))
     assert type(restored) is type(error)
     assert (str(restored), vars(restored)) == (str(error), vars(error))
+
+
+def test_completion_shows_the_core_and_omits_plumbing_that_still_works(tmp_path: Path) -> None:
+    with redrive.Redrive(f"sqlite:///{tmp_path}/ledger.db") as app:
+        app.init()
+        assert [name for name in dir(app) if name.startswith("recover")] == ["recover", "recoveries"]
+        assert {"task", "publish", "limits"} <= set(dir(app))
+        assert [name for name in _PLUMBING.split() if name in dir(app) or not hasattr(app, name)] == []
+    assert {"Actor", "Role"} <= set(dir(redrive))

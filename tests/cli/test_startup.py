@@ -9,7 +9,7 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from redrive.cli.command import COMMON_SETTINGS, SETTINGS
+from redrive.cli.command import COMMON_SETTINGS, setting_options
 from redrive.cli.command_index import SUMMARIES
 from redrive.cli.main import MODULES, app, application, lazy_application
 
@@ -35,7 +35,7 @@ def test_global_cli_options_are_the_same_before_and_after_the_subcommand() -> No
             if param.name in COMMON_SETTINGS
         }
 
-    assert set(describe(ROOT_COMMAND)) == set(COMMON_SETTINGS) < set(SETTINGS)
+    assert set(describe(ROOT_COMMAND)) == set(COMMON_SETTINGS) < set(setting_options())
     assert describe(ROOT_COMMAND) == describe(ROOT_COMMAND.commands["status"])
 
 

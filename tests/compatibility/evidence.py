@@ -34,15 +34,16 @@ def read(app: Redrive) -> dict[str, Any]:
         }
         for view in operations.search(limit=100).items
     }
-    snapshot["dead"] = [dead_letter.as_dict() for dead_letter in operations.dead(limit=100).items]
-    snapshot["dead counts"] = [count.as_dict() for count in operations.dead_counts()]
+    dead_letters = _method(operations, "dead_letters", "dead")(limit=100).items
+    snapshot["dead"] = [dead_letter.as_dict() for dead_letter in dead_letters]
+    snapshot["dead counts"] = [count.as_dict() for count in _method(operations, "dead_letter_counts", "dead_counts")()]
     snapshot["destinations"] = {
         destination.name: [
             destination.destination_id,
             destination.tenant,
             destination.enabled,
             destination.disabled_at,
-            dict(destination.settings.public()),
+            dict(_method(destination.settings, "redacted", "public")()),
         ]
         for destination in app.destinations.list()
     }
@@ -53,7 +54,8 @@ def read(app: Redrive) -> dict[str, Any]:
         snapshot["limits"] = [
             [limit.kind, limit.name, limit.rate, limit.max_waiting, limit.weight] for limit in app.limits.list()
         ]
-        snapshot["pauses"] = [pause.as_dict() for pause in operations.pausing.board().pauses]
+        pauses = _method(operations.pausing, "active_pauses", "board")().pauses
+        snapshot["pauses"] = [pause.as_dict() for pause in pauses]
     if hasattr(app, "plans"):
         snapshot["replays"] = [plan.as_dict() for plan in app.plans.list()]
         snapshot["tokens"] = [token.as_dict() for token in app.tokens.list()]
@@ -75,6 +77,11 @@ def read(app: Redrive) -> dict[str, Any]:
         ]
     plain: dict[str, Any] = json.loads(json.dumps(snapshot))
     return plain
+
+
+def _method(owner: object, name: str, earlier_name: str) -> Any:
+    """Return a method that earlier releases, which this module also records, have under another name."""
+    return getattr(owner, name, None) or getattr(owner, earlier_name)
 
 
 def payload(app: Redrive, delivery_id: str) -> str | None:

@@ -119,7 +119,8 @@ def attempt_work(shop: Shop) -> None:
 def finish_replay(shop: Shop) -> None:
     selection = Selection(DeadLetterFilter(tenant="replayed"))
     replay = shop.app.plans.create(selection, reason="fixed", start=True)
-    while shop.app.releases.going_out():
+    list_running = getattr(shop.app.releases, "list_running", None) or shop.app.releases.going_out  # earlier releases
+    while list_running():
         shop.app.releases.step(replay.id)
         shop.app.run(burst=True)
 

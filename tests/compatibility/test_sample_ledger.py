@@ -69,7 +69,7 @@ def redirect_webhooks(shop: Shop, hooks: Receiver) -> None:
     (endpoint,) = shop.app.endpoints("acme").list()
     shop.app.endpoints("acme").update(endpoint.id, url=hooks.url("/200"))
     crm = shop.app.destinations.get("crm", tenant="acme").settings
-    shop.app.destinations.change("crm", replace(crm, url=hooks.url("/204")), tenant="acme")
+    shop.app.destinations.update("crm", replace(crm, url=hooks.url("/204")), tenant="acme")
 
 
 def check_webhooks(hooks: Receiver) -> None:
@@ -93,14 +93,14 @@ def test_stored_work_keeps_its_order_and_runs_once(version: str, url: str, hooks
         assert app.operations.verify().problems == ()
         checkpoint = app.audit.verify().checkpoint
         ((token,),) = execute(url, "SELECT secret FROM api_token")
-        assert app.tokens.actor(token).tenants == {"acme"}
+        assert app.tokens.authenticate(token).tenants == {"acme"}
         check_deduplication(shop)
         redirect_webhooks(shop, hooks)
 
         shop.enqueue("reconcile", sequence="order:1", destination="payments")
         shop.enqueue("deliver", sequence="order:1", destination="warehouse")
         shop.enqueue("forget", sequence="order:3")
-        app.releases.step(app.releases.going_out()[0].id)
+        app.releases.step(app.releases.list_running()[0].id)
         app.run(burst=True)
         assert set(shop.calls) == RUNNABLE
         check_webhooks(hooks)

@@ -10,17 +10,17 @@ pytestmark = pytest.mark.real_migrations
 
 
 @pytest.mark.parametrize(
-    "stored_name",
+    ("module", "stored_name"),
     [
-        "redrive.cleaning.RetentionNotSet",
-        "redrive.cleanup.cleaner.Hindered",
-        "redrive.cleanup.cleaner.Refused",
-        "redrive.cleanup.cleaner.UnknownPolicy",
-        "redrive.cleanup.cleaner.UnknownSweep",
-        "redrive.cleanup.row_rate.Throttled",
-        "redrive.cleanup.target.SweptDatabaseError",
+        ("redrive.runtime.sweep_handlers", "redrive.cleaning.RetentionNotSet"),
+        ("redrive.cleanup.deletion.cleaner", "redrive.cleanup.cleaner.Hindered"),
+        ("redrive.cleanup.deletion.cleaner", "redrive.cleanup.cleaner.Refused"),
+        ("redrive.cleanup.deletion.cleaner", "redrive.cleanup.cleaner.UnknownPolicy"),
+        ("redrive.cleanup.deletion.cleaner", "redrive.cleanup.cleaner.UnknownSweep"),
+        ("redrive.cleanup.deletion.row_rate", "redrive.cleanup.row_rate.Throttled"),
+        ("redrive.cleanup.selection.target", "redrive.cleanup.target.SweptDatabaseError"),
     ],
 )
-def test_moved_error_is_stored_under_its_released_name(stored_name):
-    error_class = pkgutil.resolve_name(stored_name)
+def test_moved_error_is_stored_under_its_released_name(module, stored_name):
+    error_class = pkgutil.resolve_name(f"{module}:{stored_name.rpartition('.')[2]}")
     assert error_name(error_class.__new__(error_class)) == stored_name

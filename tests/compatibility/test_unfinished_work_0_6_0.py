@@ -62,7 +62,7 @@ def check_upgrade(url: str, description: str, folder: Path, monkeypatch: pytest.
             assert evidence.changes(before, app) == []
             checkpoint = app.audit.verify().checkpoint
             ((token,),) = execute(shop_url, "SELECT secret FROM api_token")
-            customer = app.tokens.actor(token)
+            customer = app.tokens.authenticate(token)
             assert (customer.role, customer.tenants) == (Role.CUSTOMER, {"globex"})
             (endpoint,) = app.endpoints("globex").list(actor=customer)
             assert endpoint.status == "failing"

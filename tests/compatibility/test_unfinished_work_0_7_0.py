@@ -63,7 +63,7 @@ def check_upgrade(
             assert app.sweeps.restore(shop["SWEEP"], tenant="globex", reason="mistake").restored == 1
 
             (orders,) = app.destinations.list()
-            app.destinations.change("orders", replace(orders.settings, url=server.url("/200")), tenant="globex")
+            app.destinations.update("orders", replace(orders.settings, url=server.url("/200")), tenant="globex")
             app.recover(handler="charge", tenant="globex", reason="fixed")
             for _ in range(3):  # an alert resolves once its incident has stayed away
                 app.run(burst=True)

@@ -61,7 +61,7 @@ def check_upgrade(url: str, description: str, folder: Path, monkeypatch: pytest.
             for destination in app.destinations.list():
                 if destination.name in ("jobs", "orders"):
                     settings = replace(destination.settings, url=server.url("/200"))
-                    app.destinations.change(destination.destination_id, settings, tenant=destination.tenant)
+                    app.destinations.update(destination.destination_id, settings, tenant=destination.tenant)
 
             assert app.publish("task.done", {"task": 4}, tenant="acme", channels=["project-2"]).deliveries == ()
             (job_id,) = app.publish("jobs.mail", {"order": 4}, tenant="globex").deliveries

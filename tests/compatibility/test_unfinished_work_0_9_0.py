@@ -40,7 +40,7 @@ def check_upgrade(url: str, description: str, monkeypatch: pytest.MonkeyPatch, s
         with shop["build"](clock=soon_after(before))[0] as app:
             app.init()
             assert evidence.changes(before, app) == []
-            assert app.tokens.actor(secret).role is Role.PORTAL
+            assert app.tokens.authenticate(secret).role is Role.PORTAL
             assert app.publish("export.library", {}, tenant="acme").warning
             assert not app.publish("export.client", {}, tenant="acme").warning
             for handler, unacknowledged in (("charge", 0), ("http/jobs.report", 2)):

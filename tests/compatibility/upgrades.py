@@ -93,7 +93,7 @@ def finish_replay(app: Redrive, replay_id: str) -> None:
     def step() -> bool:
         app.releases.step(replay_id)
         app.run(until_idle=True)
-        return not app.releases.going_out()
+        return not app.releases.list_running()
 
     until(step)
 
@@ -107,13 +107,13 @@ def soon_after(snapshot: dict[str, Any], seconds: Callable[[], float] = time.mon
 
 def unblock_all_work(app: Redrive, url: str) -> None:
     """End what keeps work back: holds, pauses, and destinations that are disabled or not there any more."""
-    for pause in app.operations.pausing.board().pauses:
+    for pause in app.operations.pausing.active_pauses().pauses:
         app.operations.pausing.resume(Gate(GateKind[pause.kind.upper()], pause.name), reason="the upgrade is done")
     for view in app.operations.search(limit=100).items:
         if view.hold == "operator":
             app.operations.pausing.release(view.id, reason="the upgrade is done")
     for destination in app.destinations.list():
-        app.destinations.change(
+        app.destinations.update(
             destination.name, replace(destination.settings, url=url, secrets=()), tenant=destination.tenant, actor=ANN
         )
         app.destinations.enable(destination.name, tenant=destination.tenant)
@@ -143,15 +143,18 @@ def check_upgrade(
         admin, revoked, scoped = (
             column(f"SELECT secret FROM api_token WHERE name = '{name}'")[0] for name in ("admin", "revoked", "scoped")
         )
-        assert app.tokens.actor(admin).sees_all
-        assert [app.tokens.actor(scoped).may_touch(tenant) for tenant in ("finished", "other")] == [True, False]
+        assert app.tokens.authenticate(admin).is_unrestricted
+        assert [app.tokens.authenticate(scoped).may_access_tenant(tenant) for tenant in ("finished", "other")] == [
+            True,
+            False,
+        ]
         with pytest.raises(Unauthenticated):
-            app.tokens.actor(revoked)
+            app.tokens.authenticate(revoked)
 
         # One sweep has a paused tenant. The worker of the other was killed after its first batch.
         assert column("SELECT id FROM note") == [4, 5, 6, 7, 8]
         assert column("SELECT id FROM archived") == [1, 2]
-        (replay,) = app.releases.going_out()
+        (replay,) = app.releases.list_running()
         assert (replay.released, replay.selected) == (released, 4)
         assert "done" in [plan.state for plan in app.plans.list()]
 

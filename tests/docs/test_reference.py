@@ -13,7 +13,6 @@ import pytest
 from tests.support.commands import COMMANDS
 from tests.support.pages import ROOT, keys, section
 
-from redrive._renamed import RENAMED
 from redrive.config import limits, settings
 from redrive.domain.outcome import Category, OutcomeKind
 from redrive.errors import RedriveError
@@ -26,7 +25,7 @@ def python_reference() -> str:
 @pytest.mark.parametrize("package", ["redrive", "redrive.receiver", "redrive.testing"])
 def test_every_exported_name_is_in_the_python_api_reference(package: str) -> None:
     pages = python_reference()
-    for name in set(importlib.import_module(package).__all__) - set(RENAMED.get(package, ())):
+    for name in importlib.import_module(package).__all__:
         assert f"# `{package}.{name}`\n" in pages
 
 

@@ -531,7 +531,7 @@ def test_killed_purge_leaves_a_consistent_ledger_and_the_next_run_finishes(
     ledger_harness.pass_time(2 * DAY)
     script = f"""
 import os, signal
-from redrive.ledger import purge as page
+from redrive.ledger.maintenance import purge as page
 from redrive.ledger.opening import open_ledger
 from redrive.ledger.tables.retention import RetentionRules
 def die(*arguments):

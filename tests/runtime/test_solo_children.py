@@ -323,10 +323,10 @@ def test_app_object_is_located_in_the_module_that_defines_it_and_not_one_that_im
 @pytest.mark.promise("children-find-the-application")
 def test_app_is_located_by_file_for_a_script_and_by_name_for_python_m(tmp_path: Path) -> None:
     text = (
-        "from redrive.runtime.isolation import spec_of\n"
+        "from redrive.runtime.isolation import locate_app\n"
         "app = object()\n"
         "if __name__ == '__main__':\n"
-        "    found = spec_of(app)\n"
+        "    found = locate_app(app)\n"
         "    print(found.module, found.file, found.name)\n"
     )
     (tmp_path / "my-script.py").write_text(text)

@@ -12,7 +12,6 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
-from redrive._compat import lazy_names
 from redrive.access import lookup
 from redrive.api.requests import FieldFormat, RequestSchemas, field_doc, read_text
 from redrive.domain.actor import DEFAULT_TENANT, Actor, Role
@@ -263,5 +262,3 @@ def _parse_gate(value: Any, param: str, caller: Caller) -> Gate:
 
 AnyGate = Annotated[Gate, FieldFormat(_GATE_SCHEMA, _parse_gate), field_doc("Scope of the limit.")]
 OwnGate = Annotated[Gate, FieldFormat(_GATE_SCHEMA, _parse_gate), field_doc("Scope of the pause.")]
-
-__getattr__ = lazy_names(__name__, "redrive.api.legacy", "admit", "seen")

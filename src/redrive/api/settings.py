@@ -8,7 +8,6 @@ from dataclasses import fields, replace
 from functools import cache
 from typing import Annotated, Any, Final, get_type_hints
 
-from redrive._compat import lazy_names
 from redrive.api.authorization import Caller
 from redrive.api.durations import read_duration
 from redrive.api.requests import FieldFormat, FieldParser, RequestSchemas, field_doc
@@ -140,6 +139,3 @@ def _merge_policy(base: ResolvedPolicy, overrides: Mapping[str, Any]) -> Resolve
     except ConfigError as exc:
         param = "settings.policy" + (f".{exc.param}" if exc.param else "")
         raise InvalidInput(exc.message, param=param, hint=exc.hint) from None
-
-
-__getattr__ = lazy_names(__name__, "redrive.api.legacy", "changed")

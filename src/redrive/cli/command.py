@@ -65,12 +65,6 @@ def setting_options() -> Mapping[str, Any]:
     }
 
 
-def __getattr__(name: str) -> Any:
-    if name == "SETTINGS":
-        return setting_options()
-    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-
-
 def _global_option(annotation: Any, *flags: str, text: str, **option_kwargs: Any) -> Any:
     return Annotated[annotation, typer.Option(*flags, help=text, rich_help_panel=GLOBAL_PANEL, **option_kwargs)]
 
@@ -103,8 +97,6 @@ GLOBAL_OPTIONS: Final[Mapping[str, Any]] = {
     ),
     "no_input": _global_option(bool, "--no-input", text="Fail instead of prompting for confirmation"),
 }
-REMOTE: Final = ("redrive.client.", "redrive.cli.remote")
-"""Module prefixes of the API client. Kept for compatibility."""
 WRITE_ERRNOS: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO)
 _FLAG_DEFAULTS: Final = {
     "verbose": 0,

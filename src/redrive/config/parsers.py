@@ -8,7 +8,6 @@ from dataclasses import field
 from ipaddress import ip_network
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from redrive._compat import lazy_names
 from redrive.domain.options import Option, Reader, boolean, integer, integer_in, one_of, optional, string
 from redrive.domain.pools import check_pool
 from redrive.domain.quantities import parse_size
@@ -32,7 +31,6 @@ else:
     portal = DeferredModule("redrive.config.portal")
     secrets = DeferredModule("redrive.webhooks.secrets")
 
-__getattr__ = lazy_names(__name__, "redrive.config.settings", "READERS")
 
 MIB: Final = 1024 * 1024
 MAX_PROCESSES: Final = 256

@@ -8,14 +8,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from redrive._compat import install_aliasing_finder
-
 if TYPE_CHECKING:
     from redrive.app import Redrive
     from redrive.testing.sandbox import Sandbox
-
-# If redrive was imported before pytest started, pytest's own import hook now comes first.
-install_aliasing_finder()
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from tests.cleanup.race_rig import shop
 from tests.support.cleanup_rig import Shop
 from tests.support.waiting import DEADLINE_S, until
 
-from redrive.cleanup.database.tables import hold_version, share_guard
+from redrive.cleanup.database.guard import hold_version, share_guard
 from redrive.cleanup.policies.policy import Holds
 from redrive.cleanup.selection.target import SweptDatabase, is_lock_conflict
 

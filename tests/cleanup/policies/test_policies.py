@@ -273,7 +273,7 @@ def test_nothing_is_deleted_while_the_legal_hold_trigger_is_missing(
 @pytest.mark.promise("retention-check")
 @pytest.mark.full
 def test_missing_indexes_fail_the_check_and_block_the_sweep(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("redrive.cleanup.indexes.SMALL_TABLE_ROWS", 0)
+    monkeypatch.setattr("redrive.cleanup.checks.indexes.SMALL_TABLE_ROWS", 0)
     assert "no problems found" in ok("retention", "check").out
     shop.do(
         "DROP INDEX note_age",

@@ -342,8 +342,8 @@ def test_restore_without_the_policy_still_notices_another_tenants_key(swept: Swe
 def test_records_that_refer_to_each_other_are_restored_from_separate_pages(
     swept: Swept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("redrive.cleanup.archive_store.PAGE_BYTES", 1)
-    monkeypatch.setattr("redrive.cleanup.restore_statements.MAX_INSERT_SIZE", 1)
+    monkeypatch.setattr("redrive.cleanup.archive_storage.archive_store.PAGE_BYTES", 1)
+    monkeypatch.setattr("redrive.cleanup.restores.restore_statements.MAX_INSERT_SIZE", 1)
     with swept_notes(
         swept,
         "INSERT INTO note VALUES (3, 'acme', '2020-01-01'), (4, 'acme', '2020-01-01')",

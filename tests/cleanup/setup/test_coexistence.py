@@ -16,7 +16,7 @@ from tests.support.cleanup_rig import Shop
 from tests.support.waiting import DEADLINE_S, NEVER_S, until
 
 from redrive import Redrive
-from redrive.cleanup.database.tables import share_guard
+from redrive.cleanup.database.guard import share_guard
 from redrive.cleanup.deletion.cleaner import next_size
 
 __all__ = ["shop"]

@@ -107,7 +107,7 @@ def test_rehearsal_gives_up_on_a_locked_row(swept_postgres: Swept) -> None:
 
 @pytest.mark.full
 def test_rehearsal_interrupts_a_slow_statement(swept: Swept, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("redrive.cleanup.rehearsal.STATEMENT_TIMEOUT_MS", 100)
+    monkeypatch.setattr("redrive.cleanup.setup.rehearsal.STATEMENT_TIMEOUT_MS", 100)
     make_notes(swept)
     count = "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 10000000) SELECT max(i) FROM n"
     add_trigger(swept, "DELETE", f"INSERT INTO line (id) VALUES (old.id + ({count}))")

@@ -49,7 +49,7 @@ LIBRARIES: Final = (
     "uvloop",
 )
 REDRIVE_MODULES: Final = (
-    "redrive.cleanup.rows",
+    "redrive.cleanup.selection.rows",
     "redrive.cli.output",
     "redrive.cli.values",
     "redrive.domain.decide",
@@ -337,7 +337,6 @@ def _forget_other_release() -> None:
     if spec is not None and spec.origin != sys.modules["redrive"].__file__:
         for name in [module_name for module_name in sys.modules if module_name.partition(".")[0] == "redrive"]:
             del sys.modules[name]
-        sys.meta_path[:] = [finder for finder in sys.meta_path if type(finder).__module__ != "redrive._compat"]
 
 
 def _preload(modules: list[str]) -> None:

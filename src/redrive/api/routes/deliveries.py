@@ -7,7 +7,6 @@ from dataclasses import dataclass, replace
 from typing import Annotated, Final
 
 from redrive.api.authorization import Caller, DeliveryId
-from redrive.api.legacy import released_names
 from redrive.api.requests import FieldFormat, enum_parser, field_doc
 from redrive.api.responses import PageResponse
 from redrive.api.route import service_route
@@ -117,5 +116,3 @@ ROUTES: Final = (
     service_route("POST", "/deliveries/{delivery}/hold", hold_delivery, Pausing.hold),
     service_route("POST", "/deliveries/{delivery}/release", release_delivery, Pausing.release),
 )
-
-__getattr__ = released_names(__name__)

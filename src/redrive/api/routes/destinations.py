@@ -6,7 +6,6 @@ from dataclasses import dataclass, field
 from typing import Annotated, Any, Final
 
 from redrive.api.authorization import Caller, DestinationName, DestinationOwner, Owner, Whose
-from redrive.api.legacy import released_names
 from redrive.api.requests import field_doc
 from redrive.api.responses import PageResponse, TaggedResponse
 from redrive.api.route import service_route
@@ -291,5 +290,3 @@ ROUTES: Final = (
     service_route("POST", "/schemas", set_schema, DestinationService.set_schema, edits=True),
     service_route("POST", "/schemas/remove", remove_schema, DestinationService.set_schema, edits=True),
 )
-
-__getattr__ = released_names(__name__)

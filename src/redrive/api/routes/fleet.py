@@ -7,7 +7,6 @@ from typing import Annotated, Final
 
 from redrive.access import lookup
 from redrive.api.authorization import Caller, Whose
-from redrive.api.legacy import released_names
 from redrive.api.requests import field_doc
 from redrive.api.responses import PageResponse
 from redrive.api.route import ApiRoute, service_route
@@ -157,5 +156,3 @@ ROUTES: Final = (
     # Closed to restricted callers even for their own objects, because entry numbers reveal other tenants' activity.
     ApiRoute("GET", "/audit", list_changes, Role.VIEWER),
 )
-
-__getattr__ = released_names(__name__)

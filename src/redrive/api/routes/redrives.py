@@ -6,7 +6,6 @@ from dataclasses import dataclass, field, replace
 from typing import Annotated, Final
 
 from redrive.api.authorization import Caller, RedriveId
-from redrive.api.legacy import released_names
 from redrive.api.requests import field_doc
 from redrive.api.responses import PageResponse, TaggedResponse
 from redrive.api.route import service_route
@@ -222,5 +221,3 @@ ROUTES: Final = (
     service_route("POST", "/redrives/rules", set_approval_rule, Plans.set_approval_threshold, edits=True),
     service_route("GET", "/redrives/{redrive}/items", list_redrive_items, Plans.items),
 )
-
-__getattr__ = released_names(__name__)

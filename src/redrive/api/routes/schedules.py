@@ -8,7 +8,6 @@ from itertools import islice
 from typing import Annotated, Final
 
 from redrive.api.authorization import Caller
-from redrive.api.legacy import released_names
 from redrive.api.requests import field_doc
 from redrive.api.responses import PageResponse
 from redrive.api.route import service_route
@@ -95,5 +94,3 @@ ROUTES: Final = (
     service_route("GET", "/sweeps/preview", preview_sweep, SweepService.plan),
     service_route("GET", "/sweeps/{sweep}/tenants", list_sweep_tenants, SweepService.tenants),
 )
-
-__getattr__ = released_names(__name__)

@@ -12,7 +12,6 @@ import sqlalchemy as sa
 from sqlalchemy import ColumnElement, FromClause, and_
 from sqlalchemy.sql.operators import custom_op
 
-from redrive._compat import lazy_names
 from redrive.cleanup.catalog.graph import Graph, TableLink
 from redrive.cleanup.database.columns import Respelled, any_row, are_comparable, columns_equal, is_typed, read, spells
 
@@ -70,6 +69,3 @@ def column_pairs(link: TableLink, child: FromClause, parent: FromClause) -> _Pai
         value: ColumnElement[Any] = sa.UnaryExpression(key, operator=custom_op("+")) if is_converted else key
         pairs.append((column, value) if are_comparable(column.type, key.type) else (read(column), read(key)))
     return pairs
-
-
-__getattr__ = lazy_names(__name__, "redrive.cleanup.legacy", "any_owner", "owners")

@@ -17,7 +17,6 @@ from sqlalchemy import Connection
 from sqlalchemy.dialects.postgresql import CITEXT
 from sqlalchemy.types import NullType, TypeEngine
 
-from redrive._compat import lazy_names
 from redrive.cleanup.catalog.policy_records import PolicyRecord, read_records
 from redrive.cleanup.database.columns import (
     TEXT,
@@ -512,11 +511,6 @@ def _match_case(name: str, actual_names: Sequence[str]) -> str:
 
 def _unquoted(name: str) -> str:
     return name.replace('"', "")
-
-
-__getattr__ = lazy_names(
-    __name__, "redrive.cleanup.legacy", "ForeignKeys", "check_children", "keeping_cases", "known_as"
-)
 
 
 create_dicts(globals())

@@ -8,7 +8,6 @@ from typing import Final, NamedTuple
 
 from sqlalchemy import Connection
 
-from redrive._compat import lazy_names
 from redrive.cleanup.catalog import validation
 from redrive.cleanup.catalog.archived_references import with_archived_references
 from redrive.cleanup.catalog.graph import (
@@ -565,9 +564,6 @@ def default_hold_columns(holds: Holds, key: tuple[str, ...], policy: RetentionPo
         if len(key) > len(as_tuple(holds.object)):
             key = tuple(name for name in key if name != implied_column)
     return key if holds.object else ()
-
-
-__getattr__ = lazy_names(__name__, "redrive.cleanup.legacy", "Schema", "columns_of", "with_sources_here")
 
 
 def identifies_row(catalog: SchemaCatalog, table: str, columns: Sequence[str], hold_table: str) -> bool:

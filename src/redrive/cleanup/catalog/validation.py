@@ -12,7 +12,8 @@ from sqlalchemy.dialects.postgresql import CITEXT
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.row_security import check_row_security
 from redrive.cleanup.database.columns import NUMBERS, expression, quote_table, table_clause
-from redrive.cleanup.database.tables import check_holds, statement
+from redrive.cleanup.database.guard import check_holds
+from redrive.cleanup.database.tables import statement
 from redrive.cleanup.database.times import is_flag
 from redrive.cleanup.policies.policy import Holds, RetentionPolicy, RowHold, as_tuple
 from redrive.errors import ConfigError

@@ -13,7 +13,6 @@ import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection
 from sqlalchemy.types import NullType
 
-from redrive._compat import lazy_names
 from redrive.cleanup.catalog.graph import Graph, Node, Reference
 from redrive.cleanup.catalog.links import column_origins, nullable_columns
 from redrive.cleanup.catalog.periods import describe_invalid_periods, find_invalid_periods
@@ -38,8 +37,8 @@ from redrive.cleanup.database.columns import (
     split_name,
     table_clause,
 )
-from redrive.cleanup.database.guard import PeriodGuard, delays_every_update
-from redrive.cleanup.database.tables import check_installed, hold_version, own_time, statement
+from redrive.cleanup.database.guard import PeriodGuard, delays_every_update, hold_version
+from redrive.cleanup.database.tables import check_installed, own_time, statement
 from redrive.cleanup.legal_holds.hold_sources import (
     RECORD_LINKS_HINT,
     describe_links,
@@ -448,6 +447,3 @@ def _lock_timeout_problems(db: Connection, policy: RetentionPolicy) -> Iterator[
                 f"{message}: your transactions might fail in place of a batch",
                 f'lock_timeout = "{deadlock_timeout_ms // 2}ms"',
             )
-
-
-__getattr__ = lazy_names(__name__, "redrive.cleanup.legacy", "create_index", "missing_indexes")

@@ -13,7 +13,6 @@ import json
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache
-from importlib import import_module
 from importlib.resources import files
 from typing import Any, Final
 
@@ -32,12 +31,6 @@ _metadata: Final = MetaData()
 ROWS_PER_FETCH: Final = 1000
 """Keeps a result within a socket's buffer. No timeout ends a server that is sending to a frozen worker."""
 _FRAGMENTS: Final = ("required_triggers", "watched_columns", "own_schema", "search_path", "is_waiting")
-_MOVED: Final = {
-    "install": "installation",
-    **dict.fromkeys(
-        ("EVERY_TENANT", "admit_alone", "check_holds", "hold_version", "share_guard", "stop_batches"), "guard"
-    ),
-}
 
 
 def _required_column(name: str, column_type: Any, **options: Any) -> Column[Any]:
@@ -243,13 +236,6 @@ def check_schema_access(db: Connection) -> None:
         if denied.is_ours:
             hint += f"; GRANT SELECT, INSERT, UPDATE ON ALL TABLES IN {grant_target}"
         raise ConfigError(f"role {denied.role} cannot access the schema {denied.schema}", param="cleanup", hint=hint)
-
-
-def __getattr__(name: str) -> Any:
-    """Keep the names that have moved to other modules importable from this one."""
-    if name not in _MOVED:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(import_module(f"redrive.cleanup.{_MOVED[name]}"), name)
 
 
 create_dicts(globals())

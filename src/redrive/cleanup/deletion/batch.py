@@ -14,7 +14,6 @@ from typing import Any, Final
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive._compat import lazy_names
 from redrive.cleanup.database.columns import expression
 from redrive.cleanup.database.compilation import precompile
 from redrive.cleanup.database.guard import hold_version, share_guard
@@ -448,11 +447,6 @@ def _empty_result(db: Connection, rows: Rows, policy: RetentionPolicy, scope: Sc
 def chain_digest(before: str, receipt: dict[str, Any]) -> str:
     """Return the digest of a receipt, chained to the digest of the previous one."""
     return hashlib.sha256(before.encode() + canonical_json(receipt)).hexdigest()
-
-
-__getattr__ = lazy_names(
-    __name__, "redrive.cleanup.deletion.removal", "NotDone", "first_statement", "hmac_keys", "keyed_digest"
-)
 
 
 create_dicts(globals())

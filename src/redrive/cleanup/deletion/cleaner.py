@@ -15,7 +15,8 @@ import sqlalchemy as sa
 
 from redrive.cleanup.catalog.unlinked_reads import UnprotectedArchive
 from redrive.cleanup.checks.check import find_unchecked_holds
-from redrive.cleanup.database.tables import SWEEP, stop_batches
+from redrive.cleanup.database.guard import stop_batches
+from redrive.cleanup.database.tables import SWEEP
 from redrive.cleanup.deletion.batch import (
     BatchResult,
     NoPartition,

@@ -10,7 +10,6 @@ from typing import Any, Final
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, and_, func, or_
 
-from redrive._compat import lazy_names
 from redrive.cleanup.catalog.graph import Graph, Node, Owner, Protection
 from redrive.cleanup.database.columns import any_row, are_comparable, evaluate_on_row, is_blank
 from redrive.cleanup.database.identifiers import may_be_uuid, normalize_id, normalized_id_sql
@@ -171,9 +170,6 @@ def _not_false(holds: Holds | RowHold, row: sa.FromClause, graph: Graph | None) 
     """Build the SQL condition that the optional filter ``where`` is true or NULL, so that NULL keeps a hold active."""
     where = graph.in_zones(holds.where, row, graph.hold_zones(holds), "OR") if graph else holds.where
     return sa.true() if where is None else func.coalesce(evaluate_on_row(where, row), sa.true())
-
-
-__getattr__ = lazy_names(__name__, "redrive.cleanup.legacy", "unheld")
 
 
 create_dicts(globals())

@@ -17,7 +17,8 @@ from typing import Any, Final
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.database.tables import PARTITION, SWEEP, add_partitions, admit_alone, own_time
+from redrive.cleanup.database.guard import admit_alone
+from redrive.cleanup.database.tables import PARTITION, SWEEP, add_partitions, own_time
 from redrive.cleanup.deletion.batch import PartitionResult
 from redrive.cleanup.policies.omissions import SweepOmissions
 from redrive.cleanup.policies.policy import RetentionPolicy

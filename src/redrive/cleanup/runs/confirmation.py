@@ -7,7 +7,8 @@ from typing import Any, Final
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.database.tables import SWEEP, stop_batches
+from redrive.cleanup.database.guard import stop_batches
+from redrive.cleanup.database.tables import SWEEP
 from redrive.cleanup.policies.omissions import SweepOmissions
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.reports.report import (

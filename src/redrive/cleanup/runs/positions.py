@@ -12,7 +12,8 @@ from typing import Any, Final
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.database.tables import PARTITION, SWEEP, admit_alone
+from redrive.cleanup.database.guard import admit_alone
+from redrive.cleanup.database.tables import PARTITION, SWEEP
 from redrive.cleanup.deletion.batch import RESUMABLE, TENANT_ERASED, PartitionResult, without_positions
 from redrive.cleanup.reports.report import latest_complete
 from redrive.cleanup.selection.target import LONG_LOCK_TIMEOUT_MS, SweptDatabase, error_summary

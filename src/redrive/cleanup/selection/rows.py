@@ -16,7 +16,6 @@ import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection, and_, or_
 from sqlalchemy.dialects.postgresql import aggregate_order_by, array
 
-from redrive._compat import lazy_names
 from redrive.cleanup.catalog.graph import Graph, Node
 from redrive.cleanup.catalog.joins import Test, join_condition
 from redrive.cleanup.catalog.periods import INVALID_CUTOFF
@@ -674,9 +673,6 @@ def _constant(column: ColumnElement[Any], value: Value | None) -> ColumnElement[
     if value is None:
         return sa.null()
     return sa.cast(sa.literal(str(value), TEXT), column.type) if is_typed(column) else sa.literal(value)
-
-
-__getattr__ = lazy_names(__name__, "redrive.cleanup.selection.locks", "acquire_locks")
 
 
 create_dicts(globals())

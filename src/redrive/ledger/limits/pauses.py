@@ -17,9 +17,8 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
-from redrive._compat import lazy_names
 from redrive.domain.gates import FOREVER, Gate, GateKind, paused_us
 from redrive.domain.handlers import has_registered_destinations
 from redrive.domain.pools import handler_names
@@ -320,16 +319,3 @@ def uncredited_pause_us(row: DeadlineRow, pauses: Iterable[PauseView], now: int)
     since = max(row.began_at, row.extended_at)
     until = now if row.started_at is None else row.started_at
     return paused_us(spans, since, until)
-
-
-if not TYPE_CHECKING:  # a visible __getattr__ would make every misspelled name type-check
-    __getattr__ = lazy_names(
-        __name__,
-        "redrive.ledger.lifecycle.deadlines",
-        "credit_ended_pause",
-        "credit_paused_time",
-        "extend_deadline",
-        "extend_deadlines",
-        "owed_extension_us",
-        "run_maintenance",
-    )

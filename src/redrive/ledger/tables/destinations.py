@@ -9,9 +9,8 @@ from __future__ import annotations
 import json
 import secrets
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
-from redrive._compat import lazy_names
 from redrive.domain.delivery import ReasonCode
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.policy import ResolvedPolicy
@@ -245,7 +244,3 @@ def set_schema(tx: Tx, event_type: str, schema: str | None, now: int, version: i
     else:
         tx.run(sql("event_schema_set") if version is None else sql("version_schema_set"), (*key, schema, now))
     bump_revision(tx)
-
-
-if not TYPE_CHECKING:  # a visible __getattr__ would make every misspelled name type-check
-    __getattr__ = lazy_names(__name__, "redrive.ledger.lifecycle.holds", "hold_waiting")

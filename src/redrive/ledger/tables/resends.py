@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
-from redrive._compat import lazy_names
 from redrive.domain.identity import from_text
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.redrives import RedriveView
@@ -73,7 +72,3 @@ class ResendCause(NamedTuple):
     author: str
     reason: str
     attempts: int
-
-
-if not TYPE_CHECKING:  # a visible __getattr__ would make every misspelled name type-check
-    __getattr__ = lazy_names(__name__, "redrive.ledger.lifecycle.event_copies", "insert")
