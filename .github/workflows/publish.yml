@@ -25,7 +25,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # the wheel check reads earlier releases from the history
+          fetch-depth: 0 # the release checks read the history
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:

@@ -27,7 +27,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # the upgrade tests build earlier releases from the history
+          fetch-depth: 0 # the release checks read the history
           persist-credentials: false
       - name: Prepare the container
         run: |

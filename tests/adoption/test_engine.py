@@ -2,12 +2,10 @@
 
 import itertools
 import json
-import sqlite3
-from contextlib import closing
 
-import psycopg
 import pytest
-from tests.compatibility.upgrades import HERE, soon_after
+from tests.compatibility.upgrades import soon_after
+from tests.support import stored
 from tests.support.copies import copy_of
 from tests.support.erasure_rig import rig as rig
 from tests.support.table_scan import read_tables
@@ -110,15 +108,8 @@ def test_adoption_handles_ten_thousand_destinations_and_a_large_backlog(rig, url
 @pytest.mark.parametrize("release", ["0.3.0", "0.6.0", "0.7.0"])
 @pytest.mark.full_except("0.7.0")
 def test_copy_of_an_earlier_release_is_migrated_and_adopted(url, release):
-    dialect = "postgresql" if opening.is_postgres(url) else "sqlite"
-    dump = (HERE / release / f"{dialect}.sql").read_text(encoding="utf-8")
-    if dialect == "sqlite":
-        with closing(sqlite3.connect(opening.path(url))) as connection:
-            connection.executescript(dump)
-    else:
-        with psycopg.connect(url) as connection:
-            connection.execute(dump.encode())
-    clock = soon_after(json.loads((HERE / release / f"{dialect}.json").read_text(encoding="utf-8")))
+    stored.load(release, url)
+    clock = soon_after(stored.read_json(release, url))
     source, before = opening.read_environment(url), read_tables(url)
     with Redrive(url, environment="staging", clock=clock) as staging:
         assert staging.adopt_ledger(source).migrations

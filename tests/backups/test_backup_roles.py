@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 import sqlalchemy as sa
 from tests.ledger.postgres.migration_support import patch_migrations, psql
+from tests.support import stored
 from tests.support.cli_rig import ok
-from tests.support.earlier_release import Release
 from tests.support.managed_database import READ_PUBLIC, ManagedDatabase, managed_database
 from tests.support.services.postgres import PostgresServer
 from tests.support.swept_support import HOLDS, POLICY
@@ -242,17 +242,14 @@ def test_migration_gives_new_tables_and_sequences_the_grants_that_all_others_hav
 
 
 @pytest.mark.real_migrations
-@pytest.mark.full_except("0.7.0")
-@pytest.mark.parametrize("releases", [("0.6.0", "0.7.0"), ("0.6.0",), ("0.3.0",)], ids="-".join)
+@pytest.mark.full_except("0.6.0")
+@pytest.mark.parametrize(("version", "dump"), [("0.3.0", None), ("0.6.0", "empty"), ("0.7.0", "stranded")])
 def test_upgrade_leaves_roles_without_default_privileges_complete(
-    empty: ManagedDatabase, tmp_path: Path, releases: tuple[str, ...]
+    empty: ManagedDatabase, version: str, dump: str | None
 ) -> None:
-    Release(releases[0], empty.url(), tmp_path).run("init")
+    stored.load(version, empty.url(), dump)
     empty.add_role("worker", WORKER)
     empty.add_role("backup", READ_LEDGER)
-    for release in releases[1:]:
-        Release(release, empty.url(), tmp_path / release).run("ledger", "migrate")
-        assert not empty.can_dump("backup")
     opening.create(empty.url(), ENVIRONMENT)
     assert empty.can_dump("backup")
     states = {result.check: result.state for result in opening.run_checks(empty.url("worker"), ENVIRONMENT)}

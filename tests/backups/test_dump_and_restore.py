@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from tests.support.earlier_release import Release
+from tests.compatibility.sample_archive import notes_policy
+from tests.support import stored
 from tests.support.every_feature import POLICIES, create_application_tables, every_feature
 from tests.support.managed_database import READ_PUBLIC, ManagedDatabase, managed_database
 from tests.support.services.postgres import PostgresServer
@@ -132,20 +133,14 @@ def test_backup_through_a_row_security_policy_restores_the_archive_of_a_dropped_
 @pytest.mark.real_migrations
 @pytest.mark.parametrize("version", ["0.6.0", "0.7.0"])
 def test_backups_work_after_an_upgrade_with_archives(postgres: PostgresServer, tmp_path: Path, version: str) -> None:
-    (tmp_path / "redrive.toml").write_text(
-        '[cleanup.logs]\ntable = "log"\ntenant = "tenant"\nage = "at"\nkeep = "180d"\narchive = "30d"\nholds = false\n'
-    )
     with managed_database(postgres) as source:
-        create_application_tables(source.url())
+        stored.load(version, source.url(), "swept")
+        opening.create(source.url(), "development")
         add_backup_roles(source)
-        release = Release(version, source.url(), tmp_path)
-        for command in ("init", "retention install", "sweep run logs", "worker --burst"):
-            release.run(*command.split())
-        assert source.run("SELECT count(*) FROM log") == [(1,)]
         for result in opening.run_checks(source.url(), "development"):
             if result.check == "backup role":
                 source.run(result.advice.rpartition(": ")[2])
-        with Redrive(source.url(), cleanup={"logs": POLICIES["logs"]}) as app:
+        with Redrive(source.url(), cleanup={"notes": notes_policy(version)}) as app:
             app.init()
             app.sweeps.install()
         for role in ROLES:

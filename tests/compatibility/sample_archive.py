@@ -11,10 +11,12 @@ from pathlib import Path
 from typing import Any
 
 from packaging.version import Version
-from tests.support.swept_support import HOLDS, POLICY, Swept
+from tests.support.swept_support import Swept
 
 import redrive
 
+HOLDS = {"table": "hold", "object": "note", "tenant": "tenant", "released": "released"}
+POLICY = {"table": "note", "tenant": "tenant", "age": "at", "keep": "180d"}
 SWEEP = "notes:2026-08-01T00:00Z"
 
 
@@ -24,7 +26,9 @@ def has_archives(version: str) -> bool:
 
 def notes_policy(version: str) -> dict[str, Any]:
     """Return the policy with which a version sweeps the notes."""
-    return {**POLICY, "holds": HOLDS} | ({"archive": "3650d"} if has_archives(version) else {})
+    if has_archives(version):
+        return {**POLICY, "holds": HOLDS, "archive": "3650d"}
+    return {**POLICY, "holds": HOLDS, "children": [{"table": "line", "column": "note"}]}
 
 
 def fill(swept: Swept) -> None:

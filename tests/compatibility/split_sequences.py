@@ -1,7 +1,6 @@
 """Leaves a ledger whose sequences have jobs with different destinations, some of them running.
 
-Runs with the source of a release in which each destination had its own sequences. The argument is the URL of an empty
-database.
+It wrote the stored ledgers named ``split-sequences``, with a build in which each destination had its own sequences.
 """
 
 import os

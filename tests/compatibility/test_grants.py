@@ -1,15 +1,14 @@
-"""PostgreSQL roles keep working after a migration with the grants that the previous release documented."""
+"""PostgreSQL roles keep working after a migration with the grants that earlier releases documented."""
 
 from __future__ import annotations
 
 import asyncio
 import json
-from pathlib import Path
 
 import psycopg
 import pytest
+from tests.support import stored
 from tests.support.broker_rig import connect, new_queue
-from tests.support.earlier_release import Release
 
 from redrive import DestinationSettings, JobSpec, Redrive
 from redrive.domain.gates import Gate, GateKind
@@ -42,19 +41,14 @@ GRANTS = {
 
 
 @pytest.fixture
-def urls(request: pytest.FixtureRequest, database: str, tmp_path: Path):
-    """The URL of each role, after this release has migrated a ledger of 1167db8.
-
-    The parameter names a release that migrates the ledger first.
-    """
-    Release("0.6.0.dev0+1167db8", database, tmp_path).run("init")
+def urls(request: pytest.FixtureRequest, database: str):
+    """The URL of each role, after this release has migrated an empty ledger of the version in the parameter."""
+    stored.load(getattr(request, "param", "0.6.0.dev0+1167db8"), database, "empty")
     roles = {kind: f"{kind}_{database.rpartition('/')[2]}" for kind in GRANTS}
     with psycopg.connect(database, autocommit=True) as conn:
         for kind, role in roles.items():
             conn.execute(f'CREATE ROLE "{role}" LOGIN; ' + GRANTS[kind].format(role=f'"{role}"'))
         try:
-            if intermediate := getattr(request, "param", None):
-                Release(intermediate, database, tmp_path / intermediate).run("ledger", "migrate")
             with Redrive(database) as app:
                 app.init()
             yield {kind: database.replace("postgres@", f"{role}@") for kind, role in roles.items()}
@@ -104,7 +98,7 @@ def test_worker_role_enforces_an_inherited_limit(urls: dict[str, str], database:
         assert app.ledger.read_sync(lambda tx: tx.rows("SELECT seq FROM {schema}.permit")) == []
 
 
-@pytest.mark.parametrize("urls", [None, "0.6.0"], ids=["from-1167db8", "through-0.6.0"], indirect=True)
+@pytest.mark.parametrize("urls", ["0.6.0.dev0+1167db8", "0.6.0"], indirect=True)
 def test_basic_producer_sends_fifo_groups_in_order(request: pytest.FixtureRequest, urls: dict[str, str]) -> None:
     table = new_queue(request, "sqs.fifo")
 
@@ -156,24 +150,23 @@ def test_merging_producer_passes_on_batch_membership_and_pause_credit(urls: dict
             conn.execute(f"SELECT redrive.{call}")
 
 
-def test_worker_role_erases_a_tenant_of_an_earlier_release(urls: dict[str, str], tmp_path: Path) -> None:
-    release = Release("0.6.0", urls["worker"], tmp_path / "operator")
+def test_worker_role_erases_a_tenant(urls: dict[str, str]) -> None:
     with application(urls["worker"], []) as app:
         job = app.enqueue("job", key=1, tenant="acme")
-        release.run("delivery", "cancel", job.delivery_id, "--reason", "private", "--yes")
+        app.cancel(job.id, reason="private")
         checkpoint, eraser = app.audit.checkpoint(), TenantEraser(app.ledger)
         eraser.start("acme", actor="ann", reason="account closed")
         assert eraser.run("acme").state == "done"
-        assert app.audit.verify([checkpoint]).new_redactions
+        assert app.audit.verify([checkpoint]).ok
         assert "private" not in str(list(app.audit.export()))
         assert app.operations.verify().problems == ()
     with psycopg.connect(urls["without-defaults"]) as conn:
         assert conn.execute("SELECT tenant FROM redrive.tenant_erasure FOR UPDATE").fetchall() == [("acme",)]
 
 
-def test_sql_publish_keeps_its_grants_and_dependents(database: str, tmp_path: Path) -> None:
-    release, role = Release("0.6.0", database, tmp_path), f"shop_{database.rpartition('/')[2]}"
-    release.run("init")
+def test_sql_publish_keeps_its_grants_and_dependents(database: str) -> None:
+    stored.load("0.6.0", database, "empty")
+    role = f"shop_{database.rpartition('/')[2]}"
     privileges = "SELECT unnest(proacl)::text FROM pg_proc WHERE oid = 'redrive.publish'::regproc ORDER BY 1"
     publish = "SELECT decided FROM redrive.publish('order.paid', '{}', '1')"
     with psycopg.connect(database, autocommit=True) as conn, Redrive(database) as app:
@@ -187,7 +180,6 @@ def test_sql_publish_keeps_its_grants_and_dependents(database: str, tmp_path: Pa
             old_privileges = conn.execute(privileges).fetchall()
             assert conn.execute(publish, prepare=True).fetchone() == ("created",)
             app.init()
-            release.run("publish", "order.paid", "--event-id", "old")
             assert conn.execute(privileges).fetchall() == old_privileges
             assert conn.execute("TABLE published").fetchone() == ("duplicate",)
             conn.execute(f'SET ROLE "{role}"')

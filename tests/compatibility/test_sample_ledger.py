@@ -7,9 +7,10 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
+from pathlib import Path
 
 import pytest
-from tests.compatibility import evidence
+from tests.compatibility import evidence, record
 from tests.compatibility.sample_ledger import KEYS, SECRET, Patch, Shop
 from tests.compatibility.upgrades import soon_after
 from tests.support import stored
@@ -122,3 +123,8 @@ def test_stored_work_keeps_its_order_and_runs_once(version: str, url: str, hooks
     for sequence in SEQUENCES:
         assert [call for call in shop.calls if call in sequence] == sequence
     assert len(hooks.seen) == 4
+
+
+@pytest.mark.parametrize("program", ["sample_ledger", "sample_archive"])
+def test_current_source_can_be_recorded(program: str, tmp_path: Path) -> None:
+    record.run(record.ROOT, tmp_path, program, f"sqlite:///{tmp_path}/shop.db")

@@ -1,15 +1,13 @@
 """An upgrade merges the sequences that each destination of a job once had."""
 
 import asyncio
-import os
 import sqlite3
-import subprocess
-import sys
 from contextlib import closing
+from datetime import datetime
 
 import pytest
-from tests.compatibility import record, split_sequences
 from tests.compatibility.split_sequences import MERGED, build, enqueue, handle
+from tests.support import stored
 from tests.support.cli_rig import ok
 
 from redrive import Permanent
@@ -21,16 +19,11 @@ pytestmark = [
     pytest.mark.real_migrations,
     pytest.mark.promise("sequence-order"),
 ]
-
-
-def write_ledger(url, folder):
-    record.extract("244cc2fd", folder)
-    environment = {**os.environ, "PYTHONPATH": str(folder / "src")}
-    subprocess.run([sys.executable, "-P", split_sequences.__file__, url], env=environment, check=True)
+VERSION = "1.0.0rc2.dev0+244cc2f"
 
 
 def check_merged_sequences(url):
-    clock, ran = Clock(), []
+    clock, ran = Clock(datetime.fromisoformat(stored.read_json(VERSION, url, "split-sequences")["started_at"])), []
     clock.advance("5m")
     with build(url, clock) as app:
         for handler in ("step", "killed"):
@@ -62,15 +55,15 @@ def check_merged_sequences(url):
         assert app.operations.verify().problems == ()
 
 
-def test_new_jobs_wait_for_stored_jobs_of_every_destination(url, tmp_path):
-    write_ledger(url, tmp_path)
+def test_new_jobs_wait_for_stored_jobs_of_every_destination(url):
+    stored.load(VERSION, url, "split-sequences")
     check_merged_sequences(url)
 
 
 @pytest.mark.full
 def test_printed_migration_merges_the_sequences_on_sqlite(tmp_path):
     url = f"sqlite:///{tmp_path / 'ledger.db'}"
-    write_ledger(url, tmp_path)
+    stored.load(VERSION, url, "split-sequences")
     with closing(sqlite3.connect(tmp_path / "ledger.db")) as connection:
         connection.executescript(ok("ledger", "migrate", "--sql", "--ledger", url, "--environment", "test").out)
     check_merged_sequences(url)

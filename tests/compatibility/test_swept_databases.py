@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from tests.cleanup.archive_support import add_notes, contents, expire, run_sweep
-from tests.compatibility.sample_archive import SWEEP, fill, has_archives, notes_policy
+from tests.compatibility.sample_archive import HOLDS, POLICY, SWEEP, fill, has_archives, notes_policy
 from tests.support import stored
 from tests.support.swept_support import Swept
 
@@ -28,6 +28,7 @@ def swept(url: str, tmp_path: Path) -> Iterator[Swept]:
 
 
 @pytest.mark.parametrize("version", WITH_ARCHIVES)
+@pytest.mark.full_except("0.6.0", "0.7.0", "1.0.0rc2.dev0+244cc2f")
 def test_archive_restores_exactly(version: str, swept: Swept) -> None:
     fill(swept)
     original = contents(swept)
@@ -40,6 +41,7 @@ def test_archive_restores_exactly(version: str, swept: Swept) -> None:
 
 
 @pytest.mark.parametrize("version", WITH_ARCHIVES)
+@pytest.mark.full_except("0.6.0", "0.7.0", "1.0.0rc2.dev0+244cc2f")
 def test_hold_keeps_an_archived_record_until_it_is_released(version: str, swept: Swept) -> None:
     stored.load(version, swept.url, "swept")
     swept.do("UPDATE hold SET note = 2")
@@ -58,6 +60,7 @@ def test_archive_follows_its_stored_samples_to_a_renamed_tenant(version: str, sw
 
 
 @pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.full_except("0.3.0+35eea32", "0.7.0", "1.0.0rc2.dev0+244cc2f")
 def test_holds_protect_live_rows_and_cannot_be_dropped_from_the_policy(version: str, swept: Swept) -> None:
     stored.load(version, swept.url, "swept")
     policy = notes_policy(version)
@@ -65,6 +68,7 @@ def test_holds_protect_live_rows_and_cannot_be_dropped_from_the_policy(version: 
     swept.do("INSERT INTO hold VALUES (2, 'acme', 6, NULL)")
     with Redrive(swept.ledger, cleanup={"notes": {**policy, "holds": False, "database": swept.url}}) as unprotected:
         unprotected.init()
+        unprotected.sweeps.install()
         with pytest.raises(ConfigError, match="hold"):
             run_sweep(unprotected)
 
@@ -76,3 +80,24 @@ def test_holds_protect_live_rows_and_cannot_be_dropped_from_the_policy(version: 
         assert versions["acme"] == 2, "the upgrade keeps the count of changed holds"
         app.sweeps.uninstall(force=True)
     swept.do("INSERT INTO hold VALUES (3, 'acme', 4, NULL)")  # no trigger is left behind
+
+
+def test_install_removes_an_unused_hold_trigger_of_an_early_build(swept: Swept) -> None:
+    stored.load("0.6.0.dev0+1167db8", swept.url, "swept")
+    swept.retires_holds = True
+    with swept.app(notes={**notes_policy("0.5.0"), "holds": False}):
+        changes = swept.count("redrive_hold_change")
+        swept.do("INSERT INTO hold VALUES (2, 'apex', 4, NULL)")
+        assert swept.count("redrive_hold_change") == changes
+
+
+@pytest.mark.parametrize("url", ["postgres"], indirect=True)
+def test_first_sweep_is_refused_if_the_tables_of_an_early_build_are_replicated(swept: Swept) -> None:
+    stored.load("0.6.0.dev0+1167db8", swept.url, "holds-inherited")  # installed, but never swept
+    swept.do("CREATE PUBLICATION warehouse FOR ALL TABLES")
+    with Redrive(swept.ledger, cleanup={"notes": {**POLICY, "holds": HOLDS, "database": swept.url}}) as app:
+        app.init()
+        for action in (lambda: run_sweep(app), app.sweeps.install):
+            with pytest.raises(ConfigError, match="warehouse"):
+                action()
+    assert swept.count("redrive_sweep") == 0

@@ -1,33 +1,33 @@
-"""The current code takes over the replays, schedules, sweeps and tokens in ledgers that the baseline wrote."""
+"""The current code takes over the replays, schedules, sweeps and tokens that the first builds with sweeps left."""
 
 from __future__ import annotations
 
-import sqlite3
-from contextlib import closing
-from pathlib import Path
-
-import psycopg
 import pytest
-from tests.compatibility.upgrades import BASELINE, check_upgrade
+from tests.compatibility.upgrades import ROUTES, check_upgrade, load_ledger
 
-pytestmark = [pytest.mark.real_migrations, pytest.mark.critical]
+from redrive import Redrive
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.critical,
+    pytest.mark.real_migrations,
+    pytest.mark.promise("deploy-earlier-ledger", "ledger-copy"),
+]
 
 
-@pytest.mark.slow
-@pytest.mark.promise("deploy-earlier-ledger")
-def test_unfinished_replays_schedules_and_sweeps_continue_after_an_upgrade_on_sqlite(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("route", ROUTES)
+@pytest.mark.parametrize("version", ["0.3.0+35eea32", "0.4.0", "0.6.0.dev0+1167db8"])
+@pytest.mark.full_except("0.3.0+35eea32")
+def test_unfinished_replays_schedules_and_sweeps_continue(
+    request: pytest.FixtureRequest, version: str, route: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with closing(sqlite3.connect(tmp_path / "shop.db")) as connection:
-        connection.executescript((BASELINE / "sqlite.sql").read_text(encoding="utf-8"))
-    check_upgrade("sqlite", f"sqlite:///{tmp_path}/shop.db", monkeypatch)
+    url, shop_url, before = load_ledger(version, route, request)
 
+    def reconfigured(_: str, cleanup: dict[str, dict[str, object]], **options: object) -> Redrive:
+        """Use the copied ledger, and keep sweeping the tables in the SQLite file."""
+        policies = {name: {**policy, "database": shop_url} for name, policy in cleanup.items()}
+        return Redrive(url, cleanup=policies, **options)
 
-@pytest.mark.slow
-@pytest.mark.promise("deploy-earlier-ledger")
-def test_unfinished_replays_schedules_and_sweeps_continue_after_an_upgrade_on_postgres(
-    database: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    with psycopg.connect(database) as connection:
-        connection.execute((BASELINE / "postgresql.sql").read_bytes())
-    check_upgrade("postgresql", database, monkeypatch)
+    if url != shop_url:
+        monkeypatch.setattr("redrive.Redrive", reconfigured)
+    check_upgrade(shop_url, before, monkeypatch)

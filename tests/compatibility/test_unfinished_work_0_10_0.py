@@ -5,13 +5,12 @@ from __future__ import annotations
 import json
 import runpy
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import Any
 
-import psycopg
 import pytest
-from tests.compatibility import evidence, record
-from tests.compatibility.upgrades import migrate_and_copy, restore, soon_after
+from tests.compatibility import evidence
+from tests.compatibility.upgrades import ROUTES, load_ledger, soon_after
+from tests.support import stored
 from tests.support.cli_rig import Receiver, receiver
 from tests.support.raw_sql import execute
 
@@ -20,12 +19,14 @@ from redrive.config import settings
 from redrive.errors import TooMuchWaiting
 
 pytestmark = [pytest.mark.full, pytest.mark.real_migrations, pytest.mark.promise("deploy-earlier-ledger")]
-RECORDING = record.HERE / "0.10.0"
+RECORDING = stored.STORED / "0.10.0"
 
 
-def check_upgrade(url: str, description: str, monkeypatch: pytest.MonkeyPatch, shop_url: str) -> None:
-    """Finish the work in the ledger at ``url``. The application's own tables are at ``shop_url``."""
-    before = json.loads(description)
+@pytest.mark.parametrize("route", ROUTES)
+def test_unfinished_work_of_0_10_0_completes(
+    request: pytest.FixtureRequest, route: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url, shop_url, before = load_ledger(RECORDING.name, route, request)
     with receiver() as server:
         monkeypatch.setenv("REDRIVE_LEDGER", url)
         monkeypatch.setenv("PORT", str(server.port))
@@ -101,22 +102,3 @@ def check_archive(app: Redrive, sweep_id: str, shop_url: str) -> None:
     assert app.sweeps.restore(sweep_id, reason="mistake").restored == 2
     notes = "SELECT note.tenant_id, contact.id FROM note LEFT JOIN contact ON contact.id = contact_id ORDER BY note.id"
     assert execute(shop_url, notes) == [("acme", 1), (None, None)]
-
-
-def test_unfinished_work_of_0_10_0_completes_on_sqlite(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    url, description = restore(RECORDING, tmp_path)
-    check_upgrade(url, description, monkeypatch, url)
-
-
-def test_unfinished_work_of_0_10_0_completes_on_postgres(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    with psycopg.connect(database) as connection:
-        connection.execute((RECORDING / "postgresql.sql").read_bytes())
-    check_upgrade(database, (RECORDING / "postgresql.json").read_text(encoding="utf-8"), monkeypatch, database)
-
-
-def test_unfinished_work_of_0_10_0_completes_after_a_ledger_copy(
-    database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    url, description = restore(RECORDING, tmp_path)
-    migrate_and_copy(url, description, database)
-    check_upgrade(database, description, monkeypatch, url)

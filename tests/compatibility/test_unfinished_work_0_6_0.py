@@ -10,10 +10,10 @@ from pathlib import Path
 from unittest import mock
 from uuid import UUID
 
-import psycopg
 import pytest
-from tests.compatibility import evidence, record
-from tests.compatibility.upgrades import finish_replay, migrate_and_copy, restore, soon_after
+from tests.compatibility import evidence
+from tests.compatibility.upgrades import ROUTES, finish_replay, load_ledger, soon_after
+from tests.support import stored
 from tests.support.cli_rig import receiver
 from tests.support.raw_sql import execute
 
@@ -23,12 +23,14 @@ from redrive.receiver import verify
 from redrive.recovery.preview import Selection
 
 pytestmark = [pytest.mark.full, pytest.mark.real_migrations, pytest.mark.promise("deploy-earlier-ledger")]
-RECORDING = record.HERE / "0.6.0"
+RECORDING = stored.STORED / "0.6.0"
 
 
-def check_upgrade(url: str, description: str, folder: Path, monkeypatch: pytest.MonkeyPatch, shop_url: str) -> None:
-    """Finish the work in the ledger at ``url``. The application's own tables are at ``shop_url``."""
-    before = json.loads(description)
+@pytest.mark.parametrize("route", ROUTES)
+def test_unfinished_work_of_0_6_0_completes(
+    request: pytest.FixtureRequest, route: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url, shop_url, before = load_ledger(RECORDING.name, route, request)
     unfinished = {
         delivery["key"]: name
         for name, delivery in before.items()
@@ -46,7 +48,7 @@ def check_upgrade(url: str, description: str, folder: Path, monkeypatch: pytest.
         "3",
         "4",
     }
-    monkeypatch.chdir(folder)
+    monkeypatch.chdir(tmp_path)
     clock = soon_after(before)
     # On SQLite, the host's clock decides whether the recorded secret's overlap has ended.
     monkeypatch.setattr("redrive.webhooks.handler.time", mock.Mock(wraps=time, time_ns=lambda: clock() * 1000))
@@ -82,7 +84,7 @@ def check_upgrade(url: str, description: str, folder: Path, monkeypatch: pytest.
             assert app.operations.verify().problems == ()
             assert app.audit.verify(checkpoint).ok
 
-    lines = (folder / "trace").read_text().splitlines()
+    lines = (tmp_path / "trace").read_text().splitlines()
     steps = [line.removeprefix("step ") for line in lines if line.startswith("step ")]
     assert steps == ["count", "recount", "charge", "invoice", "thank"]
     assert sorted(line for line in lines if line.endswith("]")) == ["complete [5, 6]", "success [5, 6]"]
@@ -94,25 +96,3 @@ def check_upgrade(url: str, description: str, folder: Path, monkeypatch: pytest.
             verify(secret, headers, body, now=int(headers["webhook-timestamp"]))
         assert headers["x-hook-signature"] == hmac.digest(shop["NEXT_SECRET"].encode(), body, "sha512").hex()
         assert headers["x-api-key"] == "their-key"
-
-
-def test_unfinished_work_of_0_6_0_completes_on_sqlite(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    url, description = restore(RECORDING, tmp_path)
-    check_upgrade(url, description, tmp_path, monkeypatch, url)
-
-
-def test_unfinished_work_of_0_6_0_completes_on_postgres(
-    database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    with psycopg.connect(database) as connection:
-        connection.execute((RECORDING / "postgresql.sql").read_bytes())
-    description = (RECORDING / "postgresql.json").read_text(encoding="utf-8")
-    check_upgrade(database, description, tmp_path, monkeypatch, database)
-
-
-def test_unfinished_work_of_0_6_0_completes_after_a_ledger_copy(
-    database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    url, description = restore(RECORDING, tmp_path)
-    migrate_and_copy(url, description, database)
-    check_upgrade(database, description, tmp_path, monkeypatch, url)

@@ -7,10 +7,10 @@ import runpy
 from dataclasses import replace
 from pathlib import Path
 
-import psycopg
 import pytest
-from tests.compatibility import evidence, record
-from tests.compatibility.upgrades import migrate_and_copy, restore, soon_after
+from tests.compatibility import evidence
+from tests.compatibility.upgrades import ROUTES, load_ledger, soon_after
+from tests.support import stored
 from tests.support.cli_rig import receiver
 from tests.support.raw_sql import execute
 
@@ -19,26 +19,22 @@ from redrive.domain.units import MINUTE
 from redrive.errors import ConfigError
 
 pytestmark = [pytest.mark.full, pytest.mark.real_migrations, pytest.mark.promise("deploy-earlier-ledger")]
-RECORDING = record.HERE / "0.7.0"
+RECORDING = stored.STORED / "0.7.0"
 
 
-def check_upgrade(
-    url: str,
-    description: str,
-    folder: Path,
-    monkeypatch: pytest.MonkeyPatch,
-    shop_url: str,
-    dead_letter_severity: str = "warning",
+@pytest.mark.parametrize("route", ROUTES)
+@pytest.mark.parametrize("version", ["0.7.0", "0.8.0.dev0+13a9936", "0.9.0.dev0+fa43953"])
+def test_unfinished_work_of_0_7_0_completes(
+    request: pytest.FixtureRequest, version: str, route: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Finish the work in the ledger at ``url``. The application's own tables are at ``shop_url``."""
-    before = json.loads(description)
+    url, shop_url, before = load_ledger(version, route, request)
     waiting = {
         delivery["key"]: name
         for name, delivery in before.items()
         if name.startswith("dlv_") and delivery["disposition"] == "waiting" and delivery["tenant"] != "umbrella"
     }
     assert waiting.keys() == {"balance", "cli", "remote", "limited-1", "limited-2", "limited-3"}
-    monkeypatch.chdir(folder)
+    monkeypatch.chdir(tmp_path)
     clock, skipped_us = soon_after(before), 0
     with receiver() as server:
         monkeypatch.setenv("REDRIVE_LEDGER", url)
@@ -51,7 +47,7 @@ def check_upgrade(
             assert evidence.changes(before, app) == []
             checkpoint = app.audit.verify().checkpoint
             old_dead_letters = [blocker for blocker in app.insight.health().blockers if blocker.code == "dead_letters"]
-            assert [blocker.severity for blocker in old_dead_letters] == [dead_letter_severity]
+            assert [blocker.severity for blocker in old_dead_letters] == ["warning"]
             assert [erasure.tenant for erasure in app.erasures.unfinished()] == ["umbrella"]
             edited = shop["build"]({**shop["NOTES"], "holds": False}, clock=clock)[0]
             with edited, pytest.raises(ConfigError, match="legal_hold"):
@@ -80,31 +76,10 @@ def check_upgrade(
             assert app.operations.verify().problems == ()
             assert app.audit.verify(checkpoint).ok
 
+    assert sorted(shop["charges"]) == [1, 2, 3, 5, 5], "three limited jobs, a replayed one and its successor"
+    assert len(server.seen) == 3
     assert [notice["status"] for notice in shop["notices"] if notice["code"] == "sequence_stopped"] == ["resolved"]
     assert sorted(execute(shop_url, "SELECT id FROM note")) == [(1,), (3,), (5,)]
     assert sorted(execute(shop_url, "SELECT note_id FROM bookmark")) == [(1,), (3,)]
     received = {(headers["redrive-event-version"], json.loads(body).get("order")) for _, headers, body in server.seen}
     assert received == {("2", 2), ("3", 3), ("4", None)}
-
-
-def test_unfinished_work_of_0_7_0_completes_on_sqlite(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    url, description = restore(RECORDING, tmp_path)
-    check_upgrade(url, description, tmp_path, monkeypatch, url)
-
-
-def test_unfinished_work_of_0_7_0_completes_on_postgres(
-    database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    with psycopg.connect(database) as connection:
-        connection.execute((RECORDING / "postgresql.sql").read_bytes())
-    assert execute(database, "SELECT count(*) FROM redrive.delivery_state WHERE parked") == [(3,)]
-    description = (RECORDING / "postgresql.json").read_text(encoding="utf-8")
-    check_upgrade(database, description, tmp_path, monkeypatch, database)
-
-
-def test_unfinished_work_of_0_7_0_completes_after_a_ledger_copy(
-    database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    url, description = restore(RECORDING, tmp_path)
-    migrate_and_copy(url, description, database)
-    check_upgrade(database, description, tmp_path, monkeypatch, url)

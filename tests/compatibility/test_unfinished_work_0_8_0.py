@@ -8,22 +8,24 @@ from dataclasses import replace
 from pathlib import Path
 from urllib.parse import urlsplit
 
-import psycopg
 import pytest
-from tests.compatibility import evidence, record
-from tests.compatibility.upgrades import migrate_and_copy, restore, soon_after
+from tests.compatibility import evidence
+from tests.compatibility.upgrades import ROUTES, load_ledger, soon_after
+from tests.support import stored
 from tests.support.cli_rig import receiver
 from tests.support.raw_sql import execute
 
 from redrive import AddressPolicy
 
 pytestmark = [pytest.mark.full, pytest.mark.real_migrations, pytest.mark.promise("deploy-earlier-ledger")]
-RECORDING = record.HERE / "0.8.0"
+RECORDING = stored.STORED / "0.8.0"
 
 
-def check_upgrade(url: str, description: str, folder: Path, monkeypatch: pytest.MonkeyPatch, shop_url: str) -> None:
-    """Finish the work in the ledger at ``url``. The application's own tables are at ``shop_url``."""
-    before = json.loads(description)
+@pytest.mark.parametrize("route", ROUTES)
+def test_unfinished_work_of_0_8_0_completes(
+    request: pytest.FixtureRequest, route: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url, shop_url, before = load_ledger(RECORDING.name, route, request)
     waiting = {
         delivery["key"]: name
         for name, delivery in before.items()
@@ -32,7 +34,7 @@ def check_upgrade(url: str, description: str, folder: Path, monkeypatch: pytest.
     assert waiting.keys() == {"job", "channel", "valid", "invalid"}
     (endpoint,) = (item for item in before["endpoints"] if item["tenant"] == "acme" and item["channels"])
     ((link,),) = execute(shop_url, "SELECT url FROM portal_link")
-    monkeypatch.chdir(folder)
+    monkeypatch.chdir(tmp_path)
     clock = soon_after(before)
     with receiver() as server:
         monkeypatch.setenv("REDRIVE_LEDGER", url)
@@ -80,25 +82,3 @@ def check_upgrade(url: str, description: str, folder: Path, monkeypatch: pytest.
         {"total": 5},
     ]
     assert sorted((json.loads(body) for _, _, body in server.seen), key=str) == sorted(expected, key=str)
-
-
-def test_unfinished_work_of_0_8_0_completes_on_sqlite(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    url, description = restore(RECORDING, tmp_path)
-    check_upgrade(url, description, tmp_path, monkeypatch, url)
-
-
-def test_unfinished_work_of_0_8_0_completes_on_postgres(
-    database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    with psycopg.connect(database) as connection:
-        connection.execute((RECORDING / "postgresql.sql").read_bytes())
-    description = (RECORDING / "postgresql.json").read_text(encoding="utf-8")
-    check_upgrade(database, description, tmp_path, monkeypatch, database)
-
-
-def test_unfinished_work_of_0_8_0_completes_after_a_ledger_copy(
-    database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    url, description = restore(RECORDING, tmp_path)
-    migrate_and_copy(url, description, database)
-    check_upgrade(database, description, tmp_path, monkeypatch, url)

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import json
 import runpy
-from pathlib import Path
 
-import psycopg
 import pytest
-from tests.compatibility import evidence, record
-from tests.compatibility.upgrades import migrate_and_copy, restore, soon_after
+from tests.compatibility import evidence
+from tests.compatibility.upgrades import ROUTES, load_ledger, soon_after
+from tests.support import stored
 from tests.support.cli_rig import receiver
 from tests.support.raw_sql import execute
 
@@ -20,12 +18,14 @@ from redrive.recovery.preview import Selection
 from redrive.webhooks.services import DeclaredServices
 
 pytestmark = [pytest.mark.full, pytest.mark.real_migrations, pytest.mark.promise("deploy-earlier-ledger")]
-RECORDING = record.HERE / "0.9.0"
+RECORDING = stored.STORED / "0.9.0"
 
 
-def check_upgrade(url: str, description: str, monkeypatch: pytest.MonkeyPatch, shop_url: str) -> None:
-    """Finish the work in the ledger at ``url``. The application's own tables are at ``shop_url``."""
-    before = json.loads(description)
+@pytest.mark.parametrize("route", ROUTES)
+def test_unfinished_work_of_0_9_0_completes(
+    request: pytest.FixtureRequest, route: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url, shop_url, before = load_ledger(RECORDING.name, route, request)
     deliveries = [delivery for name, delivery in before.items() if name.startswith("dlv_")]
     delayed_ids = [delivery["id"] for delivery in deliveries if delivery["event_type"] == "jobs.remind"]
     (withheld_id,) = (delivery["id"] for delivery in deliveries if delivery["destination"] == "redrive.withheld")
@@ -53,6 +53,7 @@ def check_upgrade(url: str, description: str, monkeypatch: pytest.MonkeyPatch, s
             DeclaredServices(app.ledger, services, app.address_policy).apply()
             app.run(burst=True)
             assert [app.show(job_id).disposition for job_id in (*delayed_ids, report_id)] == ["delivered"] * 3
+            assert len(server.seen) == 3
             assert shop["removed_files"] == []
             app.resume(withheld_id, reason="checked")
             app.run(burst=True)
@@ -60,22 +61,3 @@ def check_upgrade(url: str, description: str, monkeypatch: pytest.MonkeyPatch, s
             assert app.sweeps.show(shop["SWEEP"]).archive.records == 1
             assert app.operations.verify().problems == ()
             assert app.audit.verify().ok
-
-
-def test_unfinished_work_of_0_9_0_completes_on_sqlite(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    url, description = restore(RECORDING, tmp_path)
-    check_upgrade(url, description, monkeypatch, url)
-
-
-def test_unfinished_work_of_0_9_0_completes_on_postgres(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    with psycopg.connect(database) as connection:
-        connection.execute((RECORDING / "postgresql.sql").read_bytes())
-    check_upgrade(database, (RECORDING / "postgresql.json").read_text(encoding="utf-8"), monkeypatch, database)
-
-
-def test_unfinished_work_of_0_9_0_completes_after_a_ledger_copy(
-    database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    url, description = restore(RECORDING, tmp_path)
-    migrate_and_copy(url, description, database)
-    check_upgrade(database, description, monkeypatch, url)

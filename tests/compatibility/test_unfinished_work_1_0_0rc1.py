@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import json
 import runpy
 import time
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import Any
 
-import psycopg
 import pytest
-from tests.compatibility import evidence, record
-from tests.compatibility.upgrades import migrate_and_copy, restore, soon_after
+from tests.compatibility import evidence
+from tests.compatibility.upgrades import ROUTES, load_ledger, soon_after
+from tests.support import stored
 from tests.support.raw_sql import execute
 
 from redrive import Redrive
@@ -21,13 +19,15 @@ from redrive.domain.identity import from_text
 from redrive.ledger.tables import message_tombstones, schedule_definitions
 
 pytestmark = [pytest.mark.full, pytest.mark.real_migrations, pytest.mark.promise("deploy-earlier-ledger")]
-RECORDING = record.HERE / "1.0.0rc1"
+RECORDING = stored.STORED / "1.0.0rc1"
 ERASED_MESSAGE_ID = "dlv_0vx7y183wft33cxe800r0rkmxn"
 
 
-def check_upgrade(url: str, description: str, monkeypatch: pytest.MonkeyPatch, shop_url: str) -> None:
-    """Finish the work in the ledger at ``url``. The application's own tables are at ``shop_url``."""
-    before = json.loads(description)
+@pytest.mark.parametrize("route", ROUTES)
+def test_unfinished_work_of_1_0_0rc1_completes(
+    request: pytest.FixtureRequest, route: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url, shop_url, before = load_ledger(RECORDING.name, route, request)
     monkeypatch.setenv("REDRIVE_LEDGER", url)
     shop = runpy.run_path(str(RECORDING / "shop.py"), run_name="shop")
     if shop_url != url:
@@ -92,22 +92,3 @@ def check_holds(app: Redrive, shop: dict[str, Any], shop_url: str) -> None:
     app.sweeps.run("notes", datetime(2026, 1, 1, tzinfo=UTC))
     app.run(burst=True)
     assert execute(shop_url, "SELECT id, root FROM note ORDER BY id") == [(1, None), (2, 1)]
-
-
-def test_unfinished_work_of_1_0_0rc1_completes_on_sqlite(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    url, description = restore(RECORDING, tmp_path)
-    check_upgrade(url, description, monkeypatch, url)
-
-
-def test_unfinished_work_of_1_0_0rc1_completes_on_postgres(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    with psycopg.connect(database) as connection:
-        connection.execute((RECORDING / "postgresql.sql").read_bytes())
-    check_upgrade(database, (RECORDING / "postgresql.json").read_text(encoding="utf-8"), monkeypatch, database)
-
-
-def test_unfinished_work_of_1_0_0rc1_completes_after_a_ledger_copy(
-    database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    url, description = restore(RECORDING, tmp_path)
-    migrate_and_copy(url, description, database)
-    check_upgrade(database, description, monkeypatch, url)

@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import runpy
-import sqlite3
 import time
 from collections.abc import Callable
-from contextlib import closing
 from dataclasses import replace
 from datetime import datetime
-from pathlib import Path
 from typing import Any
 
 import pytest
 from tests.compatibility import evidence
+from tests.support import stored
 from tests.support.cli_rig import receiver
 from tests.support.waiting import until
 from tests.support.worker_time import LeaseClock
@@ -28,7 +25,8 @@ from redrive.errors import Unauthenticated
 from redrive.ledger.transfer.copy import copy_ledger
 from redrive.webhooks.guard import AddressPolicy
 
-HERE = Path(__file__).parent
+ROUTES = ("sqlite", "postgres", "copied-to-postgres")
+"""Where a stored ledger continues: in its own database, or after ``redrive ledger copy``."""
 HANDLERS = ("welcome", "invoice", "call", "book", "sweep", "import", "mail", "sync", "die", "report")
 FINISHED_JOBS: dict[str, list[tuple[str, Any, Key, str]]] = {
     "0.1.0": [("welcome", {"name": "Ada"}, "user-7", "default"), ("invoice", {"amount": 5}, ("order", 1), "acme")],
@@ -36,16 +34,16 @@ FINISHED_JOBS: dict[str, list[tuple[str, Any, Key, str]]] = {
     "0.3.0": [("report", {"year": "last"}, "last year", "default"), ("mail", {"name": "Ada"}, ("user", 7), "gold")],
 }
 """Work that each ledger knows: (handler, payload, key, tenant)."""
-RELEASES = list(FINISHED_JOBS)
+FINISHED_JOBS["0.3.0+26d8899"] = FINISHED_JOBS["0.3.0"]
+EARLY_VERSIONS = list(FINISHED_JOBS)
 ANN = Actor("ann", Role.ADMIN, "cli")
 """Earlier releases knew no roles: her entries go on where theirs end."""
-BASELINE = Path(__file__).parent / "0.3.0+35eea32"
+BASELINE = stored.STORED / "0.3.0+35eea32"
 SWEEPS = ("notes:2026-01-01T00:00Z", "uploads:2026-01-01T00:00Z")
 
 
-def check(release: str, description: str, url: str) -> None:
+def check(release: str, url: str, before: dict[str, Any]) -> None:
     """Take over the ledger at ``url``, which the release's own code has left and described."""
-    before = json.loads(description)
     with receiver() as server, pytest.MonkeyPatch.context() as monkeypatch:
         # A short lease: what the release left leased is lost, and a worker that starts waits for others in proportion.
         worker = WorkerSettings(slots=10, solo_children=0, lease_s=2)
@@ -77,7 +75,7 @@ def check(release: str, description: str, url: str) -> None:
     }
     assert len(live) > 2
     assert {after[delivery_id]["disposition"] for delivery_id in live} == {"delivered"}
-    assert live == {*executed_ids, *(headers["webhook-id"] for _, headers, _ in server.seen)}
+    assert sorted(live) == sorted([*executed_ids, *(headers["webhook-id"] for _, headers, _ in server.seen)])
     for delivery_id in before.keys() & after.keys() - live:
         if delivery_id.startswith("dlv_"):
             assert (
@@ -119,12 +117,9 @@ def unblock_all_work(app: Redrive, url: str) -> None:
         app.destinations.enable(destination.name, tenant=destination.tenant)
 
 
-def check_upgrade(
-    dialect: str, url: str, monkeypatch: pytest.MonkeyPatch, description: str | None = None, *, released: int = 2
-) -> None:
+def check_upgrade(url: str, before: dict[str, Any], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("REDRIVE_LEDGER", url)
     shop = runpy.run_path(str(BASELINE / "shop.py"), run_name="shop")
-    before = json.loads(description or (BASELINE / f"{dialect}.json").read_text(encoding="utf-8"))
 
     def column(query: str) -> list[object]:
         with shop["database"].connect() as db:
@@ -155,7 +150,7 @@ def check_upgrade(
         assert column("SELECT id FROM note") == [4, 5, 6, 7, 8]
         assert column("SELECT id FROM archived") == [1, 2]
         (replay,) = app.releases.list_running()
-        assert (replay.released, replay.selected) == (released, 4)
+        assert (replay.released, replay.selected) == (2, 4)
         assert "done" in [plan.state for plan in app.plans.list()]
 
         app.operations.pausing.resume(Gate(GateKind.TENANT, "globex"), reason="upgraded")
@@ -172,15 +167,20 @@ def check_upgrade(
         assert app.audit.verify(checkpoint).ok
 
 
-def restore(recording: Path, folder: Path) -> tuple[str, str]:
-    """Load a recorded ledger. Return its URL and its release's description of it."""
-    with closing(sqlite3.connect(folder / "shop.db")) as connection:
-        connection.executescript((recording / "sqlite.sql").read_text(encoding="utf-8"))
-    return f"sqlite:///{folder}/shop.db", (recording / "sqlite.json").read_text(encoding="utf-8")
+def load_ledger(version: str, route: str, request: pytest.FixtureRequest) -> tuple[str, str, dict[str, Any]]:
+    """Load a stored database. Return the URLs of its ledger and its application's tables, and its snapshot."""
+    file_url = f"sqlite:///{request.getfixturevalue('tmp_path')}/shop.db"
+    url = file_url if route == "sqlite" else request.getfixturevalue("database")
+    shop_url = url if route == "postgres" else file_url
+    stored.load(version, shop_url)
+    before = stored.read_json(version, shop_url)
+    if url != shop_url:
+        migrate_and_copy(shop_url, before, url)
+    return url, shop_url, before
 
 
-def migrate_and_copy(url: str, description: str, target: str) -> None:
-    now = soon_after(json.loads(description))() - 1_000_000
+def migrate_and_copy(url: str, snapshot: dict[str, Any], target: str) -> None:
+    now = soon_after(snapshot)() - 1_000_000
     with Redrive(url, clock=lambda: now) as old, Redrive(target, clock=lambda: now) as new:
         old.init()
         before, checkpoint = evidence.read(old), old.audit.verify().checkpoint

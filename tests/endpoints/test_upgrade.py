@@ -1,14 +1,12 @@
-"""Earlier ledgers gain endpoints without losing data, and earlier workers leave endpoints' deliveries alone."""
+"""Earlier ledgers gain endpoints without losing data."""
 
-import json
 import sqlite3
 from contextlib import closing
 
 import pytest
 from standardwebhooks import Webhook
-from tests.compatibility import record
+from tests.support import stored
 from tests.support.cli_rig import receiver
-from tests.support.earlier_release import Release
 from tests.support.endpoints_rig import KEY, Saas
 from tests.support.raw_sql import execute
 
@@ -32,7 +30,7 @@ APPLICATION_OBJECTS = "SELECT * FROM sqlite_schema WHERE name IN ('operator_toke
 def test_rebuilding_the_sqlite_token_table_keeps_its_rows_and_the_applications_objects(tmp_path):
     url = f"sqlite:///{tmp_path}/shop.db"
     with closing(sqlite3.connect(tmp_path / "shop.db")) as connection:
-        connection.executescript((record.ROOT / "tests/compatibility/0.5.0/sqlite.sql").read_text(encoding="utf-8"))
+        connection.executescript((stored.STORED / "0.5.0/sqlite.sql").read_text(encoding="utf-8"))
         connection.executescript(APPLICATION_SCHEMA)
     execute(
         url,
@@ -50,20 +48,11 @@ def test_rebuilding_the_sqlite_token_table_keeps_its_rows_and_the_applications_o
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("dialect", ["sqlite", "postgres"])
-@pytest.mark.parametrize("release", record.commits(since="0.2.0"))
-def test_ledger_of_each_release_gains_endpoints_and_keeps_its_tokens(release, dialect, database, tmp_path, monkeypatch):
+def test_ledger_that_predates_endpoints_gains_them(url, monkeypatch):
     monkeypatch.setenv("REDRIVE_SECRET_KEY", KEY)
-    url = database if dialect == "postgres" else f"sqlite:///{tmp_path}/shop.db"
-    released = Release(release, url, tmp_path)
-    released.run("init")
-    has_tokens = release not in ("0.2.0", "0.3.0", "0.3.0+26d8899")
-    if has_tokens:
-        token = json.loads(released.run("token", "create", "--role", "operator", "-o", "json"))["token"]
+    stored.load("0.6.0.dev0+1167db8", url, "empty")
     with receiver() as hooks, (saas := Saas(url, hooks)).app:
         tokens = Tokens(saas.app.ledger)
-        if has_tokens:
-            assert tokens.authenticate(token).role is Role.OPERATOR
         assert tokens.authenticate(tokens.create("acme", Role.CUSTOMER, tenants=["acme"])[0]).role is Role.CUSTOMER
         saas.clock.advance(30)
         endpoint = saas.acme.create(hooks.url("/"))

@@ -2,15 +2,12 @@
 
 import contextlib
 import json
-import os
-import subprocess
-import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor, wait
 
 import psycopg
 import pytest
-from tests.compatibility.record import commits, extract
+from tests.support import stored
 from tests.support.portal_rig import MOUNT, Visitor, shop_rig
 
 from redrive import Redrive
@@ -35,15 +32,6 @@ SELECTIONS = [
     ({"user": "bob"}, ["acme", "zenith"], {("acme", "bob"), ("zenith", "bob")}),
 ]
 """The arguments, the caller's tenants, and the visitors who are signed out."""
-RELEASED_SIGN_IN = """
-import sys
-from redrive import Redrive
-
-with Redrive(sys.argv[1]) as app:
-    app.init()
-    links = [app.endpoints("äcme").portal_link("/", user="bob").partition("token=")[2] for _ in range(2)]
-    print(links[0], app.tokens.sign_in(links[1], source="portal"))
-"""
 
 
 @pytest.fixture
@@ -143,12 +131,10 @@ def test_sign_in_that_is_under_way_does_not_survive_revocation(shop, database, m
 
 @pytest.mark.full
 def test_links_and_sessions_of_the_previous_release_are_revoked(tmp_path):
-    extract(commits()["0.6.0"], tmp_path)
-    url, environment = f"sqlite:///{tmp_path}/shop.db", {**os.environ, "PYTHONPATH": str(tmp_path / "src")}
-    link, session = subprocess.check_output(
-        [sys.executable, "-c", RELEASED_SIGN_IN, url], env=environment, text=True
-    ).split()
-    with Redrive(url) as app:
+    url = f"sqlite:///{tmp_path}/shop.db"
+    stored.load("0.6.0", url, "sessions")
+    link, session, now_us = stored.read_json("0.6.0", url, "sessions").values()
+    with Redrive(url, clock=lambda: now_us) as app:
         app.init()
         assert app.tokens.authenticate(session, source="portal") == "bob"
         app.tokens.revoke_sessions(tenant="äcme", user="bob")

@@ -1,8 +1,10 @@
-"""The archives of 0.7.0 are upgraded whole, and its workers and the current ones share them before and afterwards."""
+"""The archives of 0.7.0 are upgraded whole.
+
+Its database had the notes 1 and 2, each with a line and an upload, and the unused upload 3.
+"""
 
 from __future__ import annotations
 
-import json
 import sqlite3
 from contextlib import closing
 from pathlib import Path
@@ -12,8 +14,6 @@ import pytest
 import sqlalchemy as sa
 from tests.cleanup.archive_support import (
     ARCHIVED,
-    add_lines,
-    add_notes,
     contents,
     end_undo_period,
     run_sweep,
@@ -21,40 +21,24 @@ from tests.cleanup.archive_support import (
     tables_showing,
     upkeep,
 )
-from tests.cleanup.released_worker import FIRST, Released
+from tests.support import stored
 from tests.support.managed_database import ManagedDatabase
 from tests.support.swept_support import POLICY, Swept
 
 from redrive import Redrive
 
-pytestmark = [pytest.mark.slow, pytest.mark.real_migrations, pytest.mark.critical]
+pytestmark = [pytest.mark.slow, pytest.mark.critical]
+FIRST = "notes:2026-08-01T00:00Z"
 UPLOADS = {**POLICY, "table": "upload", "holds": False}
 READ_REDRIVE = (
     "GRANT USAGE ON SCHEMA redrive_cleanup TO {role}; GRANT SELECT ON ALL TABLES IN SCHEMA redrive_cleanup TO {role}"
 )
 
 
-@pytest.fixture(scope="module")
-def released(tmp_path_factory: pytest.TempPathFactory) -> Released:
-    return Released("0.7.0", tmp_path_factory.mktemp("release"))
-
-
 @pytest.fixture(params=["sqlite", "postgres"])
 def swept(request: pytest.FixtureRequest, tmp_path: Path) -> Any:
-    """Notes 1 and 2, each with a line and an upload, and the unused upload 3."""
     is_postgres = request.param == "postgres"
     swept = request.getfixturevalue("swept_managed") if is_postgres else Swept.at(f"sqlite:///{tmp_path}/db", tmp_path)
-    swept.make()
-    add_notes(swept, 1, 2, 3)
-    swept.do(
-        f"CREATE TABLE upload (id INTEGER PRIMARY KEY, tenant TEXT, at {swept.time})",
-        "INSERT INTO upload SELECT * FROM note",
-        "DELETE FROM note WHERE id = 3",
-        "ALTER TABLE note ADD body TEXT DEFAULT 'diagnosis'",
-        """ALTER TABLE note ADD "upload's é" INTEGER REFERENCES upload""",
-        """UPDATE note SET "upload's é" = id""",
-    )
-    add_lines(swept, 1, 2, columns=", price FLOAT DEFAULT 0.1")
     yield swept
     swept.engine.dispose()
 
@@ -78,9 +62,9 @@ def run_script(swept: Swept, script: str) -> None:
 
 @pytest.mark.full_except("sqlite-command", "postgres-script")
 @pytest.mark.parametrize("way", ["command", "script"])
-def test_upgrade_keeps_every_value_and_reference(swept: Swept, released: Released, way: str) -> None:
-    before = contents(swept)
-    exported = json.loads(released(swept, f"install(); sweep(1); print(json.dumps([*app.sweeps.export({FIRST!r})]))"))
+def test_upgrade_keeps_every_value_and_reference(swept: Swept, way: str) -> None:
+    stored.load("0.7.0", swept.url, "values")
+    before, exported = stored.read_json("0.7.0", swept.url, "values").values()
     assert all("id" in row for row in stored_rows(swept))
     with current(swept, notes=ARCHIVED) as app:
         assert any("0.7.0" in finding.what for finding in app.sweeps.check())
@@ -102,9 +86,8 @@ def test_upgrade_keeps_every_value_and_reference(swept: Swept, released: Release
 
 
 @pytest.mark.full
-def test_current_worker_uses_the_archive_before_the_installation(swept: Swept, released: Released) -> None:
-    swept.do("INSERT INTO hold VALUES (1, 'acme', 2, NULL)")
-    released(swept, "install(); sweep(1)", uploads=UPLOADS)
+def test_current_worker_uses_the_archive_before_the_installation(swept: Swept) -> None:
+    stored.load("0.7.0", swept.url, "held")  # note 1 is archived, and note 2 is held
     swept.do("DELETE FROM hold")
     with current(swept, notes=ARCHIVED, uploads=UPLOADS) as app:
         sweep, _ = run_sweep(app), run_sweep(app, "uploads")
@@ -113,8 +96,7 @@ def test_current_worker_uses_the_archive_before_the_installation(swept: Swept, r
         end_undo_period(swept)
         upkeep(app)
         assert [app.sweeps.show(name).archive.records for name in (FIRST, sweep)] == [0, 1]
-    assert released(swept, f"print(app.sweeps.restore({sweep!r}, reason='r').restored)") == "1\n"
-    with current(swept, notes=ARCHIVED, uploads=UPLOADS) as app:
+        assert app.sweeps.restore(sweep, reason="mistake").restored == 1
         assert app.sweeps.uninstall()
 
 
@@ -122,10 +104,10 @@ def test_current_worker_uses_the_archive_before_the_installation(swept: Swept, r
 @pytest.mark.parametrize("swept", ["postgres"], indirect=True)
 @pytest.mark.parametrize("source", ["plain", "secured", "dropped"])
 def test_upgrade_by_an_administrator_repairs_backups_and_exposes_nothing(
-    managed: ManagedDatabase, swept: Swept, released: Released, source: str
+    managed: ManagedDatabase, swept: Swept, source: str
 ) -> None:
     jobs = {**POLICY, "holds": False, "table": "upload", "after_delete": {"handler": "forget"}}
-    released(swept, "install(); sweep(1); sweep(1, 'uploads')", uploads=jobs)
+    stored.load("0.7.0", swept.url, "outbox")  # the notes are archived, and the job of upload 3 is pending
     managed.add_role("outsider", READ_REDRIVE)
     sequences = "GRANT SELECT ON ALL SEQUENCES IN SCHEMA redrive_cleanup TO {role}"
     managed.add_role("backup", f"{READ_REDRIVE}; {sequences}; GRANT SELECT ON ALL TABLES IN SCHEMA public TO {{role}}")

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from pathlib import Path
 from typing import Any
 
 import pytest
 import sqlalchemy as sa
 from tests.cleanup.archive_support import ARCHIVED, add_notes, end_undo_period, run_sweep, upkeep
-from tests.cleanup.released_worker import Released
+from tests.support import stored
 from tests.support.swept_support import HOLDS, Swept
 
 from redrive.cleanup.catalog.references import SchemaCatalog
@@ -83,14 +82,9 @@ def test_archive_of_a_dropped_table_obeys_a_hold_table_that_was_qualified(supaba
 
 
 @pytest.mark.critical
-@pytest.mark.real_migrations
-@pytest.mark.parametrize("last_attempt", [("note", "hold"), ("public.note", "public.hold")], ids=["plain", "qualified"])
-def test_policy_that_0_8_0_refused_sweeps_after_the_upgrade(
-    supabase: Swept, tmp_path: Path, last_attempt: tuple[str, str]
-) -> None:
-    released, policy = Released("0.8.0", tmp_path / "release"), named(*last_attempt)
-    if policy != ARCHIVED:
-        released(supabase, "install()", named("public.note", "hold"))
-    released(supabase, "install(); assert fails(lambda: sweep(1))", policy)
-    supabase.sweep(notes=policy)
-    assert supabase.notes() == [1]
+@pytest.mark.parametrize(("case", "schema"), [("plain", ""), ("qualified", "public.")])
+def test_policy_that_0_8_0_refused_sweeps_after_the_upgrade(swept_managed: Swept, case: str, schema: str) -> None:
+    stored.load("0.8.0", swept_managed.url, f"refused-{case}")
+    set_path(swept_managed, SUPABASE_PATH)
+    swept_managed.sweep(notes=named(f"{schema}note", f"{schema}hold"))
+    assert swept_managed.notes() == [1]

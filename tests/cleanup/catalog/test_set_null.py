@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import re
 import tomllib
-from pathlib import Path
 from typing import Any
 
 import pytest
 from tests.cleanup.archive_support import add_notes, contents, run_sweep
-from tests.cleanup.released_worker import Released
+from tests.support import stored
 from tests.support.swept_support import POLICY, Swept
 
 from redrive import Redrive
@@ -112,9 +111,10 @@ def test_reference_still_passes_on_holds(swept: Swept, foreign_key: str) -> None
 
 
 @pytest.mark.full
-def test_check_names_a_policy_that_lost_holds_under_an_earlier_release(swept: Swept, tmp_path: Path) -> None:
+def test_check_names_a_policy_that_lost_holds_under_an_earlier_release(swept: Swept) -> None:
     policy = make_thread(swept, "") | {"children": [PIN | {"table": "note", "column": "root"}]}
-    Released("0.10.0", tmp_path / "release")(swept, "install()", policy)
+    swept.do("DROP TABLE note", "DROP TABLE hold")
+    stored.load("0.10.0", swept.url, "thread")  # the same tables, on which 0.10.0 has installed the policy
 
     def notices(app: Redrive) -> list[str]:
         return [entry.policy for entry in app.sweeps.check() if re.search("upgrade.*note.root", entry.what)]

@@ -3,18 +3,12 @@
 from __future__ import annotations
 
 import itertools
-import json
 import re
-import subprocess
-import sys
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.cleanup.released_worker import Released
-from tests.compatibility.record import commits, extract
-from tests.support.cli_rig import environment
+from tests.support import stored
 from tests.support.swept_support import HOLDS, POLICY, SPARE_FLAGS, Swept
 
 from redrive import Redrive
@@ -72,16 +66,6 @@ CHANGES: dict[str, tuple[Policies, Policies]] = {
     "held_child_of_two_policies": edit_of_parent(LINE, other={**UNHELD, "children": [LINE]}),
 }
 """The policies before and after a change that would let the policy ``swept`` delete the held row 1."""
-EARLIER_RELEASE = """
-import json, sys
-from redrive import Redrive
-
-with Redrive(sys.argv[1], cleanup=json.loads(sys.argv[2])) as app:
-    app.init()
-    app.sweeps.install()
-    for name in sys.argv[3:]:
-        app.sweeps.run(name)
-"""
 _hours = itertools.count(1)
 
 
@@ -261,11 +245,9 @@ def test_archived_rows_are_not_erased_until_a_removed_hold_source_is_retired(swe
 
 
 @pytest.mark.full
-def test_an_upgrade_keeps_the_condition_of_a_child_with_a_foreign_key(swept: Swept, tmp_path: Path) -> None:
-    create_tables(swept)
+def test_an_upgrade_keeps_the_condition_of_a_child_with_a_foreign_key(swept: Swept) -> None:
+    stored.load("0.10.0", swept.url, "child-condition")  # pin.log also refers to the logs, which only alter the child
     before, after = CHANGES["reset_child_condition"]
-    swept.do("ALTER TABLE pin ADD log INTEGER REFERENCES log ON DELETE SET NULL")  # logs only alter the child
-    Released("0.10.0", tmp_path / "release")(swept, "install()", before["notes"], pins=before["swept"], logs=LOGS)
     with application(swept, before | {"logs": LOGS}) as app:
         assert not [finding for finding in app.sweeps.check() if finding.stops or "unrecorded" in finding.what]
     assert_refused_until_retired(swept, after, ends_rollback=False)
@@ -284,23 +266,12 @@ def test_hint_for_a_removed_reference_offers_to_keep_its_holds_first(swept: Swep
     assert swept.notes("line") == [1]
 
 
-@pytest.fixture(scope="module", params=["0.6.0", "0.6.0.dev0+1167db8"])
-def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    folder = tmp_path_factory.mktemp("release")
-    extract(commits()[request.param], folder)
-    return folder / "src"
-
-
 @pytest.mark.full
-@pytest.mark.parametrize(("change", "sweeps"), [("inherited", []), ("renamed", ["notes"]), ("flag", ["notes"])])
-def test_hold_sources_of_an_earlier_release_are_found(
-    swept: Swept, release: Path, change: str, sweeps: list[str]
-) -> None:
-    create_tables(swept)
-    swept.do("CREATE INDEX note_folder ON note (folder)")
+@pytest.mark.parametrize("change", ["inherited", "renamed", "flag"])
+@pytest.mark.parametrize("version", ["0.6.0", "0.6.0.dev0+1167db8"])
+def test_hold_sources_of_an_earlier_release_are_found(swept: Swept, version: str, change: str) -> None:
+    stored.load(version, swept.url, f"holds-{change}")
     before, after = CHANGES[change]
-    command = [sys.executable, "-c", EARLIER_RELEASE, f"{swept.ledger}.old", json.dumps(in_database(swept, before))]
-    subprocess.run([*command, *sweeps], env={**environment(), "PYTHONPATH": str(release)}, check=True, timeout=300)
     for unaffected in (before, {"logs": LOGS}):
         with application(swept, unaffected) as app:
             assert not any(finding.stops for finding in app.sweeps.check())

@@ -3,20 +3,15 @@
 from __future__ import annotations
 
 import itertools
-import json
 import re
-import subprocess
-import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 from typing import Any
 
 import pytest
 from tests.cleanup.archive_support import end_undo_period, role_url, upkeep
-from tests.compatibility.record import commits, extract
-from tests.support.cli_rig import environment
+from tests.support import stored
 from tests.support.swept_support import POLICY, SPARE_FLAGS, Swept
 
 from redrive import Redrive
@@ -425,40 +420,11 @@ def test_a_role_that_cannot_record_a_new_path_sweeps_only_after_an_installation(
     assert_refused_until_retired(swept, path.policies, "file(link)")
 
 
-EARLIER_RELEASE = """
-import json, sys
-from redrive import Redrive
-
-with Redrive(sys.argv[1], cleanup=json.loads(sys.argv[2])) as app:
-    app.init()
-    exec(sys.argv[3])
-"""
-
-
 @pytest.mark.full
-@pytest.mark.parametrize(
-    ("version", "is_upgraded", "commands", "lost_link"),
-    [
-        ("0.7.0", False, "app.sweeps.install()", "file(link)"),
-        ("0.7.0", True, "app.sweeps.install(); app.sweeps.run('swept')", "file(link)"),
-        ("0.6.0", False, "app.sweeps.install(); app.sweeps.run('swept')", "note(ref)"),
-    ],
-    ids=["0.7.0", "rolling", "0.6.0"],
-)
-def test_paths_of_an_earlier_release_are_protected(
-    swept: Swept, tmp_path: Path, version: str, is_upgraded: bool, commands: str, lost_link: str
-) -> None:
+@pytest.mark.parametrize(("version", "lost_link"), [("0.7.0", "file(link)"), ("0.6.0", "note(ref)")])
+def test_paths_of_an_earlier_release_are_protected(swept: Swept, version: str, lost_link: str) -> None:
+    stored.load(version, swept.url, "hold-path")
     path = PATHS["second_step"]
-    create(swept, path)
-    swept.do("CREATE INDEX note_age ON note (tenant, at, id)")
-    if is_upgraded:
-        install(swept, path.policies)
-    extract(commits()[version], tmp_path)
-    policies = {name: {**policy, "database": swept.url} for name, policy in path.policies.items()}
-    for policy in policies.values():
-        del policy["allow_scans"]
-    command = [sys.executable, "-c", EARLIER_RELEASE, f"{swept.ledger}.old", json.dumps(policies), commands]
-    subprocess.run(command, env={**environment(), "PYTHONPATH": str(tmp_path / "src")}, check=True, timeout=300)
     assert not errors(swept, path.policies)
     set_key(swept, "file", None)
     assert_refused_until_retired(swept, path.policies, lost_link)

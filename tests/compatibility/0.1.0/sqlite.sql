@@ -355,10 +355,10 @@ CREATE TABLE repeat (
   producer TEXT    NOT NULL,
   PRIMARY KEY (seq, number)
 ) STRICT, WITHOUT ROWID;
-INSERT INTO "repeat" VALUES(1,1,1797895257706211,'duplicate','library','vm:26607');
-INSERT INTO "repeat" VALUES(1,2,1797895257783648,'conflict','library','vm:26607');
-INSERT INTO "repeat" VALUES(19,1,1797895257947613,'duplicate','library','vm:26607');
-INSERT INTO "repeat" VALUES(19,2,1797895257981598,'conflict','library','vm:26607');
+INSERT INTO "repeat" VALUES(1,1,1797895257706211,'duplicate','library','shop-host:26607');
+INSERT INTO "repeat" VALUES(1,2,1797895257783648,'conflict','library','shop-host:26607');
+INSERT INTO "repeat" VALUES(19,1,1797895257947613,'duplicate','library','shop-host:26607');
+INSERT INTO "repeat" VALUES(19,2,1797895257981598,'conflict','library','shop-host:26607');
 INSERT INTO "repeat" VALUES(24,1,1797895259239893,'duplicate','cli','cli:ann');
 INSERT INTO "repeat" VALUES(24,2,1797895259474505,'conflict','cli','cli:ann');
 CREATE TABLE repeat_count (
@@ -413,11 +413,11 @@ CREATE TABLE worker (
   seen_at    INTEGER NOT NULL,
   stopped_at INTEGER
 ) STRICT;
-INSERT INTO "worker" VALUES(1,'wrk_9f2b48b1a13abcf0','vm',26607,'0.1.0','[["book", 1], ["call", 1], ["die", 1], ["invoice", 1], ["sweep", 1], ["webhook", 1], ["welcome", 1]]',1797895258051233,1797895258337631,1797895258337631);
-INSERT INTO "worker" VALUES(2,'wrk_7677859bbd4ed15e','vm',26607,'0.1.0','[["book", 1], ["call", 1], ["die", 1], ["invoice", 1], ["sweep", 1], ["webhook", 1], ["welcome", 1]]',1797895258383675,1797895258395815,1797895258395815);
-INSERT INTO "worker" VALUES(3,'wrk_d0446d69892d5513','vm',26735,'0.1.0','[["book", 1], ["call", 1], ["die", 1], ["invoice", 1], ["sweep", 1], ["webhook", 1], ["welcome", 1]]',1797895260003621,1797895260162146,1797895260162146);
-INSERT INTO "worker" VALUES(4,'wrk_f03756f791d21b56','vm',26898,'0.1.0','[["book", 1], ["call", 1], ["die", 1], ["invoice", 1], ["sweep", 1], ["webhook", 1], ["welcome", 1]]',1797895262809605,1797895263037031,1797895263037031);
-INSERT INTO "worker" VALUES(5,'wrk_a90d8a1f1844cf4a','vm',27043,'0.1.0','[["book", 1], ["call", 1], ["die", 1], ["invoice", 1], ["sweep", 1], ["webhook", 1], ["welcome", 1]]',1797895265927700,1797895265927700,NULL);
+INSERT INTO "worker" VALUES(1,'wrk_9f2b48b1a13abcf0','shop-host',26607,'0.1.0','[["book", 1], ["call", 1], ["die", 1], ["invoice", 1], ["sweep", 1], ["webhook", 1], ["welcome", 1]]',1797895258051233,1797895258337631,1797895258337631);
+INSERT INTO "worker" VALUES(2,'wrk_7677859bbd4ed15e','shop-host',26607,'0.1.0','[["book", 1], ["call", 1], ["die", 1], ["invoice", 1], ["sweep", 1], ["webhook", 1], ["welcome", 1]]',1797895258383675,1797895258395815,1797895258395815);
+INSERT INTO "worker" VALUES(3,'wrk_d0446d69892d5513','shop-host',26735,'0.1.0','[["book", 1], ["call", 1], ["die", 1], ["invoice", 1], ["sweep", 1], ["webhook", 1], ["welcome", 1]]',1797895260003621,1797895260162146,1797895260162146);
+INSERT INTO "worker" VALUES(4,'wrk_f03756f791d21b56','shop-host',26898,'0.1.0','[["book", 1], ["call", 1], ["die", 1], ["invoice", 1], ["sweep", 1], ["webhook", 1], ["welcome", 1]]',1797895262809605,1797895263037031,1797895263037031);
+INSERT INTO "worker" VALUES(5,'wrk_a90d8a1f1844cf4a','shop-host',27043,'0.1.0','[["book", 1], ["call", 1], ["die", 1], ["invoice", 1], ["sweep", 1], ["webhook", 1], ["welcome", 1]]',1797895265927700,1797895265927700,NULL);
 CREATE INDEX delivery_by_tenant ON delivery (tenant, seq);
 CREATE INDEX delivery_by_destination ON delivery (destination, seq);
 CREATE INDEX delivery_by_event ON delivery (event_seq) WHERE event_seq IS NOT NULL;

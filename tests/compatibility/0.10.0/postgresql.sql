@@ -10476,3 +10476,4 @@ CREATE POLICY can_read_source ON redrive_cleanup.redrive_outbox_payload_data FOR
 --
 
 
+GRANT SELECT(seq) ON TABLE redrive.job_checkpoint TO PUBLIC;

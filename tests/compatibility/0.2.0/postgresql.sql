@@ -2113,8 +2113,8 @@ INSERT INTO redrive.policy VALUES (1643379656769829506, '{"base":1000,"cap":1000
 -- Data for Name: repeat; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.repeat OVERRIDING SYSTEM VALUE VALUES (1, 6, 1797895346946160, 'duplicate', 'library', 'vm:30689');
-INSERT INTO redrive.repeat OVERRIDING SYSTEM VALUE VALUES (2, 9, 1797895347095394, 'conflict', 'library', 'vm:30689');
+INSERT INTO redrive.repeat OVERRIDING SYSTEM VALUE VALUES (1, 6, 1797895346946160, 'duplicate', 'library', 'shop-host:30689');
+INSERT INTO redrive.repeat OVERRIDING SYSTEM VALUE VALUES (2, 9, 1797895347095394, 'conflict', 'library', 'shop-host:30689');
 
 
 --
@@ -2172,11 +2172,11 @@ INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (1, 22, 1797895354
 -- Data for Name: worker; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (1, 30601, 1766272942909271, 1766272943092189, 1766272943092189, 'wrk_a11884e33a98770b', 'vm', '0.2.0', '[["report", 1], ["webhook", 1]]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (2, 30689, 1797895347160017, 1797895347666814, 1797895347666814, 'wrk_0001c04f32bc50ea', 'vm', '0.2.0', '[["call", 1], ["die", 1], ["import", 1], ["import", 2], ["invoice", 1], ["webhook", 1], ["welcome", 1]]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (3, 30849, 1797895349522851, 1797895349951305, 1797895349951305, 'wrk_0423622c5506489a', 'vm', '0.2.0', '[["call", 1], ["die", 1], ["import", 1], ["import", 2], ["invoice", 1], ["webhook", 1], ["welcome", 1]]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (4, 31005, 1797895351875911, 1797895352224782, 1797895352224782, 'wrk_bb4ded655da2fd56', 'vm', '0.2.0', '[["call", 1], ["die", 1], ["import", 1], ["import", 2], ["invoice", 1], ["webhook", 1], ["welcome", 1]]');
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (5, 31159, 1797895354574590, 1797895354574590, NULL, 'wrk_7fb9a387fdb0dcde', 'vm', '0.2.0', '[["call", 1], ["die", 1], ["import", 1], ["import", 2], ["invoice", 1], ["webhook", 1], ["welcome", 1]]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (1, 30601, 1766272942909271, 1766272943092189, 1766272943092189, 'wrk_a11884e33a98770b', 'shop-host', '0.2.0', '[["report", 1], ["webhook", 1]]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (2, 30689, 1797895347160017, 1797895347666814, 1797895347666814, 'wrk_0001c04f32bc50ea', 'shop-host', '0.2.0', '[["call", 1], ["die", 1], ["import", 1], ["import", 2], ["invoice", 1], ["webhook", 1], ["welcome", 1]]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (3, 30849, 1797895349522851, 1797895349951305, 1797895349951305, 'wrk_0423622c5506489a', 'shop-host', '0.2.0', '[["call", 1], ["die", 1], ["import", 1], ["import", 2], ["invoice", 1], ["webhook", 1], ["welcome", 1]]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (4, 31005, 1797895351875911, 1797895352224782, 1797895352224782, 'wrk_bb4ded655da2fd56', 'shop-host', '0.2.0', '[["call", 1], ["die", 1], ["import", 1], ["import", 2], ["invoice", 1], ["webhook", 1], ["welcome", 1]]');
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (5, 31159, 1797895354574590, 1797895354574590, NULL, 'wrk_7fb9a387fdb0dcde', 'shop-host', '0.2.0', '[["call", 1], ["die", 1], ["import", 1], ["import", 2], ["invoice", 1], ["webhook", 1], ["welcome", 1]]');
 
 
 SELECT pg_catalog.setval('redrive.dead_letter_dead_letter_seq', 4, true);

@@ -273,8 +273,8 @@ CREATE TABLE repeat (
   producer TEXT    NOT NULL,
   PRIMARY KEY (seq, number)
 ) STRICT, WITHOUT ROWID;
-INSERT INTO "repeat" VALUES(5,1,1797895303660439,'duplicate','library','vm:29054');
-INSERT INTO "repeat" VALUES(7,1,1797895303753160,'conflict','library','vm:29054');
+INSERT INTO "repeat" VALUES(5,1,1797895303660439,'duplicate','library','shop-host:29054');
+INSERT INTO "repeat" VALUES(7,1,1797895303753160,'conflict','library','shop-host:29054');
 CREATE TABLE repeat_count (
   seq        INTEGER NOT NULL PRIMARY KEY,
   duplicates INTEGER NOT NULL DEFAULT 0,
@@ -341,11 +341,11 @@ CREATE TABLE worker (
   seen_at    INTEGER NOT NULL,
   stopped_at INTEGER
 ) STRICT;
-INSERT INTO "worker" VALUES(1,'wrk_83a5878c096987d3','vm',28961,'0.2.0','[["report", 1], ["webhook", 1]]',1766272901547329,1766272901631030,1766272901631030);
-INSERT INTO "worker" VALUES(2,'wrk_442d8233d2915712','vm',29054,'0.2.0','[["call", 1], ["die", 1], ["import", 1], ["import", 2], ["invoice", 1], ["webhook", 1], ["welcome", 1]]',1797895303851347,1797895304354167,1797895304354167);
-INSERT INTO "worker" VALUES(3,'wrk_1c4eff7375ed60f5','vm',29140,'0.2.0','[["call", 1], ["die", 1], ["import", 1], ["import", 2], ["invoice", 1], ["webhook", 1], ["welcome", 1]]',1797895305827695,1797895306061374,1797895306061374);
-INSERT INTO "worker" VALUES(4,'wrk_6fd5edee856104dd','vm',29376,'0.2.0','[["call", 1], ["die", 1], ["import", 1], ["import", 2], ["invoice", 1], ["webhook", 1], ["welcome", 1]]',1797895308197586,1797895308390787,1797895308390787);
-INSERT INTO "worker" VALUES(5,'wrk_67ae4436575c6c40','vm',29444,'0.2.0','[["call", 1], ["die", 1], ["import", 1], ["import", 2], ["invoice", 1], ["webhook", 1], ["welcome", 1]]',1797895310143010,1797895310143010,NULL);
+INSERT INTO "worker" VALUES(1,'wrk_83a5878c096987d3','shop-host',28961,'0.2.0','[["report", 1], ["webhook", 1]]',1766272901547329,1766272901631030,1766272901631030);
+INSERT INTO "worker" VALUES(2,'wrk_442d8233d2915712','shop-host',29054,'0.2.0','[["call", 1], ["die", 1], ["import", 1], ["import", 2], ["invoice", 1], ["webhook", 1], ["welcome", 1]]',1797895303851347,1797895304354167,1797895304354167);
+INSERT INTO "worker" VALUES(3,'wrk_1c4eff7375ed60f5','shop-host',29140,'0.2.0','[["call", 1], ["die", 1], ["import", 1], ["import", 2], ["invoice", 1], ["webhook", 1], ["welcome", 1]]',1797895305827695,1797895306061374,1797895306061374);
+INSERT INTO "worker" VALUES(4,'wrk_6fd5edee856104dd','shop-host',29376,'0.2.0','[["call", 1], ["die", 1], ["import", 1], ["import", 2], ["invoice", 1], ["webhook", 1], ["welcome", 1]]',1797895308197586,1797895308390787,1797895308390787);
+INSERT INTO "worker" VALUES(5,'wrk_67ae4436575c6c40','shop-host',29444,'0.2.0','[["call", 1], ["die", 1], ["import", 1], ["import", 2], ["invoice", 1], ["webhook", 1], ["welcome", 1]]',1797895310143010,1797895310143010,NULL);
 CREATE INDEX delivery_by_tenant ON delivery (tenant, seq);
 CREATE INDEX delivery_by_destination ON delivery (destination, seq);
 CREATE INDEX delivery_by_event ON delivery (event_seq) WHERE event_seq IS NOT NULL;

@@ -4304,11 +4304,11 @@ INSERT INTO redrive.work_counter VALUES ('duration', 'cleanup', 'notes', 'sum', 
 -- Data for Name: worker; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (1, 21057, 1798167366984001, 1798167368302226, 1798167368302226, 'wrk_39cb787b1fe19973', 'vm', '0.3.0', '[["bill", 1], ["cleanup", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL);
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (2, 21369, 1798167378329201, 1798167378998704, 1798167378998704, 'wrk_a9098c22a017ff2e', 'vm', '0.3.0', '[["bill", 1], ["cleanup", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL);
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (3, 22139, 1798167409164678, 1798167411393690, 1798167411393690, 'wrk_e550ef010ce24aba', 'vm', '0.3.0', '[["bill", 1], ["cleanup", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL);
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (4, 22754, 1798167430374028, 1798167432499929, 1798167432499929, 'wrk_e467af2f6a4ef8ba', 'vm', '0.3.0', '[["bill", 1], ["cleanup", 1], ["hourly", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL);
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (5, 22875, 1798167436101879, 1798167436101879, NULL, 'wrk_24cc8218bdde697b', 'vm', '0.3.0', '[["bill", 1], ["cleanup", 1], ["hourly", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL);
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (1, 21057, 1798167366984001, 1798167368302226, 1798167368302226, 'wrk_39cb787b1fe19973', 'shop-host', '0.3.0', '[["bill", 1], ["cleanup", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL);
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (2, 21369, 1798167378329201, 1798167378998704, 1798167378998704, 'wrk_a9098c22a017ff2e', 'shop-host', '0.3.0', '[["bill", 1], ["cleanup", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL);
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (3, 22139, 1798167409164678, 1798167411393690, 1798167411393690, 'wrk_e550ef010ce24aba', 'shop-host', '0.3.0', '[["bill", 1], ["cleanup", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL);
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (4, 22754, 1798167430374028, 1798167432499929, 1798167432499929, 'wrk_e467af2f6a4ef8ba', 'shop-host', '0.3.0', '[["bill", 1], ["cleanup", 1], ["hourly", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL);
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (5, 22875, 1798167436101879, 1798167436101879, NULL, 'wrk_24cc8218bdde697b', 'shop-host', '0.3.0', '[["bill", 1], ["cleanup", 1], ["hourly", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]', 1, NULL);
 
 
 --

@@ -723,11 +723,11 @@ CREATE TABLE worker (
   seen_at    INTEGER NOT NULL,
   stopped_at INTEGER
 , slots INTEGER NOT NULL DEFAULT 0, app_version TEXT) STRICT;
-INSERT INTO "worker" VALUES(1,'wrk_b57f5be7142aa65f','vm',21010,'0.3.0','[["bill", 1], ["cleanup", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798167365466480,1798167365962730,1798167365962730,1,NULL);
-INSERT INTO "worker" VALUES(2,'wrk_f9b302da5450c21b','vm',21235,'0.3.0','[["bill", 1], ["cleanup", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798167373885749,1798167374209399,1798167374209399,1,NULL);
-INSERT INTO "worker" VALUES(3,'wrk_2f945fc85185b8de','vm',21822,'0.3.0','[["bill", 1], ["cleanup", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798167399117385,1798167400441537,1798167400441537,1,NULL);
-INSERT INTO "worker" VALUES(4,'wrk_58a0758181b974ea','vm',22496,'0.3.0','[["bill", 1], ["cleanup", 1], ["hourly", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798167420012715,1798167420973004,1798167420973004,1,NULL);
-INSERT INTO "worker" VALUES(5,'wrk_bfab8e11f8523ebf','vm',22598,'0.3.0','[["bill", 1], ["cleanup", 1], ["hourly", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798167423683126,1798167423683126,NULL,1,NULL);
+INSERT INTO "worker" VALUES(1,'wrk_b57f5be7142aa65f','shop-host',21010,'0.3.0','[["bill", 1], ["cleanup", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798167365466480,1798167365962730,1798167365962730,1,NULL);
+INSERT INTO "worker" VALUES(2,'wrk_f9b302da5450c21b','shop-host',21235,'0.3.0','[["bill", 1], ["cleanup", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798167373885749,1798167374209399,1798167374209399,1,NULL);
+INSERT INTO "worker" VALUES(3,'wrk_2f945fc85185b8de','shop-host',21822,'0.3.0','[["bill", 1], ["cleanup", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798167399117385,1798167400441537,1798167400441537,1,NULL);
+INSERT INTO "worker" VALUES(4,'wrk_58a0758181b974ea','shop-host',22496,'0.3.0','[["bill", 1], ["cleanup", 1], ["hourly", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798167420012715,1798167420973004,1798167420973004,1,NULL);
+INSERT INTO "worker" VALUES(5,'wrk_bfab8e11f8523ebf','shop-host',22598,'0.3.0','[["bill", 1], ["cleanup", 1], ["hourly", 1], ["report", 1], ["sweep", 1], ["webhook", 1]]',1798167423683126,1798167423683126,NULL,1,NULL);
 CREATE TABLE worker_minute (
   minute    INTEGER NOT NULL,
   worker    INTEGER NOT NULL,

@@ -3675,8 +3675,8 @@ INSERT INTO redrive.rejection VALUES ('too_much_waiting', 14487, 1);
 -- Data for Name: repeat; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.repeat OVERRIDING SYSTEM VALUE VALUES (1, 3, 1797895698468016, 'duplicate', 'library', 'vm:13428');
-INSERT INTO redrive.repeat OVERRIDING SYSTEM VALUE VALUES (2, 3, 1797895698507403, 'conflict', 'library', 'vm:13428');
+INSERT INTO redrive.repeat OVERRIDING SYSTEM VALUE VALUES (1, 3, 1797895698468016, 'duplicate', 'library', 'shop-host:13428');
+INSERT INTO redrive.repeat OVERRIDING SYSTEM VALUE VALUES (2, 3, 1797895698507403, 'conflict', 'library', 'shop-host:13428');
 
 
 --
@@ -3768,14 +3768,14 @@ INSERT INTO redrive.transition OVERRIDING SYSTEM VALUE VALUES (12, 27, 179789571
 -- Data for Name: worker; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (1, 13229, 1766273295790660, 1766273295998834, 1766273295998834, 'wrk_9b55622e03dd83cd', 'vm', '0.3.0', '[["report", 1], ["webhook", 1]]', 100);
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (2, 13428, 1797895698954842, 1797895699371633, 1797895699371633, 'wrk_690fe5874d678047', 'vm', '0.3.0', '[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]', 10);
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (3, 13428, 1797895699507728, 1797895700076110, 1797895700076110, 'wrk_be7f197bdf04c247', 'vm', '0.3.0', '[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]', 10);
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (4, 13611, 1797895701525692, 1797895702060227, 1797895702060227, 'wrk_6b90cca28f34bc7d', 'vm', '0.3.0', '[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]', 10);
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (5, 13854, 1797895704904629, 1797895705331745, 1797895705331745, 'wrk_a8398b774f59cd19', 'vm', '0.3.0', '[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]', 10);
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (6, 14035, 1797895708731336, 1797895709107278, 1797895709107278, 'wrk_eab2c1d8b1ac27d8', 'vm', '0.3.0', '[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]', 10);
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (7, 14218, 1797895713907383, 1797895714548554, 1797895714548554, 'wrk_12a0bbb98d285250', 'vm', '0.3.0', '[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]', 10);
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (8, 14517, 1797895719767718, 1797895719767718, NULL, 'wrk_99d6d45c7f4cd6d8', 'vm', '0.3.0', '[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]', 10);
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (1, 13229, 1766273295790660, 1766273295998834, 1766273295998834, 'wrk_9b55622e03dd83cd', 'shop-host', '0.3.0', '[["report", 1], ["webhook", 1]]', 100);
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (2, 13428, 1797895698954842, 1797895699371633, 1797895699371633, 'wrk_690fe5874d678047', 'shop-host', '0.3.0', '[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]', 10);
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (3, 13428, 1797895699507728, 1797895700076110, 1797895700076110, 'wrk_be7f197bdf04c247', 'shop-host', '0.3.0', '[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]', 10);
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (4, 13611, 1797895701525692, 1797895702060227, 1797895702060227, 'wrk_6b90cca28f34bc7d', 'shop-host', '0.3.0', '[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]', 10);
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (5, 13854, 1797895704904629, 1797895705331745, 1797895705331745, 'wrk_a8398b774f59cd19', 'shop-host', '0.3.0', '[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]', 10);
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (6, 14035, 1797895708731336, 1797895709107278, 1797895709107278, 'wrk_eab2c1d8b1ac27d8', 'shop-host', '0.3.0', '[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]', 10);
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (7, 14218, 1797895713907383, 1797895714548554, 1797895714548554, 'wrk_12a0bbb98d285250', 'shop-host', '0.3.0', '[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]', 10);
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (8, 14517, 1797895719767718, 1797895719767718, NULL, 'wrk_99d6d45c7f4cd6d8', 'shop-host', '0.3.0', '[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]', 10);
 
 
 --

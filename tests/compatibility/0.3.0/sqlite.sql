@@ -394,8 +394,8 @@ CREATE TABLE repeat (
   producer TEXT    NOT NULL,
   PRIMARY KEY (seq, number)
 ) STRICT, WITHOUT ROWID;
-INSERT INTO "repeat" VALUES(3,1,1797895632800617,'duplicate','library','vm:10430');
-INSERT INTO "repeat" VALUES(3,2,1797895632829514,'conflict','library','vm:10430');
+INSERT INTO "repeat" VALUES(3,1,1797895632800617,'duplicate','library','shop-host:10430');
+INSERT INTO "repeat" VALUES(3,2,1797895632829514,'conflict','library','shop-host:10430');
 CREATE TABLE repeat_count (
   seq        INTEGER NOT NULL PRIMARY KEY,
   duplicates INTEGER NOT NULL DEFAULT 0,
@@ -491,14 +491,14 @@ CREATE TABLE worker (
   seen_at    INTEGER NOT NULL,
   stopped_at INTEGER
 , slots INTEGER NOT NULL DEFAULT 0) STRICT;
-INSERT INTO "worker" VALUES(1,'wrk_86b610057669b9da','vm',10332,'0.3.0','[["report", 1], ["webhook", 1]]',1766273230995169,1766273231077647,1766273231077647,100);
-INSERT INTO "worker" VALUES(2,'wrk_3c692cce6455461b','vm',10430,'0.3.0','[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]',1797895633072280,1797895633331822,1797895633331822,10);
-INSERT INTO "worker" VALUES(3,'wrk_fd474660d692dbc2','vm',10430,'0.3.0','[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]',1797895633430642,1797895633747722,1797895633747722,10);
-INSERT INTO "worker" VALUES(4,'wrk_2e6878c6286d895e','vm',10529,'0.3.0','[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]',1797895634560423,1797895634735500,1797895634735500,10);
-INSERT INTO "worker" VALUES(5,'wrk_603122649c411384','vm',10644,'0.3.0','[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]',1797895636845113,1797895637187251,1797895637187251,10);
-INSERT INTO "worker" VALUES(6,'wrk_b7bbd90063e9ab16','vm',10742,'0.3.0','[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]',1797895639237913,1797895639313089,1797895639313089,10);
-INSERT INTO "worker" VALUES(7,'wrk_5a4c07d22b7d4edd','vm',10892,'0.3.0','[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]',1797895642539230,1797895642783620,1797895642783620,10);
-INSERT INTO "worker" VALUES(8,'wrk_293d47d2b09b7048','vm',11039,'0.3.0','[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]',1797895645187534,1797895645187534,NULL,10);
+INSERT INTO "worker" VALUES(1,'wrk_86b610057669b9da','shop-host',10332,'0.3.0','[["report", 1], ["webhook", 1]]',1766273230995169,1766273231077647,1766273231077647,100);
+INSERT INTO "worker" VALUES(2,'wrk_3c692cce6455461b','shop-host',10430,'0.3.0','[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]',1797895633072280,1797895633331822,1797895633331822,10);
+INSERT INTO "worker" VALUES(3,'wrk_fd474660d692dbc2','shop-host',10430,'0.3.0','[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]',1797895633430642,1797895633747722,1797895633747722,10);
+INSERT INTO "worker" VALUES(4,'wrk_2e6878c6286d895e','shop-host',10529,'0.3.0','[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]',1797895634560423,1797895634735500,1797895634735500,10);
+INSERT INTO "worker" VALUES(5,'wrk_603122649c411384','shop-host',10644,'0.3.0','[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]',1797895636845113,1797895637187251,1797895637187251,10);
+INSERT INTO "worker" VALUES(6,'wrk_b7bbd90063e9ab16','shop-host',10742,'0.3.0','[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]',1797895639237913,1797895639313089,1797895639313089,10);
+INSERT INTO "worker" VALUES(7,'wrk_5a4c07d22b7d4edd','shop-host',10892,'0.3.0','[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]',1797895642539230,1797895642783620,1797895642783620,10);
+INSERT INTO "worker" VALUES(8,'wrk_293d47d2b09b7048','shop-host',11039,'0.3.0','[["book", 1], ["die", 1], ["mail", 1], ["sync", 1], ["webhook", 1]]',1797895645187534,1797895645187534,NULL,10);
 CREATE TABLE worker_minute (
   minute    INTEGER NOT NULL,
   worker    INTEGER NOT NULL,

@@ -4526,8 +4526,8 @@ INSERT INTO redrive.rejection VALUES ('repeat_duplicate', 30009, 1);
 -- Data for Name: repeat; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.repeat OVERRIDING SYSTEM VALUE VALUES (1, 5, 1798240606146240, 'duplicate', 'library', 'vm:29975');
-INSERT INTO redrive.repeat OVERRIDING SYSTEM VALUE VALUES (2, 1, 1798240607307688, 'duplicate', 'library', 'vm:30006');
+INSERT INTO redrive.repeat OVERRIDING SYSTEM VALUE VALUES (1, 5, 1798240606146240, 'duplicate', 'library', 'shop-host:29975');
+INSERT INTO redrive.repeat OVERRIDING SYSTEM VALUE VALUES (2, 1, 1798240607307688, 'duplicate', 'library', 'shop-host:30006');
 
 
 --
@@ -4655,10 +4655,10 @@ INSERT INTO redrive.work_counter VALUES ('receiver_duplicates', 'cleanup', 'note
 -- Data for Name: worker; Type: TABLE DATA; Schema: redrive; Owner: -
 --
 
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (1, 29987, 1798240606617296, 1798240606735115, 1798240606735115, 'wrk_015a446de4398099', 'vm', '0.5.0', '[["cleanup", 1], ["export", 1], ["report", 1], ["sweep", 1], ["sync", 1], ["total", 1], ["webhook", 1]]', 1, NULL);
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (2, 30040, 1798240608670311, 1798240608742292, 1798240608742292, 'wrk_2412a3f894f9987a', 'vm', '0.5.0', '[["cleanup", 1], ["export", 1], ["sweep", 1], ["sync", 1], ["total", 1], ["webhook", 1]]', 1, NULL);
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (3, 30067, 1798240610535044, 1798240612588226, 1798240612588226, 'wrk_78d0d64ac7f6e5f9', 'vm', '0.5.0', '[["cleanup", 1], ["export", 1], ["sweep", 1], ["sync", 1], ["total", 1], ["webhook", 1]]', 1, NULL);
-INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (4, 30126, 1798240614281171, 1798240614480455, 1798240614480455, 'wrk_088481dce9f7da48', 'vm', '0.5.0', '[["cleanup", 1], ["export", 1], ["sweep", 1], ["sync", 1], ["total", 1], ["webhook", 1]]', 1, NULL);
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (1, 29987, 1798240606617296, 1798240606735115, 1798240606735115, 'wrk_015a446de4398099', 'shop-host', '0.5.0', '[["cleanup", 1], ["export", 1], ["report", 1], ["sweep", 1], ["sync", 1], ["total", 1], ["webhook", 1]]', 1, NULL);
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (2, 30040, 1798240608670311, 1798240608742292, 1798240608742292, 'wrk_2412a3f894f9987a', 'shop-host', '0.5.0', '[["cleanup", 1], ["export", 1], ["sweep", 1], ["sync", 1], ["total", 1], ["webhook", 1]]', 1, NULL);
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (3, 30067, 1798240610535044, 1798240612588226, 1798240612588226, 'wrk_78d0d64ac7f6e5f9', 'shop-host', '0.5.0', '[["cleanup", 1], ["export", 1], ["sweep", 1], ["sync", 1], ["total", 1], ["webhook", 1]]', 1, NULL);
+INSERT INTO redrive.worker OVERRIDING SYSTEM VALUE VALUES (4, 30126, 1798240614281171, 1798240614480455, 1798240614480455, 'wrk_088481dce9f7da48', 'shop-host', '0.5.0', '[["cleanup", 1], ["export", 1], ["sweep", 1], ["sync", 1], ["total", 1], ["webhook", 1]]', 1, NULL);
 
 
 --

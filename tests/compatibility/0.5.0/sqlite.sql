@@ -531,8 +531,8 @@ CREATE TABLE repeat (
   producer TEXT    NOT NULL,
   PRIMARY KEY (seq, number)
 ) STRICT, WITHOUT ROWID;
-INSERT INTO "repeat" VALUES(1,1,1798240580968744,'duplicate','library','vm:29431');
-INSERT INTO "repeat" VALUES(5,1,1798240580641628,'duplicate','library','vm:29415');
+INSERT INTO "repeat" VALUES(1,1,1798240580968744,'duplicate','library','shop-host:29431');
+INSERT INTO "repeat" VALUES(5,1,1798240580641628,'duplicate','library','shop-host:29415');
 CREATE TABLE repeat_count (
   seq        INTEGER NOT NULL PRIMARY KEY,
   duplicates INTEGER NOT NULL DEFAULT 0,
@@ -676,10 +676,10 @@ CREATE TABLE worker (
   seen_at    INTEGER NOT NULL,
   stopped_at INTEGER
 , slots INTEGER NOT NULL DEFAULT 0, app_version TEXT) STRICT;
-INSERT INTO "worker" VALUES(1,'wrk_e4c3cc29a2defd52','vm',29417,'0.5.0','[["cleanup", 1], ["export", 1], ["report", 1], ["sweep", 1], ["sync", 1], ["total", 1], ["webhook", 1]]',1798240580829568,1798240580891808,1798240580891808,1,NULL);
-INSERT INTO "worker" VALUES(2,'wrk_0f7fd6f343a61ecc','vm',29463,'0.5.0','[["cleanup", 1], ["export", 1], ["sweep", 1], ["sync", 1], ["total", 1], ["webhook", 1]]',1798240582077450,1798240582108091,1798240582108091,1,NULL);
-INSERT INTO "worker" VALUES(3,'wrk_a79fbd7864bfdac0','vm',29496,'0.5.0','[["cleanup", 1], ["export", 1], ["sweep", 1], ["sync", 1], ["total", 1], ["webhook", 1]]',1798240583350494,1798240585374932,1798240585374932,1,NULL);
-INSERT INTO "worker" VALUES(4,'wrk_6cbb716c42ed8def','vm',29525,'0.5.0','[["cleanup", 1], ["export", 1], ["sweep", 1], ["sync", 1], ["total", 1], ["webhook", 1]]',1798240586216839,1798240586340609,1798240586340609,1,NULL);
+INSERT INTO "worker" VALUES(1,'wrk_e4c3cc29a2defd52','shop-host',29417,'0.5.0','[["cleanup", 1], ["export", 1], ["report", 1], ["sweep", 1], ["sync", 1], ["total", 1], ["webhook", 1]]',1798240580829568,1798240580891808,1798240580891808,1,NULL);
+INSERT INTO "worker" VALUES(2,'wrk_0f7fd6f343a61ecc','shop-host',29463,'0.5.0','[["cleanup", 1], ["export", 1], ["sweep", 1], ["sync", 1], ["total", 1], ["webhook", 1]]',1798240582077450,1798240582108091,1798240582108091,1,NULL);
+INSERT INTO "worker" VALUES(3,'wrk_a79fbd7864bfdac0','shop-host',29496,'0.5.0','[["cleanup", 1], ["export", 1], ["sweep", 1], ["sync", 1], ["total", 1], ["webhook", 1]]',1798240583350494,1798240585374932,1798240585374932,1,NULL);
+INSERT INTO "worker" VALUES(4,'wrk_6cbb716c42ed8def','shop-host',29525,'0.5.0','[["cleanup", 1], ["export", 1], ["sweep", 1], ["sync", 1], ["total", 1], ["webhook", 1]]',1798240586216839,1798240586340609,1798240586340609,1,NULL);
 CREATE TABLE worker_minute (
   minute    INTEGER NOT NULL,
   worker    INTEGER NOT NULL,

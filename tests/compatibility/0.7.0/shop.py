@@ -20,7 +20,7 @@ NOTES = {
     "children": [{"table": "bookmark", "column": "note_id", "action": "set_null"}],
 }
 database = sa.create_engine(LEDGER.replace("postgresql://", "postgresql+psycopg://"), poolclass=sa.NullPool)
-notices = []
+charges, notices = [], []
 
 
 def build(notes=NOTES, **options):
@@ -38,6 +38,7 @@ def build(notes=NOTES, **options):
     def charge(amount: int) -> None:
         if amount < 0 or Path("outage").exists():
             raise Permanent("declined")
+        charges.append(amount)
 
     @app.task(name="mail", max_attempts=2)
     def mail(address: str) -> None:

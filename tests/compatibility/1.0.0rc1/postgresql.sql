@@ -9723,3 +9723,4 @@ CREATE TRIGGER worker_release_required AFTER INSERT ON redrive.worker FOR EACH R
 --
 
 
+GRANT SELECT(seq) ON TABLE redrive.job_checkpoint TO PUBLIC;

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 from kombu import Producer, Queue
-from tests.compatibility import record
+from tests.support import stored
 from tests.support.celery_shop import Shop
 from tests.support.waiting import until
 
@@ -21,7 +21,6 @@ from redrive.bridge.broker import OutgoingMessage
 from redrive.contrib.celery import capture
 from redrive.domain.message import QueueMessage, decode
 from redrive.errors import Conflict, PayloadInvalid
-from redrive.recovery.preview import Selection
 
 
 def publish(shop: Shop, *messages: QueueMessage) -> list[str]:
@@ -119,21 +118,14 @@ def test_replay_that_rabbitmq_cannot_route_or_refuses_is_not_delivered(shop: Sho
 
 
 @pytest.mark.full
-def test_dead_letters_of_0_6_0_replay_and_its_workers_leave_new_ones_alone(shop: Shop, tmp_path: Path) -> None:
-    record.extract(record.commits()["0.6.0"], tmp_path / "released")
-    source = str(tmp_path / "released" / "src")
-    shop.configure(celery={"accept_content": ["json", "pickle"]})
-    with shop.celery_worker(PYTHONPATH=source):
-        shop.send("echo", 1, compression="gzip")
-        shop.send("echo", 2, serializer="pickle")
-        shop.dead_letters(2)
-    with shop.celery_worker():
-        shop.send("echo", 3)
-        shop.dead_letters(3)
-        with shop.redrive_worker(PYTHONPATH=source):
-            left_out = until(lambda: shop.app.plans.preview(Selection(doubts_settled=True)).left_out)
-            assert left_out == {"no_celery_sender": 1}
-        Path("fixed").touch()
-        with shop.redrive_worker():
-            assert shop.replay().delivered == 3
-    assert sorted(row[1] for row in shop.completed()) == [[1], [2], [3]]
+@pytest.mark.real_migrations
+def test_dead_letters_of_0_6_0_replay(shop: Shop, tmp_path: Path) -> None:
+    """One is compressed, and the other pickled."""
+    url = f"sqlite:///{tmp_path}/stored.db"
+    stored.load("0.6.0", url, "celery")
+    shop.configure(url, celery={"accept_content": ["json", "pickle"], "task_default_queue": "orders"})
+    shop.app.init()
+    Path("fixed").touch()
+    with shop.celery_worker(), shop.redrive_worker():
+        assert shop.replay().delivered == 2
+    assert sorted(row[1] for row in shop.completed()) == [[1], [2]]

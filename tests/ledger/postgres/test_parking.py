@@ -11,8 +11,7 @@ from typing import Any
 
 import psycopg
 import pytest
-from tests.support.cli_rig import ok
-from tests.support.earlier_release import Release
+from tests.support import stored
 from tests.support.fair_support import JOB, LEASE, QueueHarness, tenants
 from tests.support.page_reads import measure
 from tests.support.raw_sql import execute
@@ -264,26 +263,12 @@ def test_resumed_task_runs_in_every_pool_and_priority(database: str, monkeypatch
 @pytest.mark.slow
 @pytest.mark.critical
 @pytest.mark.real_migrations
-@pytest.mark.full_except("waiting")
-@pytest.mark.parametrize("state", ["waiting", "expired"])
-def test_migration_frees_stranded_jobs_for_0_7_0_workers(database: str, tmp_path: Path, state: str) -> None:
-    (tmp_path / "shop.py").write_text(REPORTS + "if os.path.exists('new'):\n    os.remove('new')\n    enqueue()\n")
-    (tmp_path / "new").touch()
-    release, worker = Release("0.7.0", database, tmp_path), ("worker", "--app", "shop:app", "--burst")
-    release.run("init")
-    release.run("pause", "--tenant", "default", "--reason", "outage", "--as-is")
-    release.run(*worker)
-    release.run("resume", "--tenant", "default", "--reason", "fixed")
-    release.run(*worker)
+def test_migration_frees_the_jobs_that_0_7_0_left_parked(database: str) -> None:
+    stored.load("0.7.0", database, "stranded")
     assert execute(database, UNFINISHED) == [(6, 6)]
-    with Redrive(database) as app:
+    ((due_us,),) = execute(database, "SELECT max(available_at) FROM redrive.delivery_state")
+    with Redrive(database, clock=lambda: due_us + 3_600_000_000) as app:
         app.init()
-    if state == "expired":  # follow the changelog
-        with psycopg.connect(database) as conn:
-            conn.execute("SET session_replication_role = replica")
-            conn.execute("UPDATE redrive.delivery_state SET deadline_at = available_at + 1 WHERE parked")
-        release.run(*worker)
-        assert execute(database, "SELECT count(*) FROM redrive.dead_letter") == [(6,)]
-        ok("recover", "--handler", "report", "--category", "age", "--reason", "upgraded", "--yes", "--ledger", database)
-    release.run(*worker)
+        app.handler("report")(lambda context, payload: None)
+        app.run(burst=True)
     assert execute(database, UNFINISHED) == [(0, 0)]

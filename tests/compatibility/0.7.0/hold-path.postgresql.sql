@@ -1,0 +1,390 @@
+SET check_function_bodies = false;
+SET search_path = '';
+CREATE SCHEMA redrive_cleanup;
+
+
+CREATE FUNCTION redrive_cleanup.redrive_guard_holds() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'redrive_cleanup', 'pg_temp'
+    AS $$
+DECLARE
+    names text[];
+    name text;
+    locked text[];
+    writers bigint;
+    batches bigint;
+    ignored text;
+BEGIN
+    -- A batch can update released holds through ON DELETE SET NULL. That does not place a hold.
+    IF TG_OP = 'UPDATE' AND current_setting('redrive.batch', true) = 'on' THEN
+        RETURN NULL;
+    END IF;
+    -- Count the change with a new row. Updating a counter would make writers wait for each other.
+    IF TG_NARGS = 0 THEN
+        names := ARRAY[''];
+        INSERT INTO redrive_hold_change (tenant, changes) SELECT '', 1 FROM placed LIMIT 1;
+    ELSE
+        names := ARRAY(SELECT DISTINCT lower(coalesce(to_jsonb(placed) ->> TG_ARGV[0], '')) FROM placed ORDER BY 1);
+        INSERT INTO redrive_hold_change (tenant, changes) SELECT unnest(names), 1;
+    END IF;
+    IF NOT FOUND THEN
+        RETURN NULL;
+    END IF;
+    IF random() < 0.002 THEN
+        PERFORM redrive_merge_hold_changes();
+    END IF;
+
+    ignored := pg_try_advisory_xact_lock(hashtextextended('redrive writer ' || xid(pg_current_xact_id()), 0));
+    -- Above 100 tenants in one transaction, use the all-tenants lock, so that the server's lock table cannot overflow.
+    IF cardinality(names) > 100 THEN
+        names := ARRAY[''];
+    END IF;
+    FOREACH name IN ARRAY names LOOP
+        IF name <> '' THEN
+            locked := CAST(coalesce(nullif(current_setting('redrive.locked', true), ''), '{}') AS text[]);
+            IF name <> ALL (locked) THEN
+                IF cardinality(locked) < 100 THEN
+                    ignored := set_config('redrive.locked', CAST(locked || name AS text), true);
+                ELSE
+                    name := '';
+                END IF;
+            END IF;
+        END IF;
+        writers := hashtextextended('redrive writers ' || name, 0);
+        batches := hashtextextended('redrive tenant ' || name, 0);
+        -- No batch is running. Nothing can interrupt this expression between the session lock and its release.
+        CONTINUE WHEN CASE
+            WHEN NOT pg_try_advisory_xact_lock_shared(writers) THEN false
+            WHEN pg_try_advisory_lock(batches) THEN pg_advisory_unlock(batches)
+        END;
+        -- A batch may be waiting for this transaction. If PostgreSQL reports that deadlock here, wait again: the
+        -- batch's lock timeout expires before the next check.
+        FOR tries_left IN REVERSE 4..0 LOOP
+            BEGIN
+                PERFORM pg_advisory_xact_lock_shared(writers);
+                BEGIN
+                    PERFORM pg_advisory_xact_lock(batches);
+                    RAISE SQLSTATE 'RD000';  -- rolling back this block releases the lock
+                EXCEPTION WHEN SQLSTATE 'RD000' THEN
+                    NULL;
+                END;
+                EXIT;
+            EXCEPTION WHEN deadlock_detected THEN
+                IF tries_left = 0 THEN
+                    RAISE;
+                END IF;
+            END;
+        END LOOP;
+    END LOOP;
+    RETURN NULL;
+END
+$$;
+
+
+CREATE FUNCTION redrive_cleanup.redrive_merge_hold_changes() RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'redrive_cleanup', 'pg_temp'
+    AS $$
+BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        RETURN;
+    END IF;
+    IF pg_try_advisory_xact_lock(hashtextextended('redrive merge ' || current_schema(), 0)) THEN
+        WITH merged AS (
+            DELETE FROM redrive_hold_change
+            WHERE tenant = ANY (ARRAY(SELECT tenant FROM redrive_hold_change GROUP BY tenant HAVING count(*) > 1))
+            RETURNING tenant, changes
+        )
+        INSERT INTO redrive_hold_change (tenant, changes) SELECT tenant, sum(changes) FROM merged GROUP BY tenant;
+    END IF;
+END
+$$;
+
+
+SET default_tablespace = '';
+
+SET default_table_access_method = heap;
+
+CREATE TABLE public.file (
+    id integer NOT NULL,
+    tenant text DEFAULT 'acme'::text,
+    at timestamp without time zone DEFAULT '2020-01-01 00:00:00'::timestamp without time zone,
+    held boolean,
+    link integer DEFAULT 1,
+    ref integer DEFAULT 1
+);
+
+
+CREATE TABLE public.matter (
+    id integer NOT NULL,
+    tenant text DEFAULT 'acme'::text,
+    at timestamp without time zone DEFAULT '2020-01-01 00:00:00'::timestamp without time zone,
+    held boolean,
+    link integer DEFAULT 1,
+    ref integer DEFAULT 1
+);
+
+
+CREATE TABLE public.note (
+    id integer NOT NULL,
+    tenant text DEFAULT 'acme'::text,
+    at timestamp without time zone DEFAULT '2020-01-01 00:00:00'::timestamp without time zone,
+    held boolean,
+    link integer DEFAULT 1,
+    ref integer DEFAULT 1
+);
+
+
+CREATE TABLE public.other (
+    id integer NOT NULL,
+    tenant text DEFAULT 'acme'::text,
+    at timestamp without time zone DEFAULT '2020-01-01 00:00:00'::timestamp without time zone,
+    held boolean,
+    link integer DEFAULT 1,
+    ref integer DEFAULT 1
+);
+
+
+CREATE TABLE redrive_cleanup.redrive_guard (
+    policy text NOT NULL,
+    table_name text NOT NULL,
+    trigger_name text NOT NULL,
+    id uuid DEFAULT gen_random_uuid() NOT NULL
+);
+
+
+CREATE TABLE redrive_cleanup.redrive_hold_change (
+    tenant text NOT NULL,
+    changes bigint NOT NULL,
+    id uuid DEFAULT gen_random_uuid() NOT NULL
+);
+
+
+CREATE TABLE redrive_cleanup.redrive_hold_source (
+    policy text NOT NULL,
+    kind text NOT NULL,
+    table_name text NOT NULL,
+    definition text NOT NULL,
+    detail text NOT NULL,
+    parent text NOT NULL,
+    retired_through bigint,
+    id uuid DEFAULT gen_random_uuid() NOT NULL
+);
+
+
+CREATE TABLE redrive_cleanup.redrive_partition (
+    delivery text NOT NULL,
+    sweep text NOT NULL,
+    number integer NOT NULL,
+    round integer NOT NULL,
+    tenant text NOT NULL,
+    bounds json NOT NULL,
+    fence bigint NOT NULL,
+    cursor json,
+    batches integer NOT NULL,
+    deleted bigint NOT NULL,
+    children bigint NOT NULL,
+    held bigint NOT NULL,
+    narrowed bigint NOT NULL,
+    digest text NOT NULL,
+    result text,
+    problem text,
+    began_at bigint,
+    ended_at bigint,
+    differs_at bigint,
+    took_us bigint,
+    policy_version text,
+    hold_version bigint
+);
+
+
+CREATE TABLE redrive_cleanup.redrive_policy (
+    policy text NOT NULL,
+    table_name text NOT NULL,
+    definition text NOT NULL,
+    relations regclass[] NOT NULL,
+    id uuid DEFAULT gen_random_uuid() NOT NULL
+);
+
+
+CREATE TABLE redrive_cleanup.redrive_receipt (
+    sweep text NOT NULL,
+    partition integer NOT NULL,
+    number integer NOT NULL,
+    at bigint NOT NULL,
+    policy_version text NOT NULL,
+    hold_version bigint,
+    cutoff_at bigint NOT NULL,
+    deleted integer NOT NULL,
+    children integer NOT NULL,
+    ids text NOT NULL,
+    digest text NOT NULL
+);
+
+
+CREATE TABLE redrive_cleanup.redrive_sweep (
+    sweep text NOT NULL,
+    policy text NOT NULL,
+    policy_version text NOT NULL,
+    subject text NOT NULL,
+    due_at bigint NOT NULL,
+    admitted_cutoff_at bigint NOT NULL,
+    cutoff_at bigint NOT NULL,
+    secret text NOT NULL,
+    began_at bigint NOT NULL,
+    listed json,
+    partitions integer NOT NULL,
+    queued integer NOT NULL,
+    admitted_at bigint,
+    cancelled_at bigint,
+    cancelled_by text,
+    cancelled_why text
+);
+
+
+--
+-- Data for Name: file; Type: TABLE DATA; Schema: public; Owner: -
+--
+
+INSERT INTO public.file VALUES (1, 'acme', '2020-01-01 00:00:00', false, 1, 1);
+
+
+--
+-- Data for Name: matter; Type: TABLE DATA; Schema: public; Owner: -
+--
+
+INSERT INTO public.matter VALUES (1, 'acme', '2020-01-01 00:00:00', true, 1, 1);
+
+
+--
+-- Data for Name: note; Type: TABLE DATA; Schema: public; Owner: -
+--
+
+INSERT INTO public.note VALUES (1, 'acme', '2020-01-01 00:00:00', false, 1, 1);
+
+
+--
+-- Data for Name: other; Type: TABLE DATA; Schema: public; Owner: -
+--
+
+INSERT INTO public.other VALUES (1, 'acme', '2020-01-01 00:00:00', false, 1, 1);
+
+
+--
+-- Data for Name: redrive_guard; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
+--
+
+
+
+--
+-- Data for Name: redrive_hold_change; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
+--
+
+
+
+--
+-- Data for Name: redrive_hold_source; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
+--
+
+INSERT INTO redrive_cleanup.redrive_hold_source VALUES ('matters', 'holds', 'matter', 'column=held', '', '', NULL, '7248f1c0-bf70-4f02-ae78-d6693416d105');
+
+
+--
+-- Data for Name: redrive_partition; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
+--
+
+
+
+--
+-- Data for Name: redrive_policy; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
+--
+
+INSERT INTO redrive_cleanup.redrive_policy VALUES ('swept', 'note', '{"policy": {"type": "policy", "name": "swept", "table": "note", "tenant": "tenant", "age": "at", "keep_us": 0, "holds": null, "enabled": false}, "nodes": [{"type": "node", "table": "note", "path": [], "declared": true, "owners": [{"type": "owner", "path": [{"type": "step", "links": [{"type": "link", "table": "note", "columns": ["ref"], "parent": "file", "referred": ["id"]}]}, {"type": "step", "links": [{"type": "link", "table": "file", "columns": ["link"], "parent": "matter", "referred": ["id"]}]}], "protections": [{"type": "protection", "holds": {"type": "row_hold", "column": "held"}, "names": [], "unit": null, "tenant": null}]}]}], "tables": [["file", "public.file"], ["matter", "public.matter"], ["note", "public.note"]]}', '{public.file,public.matter,public.note}', '383a6e20-c3a4-4fde-9dd9-a1d9006830e8');
+INSERT INTO redrive_cleanup.redrive_policy VALUES ('matters', 'matter', '{"policy": {"type": "policy", "name": "matters", "table": "matter", "tenant": "tenant", "age": "at", "keep_us": 0, "holds": null, "enabled": false, "extra_holds": [{"type": "row_hold", "column": "held"}]}, "nodes": [{"type": "node", "table": "matter", "path": [], "declared": true, "protections": [{"type": "protection", "holds": {"type": "row_hold", "column": "held"}, "names": [], "unit": null, "tenant": null}]}], "tables": [["matter", "public.matter"]]}', '{public.matter}', '6d6141bd-2cca-4b67-b4ba-9bc8f8f8871f');
+
+
+--
+-- Data for Name: redrive_receipt; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
+--
+
+
+
+--
+-- Data for Name: redrive_sweep; Type: TABLE DATA; Schema: redrive_cleanup; Owner: -
+--
+
+
+
+ALTER TABLE ONLY public.file
+    ADD CONSTRAINT file_pkey PRIMARY KEY (id);
+
+
+ALTER TABLE ONLY public.matter
+    ADD CONSTRAINT matter_pkey PRIMARY KEY (id);
+
+
+ALTER TABLE ONLY public.note
+    ADD CONSTRAINT note_pkey PRIMARY KEY (id);
+
+
+ALTER TABLE ONLY public.other
+    ADD CONSTRAINT other_pkey PRIMARY KEY (id);
+
+
+ALTER TABLE ONLY redrive_cleanup.redrive_guard
+    ADD CONSTRAINT redrive_guard_pkey PRIMARY KEY (id);
+
+
+ALTER TABLE ONLY redrive_cleanup.redrive_hold_change
+    ADD CONSTRAINT redrive_hold_change_pkey PRIMARY KEY (tenant, id);
+
+
+ALTER TABLE ONLY redrive_cleanup.redrive_hold_source
+    ADD CONSTRAINT redrive_hold_source_pkey PRIMARY KEY (id);
+
+
+ALTER TABLE ONLY redrive_cleanup.redrive_partition
+    ADD CONSTRAINT redrive_partition_pkey PRIMARY KEY (delivery);
+
+
+ALTER TABLE ONLY redrive_cleanup.redrive_partition
+    ADD CONSTRAINT redrive_partition_sweep_number_key UNIQUE (sweep, number);
+
+
+ALTER TABLE ONLY redrive_cleanup.redrive_policy
+    ADD CONSTRAINT redrive_policy_pkey PRIMARY KEY (id);
+
+
+ALTER TABLE ONLY redrive_cleanup.redrive_receipt
+    ADD CONSTRAINT redrive_receipt_pkey PRIMARY KEY (sweep, partition, number);
+
+
+ALTER TABLE ONLY redrive_cleanup.redrive_sweep
+    ADD CONSTRAINT redrive_sweep_pkey PRIMARY KEY (sweep);
+
+
+CREATE INDEX note_age ON public.note USING btree (tenant, at, id);
+
+
+CREATE INDEX redrive_partition_tenant ON redrive_cleanup.redrive_partition USING btree (tenant);
+
+
+ALTER TABLE ONLY public.file
+    ADD CONSTRAINT file_link_fkey FOREIGN KEY (link) REFERENCES public.matter(id);
+
+
+ALTER TABLE ONLY public.note
+    ADD CONSTRAINT note_ref_fkey FOREIGN KEY (ref) REFERENCES public.file(id);
+
+
+GRANT SELECT ON TABLE redrive_cleanup.redrive_hold_source TO PUBLIC;
+
+
+GRANT SELECT ON TABLE redrive_cleanup.redrive_policy TO PUBLIC;
+
+
+--
+-- PostgreSQL database dump complete
+--
+
+

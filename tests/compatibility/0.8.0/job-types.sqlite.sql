@@ -1,0 +1,1236 @@
+BEGIN TRANSACTION;
+CREATE TABLE alert_group (
+  name       TEXT NOT NULL PRIMARY KEY,
+  state      TEXT NOT NULL,                   -- JSON
+  notice     TEXT,                            -- JSON: the group's latest notice
+  notice_seq INTEGER                          -- the job that sends it
+) STRICT;
+CREATE TABLE attempt (
+  seq         INTEGER NOT NULL,
+  fence       INTEGER NOT NULL,
+  generation  INTEGER NOT NULL,
+  number      INTEGER NOT NULL CHECK (number >= 1),
+  worker      INTEGER,
+  started_at  INTEGER NOT NULL,
+  ended_at    INTEGER NOT NULL,
+  duration    INTEGER NOT NULL,            -- microseconds, by the worker's monotonic clock
+  outcome     TEXT    NOT NULL,
+  category    TEXT    NOT NULL,
+  status      INTEGER,
+  retry_after INTEGER,                     -- microseconds that the target asked for
+  next_at     INTEGER,                     -- the retry that this attempt scheduled
+  deferrals   INTEGER NOT NULL DEFAULT 0,  -- uncharged reservations between the attempt before and this one
+  flags       INTEGER NOT NULL DEFAULT 0,
+  excerpt     TEXT, location TEXT, message TEXT, stack INTEGER,
+  PRIMARY KEY (seq, fence)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE audit (
+  audit  INTEGER NOT NULL PRIMARY KEY,
+  at     INTEGER NOT NULL,
+  actor  TEXT    NOT NULL,
+  action TEXT    NOT NULL,
+  target TEXT    NOT NULL,
+  reason TEXT,
+  before TEXT,
+  after  TEXT,
+  digest BLOB    NOT NULL
+, role TEXT, source TEXT, tenant TEXT) STRICT;
+INSERT INTO "audit" VALUES(1,1799409774536839,'library','destination.add','dst_7yd9pv9ewfz0qs1z9tev4xczse',NULL,NULL,'{"url": "https://customer.example:443/..."}',X'A0745C67EEA2807A20892A718DAC7E37A011030D07FFB518634FD64160488930',NULL,NULL,'default');
+INSERT INTO "audit" VALUES(2,1799409774592582,'library','limit.set','destination dst_6891m4japt859hhkhzhbpt6306',NULL,NULL,'{"concurrency": 10, "weight": 1, "when_full": "refuse"}',X'AE86020186E45D9AB290811DD5BB1D4169077E694E064E4312D9F772CB70E319',NULL,NULL,' unknown');
+INSERT INTO "audit" VALUES(3,1799409774592582,'library','destination.add','dst_6891m4japt859hhkhzhbpt6306','jobs leaked',NULL,'{"url": "https://jobs.example:443/...", "event_types": ["jobs.**"], "certificate": "retryable"}',X'E1A09B7F0D03A38266F3D111F96E940AAA188C025079BA713C84C6100878A00F',NULL,NULL,' unknown');
+CREATE TABLE batch (
+  batch         INTEGER NOT NULL PRIMARY KEY,
+  batch_id      BLOB    NOT NULL UNIQUE CHECK (length(batch_id) = 16),
+  tenant        TEXT    NOT NULL,
+  key           TEXT,              -- null if the batch has no idempotency key
+  handler       TEXT,              -- of the first member
+  digest        BLOB    NOT NULL,  -- of the first members and the callbacks, to detect a reused key
+  created_at    INTEGER NOT NULL,
+  completed_at  INTEGER,           -- when all members were first seen to be finished
+  succeeded_at  INTEGER,
+  cancelled_at  INTEGER,
+  cancelled_by  TEXT,
+  cancel_reason TEXT,
+  closed_at     INTEGER,           -- from then on, no member is added and no callback is enqueued
+  counts        TEXT,              -- JSON array of the members in each state at closed_at
+  purged_at     INTEGER            -- when retention began to delete the members
+) STRICT;
+CREATE TABLE batch_callback (
+  batch       INTEGER NOT NULL,
+  name        TEXT    NOT NULL CHECK (name IN ('on_success', 'on_complete')),
+  handler     TEXT    NOT NULL,
+  request     TEXT,  -- JSON, see ledger/tables/stored_request.py. Null once it is enqueued or the batch is closed
+  enqueued_at INTEGER,
+  seq         INTEGER,
+  delivery_id BLOB,
+  PRIMARY KEY (batch, name)
+) STRICT;
+CREATE TABLE batch_member (
+  batch       INTEGER NOT NULL,
+  member      INTEGER NOT NULL PRIMARY KEY,  -- the order of the results
+  seq         INTEGER NOT NULL,
+  delivery_id BLOB    NOT NULL,
+  handler     TEXT    NOT NULL,
+  disposition INTEGER,  -- this and the next two are copied here when retention deletes the delivery, or set by a late success
+  value       TEXT,
+  omitted     TEXT, is_shared INTEGER,
+  UNIQUE (seq, batch)
+) STRICT;
+CREATE TABLE batch_watch (
+  batch  INTEGER NOT NULL PRIMARY KEY,
+  awaits INTEGER NOT NULL,  -- 0 the member's end, 1 its replay, 2 the cancellation of all members
+  seq    INTEGER NOT NULL
+, armed_seq INTEGER) STRICT;
+CREATE TABLE breaker_window (
+  destination TEXT    NOT NULL PRIMARY KEY,
+  from_at     INTEGER NOT NULL,
+  succeeded   INTEGER NOT NULL,
+  failed      INTEGER NOT NULL
+, evidence TEXT, search_cursor TEXT, searched_seq INTEGER, search_at INTEGER) STRICT, WITHOUT ROWID;
+CREATE TABLE clock (
+  one INTEGER NOT NULL PRIMARY KEY CHECK (one = 1),
+  now INTEGER NOT NULL
+) STRICT;
+INSERT INTO "clock" VALUES(1,1799409774616161);
+CREATE TABLE dead_letter (
+  dead_letter    INTEGER NOT NULL PRIMARY KEY,
+  seq            INTEGER NOT NULL,
+  generation     INTEGER NOT NULL,
+  state          TEXT    NOT NULL DEFAULT 'open' CHECK (state IN ('open', 'redriven', 'discarded')),
+  handler        TEXT    NOT NULL,
+  tenant         TEXT    NOT NULL,
+  scope          TEXT,
+  destination    TEXT    NOT NULL,
+  cause          TEXT    NOT NULL,
+  category       TEXT    NOT NULL,
+  attempts       INTEGER NOT NULL,
+  first_at       INTEGER,                  -- first and last attempt of the generation
+  last_at        INTEGER,
+  ambiguous      INTEGER NOT NULL,
+  policy_version INTEGER NOT NULL,
+  died_at        INTEGER NOT NULL,
+  UNIQUE (seq, generation)
+) STRICT;
+CREATE TABLE delivery (
+  seq              INTEGER NOT NULL PRIMARY KEY,
+  delivery_id      BLOB    NOT NULL,
+  handler          TEXT    NOT NULL,
+  tenant           TEXT    NOT NULL,
+  scope            TEXT,
+  destination      TEXT    NOT NULL,
+  key              TEXT    NOT NULL,
+  event_seq        INTEGER,                -- the payload is the event's ...
+  payload          BLOB,                   -- ... or inline
+  content_type     TEXT    NOT NULL,
+  envelope_version INTEGER NOT NULL,
+  policy_version   INTEGER NOT NULL,
+  max_attempts     INTEGER NOT NULL,       -- the first budget
+  deadline_at      INTEGER NOT NULL,
+  first_queued_at  INTEGER NOT NULL,
+  first_due_at     INTEGER NOT NULL,
+  first_hold       INTEGER NOT NULL DEFAULT 0, parent BLOB, if_pending TEXT,
+  CHECK ((event_seq IS NULL) <> (payload IS NULL))
+) STRICT;
+INSERT INTO "delivery" VALUES(1,X'9DEBF49D15731DA6D7E9B87A496E8EF2','webhook','default',NULL,'dst_7yd9pv9ewfz0qs1z9tev4xczse','01a2f52e2feaa3b7c62bb0b88f67eb68',1,NULL,'application/json',1,2973221980644504153,24,1800014574576114,1799409774576114,1799409774576114,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(2,X'6884289102A2DD3E946D35B47242CE44','webhook','default',NULL,'dst_7yd9pv9ewfz0qs1z9tev4xczse','01a2f52e2ffcebb9cd46126e675fcba7',2,NULL,'application/json',1,2973221980644504153,24,1800014574588478,1799409774588478,1799409774588478,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(3,X'2A1CE273A485BD27A11883A22BF3E51F','http/jobs.reset','default',NULL,'dst_6891m4japt859hhkhzhbpt6306','01a2f52e300be7b81a67e2fe33cd0cb4',3,NULL,'application/json',1,2973221980644504153,24,1800014574603706,1799409774603706,1799409774603706,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(4,X'E0029A4FB269603B7CAE8846434C2F90','http/order.paid','default',NULL,'dst_6891m4japt859hhkhzhbpt6306','01a2f52e300f2226ae6c7172d60a65cf',4,NULL,'application/json',1,2973221980644504153,24,1800014574608277,1799409774608277,1799409774608277,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(5,X'2EEDD8177355C75C262307028282A66B','http/jobs.leaked','default',NULL,'dst_6891m4japt859hhkhzhbpt6306','01a2f52e30134c8303fa7b38deca8911',5,NULL,'application/json',1,2973221980644504153,24,1800014574612186,1799409774612186,1799409774612186,0,NULL,NULL);
+INSERT INTO "delivery" VALUES(6,X'B4C98E23BF1C339DD7666C10519DCFC6','http/mail.reset','default',NULL,'dst_6891m4japt859hhkhzhbpt6306','01a2f52e3017dac175ed4457fde1d487',6,NULL,'application/json',1,2973221980644504153,24,1800014574616161,1799409774616161,1799409774616161,0,NULL,NULL);
+CREATE TABLE delivery_state (
+  seq              INTEGER NOT NULL PRIMARY KEY,
+  route            INTEGER NOT NULL,       -- (handler, envelope version): who can execute it
+  flow             INTEGER NOT NULL,       -- (route, destination, tenant): the unit of fairness
+  lane             INTEGER NOT NULL CHECK (lane BETWEEN 0 AND 2),
+  priority         INTEGER NOT NULL CHECK (priority BETWEEN 0 AND 3),
+  disposition      INTEGER NOT NULL CHECK (disposition BETWEEN 0 AND 5),
+  hold             INTEGER NOT NULL DEFAULT 0,
+  generation       INTEGER NOT NULL CHECK (generation >= 0),
+  attempt          INTEGER NOT NULL CHECK (attempt BETWEEN 0 AND max_attempts),
+  max_attempts     INTEGER NOT NULL CHECK (max_attempts BETWEEN 1 AND 1000),
+  deadline_at      INTEGER NOT NULL,
+  available_at     INTEGER NOT NULL,
+  fence            INTEGER NOT NULL CHECK (fence >= 0),
+  leased_by        INTEGER,
+  leased_until     INTEGER,
+  started_at       INTEGER,
+  deferrals        INTEGER NOT NULL DEFAULT 0,   -- uncharged reservations since the last charged one
+  own_faults       INTEGER NOT NULL DEFAULT 0,   -- of those, the ones that were our own fault, in a row
+  ambiguous        INTEGER NOT NULL DEFAULT 0 CHECK (ambiguous IN (0, 1)),
+  cancel_requested INTEGER NOT NULL DEFAULT 0 CHECK (cancel_requested IN (0, 1)),
+  last_category    TEXT, share INTEGER NOT NULL DEFAULT 0, stage INTEGER NOT NULL DEFAULT 0, blocked_us INTEGER, blocked_at INTEGER, is_watched INTEGER,
+  CHECK ((disposition = 1) = (leased_by IS NOT NULL)),
+  CHECK ((disposition = 1) = (leased_until IS NOT NULL)),
+  CHECK ((disposition = 1) = (started_at IS NOT NULL)),
+  CHECK (disposition <> 1 OR attempt >= 1),
+  CHECK (disposition <> 0 OR attempt < max_attempts)   -- what waits can still start
+) STRICT;
+INSERT INTO "delivery_state" VALUES(1,6719790070643480654,3111756424765082898,0,2,0,0,0,0,24,1800014574576114,1799409774576114,0,NULL,NULL,NULL,0,0,0,0,NULL,8299761310105762572,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(2,6719790070643480654,3111756424765082898,0,2,0,0,0,0,24,1800014574588478,1799409774588478,0,NULL,NULL,NULL,0,0,0,0,NULL,8299761310105762572,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(3,5393631308755229991,3398939454688299647,0,2,0,0,0,0,24,1800014574603706,1799409774603706,0,NULL,NULL,NULL,0,0,0,0,NULL,8299761310105762572,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(4,4955364971513571171,5277170946600916597,0,2,0,0,0,0,24,1800014574608277,1799409774608277,0,NULL,NULL,NULL,0,0,0,0,NULL,8299761310105762572,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(5,2579909272067808825,5114962957695422737,0,2,0,0,0,0,24,1800014574612186,1799409774612186,0,NULL,NULL,NULL,0,0,0,0,NULL,8299761310105762572,0,NULL,NULL,NULL);
+INSERT INTO "delivery_state" VALUES(6,5444965829039760535,5085085954275267908,0,2,0,0,0,0,24,1800014574616161,1799409774616161,0,NULL,NULL,NULL,0,0,0,0,NULL,8299761310105762572,0,NULL,NULL,NULL);
+CREATE TABLE destination (
+  destination_id TEXT    NOT NULL PRIMARY KEY,   -- immutable: it enters delivery IDs
+  tenant         TEXT    NOT NULL,
+  name           TEXT    NOT NULL,
+  scope          TEXT,
+  url            TEXT    NOT NULL,
+  enabled        INTEGER NOT NULL CHECK (enabled IN (0, 1)),
+  settings       TEXT    NOT NULL,               -- JSON; secrets by reference only
+  disabled_at    INTEGER,
+  disabled_why   TEXT,
+  created_at     INTEGER NOT NULL,
+  updated_at     INTEGER NOT NULL, credential TEXT, announced_at INTEGER, probe_at INTEGER, probe_seq INTEGER,
+  UNIQUE (tenant, name)
+) STRICT;
+INSERT INTO "destination" VALUES('dst_7yd9pv9ewfz0qs1z9tev4xczse','default','customer',NULL,'https://customer.example/',1,'{"acknowledge":"2xx","allow_http":false,"ca_file":null,"certificate":"permanent","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":0,"headers":[],"max_response_body":65536,"overrides":[],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}',NULL,NULL,1799409774536839,1799409774536839,NULL,NULL,NULL,NULL);
+INSERT INTO "destination" VALUES('dst_6891m4japt859hhkhzhbpt6306','','jobs',NULL,'https://jobs.example/',1,'{"acknowledge":"2xx","allow_http":false,"ca_file":null,"certificate":"retryable","client_cert_file":null,"client_key_file":null,"confirm":null,"duplicate_header":"webhook-duplicate","duplicate_status":null,"excerpt":0,"headers":[],"max_response_body":65536,"overrides":[],"policy":{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000},"proxy":null,"proxy_authorization":null,"secrets":[],"timeouts":{"connect":5.0,"dns":5.0,"first_byte":15.0,"tls":5.0,"total":30.0}}',NULL,NULL,1799409774592582,1799409774592582,NULL,NULL,NULL,NULL);
+CREATE TABLE endpoint_quota (
+  tenant     TEXT    NOT NULL,
+  action     TEXT    NOT NULL,
+  full_at_ns INTEGER NOT NULL,
+  PRIMARY KEY (tenant, action)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE endpoint_template (
+  one  INTEGER NOT NULL PRIMARY KEY CHECK (one = 1),
+  spec TEXT    NOT NULL                       -- JSON
+) STRICT;
+CREATE TABLE error_stack (
+  stack   INTEGER NOT NULL PRIMARY KEY,  -- digest of frames
+  seq     INTEGER NOT NULL,              -- one delivery that refers to it, for retention
+  used_at INTEGER NOT NULL,              -- when an attempt last referred to it, to within an hour
+  frames  TEXT    NOT NULL               -- JSON, see domain/stack.py
+) STRICT;
+CREATE TABLE event (
+  event_seq        INTEGER NOT NULL PRIMARY KEY,
+  event_id         BLOB    NOT NULL UNIQUE CHECK (length(event_id) = 16),
+  event_key        TEXT    NOT NULL,       -- the producer's own event ID, as given
+  event_type       TEXT    NOT NULL,
+  tenant           TEXT    NOT NULL,
+  scope            TEXT,
+  content_type     TEXT    NOT NULL,
+  payload          BLOB    NOT NULL,       -- once, byte for byte
+  payload_hash     BLOB    NOT NULL,
+  envelope_version INTEGER NOT NULL,
+  occurred_at      INTEGER,
+  accepted_at      INTEGER NOT NULL,
+  fan_out          INTEGER NOT NULL        -- frozen at the first publish
+, purged_at INTEGER, destination TEXT, payload_version INTEGER, delayed_until INTEGER, channels TEXT) STRICT;
+INSERT INTO "event" VALUES(1,X'01A2F52E2FEAA3B7C62BB0B88F67EB68','01a2f52e2feaa3b7c62bb0b88f67eb68','order.paid','default',NULL,'application/json',X'7B7D',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1,NULL,1799409774576114,1,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "event" VALUES(2,X'01A2F52E2FFCEBB9CD46126E675FCBA7','01a2f52e2ffcebb9cd46126e675fcba7','jobs.leaked','default',NULL,'application/json',X'7B7D',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1,NULL,1799409774588478,1,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "event" VALUES(3,X'01A2F52E300BE7B81A67E2FE33CD0CB4','01a2f52e300be7b81a67e2fe33cd0cb4','jobs.reset','default',NULL,'application/json',X'7B7D',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1,NULL,1799409774603706,1,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO "event" VALUES(4,X'01A2F52E300F2226AE6C7172D60A65CF','01a2f52e300f2226ae6c7172d60a65cf','order.paid','default',NULL,'application/json',X'7B7D',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1,NULL,1799409774608277,1,NULL,'dst_6891m4japt859hhkhzhbpt6306',NULL,NULL,NULL);
+INSERT INTO "event" VALUES(5,X'01A2F52E30134C8303FA7B38DECA8911','01a2f52e30134c8303fa7b38deca8911','jobs.leaked','default',NULL,'application/json',X'7B7D',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1,NULL,1799409774612186,1,NULL,'dst_6891m4japt859hhkhzhbpt6306',NULL,NULL,NULL);
+INSERT INTO "event" VALUES(6,X'01A2F52E3017DAC175ED4457FDE1D487','01a2f52e3017dac175ed4457fde1d487','mail.reset','default',NULL,'application/json',X'7B7D',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1,NULL,1799409774616161,1,NULL,'dst_6891m4japt859hhkhzhbpt6306',NULL,NULL,NULL);
+CREATE TABLE event_schema (
+  event_type TEXT    NOT NULL PRIMARY KEY,
+  schema     TEXT    NOT NULL,
+  updated_at INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE failure_snapshot (
+  part        TEXT    NOT NULL PRIMARY KEY,
+  computed_at INTEGER NOT NULL,
+  expires_at  INTEGER NOT NULL,
+  body        TEXT    NOT NULL                -- JSON
+) STRICT;
+CREATE TABLE failure_streak (
+  destination_id TEXT    NOT NULL PRIMARY KEY,
+  first_at       INTEGER NOT NULL,
+  last_at        INTEGER NOT NULL,
+  failures       INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE foreign_letter (
+  seq        INTEGER NOT NULL PRIMARY KEY,
+  queue      TEXT    NOT NULL,  -- the delivery's destination, a row of foreign_queue
+  origin     TEXT    NOT NULL,  -- the broker's name of the queue in which the message failed
+  foreign_id TEXT    NOT NULL,  -- the broker's message ID, or a hash of the message
+  ordinal    INTEGER NOT NULL,  -- distinguishes identical messages
+  job_id     TEXT,              -- the Celery task or BullMQ job, which stays the same across failures
+  body_hash  TEXT    NOT NULL,
+  reason     TEXT    NOT NULL,  -- a category, never an error message
+  task       TEXT,
+  expires_at INTEGER,
+  parent     INTEGER,           -- the seq of the letter whose replay failed as this one
+  replays    INTEGER NOT NULL   -- the number of ancestors
+, key TEXT, task_key TEXT) STRICT;
+CREATE TABLE foreign_queue (
+  queue      TEXT    NOT NULL PRIMARY KEY,
+  source     TEXT    NOT NULL,            -- a hash of the dead-letter queue's address
+  origin     TEXT    NOT NULL,
+  idempotent INTEGER NOT NULL,
+  watch_us   INTEGER NOT NULL,
+  depth      INTEGER,                     -- messages waiting in the origin queue at checked_at
+  checked_at INTEGER NOT NULL,
+  drained_at INTEGER NOT NULL DEFAULT 0,  -- every message dead-lettered before this time has been imported
+  stopped    TEXT                         -- why workers have stopped importing
+, watch_clocks TEXT, stalls TEXT, observed_at INTEGER) STRICT, WITHOUT ROWID;
+CREATE TABLE foreign_task (
+  task_key     TEXT NOT NULL PRIMARY KEY,
+  failed_at    INTEGER NOT NULL,  -- 0 if unknown, like the next four columns
+  owed_since   INTEGER NOT NULL,  -- a success at or after this time settles every reported failure
+  succeeded_at INTEGER NOT NULL,
+  started_at   INTEGER NOT NULL,  -- start of the latest run that failed
+  returns_by   INTEGER NOT NULL,  -- until then, the broker may deliver the message of that run again
+  updated_at   INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE gate (
+  gate          INTEGER NOT NULL PRIMARY KEY,
+  kind          INTEGER NOT NULL CHECK (kind BETWEEN 0 AND 4),   -- all, handler, destination, tenant, credential
+  name          TEXT    NOT NULL,           -- '' for all
+  tokens        INTEGER,                    -- the rate as given: tokens in per_us microseconds
+  per_us        INTEGER,
+  interval_ns   INTEGER,                    -- nanoseconds for one token, rounded up
+  burst         INTEGER,
+  tat_ns        INTEGER NOT NULL DEFAULT 0, -- GCRA: when the bucket will be full again, nanoseconds
+  concurrency   INTEGER,
+  weight        INTEGER NOT NULL DEFAULT 1, -- of a tenant, among tenants
+  max_waiting   INTEGER,                    -- admission: what may wait
+  when_full     INTEGER NOT NULL DEFAULT 0 CHECK (when_full IN (0, 1)),   -- refuse, flag
+  origin        TEXT,                       -- of the limits: configuration or operator
+  limited_by    TEXT,
+  limited_at    INTEGER,
+  blocked_at    INTEGER,
+  blocked_until INTEGER NOT NULL DEFAULT 0,
+  blocked_why   TEXT,
+  pause         INTEGER,                    -- the pause in force
+  paused_until  INTEGER NOT NULL DEFAULT 0, -- 2^63 - 1: until somebody resumes
+  breaker       INTEGER NOT NULL DEFAULT 0 CHECK (breaker BETWEEN 0 AND 2),  -- closed, open, half-open
+  breaker_opened INTEGER,                    -- first, and it has not closed since
+  breaker_since INTEGER,
+  breaker_until INTEGER NOT NULL DEFAULT 0, -- open: until the next probe; half-open: until the probe's lease ends
+  breaker_opens INTEGER NOT NULL DEFAULT 0, -- in a row
+  probe_seq     INTEGER,
+  probe_fence   INTEGER, probe_deadline INTEGER,
+  UNIQUE (kind, name)
+) STRICT;
+INSERT INTO "gate" VALUES(1,2,'dst_6891m4japt859hhkhzhbpt6306',NULL,NULL,NULL,NULL,0,10,1,NULL,0,'configuration','library',1799409774592582,NULL,0,NULL,NULL,0,0,NULL,NULL,0,0,NULL,NULL,NULL);
+CREATE TABLE gate_event (
+  gate_event INTEGER NOT NULL PRIMARY KEY,
+  at         INTEGER NOT NULL,
+  until_at   INTEGER,
+  kind       INTEGER NOT NULL,
+  name       TEXT    NOT NULL,
+  what       TEXT    NOT NULL,
+  why        TEXT    NOT NULL
+) STRICT;
+CREATE TABLE generation (
+  seq            INTEGER NOT NULL,
+  generation     INTEGER NOT NULL CHECK (generation >= 1),
+  replay_id      BLOB    NOT NULL,
+  parent         INTEGER NOT NULL,
+  max_attempts   INTEGER NOT NULL,
+  deadline_at    INTEGER NOT NULL,
+  policy_version INTEGER NOT NULL,
+  redrive_item   INTEGER,
+  opened_at      INTEGER NOT NULL,
+  PRIMARY KEY (seq, generation)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE handler_period (
+  minutes    INTEGER NOT NULL,  -- length of the period
+  start_at   INTEGER NOT NULL,
+  handler    TEXT    NOT NULL,
+  shard      INTEGER NOT NULL,  -- always 0, because SQLite has one writer
+  succeeded  INTEGER NOT NULL,
+  failed     INTEGER NOT NULL,
+  timed      INTEGER NOT NULL,  -- attempts with a known duration
+  duration   INTEGER NOT NULL,  -- their total, in microseconds
+  histogram  TEXT    NOT NULL,  -- JSON object: attempts by duration bucket
+  categories TEXT    NOT NULL,  -- JSON object: failed attempts by category
+  PRIMARY KEY (minutes, start_at, handler, shard)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE idempotent_handler (
+  handler      TEXT    NOT NULL PRIMARY KEY,
+  first_worker INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE identity (
+  seq          INTEGER NOT NULL PRIMARY KEY,
+  delivery_id  BLOB    NOT NULL UNIQUE CHECK (length(delivery_id) = 16),
+  payload_hash BLOB    NOT NULL,
+  first_seen   INTEGER NOT NULL
+, purged_at INTEGER) STRICT;
+INSERT INTO "identity" VALUES(1,X'9DEBF49D15731DA6D7E9B87A496E8EF2',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1799409774576114,NULL);
+INSERT INTO "identity" VALUES(2,X'6884289102A2DD3E946D35B47242CE44',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1799409774588478,NULL);
+INSERT INTO "identity" VALUES(3,X'2A1CE273A485BD27A11883A22BF3E51F',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1799409774603706,NULL);
+INSERT INTO "identity" VALUES(4,X'E0029A4FB269603B7CAE8846434C2F90',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1799409774608277,NULL);
+INSERT INTO "identity" VALUES(5,X'2EEDD8177355C75C262307028282A66B',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1799409774612186,NULL);
+INSERT INTO "identity" VALUES(6,X'B4C98E23BF1C339DD7666C10519DCFC6',X'2F899668F4040D7B8822B5019944EFD8E5DE14A26495801223CD103135C2E9BC',1799409774616161,NULL);
+CREATE TABLE job_occurrence (
+  schedule   TEXT    NOT NULL,
+  due_at     INTEGER NOT NULL,       -- the nominal instant
+  decision   TEXT    NOT NULL CHECK (decision IN ('run', 'requested', 'superseded', 'outside_window',
+                                                  'overlap_skipped', 'paused', 'edited')),
+  decided_at INTEGER NOT NULL,
+  seq        INTEGER,                -- its delivery
+  actor      TEXT,                   -- who asked for it, if somebody did
+  PRIMARY KEY (schedule, due_at),
+  CHECK ((decision = 'run') = (seq IS NOT NULL))
+) STRICT, WITHOUT ROWID;
+CREATE TABLE job_options (
+  seq     INTEGER NOT NULL PRIMARY KEY,
+  pool    TEXT,           -- null for the default pool
+  options TEXT NOT NULL   -- JSON, see domain/job_options.py
+) STRICT;
+CREATE TABLE job_progress (
+  seq      INTEGER NOT NULL PRIMARY KEY,
+  fence    INTEGER NOT NULL,
+  revision INTEGER NOT NULL,  -- orders the reports of one attempt
+  done     INTEGER NOT NULL,
+  total    INTEGER,
+  message  TEXT    NOT NULL
+) STRICT;
+CREATE TABLE job_result (
+  seq     INTEGER NOT NULL PRIMARY KEY,
+  value   TEXT,  -- JSON
+  omitted TEXT,  -- why the value could not be stored
+  CHECK ((value IS NULL) <> (omitted IS NULL))
+) STRICT;
+CREATE TABLE job_schedule (
+  name       TEXT    NOT NULL PRIMARY KEY,
+  timing     TEXT    NOT NULL,       -- '30 2 * * MON-FRI Europe/Berlin', 'every 15m'
+  handler    TEXT    NOT NULL,
+  worker     INTEGER NOT NULL,       -- the youngest worker that says so
+  decided_at INTEGER NOT NULL,       -- due times up to here have their rows
+  next_at    INTEGER NOT NULL,       -- the first that has none
+  run_seq    INTEGER,                -- the delivery that it started last
+  paused_at  INTEGER,
+  paused_by  TEXT,
+  paused_why TEXT,
+  CHECK ((paused_at IS NULL) = (paused_by IS NULL))
+) STRICT, WITHOUT ROWID;
+CREATE TABLE ledger (
+  one         INTEGER NOT NULL PRIMARY KEY CHECK (one = 1),
+  environment TEXT    NOT NULL,
+  created_at  INTEGER NOT NULL,
+  registry    INTEGER NOT NULL DEFAULT 0   -- another random number with every change of the registry
+) STRICT;
+INSERT INTO "ledger" VALUES(1,'development',1799409773876579,2759077999930513123);
+CREATE TABLE ledger_feature (
+  feature      TEXT    NOT NULL,
+  writer       INTEGER NOT NULL,  -- always 0; PostgreSQL has concurrent writers
+  release      TEXT    NOT NULL,  -- the oldest that can handle the feature
+  release_rank INTEGER NOT NULL,
+  PRIMARY KEY (feature, writer)
+) STRICT, WITHOUT ROWID;
+INSERT INTO "ledger_feature" VALUES('addressed_events',0,'0.6.0',6000999);
+INSERT INTO "ledger_feature" VALUES('internal_destinations',0,'0.8.0.dev1',8000001);
+CREATE TABLE maintenance (
+  job    TEXT    NOT NULL PRIMARY KEY,
+  ran_at INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE managed_endpoint (
+  destination_id  TEXT    NOT NULL PRIMARY KEY,
+  description     TEXT    NOT NULL,
+  url_credentials INTEGER NOT NULL CHECK (url_credentials IN (0, 1)),   -- the Authorization header came from the URL
+  own_signatures  INTEGER NOT NULL CHECK (own_signatures IN (0, 1)),    -- its signatures override the template's
+  template        TEXT    NOT NULL,           -- digest of the template that its settings follow
+  last_notice     TEXT    NOT NULL DEFAULT 'recovered' CHECK (last_notice IN ('failing', 'disabled', 'recovered'))
+, notified_blocker INTEGER, idempotency_key TEXT, request_digest TEXT) STRICT, WITHOUT ROWID;
+CREATE TABLE operator_token (
+  operator_token INTEGER NOT NULL PRIMARY KEY,
+  token_id    TEXT    NOT NULL UNIQUE,        -- tok_...
+  kind        TEXT    NOT NULL CHECK (kind IN ('token', 'link', 'session')),
+  digest      BLOB    NOT NULL UNIQUE,        -- SHA-256 of the secret
+  actor       TEXT    NOT NULL,
+  role        TEXT    NOT NULL CHECK (role IN ('customer', 'viewer', 'operator', 'approver', 'admin')),
+  tenants     TEXT,                           -- JSON; null: all
+  created_at  INTEGER NOT NULL,
+  created_by  TEXT    NOT NULL,
+  expires_at  INTEGER NOT NULL,
+  parent      INTEGER,                        -- of a session: the token that it began with
+  ended_at    INTEGER,                        -- revoked, used up, or signed out
+  ended_by    TEXT,
+  event_types TEXT                            -- JSON; null: all
+) STRICT;
+CREATE TABLE order_member (
+  seq              INTEGER NOT NULL,
+  key_id           INTEGER NOT NULL,  -- even for a lock, odd for a sequence
+  place            INTEGER NOT NULL,  -- position in the sequence
+  blocks_when_dead INTEGER NOT NULL,
+  name             TEXT    NOT NULL,
+  PRIMARY KEY (seq, key_id)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE order_queue (
+  seq    INTEGER NOT NULL,
+  key_id INTEGER NOT NULL,
+  place  INTEGER NOT NULL,  -- position in the sequence or, for a lock, due time
+  PRIMARY KEY (seq, key_id)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE order_turn (
+  key_id    INTEGER NOT NULL PRIMARY KEY,
+  seq       INTEGER NOT NULL,
+  review_at INTEGER  -- when a lock is offered to another job if this one has not started
+) STRICT;
+CREATE TABLE order_wakeup (
+  wakeup INTEGER NOT NULL PRIMARY KEY,
+  key_id INTEGER NOT NULL
+) STRICT;
+CREATE TABLE pause (
+  pause     INTEGER NOT NULL PRIMARY KEY,
+  kind      INTEGER NOT NULL CHECK (kind BETWEEN 0 AND 4),
+  name      TEXT    NOT NULL,
+  stops_age INTEGER NOT NULL CHECK (stops_age IN (0, 1)),
+  paused_at INTEGER NOT NULL,
+  until_at  INTEGER,                        -- null: until somebody resumes
+  actor     TEXT    NOT NULL,
+  reason    TEXT    NOT NULL,
+  ended_at  INTEGER,
+  ended_by  TEXT,
+  ended_why TEXT,
+  swept_seq INTEGER NOT NULL DEFAULT 0,     -- ages are given back up to here
+  swept_at  INTEGER                         -- all of them are
+) STRICT;
+CREATE TABLE pending_key (
+  key_id   BLOB    NOT NULL PRIMARY KEY,    -- derived from the handler, tenant and key
+  seq      INTEGER NOT NULL,                -- the key's newest job
+  earlier  TEXT    NOT NULL,                -- JSON array of earlier seqs that may be unfinished, newest first
+  first_at INTEGER NOT NULL                 -- the enqueue from which a debounce's max_wait counts
+) STRICT, WITHOUT ROWID;
+CREATE TABLE permit (
+  gate       INTEGER NOT NULL,
+  seq        INTEGER NOT NULL,
+  fence      INTEGER NOT NULL,
+  given_away INTEGER NOT NULL DEFAULT 0 CHECK (given_away IN (0, 1)),   -- the lease ran out: it cannot be extended
+  PRIMARY KEY (gate, seq)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE policy (
+  version INTEGER NOT NULL PRIMARY KEY,    -- derived from the spec
+  spec    TEXT    NOT NULL
+) STRICT;
+INSERT INTO "policy" VALUES(2973221980644504153,'{"base":5000000,"cap":28800000000,"factor":4.0,"floor":1000000,"jitter":"equal","max_age":604800000000,"max_attempts":24,"on_unknown":"retry","retry_after_cap":86400000000}');
+CREATE TABLE purging (
+  one INTEGER NOT NULL PRIMARY KEY CHECK (one = 1)
+) STRICT;
+CREATE TABLE receiver_duplicate (
+  destination TEXT    NOT NULL PRIMARY KEY,
+  count       INTEGER NOT NULL CHECK (count >= 1)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE redrive (
+  redrive         INTEGER NOT NULL PRIMARY KEY,
+  redrive_id      TEXT    NOT NULL UNIQUE,      -- rdr_...
+  state           TEXT    NOT NULL CHECK (state IN ('freezing', 'planned', 'rejected', 'releasing', 'halted', 'done',
+                                                    'ended', 'expired')),
+  created_at      INTEGER NOT NULL,
+  expires_at      INTEGER NOT NULL,             -- nothing is released from then on
+  author          TEXT    NOT NULL,
+  reason          TEXT    NOT NULL,
+  selection       TEXT    NOT NULL,             -- JSON: what was asked for
+  shown           TEXT    NOT NULL DEFAULT '{}',  -- JSON: counts, what is left out and why, the evidence
+  digest          TEXT    NOT NULL DEFAULT '',  -- of the items
+  selected        INTEGER NOT NULL DEFAULT 0,   -- how many items there are
+  attempts        INTEGER NOT NULL,             -- each one's budget
+  canary          INTEGER NOT NULL,
+  halt_percent    INTEGER NOT NULL,
+  rate            TEXT    NOT NULL,             -- as planned; never faster
+  interval_ns     INTEGER NOT NULL,
+  second_person   INTEGER NOT NULL DEFAULT 0,   -- whether somebody else has to approve it
+  approver        TEXT,
+  approved_at     INTEGER,
+  approved_why    TEXT,
+  approved_digest TEXT,
+  started_at      INTEGER,
+  started_by      TEXT,
+  pace            TEXT    NOT NULL,             -- the rate now
+  pace_ns         INTEGER NOT NULL,
+  full_ns         INTEGER NOT NULL DEFAULT 0,   -- when the rate's bucket is full again
+  reached         INTEGER NOT NULL DEFAULT 0,   -- the last dead letter that was looked at
+  released        INTEGER NOT NULL DEFAULT 0,
+  skipped         INTEGER NOT NULL DEFAULT 0,
+  delivered       INTEGER NOT NULL DEFAULT 0,
+  failed          INTEGER NOT NULL DEFAULT 0,
+  from_released   INTEGER NOT NULL DEFAULT 0,   -- how far it was when it was resumed last
+  from_delivered  INTEGER NOT NULL DEFAULT 0,
+  from_failed     INTEGER NOT NULL DEFAULT 0,
+  said_at         INTEGER,                      -- the last halt or resume
+  said_by         TEXT,
+  said_why        TEXT,
+  ended_at        INTEGER, reserved_to INTEGER,
+  -- Of ann@laptop and Ann@bastion: one person.
+  CHECK (approver IS NULL OR (approved_digest IS NOT NULL AND approved_digest = digest
+                              AND lower(substr(approver, 1, instr(approver || '@', '@') - 1))
+                                <> lower(substr(author, 1, instr(author || '@', '@') - 1)))),
+  CHECK (started_at IS NULL OR second_person = 0 OR approver IS NOT NULL),
+  CHECK (started_at IS NOT NULL OR (state NOT IN ('releasing', 'halted', 'done') AND released = 0)),
+  CHECK (pace_ns >= interval_ns),
+  CHECK (released + skipped <= selected AND delivered + failed <= released)
+) STRICT;
+CREATE TABLE redrive_item (
+  redrive     INTEGER NOT NULL,
+  dead_letter INTEGER NOT NULL,
+  seq         INTEGER NOT NULL,
+  ambiguous   INTEGER NOT NULL,                 -- it may have taken effect, when it was planned
+  state       TEXT    NOT NULL DEFAULT 'to_go'
+    CHECK (state IN ('to_go', 'under_way', 'delivered', 'failed', 'skipped')),
+  why         TEXT,
+  at          INTEGER, event TEXT, destination TEXT, original TEXT,
+  PRIMARY KEY (redrive, dead_letter)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE rejection (
+  code  TEXT    NOT NULL PRIMARY KEY,      -- the error's code
+  count INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE repeat (
+  seq      INTEGER NOT NULL,
+  number   INTEGER NOT NULL,
+  at       INTEGER NOT NULL,
+  decided  TEXT    NOT NULL CHECK (decided IN ('duplicate', 'conflict')),
+  path     TEXT    NOT NULL,
+  producer TEXT    NOT NULL,
+  PRIMARY KEY (seq, number)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE repeat_count (
+  seq        INTEGER NOT NULL PRIMARY KEY,
+  duplicates INTEGER NOT NULL DEFAULT 0,
+  conflicts  INTEGER NOT NULL DEFAULT 0
+) STRICT;
+CREATE TABLE retention (
+  one          INTEGER NOT NULL PRIMARY KEY CHECK (one = 1),
+  ran_at       INTEGER NOT NULL DEFAULT 0,  -- when a worker last began by itself
+  event_after  INTEGER NOT NULL DEFAULT 0,  -- events up to here went to somebody, or have lost their payload
+  purged       INTEGER NOT NULL DEFAULT 0,  -- deliveries taken so far
+  forgotten_at INTEGER NOT NULL DEFAULT 0   -- the latest purged_at of a tombstone that is gone too
+, default_rules TEXT) STRICT;
+INSERT INTO "retention" VALUES(1,0,0,0,0,NULL);
+CREATE TABLE retention_span (
+  after_seq    INTEGER NOT NULL PRIMARY KEY,
+  last_seq     INTEGER NOT NULL,
+  looked_at    INTEGER NOT NULL,
+  unfinished   INTEGER NOT NULL CHECK (unfinished IN (0, 1)),   -- live, or under an open dead letter
+  delivered_at INTEGER,
+  no_op_at     INTEGER,
+  dead_at      INTEGER,
+  cancelled_at INTEGER
+) STRICT;
+CREATE TABLE schema_migration (
+  version    INTEGER NOT NULL PRIMARY KEY,
+  name       TEXT    NOT NULL,
+  digest     TEXT    NOT NULL,
+  breaking   INTEGER NOT NULL,
+  applied_at INTEGER NOT NULL
+) STRICT;
+INSERT INTO "schema_migration" VALUES(1,'ledger','1824621a45ca1b823b483d23ee67c330a32390f8784c2f60917694f881c13484',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(2,'retention','dfe10af2fdf420a7df1e9c2922c575c1b3b7f41b42dff7afaa1bda0247f91ea9',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(3,'gates','27660d8ebc93106b7b3b558d2001c7fb1e97b5b5962a648a20c61dd38ca1fe10',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(4,'maintenance','20208d21c3e73a3a99c45962cfda0f834ebfbe6b783aed910e4686f2131c2b4e',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(5,'audit','8ae296671483002b70b66031ff34512ec1548d767311330ace98b0071cf8ffff',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(6,'redrives','92c756fe9742ad26c580bfc400146d04862cdc0a8a057db107e7aff56b64f20f',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(7,'schedules','ed55a12ac5c183635f13609180fc96c782a3886784b1453302868ee3aec0898c',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(8,'counters','0bcc9352be3e358ca80051f567efe5876c1485227a311f61d12dc9b27a686ef3',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(9,'access','979d4faed614f1ae7b351838c1f461cfbe315e89a3d6947e24f41cb7541a5ca6',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(10,'app_version','da1023e09ec1287eb3a80884a030e83337987f0ca1761199e4f33dc9a457d2e0',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(11,'event_types','223586946c1449d10b77535a87d7cee5316f9774cd0049319b81b23f4517cd06',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(12,'redrive_reasons','05a11430d278eb9e28e5359564ce6f7972ab814b098f0b7c516e3fb89c4d202f',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(13,'foreign_letters','7c6f39513d7f1800ce5166f9da750e14d5d083725f4b2dccae21d437999b12a2',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(14,'error_details','88a8cfc796e988791239c41b6bc98cccf0bc18e22082e74679b0371fc9a4352e',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(15,'resends','41435476be5b213bd455f3a8e7013acdf9061e1effeea28a6c4dd469d257f965',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(16,'pending_keys','706995378e3fa9280cdb88572abc2657f399a116c90f2239a06370c0826ad941',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(17,'job_results','b319596ac16612a1a89812357117a8a62665f8d7b162a359d7ac4ce7db2bd824',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(18,'old_records','e5dd2b823a365c7d3e42d16fb154caf0f101d07e42d3e3a5f0d70950f5324ec2',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(19,'endpoints','e3a4d5d41ac50a3599eaff5c8870c98699e633171301b6ccc8df9404520d3d36',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(20,'failures','37f1fe4ba78761dadd385abb74b3755ab9404fc917cdfe04d0ab514bd19ddbad',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(21,'handlers','6a76ea580038fa020b5801f953d81dc607ee1b869d8c200045cf908951364721',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(22,'ordering','ecc195383239428f01de89528abac78449d817383c34c54d3533237e7e89fddc',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(23,'job_options','cb9aa05c5c957a09bb05d61f88184f60d65aadf4560901d68bb45da83fd81d96',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(24,'batches','10e268dfeb736eadd27182e5b8353c1e769b88c8291f74486b9c38b254bf754c',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(25,'tenant_schedules','f493c884f540a12905af95f1825fe7c51b9a817d84296225d1b118f9a1f832a0',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(26,'imported_keys','f029c98c07d27b10ad5889edff4b58ae8f28bab58ba9cff96a28783e0d87dd6c',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(27,'session_indexes','a5376aeeaf8a241b4cbbf6f6cffe3d44342911bd2f0578885fb4ae9a43551b32',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(28,'default_retention','c25f56410990001935c8586fc793d938a574b2aebd080587a5559e6a7e351000',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(29,'features','12a6c9fbb10161623eaf380fea1d2d5aa904a5dde476289850b66749b1941eb0',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(30,'order_names','6e0eef5115c3aec543b6ab26e42cf8b40492168d76a30ac94ad6e37fcff650fc',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(31,'alerts','4314a6b8cbec216510ec20e4fa9d17950054c5bf7ac7075a0e5cf69581b159ce',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(32,'depth_indexes','7e97332b53075b846313cb13c17176feb00d7720ff437d19842f004b03cce95d',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(33,'shared_members','e9e3c6e9dfa85cf86971f07b13a4b9a3b0587ebb22000119972b475eae43ddae',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(34,'reservations','6c92fde09eff0970cbf89c502babaef800d3e0e5e59beaf1f3e136dd505d6f41',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(35,'endpoint_backlogs','ac4783df2b4c92806c08a2609349e8faef5575f492bba028b2a27b714fe0acfd',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(36,'foreign_tasks','2f30757ebb1e1d59db3b00c53cbb3a29d06a71c93f06685d18da52f6f5b1b4e4',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(37,'replay_watches','2ab66aae174db690940628a970ecd54d825e64befb9c4c34e798db8bb9dc2e39',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(38,'tenant_erasure','d5b5868ac6404605a45c8df85a9c2e379ca822d0d2ad0d1d5fdb669ca8916801',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(39,'erasure_indexes','ef7baf39b5c5264f643c00bd588edc2cb99650376070057e9958b64e44b89b63',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(40,'armed_watches','eb25a38b61ad4a0b83e72d5b5c858600a363d590e75d7fd1e4ff135ba5a61525',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(41,'event_options','ec98d2049337c2eaa4a4816bc7f4fc9ff63b57f72ba5650016c34f09ba7518c4',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(42,'event_schedules','59292b9e387ff5146815ae77d04968c3ed56f39593d37b22f93502e6d183308f',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(43,'open_batches','06c525d4b835e2699c6d201437373e64c12793722eefb692a450e63447036a10',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(44,'breaker_evidence','bdc76b2e6b8e6d6cea0eb6c4b620b10af8576212f399958d601ea77ce9c87eb6',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(45,'internal_destinations','5893abb730b01ac38da93f09f132a4da0c6b6b1ab7127a2255fad4803a292d6e',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(46,'version_schemas','3fd07f3d3b2b185050c0916a1caa06bba8d51a0200648ec19059ec6143905f47',0,1799409773876579);
+INSERT INTO "schema_migration" VALUES(47,'job_type_guard','3335e2f03d34b0599ab325ceed00f33ad1372df57fa44b009d369b25008c8df7',0,1799409773876579);
+CREATE TABLE stored_secret (
+  destination_id TEXT    NOT NULL,
+  number         INTEGER NOT NULL,
+  ciphertext     TEXT    NOT NULL,            -- the key's ID, a dot, then the nonce and the encrypted value in base64
+  PRIMARY KEY (destination_id, number)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE subscription (
+  destination_id TEXT NOT NULL,
+  filter         TEXT NOT NULL,
+  PRIMARY KEY (destination_id, filter)
+) STRICT, WITHOUT ROWID;
+INSERT INTO "subscription" VALUES('dst_6891m4japt859hhkhzhbpt6306','jobs.**');
+CREATE TABLE tenant_erasure (
+  tenant      TEXT NOT NULL PRIMARY KEY,
+  due_at      INTEGER,                -- when a worker may continue it; null once it has finished
+  finished_at INTEGER,
+  progress    TEXT NOT NULL           -- JSON, see erasure/state.py
+) STRICT;
+CREATE TABLE tenant_minute (
+  minute    INTEGER NOT NULL,               -- its beginning, microseconds
+  worker    INTEGER NOT NULL,
+  tenant    TEXT    NOT NULL,
+  served    INTEGER NOT NULL,
+  dwell     INTEGER NOT NULL,               -- microseconds from due to reserved, in all
+  dwell_max INTEGER NOT NULL,
+  PRIMARY KEY (minute, worker, tenant)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE tenant_occurrence (
+  tenant     TEXT    NOT NULL,
+  schedule   TEXT    NOT NULL,
+  due_at     INTEGER NOT NULL,
+  decision   TEXT    NOT NULL,  -- as in job_occurrence
+  decided_at INTEGER NOT NULL,
+  seq        INTEGER,           -- its delivery
+  PRIMARY KEY (tenant, schedule, due_at)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE tenant_schedule (
+  tenant     TEXT    NOT NULL,
+  name       TEXT    NOT NULL,
+  handler    TEXT    NOT NULL,
+  timing     TEXT    NOT NULL,  -- as in job_schedule
+  payload    TEXT    NOT NULL,  -- a JSON object
+  catch_up   TEXT    NOT NULL,
+  window_us  INTEGER NOT NULL,
+  overlap    TEXT    NOT NULL,
+  jitter_us  INTEGER NOT NULL,
+  revision   INTEGER NOT NULL,  -- random, and replaced by every change except a worker's claim
+  decided_at INTEGER NOT NULL,  -- due times up to here are processed
+  next_at    INTEGER NOT NULL,  -- the first unprocessed due time
+  check_at   INTEGER,           -- when a worker may next claim the schedule; null while it is paused
+  run_seq    INTEGER,           -- the delivery of the latest run
+  error      TEXT,              -- why the run for next_at could not be enqueued
+  paused_at  INTEGER,
+  paused_by  TEXT,
+  paused_why TEXT, event_type TEXT, destination TEXT, payload_version INTEGER,
+  PRIMARY KEY (tenant, name),
+  CHECK ((paused_at IS NULL) = (check_at IS NOT NULL))
+) STRICT;
+CREATE TABLE transition (
+  transition INTEGER NOT NULL PRIMARY KEY,
+  seq        INTEGER NOT NULL,
+  at         INTEGER NOT NULL,
+  kind       TEXT    NOT NULL,
+  generation INTEGER NOT NULL,
+  fence      INTEGER NOT NULL,
+  category   TEXT,
+  actor      TEXT,
+  reason     TEXT
+, amount INTEGER) STRICT;
+CREATE TABLE version_schema (
+  event_type TEXT    NOT NULL,
+  version    INTEGER NOT NULL,
+  schema     TEXT    NOT NULL,
+  updated_at INTEGER NOT NULL,
+  PRIMARY KEY (event_type, version)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE work_counter (
+  counter     TEXT    NOT NULL,      -- what is counted
+  handler     TEXT    NOT NULL,
+  destination TEXT    NOT NULL,
+  detail      TEXT    NOT NULL,      -- outcome and category, or a bucket of durations
+  shard       INTEGER NOT NULL,      -- workers that report at the same time have rows of their own
+  total       INTEGER NOT NULL,
+  counted_at  INTEGER NOT NULL,
+  PRIMARY KEY (counter, handler, destination, detail, shard)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE worker (
+  worker     INTEGER NOT NULL PRIMARY KEY,
+  name       TEXT    NOT NULL UNIQUE,      -- random per process start: a reused host name or PID means nothing
+  host       TEXT    NOT NULL,
+  pid        INTEGER NOT NULL,
+  version    TEXT    NOT NULL,
+  routes     TEXT    NOT NULL,             -- JSON [[handler, envelope version], ...]
+  started_at INTEGER NOT NULL,
+  seen_at    INTEGER NOT NULL,
+  stopped_at INTEGER
+, slots INTEGER NOT NULL DEFAULT 0, app_version TEXT, webhook_slots INTEGER NOT NULL DEFAULT 0, pools TEXT) STRICT;
+CREATE TABLE worker_minute (
+  minute    INTEGER NOT NULL,
+  worker    INTEGER NOT NULL,
+  claims    INTEGER NOT NULL,
+  empty     INTEGER NOT NULL,               -- claims that brought nothing
+  lock_wait INTEGER NOT NULL,               -- microseconds that claims waited for gates
+  attempts  INTEGER NOT NULL,
+  busy      INTEGER NOT NULL,               -- microseconds that attempts took
+  PRIMARY KEY (minute, worker)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX delivery_by_tenant ON delivery (tenant, seq);
+CREATE INDEX delivery_by_destination ON delivery (destination, seq);
+CREATE INDEX delivery_by_event ON delivery (event_seq) WHERE event_seq IS NOT NULL;
+CREATE INDEX delivery_state_ready ON delivery_state (route, priority, available_at, seq)
+  WHERE disposition = 0 AND hold = 0;
+CREATE INDEX delivery_state_leased ON delivery_state (leased_until) WHERE disposition = 1;
+CREATE INDEX delivery_state_deadline ON delivery_state (deadline_at) WHERE disposition <= 1;
+CREATE INDEX delivery_state_held ON delivery_state (flow) WHERE hold <> 0;
+CREATE INDEX dead_letter_open ON dead_letter (destination, cause, category, dead_letter) WHERE state = 'open';
+CREATE INDEX dead_letter_by_tenant ON dead_letter (tenant, dead_letter) WHERE state = 'open';
+CREATE INDEX transition_by_delivery ON transition (seq);
+CREATE TRIGGER delivery_state_born BEFORE INSERT ON delivery_state
+WHEN NEW.disposition <> 0 OR NEW.attempt <> 0 OR NEW.fence <> 0 OR NEW.generation <> 0
+BEGIN
+  SELECT RAISE(ABORT, 'redrive: a delivery is born waiting, with an untouched budget');
+END;
+CREATE TRIGGER generation_no_update BEFORE UPDATE ON generation
+BEGIN SELECT RAISE(ABORT, 'redrive: generation is append-only'); END;
+CREATE TRIGGER transition_no_update BEFORE UPDATE ON transition
+BEGIN SELECT RAISE(ABORT, 'redrive: transition is append-only'); END;
+CREATE TRIGGER delivery_no_update BEFORE UPDATE ON delivery
+BEGIN SELECT RAISE(ABORT, 'redrive: delivery is insert-only'); END;
+CREATE TRIGGER policy_no_update BEFORE UPDATE ON policy
+BEGIN SELECT RAISE(ABORT, 'redrive: policy is insert-only'); END;
+CREATE TRIGGER policy_no_delete BEFORE DELETE ON policy
+BEGIN SELECT RAISE(ABORT, 'redrive: policy is insert-only'); END;
+CREATE TRIGGER audit_no_delete BEFORE DELETE ON audit
+BEGIN SELECT RAISE(ABORT, 'redrive: audit is append-only'); END;
+CREATE TRIGGER repeat_no_update BEFORE UPDATE ON repeat
+BEGIN SELECT RAISE(ABORT, 'redrive: repeat is append-only'); END;
+CREATE INDEX identity_purged ON identity (purged_at) WHERE purged_at IS NOT NULL;
+CREATE INDEX event_purged ON event (purged_at) WHERE purged_at IS NOT NULL;
+CREATE TRIGGER delivery_state_no_delete BEFORE DELETE ON delivery_state
+WHEN OLD.disposition <= 1 OR NOT EXISTS (SELECT 1 FROM purging)
+BEGIN SELECT RAISE(ABORT, 'redrive: a delivery is always in exactly one disposition'); END;
+CREATE TRIGGER attempt_no_delete BEFORE DELETE ON attempt WHEN NOT EXISTS (SELECT 1 FROM purging)
+BEGIN SELECT RAISE(ABORT, 'redrive: attempt is append-only'); END;
+CREATE TRIGGER generation_no_delete BEFORE DELETE ON generation WHEN NOT EXISTS (SELECT 1 FROM purging)
+BEGIN SELECT RAISE(ABORT, 'redrive: generation is append-only'); END;
+CREATE TRIGGER transition_no_delete BEFORE DELETE ON transition WHEN NOT EXISTS (SELECT 1 FROM purging)
+BEGIN SELECT RAISE(ABORT, 'redrive: transition is append-only'); END;
+CREATE TRIGGER event_no_update BEFORE UPDATE ON event
+WHEN NOT EXISTS (SELECT 1 FROM purging)
+  OR OLD.purged_at IS NOT NULL OR NEW.purged_at IS NULL OR length(NEW.payload) > 0
+  OR NEW.event_seq <> OLD.event_seq OR NEW.event_id <> OLD.event_id OR NEW.event_type <> OLD.event_type
+  OR NEW.payload_hash <> OLD.payload_hash OR NEW.fan_out <> OLD.fan_out OR NEW.tenant <> OLD.tenant
+BEGIN SELECT RAISE(ABORT, 'redrive: event is append-only'); END;
+CREATE TRIGGER event_no_delete BEFORE DELETE ON event
+WHEN OLD.purged_at IS NULL OR NOT EXISTS (SELECT 1 FROM purging)
+BEGIN SELECT RAISE(ABORT, 'redrive: event is append-only'); END;
+CREATE TRIGGER delivery_no_delete BEFORE DELETE ON delivery WHEN NOT EXISTS (SELECT 1 FROM purging)
+BEGIN SELECT RAISE(ABORT, 'redrive: delivery is insert-only'); END;
+CREATE TRIGGER identity_no_update BEFORE UPDATE ON identity
+WHEN NOT EXISTS (SELECT 1 FROM purging)
+  OR OLD.purged_at IS NOT NULL OR NEW.purged_at IS NULL OR NEW.seq <> OLD.seq
+  OR NEW.delivery_id <> OLD.delivery_id OR NEW.payload_hash <> OLD.payload_hash OR NEW.first_seen <> OLD.first_seen
+BEGIN SELECT RAISE(ABORT, 'redrive: identity is insert-only'); END;
+CREATE TRIGGER identity_no_delete BEFORE DELETE ON identity
+WHEN OLD.purged_at IS NULL OR NOT EXISTS (SELECT 1 FROM purging)
+BEGIN SELECT RAISE(ABORT, 'redrive: identity is insert-only'); END;
+CREATE TRIGGER dead_letter_no_delete BEFORE DELETE ON dead_letter
+WHEN OLD.state = 'open' OR NOT EXISTS (SELECT 1 FROM purging)
+BEGIN SELECT RAISE(ABORT, 'redrive: dead_letter is evidence'); END;
+CREATE TRIGGER repeat_no_delete BEFORE DELETE ON repeat WHEN NOT EXISTS (SELECT 1 FROM purging)
+BEGIN SELECT RAISE(ABORT, 'redrive: repeat is append-only'); END;
+CREATE TRIGGER repeat_of_tombstone BEFORE INSERT ON repeat
+WHEN EXISTS (SELECT 1 FROM identity i WHERE i.seq = NEW.seq AND i.purged_at IS NOT NULL)
+BEGIN SELECT RAISE(IGNORE); END;
+CREATE TRIGGER repeat_count_of_tombstone AFTER INSERT ON repeat_count
+WHEN EXISTS (SELECT 1 FROM identity i WHERE i.seq = NEW.seq AND i.purged_at IS NOT NULL)
+BEGIN DELETE FROM repeat_count WHERE seq = NEW.seq; END;
+CREATE INDEX delivery_state_fair ON delivery_state (route, lane, share, flow, priority, available_at, seq)
+  WHERE disposition = 0 AND hold = 0 AND stage = 0;
+CREATE INDEX delivery_state_asleep ON delivery_state (available_at, seq)
+  WHERE disposition = 0 AND hold = 0 AND stage = 1;
+CREATE INDEX delivery_state_solo ON delivery_state (route, available_at, seq)
+  WHERE disposition = 0 AND hold = 0 AND stage = 2;
+CREATE INDEX delivery_state_aside ON delivery_state (route, share, flow)
+  WHERE disposition = 0 AND (stage <> 0 OR hold <> 0);
+CREATE INDEX gate_ceiling ON gate (kind, name) WHERE max_waiting IS NOT NULL;
+CREATE INDEX permit_given_away ON permit (seq) WHERE given_away = 1;
+CREATE INDEX pause_open ON pause (kind, name) WHERE swept_at IS NULL;
+CREATE INDEX gate_event_of ON gate_event (kind, name, gate_event);
+CREATE TRIGGER gate_event_no_update BEFORE UPDATE ON gate_event
+BEGIN SELECT RAISE(ABORT, 'redrive: gate_event is append-only'); END;
+CREATE TRIGGER pause_once BEFORE UPDATE ON pause
+WHEN OLD.swept_at IS NOT NULL OR NEW.kind <> OLD.kind OR NEW.name <> OLD.name OR NEW.paused_at <> OLD.paused_at
+  OR NEW.stops_age <> OLD.stops_age OR NEW.actor <> OLD.actor OR NEW.reason <> OLD.reason
+  OR (OLD.ended_at IS NOT NULL AND NEW.ended_at IS NOT OLD.ended_at)
+BEGIN SELECT RAISE(ABORT, 'redrive: a pause is placed once and ended once'); END;
+CREATE INDEX audit_by_target ON audit (target, audit);
+CREATE INDEX redrive_live ON redrive (redrive) WHERE state = 'releasing' OR released > delivered + failed;
+CREATE INDEX redrive_item_by_delivery ON redrive_item (seq);
+CREATE INDEX redrive_item_under_way ON redrive_item (redrive, dead_letter) WHERE state = 'under_way';
+CREATE TRIGGER redrive_item_frozen BEFORE INSERT ON redrive_item
+WHEN (SELECT state FROM redrive WHERE redrive = NEW.redrive) IS NOT 'freezing'
+BEGIN SELECT RAISE(ABORT, 'redrive: what was planned does not change'); END;
+CREATE INDEX dead_letter_redriven ON dead_letter (dead_letter) WHERE state = 'redriven';
+CREATE TRIGGER dead_letter_evidence BEFORE UPDATE ON dead_letter
+WHEN NEW.seq IS NOT OLD.seq OR NEW.generation IS NOT OLD.generation OR NEW.cause IS NOT OLD.cause
+  OR NEW.category IS NOT OLD.category OR NEW.attempts IS NOT OLD.attempts OR NEW.died_at IS NOT OLD.died_at
+  OR NEW.first_at IS NOT OLD.first_at OR NEW.last_at IS NOT OLD.last_at OR NEW.tenant IS NOT OLD.tenant
+  OR NEW.destination IS NOT OLD.destination OR NEW.handler IS NOT OLD.handler OR NEW.scope IS NOT OLD.scope
+  OR NEW.ambiguous IS NOT OLD.ambiguous OR NEW.policy_version IS NOT OLD.policy_version
+  OR (OLD.state <> 'open' AND NOT (OLD.state = 'redriven' AND NEW.state = 'open'))
+BEGIN SELECT RAISE(ABORT, 'redrive: dead_letter is evidence; only its state changes, and closed is final'); END;
+CREATE INDEX job_occurrence_requested ON job_occurrence (schedule, due_at) WHERE decision = 'requested';
+CREATE INDEX redrive_item_reasons ON redrive_item (redrive, state, why, at) WHERE state IN ('failed', 'skipped');
+CREATE UNIQUE INDEX foreign_letter_by_id ON foreign_letter (foreign_id, queue, ordinal);
+CREATE INDEX foreign_letter_by_job ON foreign_letter (job_id, seq) WHERE job_id IS NOT NULL;
+CREATE INDEX foreign_letter_by_body ON foreign_letter (body_hash, seq);
+CREATE INDEX foreign_letter_by_parent ON foreign_letter (parent) WHERE parent IS NOT NULL;
+CREATE TRIGGER foreign_letter_no_update BEFORE UPDATE ON foreign_letter
+BEGIN SELECT RAISE(ABORT, 'redrive: foreign_letter is append-only'); END;
+CREATE TRIGGER foreign_letter_no_delete BEFORE DELETE ON foreign_letter WHEN NOT EXISTS (SELECT 1 FROM purging)
+BEGIN SELECT RAISE(ABORT, 'redrive: foreign_letter is append-only'); END;
+CREATE TRIGGER redrive_item_legal BEFORE UPDATE ON redrive_item
+WHEN (NEW.redrive, NEW.dead_letter, NEW.event, NEW.destination, NEW.original)
+    IS NOT (OLD.redrive, OLD.dead_letter, OLD.event, OLD.destination, OLD.original)
+  OR (NEW.seq <> OLD.seq AND (OLD.event IS NULL OR 'to_go' NOT IN (OLD.state, NEW.state)))
+  OR NOT (OLD.state = 'to_go' AND NEW.state IN ('under_way', 'skipped')
+          OR OLD.state = 'under_way' AND NEW.state IN ('to_go', 'delivered', 'failed', 'skipped'))
+  OR (OLD.event IS NOT NULL AND OLD.state = 'to_go' AND NEW.why = 'purged')
+  OR (OLD.event IS NOT NULL AND NEW.state = 'to_go' AND NEW.seq <> 0)
+BEGIN SELECT RAISE(ABORT, 'redrive: an item goes out once and ends once'); END;
+CREATE INDEX pending_key_by_delivery ON pending_key (seq);
+CREATE TRIGGER pause_no_delete BEFORE DELETE ON pause
+WHEN OLD.swept_at IS NULL OR NOT EXISTS (SELECT 1 FROM purging)
+BEGIN SELECT RAISE(ABORT, 'redrive: pause is append-only'); END;
+CREATE TRIGGER redrive_no_delete BEFORE DELETE ON redrive
+WHEN OLD.state IN ('freezing', 'releasing', 'halted') OR NOT EXISTS (SELECT 1 FROM purging)
+BEGIN SELECT RAISE(ABORT, 'redrive: a redrive is kept'); END;
+CREATE TRIGGER redrive_item_no_delete BEFORE DELETE ON redrive_item
+WHEN OLD.state = 'under_way' OR NOT EXISTS (SELECT 1 FROM purging)
+BEGIN SELECT RAISE(ABORT, 'redrive: an item is kept'); END;
+CREATE INDEX order_member_by_key ON order_member (key_id, seq);
+CREATE INDEX order_queue_by_key ON order_queue (key_id, place, seq);
+CREATE INDEX order_turn_review ON order_turn (review_at) WHERE review_at IS NOT NULL;
+CREATE TRIGGER delivery_state_legal BEFORE UPDATE ON delivery_state
+WHEN (OLD.disposition > 1 AND NOT (OLD.disposition = 4 AND NEW.disposition = 0))
+  OR NEW.share <> OLD.share
+  OR NEW.fence <> OLD.fence + (OLD.disposition = 0 AND NEW.disposition = 1)
+  OR NEW.generation <> OLD.generation + (OLD.disposition = 4)
+  OR (OLD.disposition <> 4 AND NEW.attempt <> OLD.attempt + (OLD.disposition = 0 AND NEW.disposition = 1)
+      AND NOT (OLD.disposition = 1 AND NEW.disposition IN (0, 4, 5) AND NEW.attempt = OLD.attempt - 1))
+  OR (OLD.disposition = 4 AND NEW.attempt <> 0)
+  OR (OLD.disposition <> 4 AND NEW.max_attempts <> OLD.max_attempts)
+  OR (OLD.disposition <> 4 AND NEW.deadline_at <> OLD.deadline_at
+      AND NOT (OLD.disposition = 0 AND NEW.disposition = 0
+               AND (NEW.deadline_at > OLD.deadline_at OR OLD.blocked_at IS NOT NULL)))
+  OR (OLD.disposition = 1 AND NEW.disposition = 1 AND NEW.leased_by <> OLD.leased_by)
+  OR (OLD.disposition = 0 AND NEW.disposition = 1 AND (OLD.hold <> 0 OR NEW.hold <> 0
+      OR NEW.started_at < OLD.available_at OR NEW.started_at >= OLD.deadline_at))
+BEGIN
+  SELECT RAISE(ABORT, 'redrive: illegal change of a delivery');
+END;
+CREATE TRIGGER delivery_state_ordered AFTER UPDATE OF disposition, hold, available_at ON delivery_state
+WHEN NEW.blocked_us IS NOT NULL AND NEW.disposition <> 1 AND NEW.blocked_at IS OLD.blocked_at
+BEGIN
+  INSERT INTO order_queue (seq, key_id, place)
+  SELECT seq, key_id, place FROM order_member WHERE OLD.disposition = 4 AND seq = NEW.seq
+  ORDER BY key_id & 1 DESC LIMIT 1
+  ON CONFLICT DO NOTHING;
+  INSERT INTO order_wakeup (key_id) SELECT key_id FROM order_queue WHERE seq = NEW.seq;
+  DELETE FROM order_queue
+  WHERE NEW.disposition > 1 AND seq = NEW.seq
+    AND NOT (NEW.disposition = 4 AND EXISTS (
+      SELECT 1 FROM order_member m WHERE m.seq = NEW.seq AND m.key_id = order_queue.key_id AND m.blocks_when_dead = 1));
+  UPDATE order_queue SET place = NEW.available_at WHERE NEW.disposition = 0 AND seq = NEW.seq AND key_id & 1 = 0;
+  UPDATE delivery_state
+  SET hold = CASE WHEN hold = 0 THEN 3 ELSE hold END, deadline_at = deadline_at % 30000000000000000 + 30000000000000000,
+      blocked_at = CASE WHEN deadline_at >= 30000000000000000 THEN blocked_at ELSE (SELECT now FROM clock) END
+  WHERE NEW.disposition = 0 AND (OLD.disposition <> 0 OR (NEW.hold = 0 AND OLD.hold <> 0)) AND seq = NEW.seq;
+END;
+CREATE TRIGGER dead_letter_ordered AFTER UPDATE OF state ON dead_letter WHEN NEW.state = 'discarded'
+BEGIN
+  INSERT INTO order_wakeup (key_id) SELECT key_id FROM order_queue WHERE seq = OLD.seq;
+  DELETE FROM order_queue WHERE seq = OLD.seq;
+END;
+CREATE TRIGGER delivery_state_order_deleted AFTER DELETE ON delivery_state WHEN OLD.blocked_us IS NOT NULL
+BEGIN
+  INSERT INTO order_wakeup (key_id) SELECT key_id FROM order_queue WHERE seq = OLD.seq;
+  DELETE FROM order_queue WHERE seq = OLD.seq;
+  DELETE FROM order_member WHERE seq = OLD.seq;
+END;
+CREATE INDEX batch_by_tenant ON batch (tenant, batch);
+CREATE INDEX batch_closed ON batch (closed_at) WHERE closed_at IS NOT NULL;
+CREATE INDEX batch_member_in_order ON batch_member (batch, member);
+CREATE INDEX batch_callback_by_delivery ON batch_callback (seq);
+CREATE INDEX batch_callback_by_time ON batch_callback (enqueued_at);
+CREATE INDEX batch_watch_by_kind ON batch_watch (awaits);
+CREATE TRIGGER delivery_state_batch_outcome AFTER DELETE ON delivery_state
+BEGIN UPDATE batch_member SET disposition = coalesce(disposition, OLD.disposition) WHERE seq = OLD.seq; END;
+CREATE TRIGGER job_result_batch_outcome AFTER DELETE ON job_result
+BEGIN UPDATE batch_member SET value = OLD.value, omitted = OLD.omitted WHERE seq = OLD.seq; END;
+CREATE INDEX tenant_schedule_due ON tenant_schedule (handler, check_at);
+CREATE INDEX tenant_occurrence_decided ON tenant_occurrence (decided_at);
+CREATE INDEX foreign_letter_by_key ON foreign_letter (key, seq) WHERE key IS NOT NULL;
+CREATE INDEX operator_token_by_tenant ON operator_token (tenants) WHERE role = 'customer';
+CREATE INDEX operator_token_by_actor ON operator_token (actor);
+CREATE VIEW ledger_worker_release AS
+SELECT worker, seen_at, stopped_at,
+       ((CAST(version AS INTEGER) * 1000 + CAST(minor AS INTEGER)) * 1000
+        + CAST(substr(minor, instr(minor, '.') + 1) AS INTEGER)) * 1000
+       + CASE instr(version, '.dev') WHEN 0 THEN 999
+              ELSE CAST(substr(version, instr(version, '.dev') + 4) AS INTEGER) END AS release_rank
+FROM (SELECT worker, seen_at, stopped_at, version, substr(version, instr(version, '.') + 1) AS minor FROM worker);
+CREATE TRIGGER worker_release_required AFTER INSERT ON worker
+WHEN (SELECT release_rank FROM ledger_worker_release WHERE worker = NEW.worker)
+     < (SELECT max(release_rank) FROM ledger_feature)
+     -- It may be the child of a running worker.
+     AND NOT EXISTS (SELECT 1 FROM worker w WHERE w.worker <> NEW.worker AND w.host = NEW.host
+                     AND w.version = NEW.version AND w.stopped_at IS NULL AND w.seen_at >= NEW.seen_at - 120000000)
+BEGIN
+  SELECT RAISE(ABORT, 'this worker is too old: the ledger uses features that it lacks; upgrade it, or run redrive check with the newest release to list them');
+END;
+CREATE TRIGGER ledger_feature_count_throttled AFTER INSERT ON policy
+WHEN (new.spec LIKE '%"count_throttled":%') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'count_throttled')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('count_throttled', 0, '0.5.0', 5000999);
+SELECT RAISE(ABORT, 'cannot start using retry policies with count_throttled while workers older than 0.5.0 are running') FROM ledger_worker_release
+WHERE release_rank < 5000999 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
+END;
+CREATE TRIGGER ledger_feature_imports AFTER INSERT ON foreign_queue
+WHEN (true) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'imports')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('imports', 0, '0.5.0', 5000999);
+SELECT RAISE(ABORT, 'cannot start using imported dead letters while workers older than 0.5.0 are running') FROM ledger_worker_release
+WHERE release_rank < 5000999 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
+END;
+CREATE TRIGGER ledger_feature_resends AFTER INSERT ON redrive
+WHEN (new.selection LIKE '%"resend":%') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'resends')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('resends', 0, '0.5.0', 5000999);
+END;
+CREATE TRIGGER ledger_feature_message_copies AFTER INSERT ON redrive
+WHEN (new.selection LIKE '%"copies":%') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'message_copies')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('message_copies', 0, '0.6.0', 6000999);
+SELECT RAISE(ABORT, 'cannot start using resends and redirected replays of imported messages while workers older than 0.6.0 are running') FROM ledger_worker_release
+WHERE release_rank < 6000999 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
+END;
+CREATE TRIGGER ledger_feature_endpoints AFTER INSERT ON destination
+WHEN (new.settings LIKE '%"stored:secret-%') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'endpoints')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('endpoints', 0, '0.6.0', 6000999);
+SELECT RAISE(ABORT, 'cannot start using customer endpoints while workers older than 0.6.0 are running') FROM ledger_worker_release
+WHERE release_rank < 6000999 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
+END;
+CREATE TRIGGER ledger_feature_endpoints_update AFTER UPDATE OF settings ON destination
+WHEN (new.settings LIKE '%"stored:secret-%') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'endpoints')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('endpoints', 0, '0.6.0', 6000999);
+SELECT RAISE(ABORT, 'cannot start using customer endpoints while workers older than 0.6.0 are running') FROM ledger_worker_release
+WHERE release_rank < 6000999 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
+END;
+CREATE TRIGGER ledger_feature_signatures AFTER INSERT ON destination
+WHEN (new.settings LIKE '%"signatures":%') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'signatures')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('signatures', 0, '0.6.0', 6000999);
+SELECT RAISE(ABORT, 'cannot start using other signature formats while workers older than 0.6.0 are running') FROM ledger_worker_release
+WHERE release_rank < 6000999 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
+END;
+CREATE TRIGGER ledger_feature_signatures_update AFTER UPDATE OF settings ON destination
+WHEN (new.settings LIKE '%"signatures":%') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'signatures')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('signatures', 0, '0.6.0', 6000999);
+SELECT RAISE(ABORT, 'cannot start using other signature formats while workers older than 0.6.0 are running') FROM ledger_worker_release
+WHERE release_rank < 6000999 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
+END;
+CREATE TRIGGER ledger_feature_addressed_events AFTER INSERT ON event
+WHEN (new.destination IS NOT NULL) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'addressed_events')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('addressed_events', 0, '0.6.0', 6000999);
+END;
+CREATE TRIGGER ledger_feature_ordering AFTER INSERT ON order_member
+WHEN (true) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'ordering')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('ordering', 0, '0.6.0', 6000999);
+END;
+CREATE TRIGGER ledger_feature_pools AFTER INSERT ON job_options
+WHEN (new.pool IS NOT NULL) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'pools')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('pools', 0, '0.6.0', 6000999);
+END;
+CREATE TRIGGER ledger_feature_job_options AFTER INSERT ON job_options
+WHEN (new.options LIKE '%"timeout_us":%' OR new.options LIKE '%"retry_on":%' OR new.options LIKE '%"metadata":%') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'job_options')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('job_options', 0, '0.6.0', 6000999);
+SELECT RAISE(ABORT, 'cannot start using jobs with their own timeout, retry_on or metadata while workers older than 0.6.0 are running') FROM ledger_worker_release
+WHERE release_rank < 6000999 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
+END;
+CREATE TRIGGER ledger_feature_batches AFTER INSERT ON batch
+WHEN (true) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'batches')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('batches', 0, '0.6.0', 6000999);
+END;
+CREATE TRIGGER ledger_feature_tenant_schedules AFTER INSERT ON tenant_schedule
+WHEN (true) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'tenant_schedules')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('tenant_schedules', 0, '0.6.0', 6000999);
+END;
+CREATE TRIGGER ledger_feature_type_tags AFTER INSERT ON delivery
+WHEN (CAST(substr(new.payload, 1, 3) AS TEXT) BETWEEN '{" ' AND '{"*' AND instr(new.payload, '"**":["types",') > 0) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'type_tags')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('type_tags', 0, '0.6.0', 6000999);
+SELECT RAISE(ABORT, 'cannot start using UUIDs, dates and similar values in unannotated task parameters while workers older than 0.6.0 are running') FROM ledger_worker_release
+WHERE release_rank < 6000999 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
+END;
+CREATE TRIGGER ledger_feature_raw_bodies AFTER INSERT ON delivery
+WHEN (new.content_type = 'application/octet-stream' AND new.event_seq IS NULL) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'raw_bodies')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('raw_bodies', 0, '0.6.0', 6000999);
+SELECT RAISE(ABORT, 'cannot start using consumed messages with raw bodies while workers older than 0.6.0 are running') FROM ledger_worker_release
+WHERE release_rank < 6000999 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
+END;
+CREATE TRIGGER ledger_feature_routed_messages AFTER INSERT ON delivery
+WHEN (new.envelope_version IN (2, 3) AND new.handler LIKE 'queue.%') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'routed_messages')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('routed_messages', 0, '0.6.0', 6000999);
+END;
+CREATE INDEX order_member_by_name ON order_member (name, seq);
+CREATE INDEX delivery_state_webhook_aside ON delivery_state (share)
+  WHERE route + 0 = 6719790070643480654 AND disposition = 0 AND (stage <> 0 OR hold <> 0) AND hold <> 1;
+CREATE INDEX destination_staff_disabled ON destination (tenant)
+  WHERE enabled = 0 AND instr(name, '~') = 0 AND instr(settings, '"stored:secret-') = 0;
+CREATE INDEX destination_unusable ON destination (tenant)
+  WHERE enabled = 0 OR (settings NOT LIKE '%"until":null%' AND settings LIKE '%"until":%');
+CREATE INDEX redrive_reserving ON redrive (redrive) WHERE reserved_to > 0;
+CREATE TRIGGER redrive_item_reservation AFTER UPDATE OF state ON redrive_item
+WHEN NEW.state IN ('skipped', 'to_go')
+  AND (SELECT s.disposition = 4 AND s.blocked_us IS NOT NULL FROM delivery_state s WHERE s.seq = NEW.seq)
+  AND (SELECT max(m.blocks_when_dead) FROM order_member m WHERE m.seq = NEW.seq) = 0
+  AND (SELECT count(*) FROM redrive_item i
+       WHERE i.seq = NEW.seq AND i.state || '' = 'to_go'
+         AND i.dead_letter <= (SELECT r.reserved_to FROM redrive r WHERE r.redrive = i.redrive)
+         AND (SELECT x.state FROM dead_letter x WHERE x.dead_letter = i.dead_letter) = 'open') = 0
+BEGIN
+  INSERT INTO order_wakeup (key_id) SELECT key_id FROM order_queue WHERE seq = NEW.seq;
+  DELETE FROM order_queue WHERE seq = NEW.seq;
+END;
+CREATE TRIGGER dead_letter_reservation AFTER UPDATE OF state ON dead_letter
+WHEN NEW.state = 'open'
+  AND (SELECT count(*) FROM redrive_item i
+       WHERE i.seq = NEW.seq AND i.dead_letter + 0 = NEW.dead_letter AND i.state || '' = 'under_way'
+         AND (SELECT r.state = 'halted' AND i.dead_letter <= r.reserved_to FROM redrive r WHERE r.redrive = i.redrive)) > 0
+BEGIN
+  INSERT INTO order_queue (seq, key_id, place)
+  SELECT m.seq, m.key_id, m.place FROM order_member m WHERE m.seq = NEW.seq AND m.key_id & 1 = 1
+  ON CONFLICT DO NOTHING;
+END;
+CREATE INDEX foreign_task_by_age ON foreign_task (updated_at);
+CREATE INDEX tenant_erasure_due ON tenant_erasure (due_at) WHERE due_at IS NOT NULL;
+CREATE INDEX audit_by_tenant ON audit (tenant, audit);
+CREATE TRIGGER audit_no_update BEFORE UPDATE ON audit
+WHEN NOT EXISTS (SELECT 1 FROM purging)
+  OR (NEW.audit, NEW.at, NEW.action, NEW.role, NEW.source, NEW.digest)
+     IS NOT (OLD.audit, OLD.at, OLD.action, OLD.role, OLD.source, OLD.digest)
+  OR iif(OLD.tenant IS NULL,
+         (NEW.actor, NEW.target, NEW.reason, NEW.before, NEW.after)
+           IS NOT (OLD.actor, OLD.target, OLD.reason, OLD.before, OLD.after),
+         OLD.tenant = '' OR NEW.actor <> '[erased]' OR NEW.target <> '[erased]'
+           OR coalesce(NEW.reason, NEW.before, NEW.after) IS NOT NULL)
+BEGIN SELECT RAISE(ABORT, 'redrive: audit is append-only'); END;
+CREATE TRIGGER attempt_no_update BEFORE UPDATE ON attempt
+WHEN NOT EXISTS (SELECT 1 FROM purging) OR NEW.excerpt IS NOT NULL
+  OR (NEW.message IS NOT NULL AND NEW.message IS NOT OLD.message)
+  OR (NEW.seq, NEW.fence, NEW.generation, NEW.number, NEW.worker, NEW.started_at, NEW.ended_at, NEW.duration, NEW.outcome,
+      NEW.category, NEW.status, NEW.retry_after, NEW.next_at, NEW.deferrals, NEW.flags, NEW.location, NEW.stack)
+     IS NOT
+     (OLD.seq, OLD.fence, OLD.generation, OLD.number, OLD.worker, OLD.started_at, OLD.ended_at, OLD.duration, OLD.outcome,
+      OLD.category, OLD.status, OLD.retry_after, OLD.next_at, OLD.deferrals, OLD.flags, OLD.location, OLD.stack)
+BEGIN SELECT RAISE(ABORT, 'redrive: attempt is append-only'); END;
+CREATE TRIGGER redrive_frozen BEFORE UPDATE ON redrive
+WHEN OLD.state <> 'freezing' AND (
+  NEW.digest <> OLD.digest OR NEW.selected <> OLD.selected OR NEW.author <> OLD.author OR NEW.attempts <> OLD.attempts
+  OR NEW.reason <> OLD.reason OR NEW.selection <> OLD.selection OR NEW.canary <> OLD.canary
+  OR NEW.halt_percent <> OLD.halt_percent OR NEW.interval_ns <> OLD.interval_ns OR NEW.expires_at <> OLD.expires_at
+  OR NEW.second_person <> OLD.second_person
+  OR (NEW.shown <> OLD.shown AND NOT EXISTS (SELECT 1 FROM purging))
+  OR (OLD.approver IS NOT NULL AND NEW.approver IS NOT OLD.approver)
+  OR (OLD.state IN ('rejected', 'done', 'ended', 'expired') AND NEW.state <> OLD.state))
+BEGIN SELECT RAISE(ABORT, 'redrive: what was planned does not change'); END;
+CREATE INDEX event_unreferenced ON event (tenant, event_seq) WHERE fan_out = 0 OR purged_at + 0 IS NOT NULL;
+CREATE INDEX attempt_by_stack ON attempt (stack) WHERE stack IS NOT NULL;
+CREATE INDEX operator_token_by_scope ON operator_token ((CASE WHEN tenants LIKE '%", "%' THEN '' ELSE tenants END));
+CREATE INDEX pause_by_scope ON pause (name, kind);
+CREATE INDEX redrive_incomplete ON redrive (redrive) WHERE digest = '';
+CREATE INDEX batch_watch_armed ON batch_watch (armed_seq) WHERE armed_seq IS NOT NULL;
+CREATE INDEX batch_watch_unarmed ON batch_watch (seq) WHERE coalesce(armed_seq, -1) <> seq;
+CREATE TRIGGER delivery_state_batch_signal AFTER UPDATE OF disposition ON delivery_state
+WHEN (NEW.is_watched IS NOT NULL AND NEW.disposition > 1) OR OLD.disposition = 4
+BEGIN UPDATE batch_watch SET armed_seq = NULL WHERE armed_seq = NEW.seq; END;
+CREATE TRIGGER dead_letter_batch_signal AFTER UPDATE OF state ON dead_letter WHEN NEW.state = 'discarded'
+BEGIN UPDATE batch_watch SET armed_seq = NULL WHERE armed_seq = NEW.seq; END;
+CREATE TRIGGER transition_batch_signal AFTER INSERT ON transition WHEN NEW.kind IN ('evidence_delivered', 'evidence_no_op')
+BEGIN UPDATE batch_watch SET armed_seq = NULL WHERE armed_seq = NEW.seq; END;
+CREATE TRIGGER ledger_feature_versioned_events AFTER INSERT ON event
+WHEN (new.payload_version IS NOT NULL) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'versioned_events')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('versioned_events', 0, '0.7.0.dev1', 7000001);
+SELECT RAISE(ABORT, 'cannot start using versioned events while workers older than 0.7.0.dev1 are running') FROM ledger_worker_release
+WHERE release_rank < 7000001 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
+END;
+CREATE TRIGGER ledger_feature_delayed_events AFTER INSERT ON event
+WHEN (new.delayed_until IS NOT NULL) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'delayed_events')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('delayed_events', 0, '0.7.0.dev1', 7000001);
+END;
+CREATE TRIGGER ledger_feature_event_schedules AFTER INSERT ON tenant_schedule
+WHEN (new.event_type IS NOT NULL) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'event_schedules')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('event_schedules', 0, '0.7.0.dev1', 7000001);
+END;
+CREATE TRIGGER ledger_feature_event_schedules_update AFTER UPDATE OF event_type ON tenant_schedule
+WHEN (new.event_type IS NOT NULL) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'event_schedules')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('event_schedules', 0, '0.7.0.dev1', 7000001);
+END;
+CREATE INDEX batch_open ON batch (batch) WHERE closed_at IS NULL;
+CREATE INDEX delivery_state_watched ON delivery_state ((seq + 0)) WHERE is_watched = 1 AND disposition + 0 <= 1;
+CREATE TRIGGER ledger_feature_internal_destinations AFTER INSERT ON destination
+WHEN (new.tenant = '') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'internal_destinations')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('internal_destinations', 0, '0.8.0.dev1', 8000001);
+SELECT RAISE(ABORT, 'cannot start using internal destinations while workers older than 0.8.0.dev1 are running') FROM ledger_worker_release
+WHERE release_rank < 8000001 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
+END;
+CREATE TRIGGER ledger_feature_channels AFTER INSERT ON destination
+WHEN (new.settings LIKE '%"channels":[%') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'channels')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('channels', 0, '0.8.0.dev1', 8000001);
+SELECT RAISE(ABORT, 'cannot start using destinations with channels while workers older than 0.8.0.dev1 are running') FROM ledger_worker_release
+WHERE release_rank < 8000001 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
+END;
+CREATE TRIGGER ledger_feature_channels_update AFTER UPDATE OF settings ON destination
+WHEN (new.settings LIKE '%"channels":[%') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'channels')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('channels', 0, '0.8.0.dev1', 8000001);
+SELECT RAISE(ABORT, 'cannot start using destinations with channels while workers older than 0.8.0.dev1 are running') FROM ledger_worker_release
+WHERE release_rank < 8000001 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
+END;
+CREATE INDEX event_unsent ON event (accepted_at) WHERE fan_out = 0 AND destination IS NOT NULL;
+CREATE TRIGGER ledger_feature_version_schemas AFTER INSERT ON version_schema
+WHEN (true) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'version_schemas')
+BEGIN
+  INSERT INTO ledger_feature VALUES ('version_schemas', 0, '0.8.0.dev1', 8000001);
+SELECT RAISE(ABORT, 'cannot start using schemas for single event versions while workers older than 0.8.0.dev1 are running') FROM ledger_worker_release
+WHERE release_rank < 8000001 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
+END;
+CREATE TRIGGER delivery_refuses_job_type BEFORE INSERT ON delivery
+WHEN new.handler = 'webhook' AND EXISTS (
+  SELECT 1 FROM destination d CROSS JOIN subscription s CROSS JOIN event e
+  WHERE d.tenant = '' AND s.destination_id = d.destination_id AND e.event_seq = new.event_seq
+    AND e.event_type NOT GLOB 'redrive.*' AND e.event_type GLOB s.filter
+    AND EXISTS (
+      WITH RECURSIVE unmatched (pattern, type) AS (
+        SELECT s.filter || '.', e.event_type || '.'
+        UNION ALL
+        SELECT substr(pattern, instr(pattern, '.') + 1), substr(type, instr(type, '.') + 1) FROM unmatched
+        WHERE type <> '' AND substr(pattern, 1, instr(pattern, '.')) IN ('*.', substr(type, 1, instr(type, '.'))))
+      SELECT 1 FROM unmatched WHERE pattern = CASE type WHEN '' THEN '' ELSE '**.' END)
+    AND NOT EXISTS (SELECT 1 FROM delivery x INDEXED BY delivery_by_event   -- a delivery from before the subscription
+                    WHERE x.event_seq = new.event_seq AND x.destination = new.destination))
+BEGIN
+  -- Older releases recognize the first five words as a version error.
+  SELECT RAISE(ABORT, 'this worker is too old to keep jobs from tenants; upgrade every process that publishes to 0.8.0');
+END;
+COMMIT;
+PRAGMA application_id = 1919185526;
+PRAGMA user_version = 47;
