@@ -14,7 +14,7 @@ from datetime import UTC, datetime, timedelta
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from redrive import AddressPolicy, DestinationSettings, Redrive
+from redrive import DestinationSettings, Redrive
 from redrive.testing import Clock
 
 START = datetime.now(UTC).replace(minute=0, second=0, microsecond=0) - timedelta(days=14)
@@ -68,8 +68,7 @@ if __name__ == "__main__":
     threading.Thread(target=server.serve_forever, daemon=True).start()
     port = server.server_port
     Path("redrive.toml").write_text(f'allow_http = true\nallowed_private = ["127.0.0.0/8"]\nallowed_ports = [{port}]\n')
-    local = AddressPolicy.build(["127.0.0.0/8"], [port], allow_http=True)
-    with Redrive("sqlite:///redrive.db", clock=clock, address_policy=local) as app:
+    with Redrive("sqlite:///redrive.db", clock=clock) as app:
         app.init()
         app.destinations.add("orders", DestinationSettings(f"http://127.0.0.1:{port}/", allow_http=True))
         publish_week(app)

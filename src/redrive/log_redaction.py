@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import traceback
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from redrive.domain.redaction import redact_credentials, redact_tokens
 
@@ -125,11 +125,11 @@ def _redacted_copy(exc: BaseException, seen: set[int] | None = None) -> Redacted
 
     kind, members = type(exc), list(filter(None, map(copy_of, _members(exc))))
     names = {"__module__": kind.__module__, "__qualname__": kind.__qualname__}
-    copy: RedactedError
     if members and isinstance(exc, BaseExceptionGroup):
-        copy = type(kind.__name__, (ExceptionGroup, RedactedError), names)(redact_credentials(exc.message), members)
+        created = type(kind.__name__, (ExceptionGroup, RedactedError), names)(redact_credentials(exc.message), members)
     else:
-        copy = type(kind.__name__, (RedactedError,), names)(redact_credentials(_text_of(exc)))
+        created = type(kind.__name__, (RedactedError,), names)(redact_credentials(_text_of(exc)))
+    copy = cast("RedactedError", created)
     copy.original = exc
     setattr(copy, "__context__" if exc.__cause__ is None else "__cause__", copy_of(_previous(exc)))
     copy.__traceback__ = exc.__traceback__

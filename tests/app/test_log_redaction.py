@@ -80,7 +80,7 @@ def test_worker_log_has_no_credential(tmp_path, monkeypatch, log_format):
     Path("shop.py").write_text(APP)
     ok("init")
     for handler, payload in [("sync", "0"), ("sync", "1"), ("isolated", "0")]:
-        ok("enqueue", handler, payload, "--unique", "--allow-unknown", "--max-attempts", "1")
+        ok("enqueue", handler, payload, "--unique", "--allow-unknown", "--default-policy", "--max-attempts", "1")
     options = ("--until-idle", "--app", "shop:app", "--log-format", log_format)
     log = spawn("worker", *options, cwd=tmp_path, SHOP_KEY=SECRET).communicate()[1]
     assert SECRET not in log

@@ -137,7 +137,7 @@ def test_keyed_callback_needs_a_keyed_batch(rig, producer, role):
 def test_keyed_callback_needs_a_keyed_batch_in_async_and_rest_calls(rig):
     with pytest.raises(InvalidInput, match="on_success has a key"):
         asyncio.run(rig.app.batch_async([], on_success=spec(7), allow_unknown=True))
-    user = ApiUser(Api(rig.app, read_config=False), rig.token("ada", Role.OPERATOR))
+    user = ApiUser(Api(rig.app), rig.token("ada", Role.OPERATOR))
     callback = {"handler": "job", "key": 7}
     response = user.ask("POST", "/batches", json={"jobs": [], "on_success": callback, "unique": True})
     assert (response.is_client_error, "on_success has a key" in response.text) == (True, True)

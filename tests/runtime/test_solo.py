@@ -213,13 +213,10 @@ async def job(context, payload):
 @pytest.mark.promise("children-find-the-application")
 @pytest.mark.full
 def test_isolated_processes_load_a_multi_module_application_and_its_ledger(shop: Shop) -> None:
-    """What is handled elsewhere, the ledger of the command line, and a file that means another one; and a library that
-    ends the process with a status, as often as it is tried.
-    """
+    """What is handled elsewhere, the ledger of the command line, and a library that ends the process every time."""
     (shop.folder / "shop_lib.py").write_text(LIBRARY)
     (shop.folder / "shop_jobs.py").write_text(JOBS.format(log=str(shop.log)))
     (shop.folder / "shop-script.py").write_text(SCRIPT)
-    (shop.folder / "redrive.toml").write_text('ledger = "sqlite:///another.db"\n')
     shop.enqueue([{"n": n, "poison": n % 2} for n in range(6)])
     simulate_lost_worker(shop)
     with kill_on_exit(shop.start("shop-script.py", shop.url)) as script:
