@@ -20,6 +20,7 @@ from tests.support.waiting import NEVER_S, until_async
 
 from redrive import DestinationSettings, Permanent, Redrive, WorkerSettings, __version__
 from redrive.domain.delivery import AttemptCompletion
+from redrive.domain.selectors import without_none
 from redrive.domain.units import SECOND
 from redrive.insight.health import dead_work
 from redrive.insight.metrics import render_metrics
@@ -77,7 +78,7 @@ class Shop:
         asyncio.run(self.app.ledger.close_attempts(worker, completions))
 
     def acknowledge(self, ids=None):
-        return self.app.dead_letters.acknowledge(Selection(deliveries=ids), reason="known")
+        return self.app.dead_letters.acknowledge(Selection(**without_none(deliveries=ids)), reason="known")
 
     def news(self, delay=40):
         """Let time pass, and return the notices since the last call."""

@@ -15,6 +15,7 @@ from tests.support.reads_support import LEDGERS, OK, REFUSED, ledger_location
 
 from redrive import Redrive
 from redrive.domain.outcome import OutcomeKind
+from redrive.domain.selectors import without_none
 from redrive.domain.units import HOUR, MINUTE
 from redrive.errors import InvalidInput, NotFound
 from redrive.insight.failures import snapshot
@@ -68,7 +69,7 @@ def replay(rig, selection, *, halt):
 
 def change(rig, rng, action, endpoint):
     tenant, handler, letters = rng.choice(TENANTS), rng.choice(HANDLERS[:2]), rig.app.dead_letters
-    selection = Selection(DeadLetterFilter(tenant=tenant, handler=handler))
+    selection = Selection(DeadLetterFilter(**without_none(tenant=tenant, handler=handler)))
     if action == "jobs":
         work(rig, rng.choice(OUTCOMES), 2, tenant=tenant, handler=handler)
     elif action == "webhooks":

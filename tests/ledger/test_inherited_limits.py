@@ -8,6 +8,7 @@ from tests.support.reads_support import LEDGERS, POLICY, ledger_location, opened
 
 from redrive.cli.limit_checks import check_earlier_templates
 from redrive.domain.gates import Gate, GateKind, Limit, Rate
+from redrive.domain.selectors import without_none
 from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.errors import Conflict, InvalidInput
 from redrive.insight.health.records import BlockerCode, BlockerSeverity
@@ -115,7 +116,10 @@ def test_each_webhook_destination_keeps_its_limit_beside_an_adaptive_rate_and_jo
 
 @pytest.mark.parametrize("handler", [None, "job"])
 def test_changes_count_the_running_attempts_and_wake_the_waiting_ones(harness, queue, limits, handler):
-    template, acme = Gate.for_tenant("*", handler=handler), Gate.for_tenant("acme", handler=handler)
+    template, acme = (
+        Gate.for_tenant("*", **without_none(handler=handler)),
+        Gate.for_tenant("acme", **without_none(handler=handler)),
+    )
     add(queue, 20, "acme")
     running = queue.claim(3).leases
 
@@ -184,7 +188,7 @@ def test_each_tenant_has_its_own_queue_depth_limit(harness, queue, limits):
 @pytest.mark.parametrize("limit", [{"concurrency": 2}, {"rate": "1/h", "burst": 2}], ids=["concurrency", "rate"])
 @pytest.mark.parametrize("handler", [None, "job"])
 def test_throttled_work_is_explained_and_is_not_startable(harness, queue, limits, limit, handler):
-    template = Gate.for_tenant("*", handler=handler)
+    template = Gate.for_tenant("*", **without_none(handler=handler))
     limits.set(template, **limit)
     add(queue, 6, "acme")
     add(queue, 1, "small")
@@ -211,7 +215,7 @@ def test_throttled_work_is_explained_and_is_not_startable(harness, queue, limits
 @pytest.mark.parametrize("limit", [{"concurrency": 2}, {"rate": "2/s"}], ids=["concurrency", "rate"])
 @pytest.mark.parametrize("handler", [None, "job"])
 def test_limit_is_named_between_two_attempts(harness, queue, limits, limit, handler):
-    template = Gate.for_tenant("*", handler=handler)
+    template = Gate.for_tenant("*", **without_none(handler=handler))
     limits.set(template, **limit)
     add(queue, 6, "acme", "default")
     queue.take(4)

@@ -20,6 +20,7 @@ from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind, Limit, Rate
 from redrive.domain.policy import JOBS
+from redrive.domain.selectors import without_none
 from redrive.domain.units import SECOND
 from redrive.errors import InvalidInput
 from redrive.ledger.limits import gates
@@ -292,7 +293,7 @@ def test_mistaken_scopes_and_rates_are_answered_with_the_right_form(rig, tmp_pat
 
 @pytest.mark.parametrize(("tenant", "handler"), [("free-*", None), ("*", "reports.*")])
 def test_library_api_and_console_refuse_a_pattern_and_clear_a_stored_one(rig, tenant, handler):
-    gate, scope = Gate.for_tenant(tenant, handler=handler), {"handler": handler} if handler else {}
+    gate, scope = Gate.for_tenant(tenant, **without_none(handler=handler)), {"handler": handler} if handler else {}
     api, browser = ApiRig(rig).person(), rig.browser("ops", Role.OPERATOR)
     body, path = {"kind": "tenant", "name": tenant, **scope}, f"/limits?{urlencode({'tenant': tenant, **scope})}"
 

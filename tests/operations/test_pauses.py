@@ -578,7 +578,7 @@ def test_held_delivery_is_skipped_while_others_are_claimed(harness: PauseHarness
     suspect, valid = harness.enqueue("a").seq, harness.enqueue("b").seq
     harness.pausing.hold(harness.name(suspect), reason="suspect", actor="ada")
     assert [lease.seq for lease in harness.reserve(5)] == [valid]
-    with pytest.raises(Conflict, match=r"held, by ada since .*: suspect"):
+    with pytest.raises(Conflict, match="already held"):
         harness.pausing.hold(harness.name(suspect), reason="again", actor="bob")
     assert verify(harness.ledger).ok
     assert harness.ledger.read_sync(lambda tx: status(tx, harness.now)).held.count == 1

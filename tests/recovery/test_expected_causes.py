@@ -13,6 +13,7 @@ from tests.support.policies import full_policy
 
 from redrive.domain.actor import Actor, Role
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
+from redrive.domain.selectors import without_none
 from redrive.domain.units import MINUTE
 from redrive.errors import Forbidden, NotFound
 from redrive.insight.failures.snapshot import CurrentFailures
@@ -136,7 +137,9 @@ def test_mark_of_a_webhook_covers_one_status_of_one_destination(rig):
 def test_mark_for_one_tenant_silences_no_other(rig, actor, tenant):
     work(rig, REJECTED, 1)
     work(rig, REJECTED, 2, tenant="zoe")
-    assert expect(rig, Selection(DeadLetterFilter(handler="job", tenant=tenant)), actor).tenant == "acme"
+    assert (
+        expect(rig, Selection(DeadLetterFilter(handler="job", **without_none(tenant=tenant))), actor).tenant == "acme"
+    )
     work(rig, REJECTED, 3)
     work(rig, REJECTED, 4, tenant="zoe")
     assert (dead_blockers(rig), dead_blockers(rig, "zoe")) == ([("incident", 6), ("info", 4)], [("incident", 6)])

@@ -374,7 +374,7 @@ def test_delivery_that_expires_during_a_pause_is_skipped_not_failed(harness: Led
     create_dead_letters(harness, "a", "b")
     view = start_replay(harness)
     (lease,) = harness.reserve(1)
-    Pausing(harness.ledger).pause(Gate(GateKind.HANDLER, "job"), reason="moving")
+    Pausing(harness.ledger).pause(Gate(GateKind.HANDLER, "job"), reason="moving", stop_age=False)
     harness.pass_time(HOUR - 1)
     harness.end(lease, SHUTDOWN)  # too late to be tried again
     harness.pass_time(SECOND)

@@ -22,6 +22,7 @@ from redrive.domain.identity import to_text
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.policy import Jitter
 from redrive.domain.ports import ClaimResult, LaneDemand
+from redrive.domain.selectors import without_none
 from redrive.domain.units import DAY, SECOND
 from redrive.ledger.limits import adaptive_rate
 from redrive.ledger.maintenance.gate_cleaner import clean_up
@@ -41,7 +42,7 @@ POLICY = full_policy(max_attempts=100, max_age=DAY, base=BACKOFF_S * SECOND, cap
 
 def _to_gate(scope: Scope) -> gates.Gate:
     if scope.kind == "tenant":
-        return gates.Gate.for_tenant(scope.name, handler=scope.handler)
+        return gates.Gate.for_tenant(scope.name, **without_none(handler=scope.handler))
     return gates.Gate(gates.GateKind[scope.kind.upper()], scope.name)
 
 

@@ -316,13 +316,13 @@ def test_http_410_dead_letters_one_delivery_and_disables_the_destination(tmp_pat
 
 
 @pytest.mark.promise("disabled-held")
-def test_held_delivery_is_dead_lettered_at_max_age(tmp_path: Path) -> None:
+def test_delivery_to_an_automatically_disabled_destination_expires(tmp_path: Path) -> None:
     from tests.support.engine_support import ManualClock
 
     clock = ManualClock()
     with rig(tmp_path, clock=clock) as (app, receiver):
-        app.destinations.add("a", unsigned_settings(receiver, "/a"))
-        app.destinations.disable("a", reason="test")
+        destination = app.destinations.add("a", unsigned_settings(receiver, "/a"))
+        app.destinations.disable_gone(destination.destination_id, probe_us=30 * 86_400 * 10**6)
         app.publish("order.paid", 1, event_id=1)
         clock.advance(4 * 86_400)
 

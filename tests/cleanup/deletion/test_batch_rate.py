@@ -12,6 +12,7 @@ from tests.support.waiting import until
 
 from redrive.cleanup.deletion.cleaner import Cleaner
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.selectors import without_none
 from redrive.testing import Clock
 
 
@@ -40,7 +41,7 @@ def test_each_tenants_batches_are_charged_to_its_inherited_rate(swept: Swept, ha
     add_notes(swept, *range(10, 15), tenant="globex")
     swept.ledger = swept.url
     with swept.app(notes={**NOTES, "batch": 1}) as app:
-        app.limits.set(Gate.for_tenant("*", handler=handler), rate="1/h", burst=3)
+        app.limits.set(Gate.for_tenant("*", **without_none(handler=handler)), rate="1/h", burst=3)
         app.sweeps.run("notes")
         app.run(burst=True)
     assert swept.notes() == [3, 4, 13, 14]
