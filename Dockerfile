@@ -1,5 +1,5 @@
 # redrive's worker, console and REST API. See "Containers" in docs/operate/deploy.md.
-FROM python:3.13-slim AS build
+FROM python:3.15-slim AS build
 WORKDIR /srv/source
 COPY pyproject.toml README.md LICENSE tools/constraints.txt ./
 COPY src/ src/
@@ -10,7 +10,7 @@ RUN pip install --no-cache-dir --constraint constraints.txt uv \
 # A read-only container cannot cache bytecode.
 RUN python -m compileall -q /opt/redrive
 
-FROM python:3.13-slim
+FROM python:3.15-slim
 COPY --from=build /opt/redrive/ /opt/redrive/
 ENV PATH=/opt/redrive/bin:$PATH \
     PYTHONUNBUFFERED=1 \

@@ -30,7 +30,7 @@ test: ## Run the tests that are neither slow nor full (AREA=recovery runs every 
 test-quick: ## Run the core tests on SQLite, without services
 	@tools/test quick
 
-test-full: ## Run all tests, every mutant and every installed Python (STAGE=mutants runs one stage)
+test-full: ## Run all tests and every mutant (STAGE=mutants runs one stage)
 	@tools/test '$(or $(STAGE),--full)'
 
 coverage: ## Measure the coverage of CI's tests, and write the report to build/coverage
@@ -71,5 +71,5 @@ pictures: ## Regenerate the screenshots and charts in docs/pictures
 	@$(PY) tools/simulation_pictures.py
 
 clean: ## Delete virtual environments, build output and caches
-	rm -rf .venv .venv-* build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
+	rm -rf .venv build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
 	find src tests tools benchmarks examples -name __pycache__ -type d -prune -exec rm -rf {} +

@@ -15,38 +15,11 @@ import tomllib
 import zipfile
 from pathlib import Path
 
-from packaging.requirements import Requirement
 from tree import ROOT, clean_environ, is_generated
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
 UV = str(ROOT / "tools/uv")
 LOCK = (ROOT / "tools/constraints.txt").as_uri()  # uv would split a path at its spaces
-HOST_TEST = "docs/test_readme.py::test_readme_runs_on_host[heroku]"
-TEST_BY_EXTRA = {
-    **dict.fromkeys(("console", "postgres", "redis"), HOST_TEST),
-    **dict.fromkeys(("bullmq", "rabbitmq", "sqs"), "queues/test_adapters.py"),
-    "asyncio": "producer/test_enqueue_transactions.py",
-    "celery": "contrib/celery/test_original_message.py::test_json_task_can_be_corrected",
-    "flask": "contrib/flask/test_blueprints.py",
-    "otel": "app/test_tracing.py",
-    "reload": "runtime/test_worker_options.py::test_reload_shuts_down_gracefully_and_survives_a_syntax_error[worker]",
-    "reports": "simulation/test_command.py::test_simulation_html_report_is_self_contained_and_escapes_text",
-    "sentry": "contrib/test_sentry.py::test_exceptions_and_dead_letters_are_reported_without_payloads[installed]",
-    "tasks": "tasks/test_type_tags.py",
-}
-SQLALCHEMY_TEST = "testing/test_sandbox_sessions.py"  # the sandbox depends most on SQLAlchemy's internals
-EXTRAS_TEST_TOOLS = (
-    "asyncpg",
-    "fastapi",
-    "flask-cors",
-    "flask-login",
-    "flask-migrate",
-    "flask-sqlalchemy",
-    "flask-wtf",
-    "httpx",
-    "moto",
-    "opentelemetry-sdk",
-)
 IMPORT_ALL = """
 import importlib, django.conf
 apps = ["django.contrib.auth", "django.contrib.contenttypes", "redrive.contrib.django", "redrive.receiver.django"]
@@ -69,14 +42,14 @@ def run(command: list[str], cwd: Path, timeout_s: float = 300) -> str:
     return process.stdout
 
 
-def make_venv(python: Path, venv: Path) -> None:
+def make_venv(venv: Path) -> None:
     """Create an empty virtual environment."""
-    run([str(python), "-I", "-m", "venv", "--clear", "--without-pip", str(venv)], venv.parent)
+    run([sys.executable, "-I", "-m", "venv", "--clear", "--without-pip", str(venv)], venv.parent)
 
 
-def install(venv: Path, *arguments: str, locked: bool = True) -> None:
-    """Install packages into ``venv``, by default in their locked versions."""
-    constraints = ["--constraint", LOCK, "--build-constraint", LOCK] if locked else []
+def install(venv: Path, *arguments: str) -> None:
+    """Install packages into ``venv`` in their locked versions."""
+    constraints = ["--constraint", LOCK, "--build-constraint", LOCK]
     run([UV, "pip", "install", "--python", str(venv), *constraints, *arguments], venv.parent)
 
 
@@ -127,7 +100,7 @@ def smoke_test(venv: Path, source: str, *arguments: str) -> None:
 
 def check_imports(venv: Path) -> None:
     """Import every module."""
-    install(venv, "django", "django-tasks", "pytest")  # the integrations import them
+    install(venv, "django", "pytest")  # the integrations import them
     modules = module_names()
     (venv.parent / "import_all.py").write_text(IMPORT_ALL.format(modules=modules), encoding="utf-8")
     run([str(venv / "bin/python"), "-I", "import_all.py"], venv.parent)
@@ -151,31 +124,6 @@ def check_locked(wheel: Path, venv: Path) -> None:
     print("wheel: a typed program passes mypy", flush=True)
 
 
-def lowest_pins() -> list[str]:
-    """Pin each dependency, extras included, to its lower bound. A resolver would skip a bound that it cannot meet."""
-    pins = []
-    for group in (PROJECT["dependencies"], *PROJECT["optional-dependencies"].values()):
-        for text in group:
-            if not any(clause.operator == ">=" for clause in Requirement(text).specifier):
-                raise SystemExit(f"wheel: give {text} a lower bound in pyproject.toml")
-            pins.append(text.replace(">=", "==", 1))
-    return pins
-
-
-def check_lowest(wheel: Path, venv: Path, *, every_extra: bool) -> None:
-    """Check the wheel with each direct dependency at its lower bound, and their own dependencies at the newest."""
-    if untested := PROJECT["optional-dependencies"].keys() - TEST_BY_EXTRA.keys():
-        raise SystemExit(f"wheel: add a test of the extra {min(untested)} to TEST_BY_EXTRA in tools/check_wheel.py")
-    install(venv, *lowest_pins(), str(wheel), locked=False)
-    smoke_test(venv, "lowest dependencies")
-    check_imports(venv)
-    install(venv, *lowest_pins(), "hypothesis", "psutil", *(EXTRAS_TEST_TOOLS if every_extra else ()), locked=False)
-    selected = {*TEST_BY_EXTRA.values(), SQLALCHEMY_TEST} if every_extra else {HOST_TEST}
-    tests = sorted(f"tests/{test}" for test in selected)
-    options = ["-q", "-p", "no:cacheprovider", "-o", "filterwarnings="]  # old libraries make deprecated calls
-    print(run([str(venv / "bin/python"), "-m", "pytest", *options, *tests], ROOT, timeout_s=1800), flush=True)
-
-
 def check_git(venv: Path) -> None:
     """Check an installation of the current commit from a git URL."""
     commit = run(["git", "rev-parse", "HEAD"], ROOT).strip()
@@ -186,20 +134,14 @@ def check_git(venv: Path) -> None:
 def main() -> int:
     """Return 0 if every installation works."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--python", type=Path, default=Path(sys.executable), help="interpreter to install for")
-    parser.add_argument("--lowest", action="store_true", help="use the lowest allowed dependencies, not the lock")
-    parser.add_argument("--every-extra", action="store_true", help="with --lowest, run tests of every extra")
     parser.add_argument("--git", action="store_true", help="also install the current commit from a git URL")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="redrive-wheel-") as scratch:
         wheel, venv = build(Path(scratch)), Path(scratch, "venv")
-        make_venv(options.python.absolute(), venv)
-        if options.lowest:
-            check_lowest(wheel, venv, every_extra=options.every_extra)
-        else:
-            check_locked(wheel, venv)
+        make_venv(venv)
+        check_locked(wheel, venv)
         if options.git:
-            make_venv(options.python.absolute(), venv)
+            make_venv(venv)
             check_git(venv)
     print(f"wheel: ok, {wheel.name}")
     return 0

@@ -23,9 +23,8 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
-      # As root on Debian 12, the tests install their services. They run on the image's Python 3.13, and the
-      # version-sensitive ones also on Debian's 3.11.
-      image: python:3.13-bookworm
+      # As root on Debian 12, the tests install their services.
+      image: python:3.15-bookworm
       # --init reaps the orphans of killed processes. The tests keep their files in shared memory if there is enough.
       options: --init --tmpfs /dev/shm:rw,exec,size=6g
     steps:
@@ -33,11 +32,10 @@ jobs:
         with:
           fetch-depth: 0 # the release checks read the history
           persist-credentials: false
-      - name: Prepare the container
-        run: |
-          git config --system --add safe.directory "$GITHUB_WORKSPACE"
-          apt-get update -qq
-          apt-get install -qq --yes --no-install-recommends python3-venv
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run
         env:
           TEST_SHARD: ${{ matrix.shard }}

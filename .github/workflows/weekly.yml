@@ -18,22 +18,21 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [long, lowest-extras, mutants, wheel-git, pythons, python314, newest, rabbitmq4, postgres13, postgres-newest, coverage]
+        stage: [long, mutants, wheel-git, sqlite-newest, rabbitmq4, postgres13, postgres-newest, coverage]
     runs-on: ubuntu-24.04
     timeout-minutes: 350
     container: # the same as in ci.yml
-      image: python:3.13-bookworm
+      image: python:3.15-bookworm
       options: --init --tmpfs /dev/shm:rw,exec,size=6g
     steps:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # the release checks read the history
           persist-credentials: false
-      - name: Prepare the container
-        run: |
-          git config --system --add safe.directory "$GITHUB_WORKSPACE"
-          apt-get update -qq
-          apt-get install -qq --yes --no-install-recommends python3-venv
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: mamba-org/setup-micromamba@v3 # for the stages that install from conda-forge
         with:
           init-shell: none

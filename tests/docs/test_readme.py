@@ -163,7 +163,7 @@ def hosted_readme(ledger: str, receiver: SandboxReceiver) -> str:
 
 @pytest.mark.slow
 @pytest.mark.postgres
-@pytest.mark.full_except("supabase")  # the stage `lowest` runs "heroku"
+@pytest.mark.full_except("supabase")
 @pytest.mark.promise("postgres-hosted")
 @pytest.mark.parametrize("name", HOSTS)
 def test_readme_runs_on_host(reader: Reader, name: str, tmp_path_factory: pytest.TempPathFactory) -> None:

@@ -8,7 +8,6 @@ import sys
 
 import pytest
 from tests.outcomes.scenario import EPOCH_S
-from tests.support.services.django6 import django6_python
 from tests.support.services.needs import ROOT
 
 from redrive import Redrive
@@ -18,8 +17,7 @@ def observe(scenario, url):
     """Play the scenario in a process of its own, whose clocks and Django settings it can replace."""
     with Redrive(url, clock=lambda: EPOCH_S * 10**6) as app:
         app.init()
-    interpreter = django6_python() if getattr(scenario, "way", None) == "django" else sys.executable
-    command = [interpreter, "-m", "tests.outcomes.play", "-", url]
+    command = [sys.executable, "-m", "tests.outcomes.play", "-", url]
     environment = {name: value for name, value in os.environ.items() if not name.startswith("REDRIVE_")}
     environment["PYTHONHASHSEED"] = "0"  # which rules out the fork server
     process = subprocess.run(

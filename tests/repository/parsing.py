@@ -1,6 +1,6 @@
 """What redrive parses from people, files and receivers, as functions of bytes that may raise only the errors named.
 
-`test_parsing.py` feeds them random text in CI, and `fuzz.py` what a coverage-guided fuzzer finds.
+`test_parsing.py` feeds them random text.
 """
 
 from __future__ import annotations

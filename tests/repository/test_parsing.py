@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
-
 import pytest
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 from tests.repository.parsing import SAMPLES, TARGETS, try_one
-from tests.support.services.needs import required
 
 
 @st.composite
@@ -39,14 +35,3 @@ def test_parsers_raise_no_unexpected_exception_on_randomly_mutated_input(name: s
         try_one(name, data)
 
     any_input()
-
-
-@pytest.mark.full
-@pytest.mark.promise("parsers-answer-or-say-why")
-@pytest.mark.parametrize("name", sorted(TARGETS))
-def test_a_coverage_guided_fuzzer_breaks_no_parser(name: str) -> None:
-    required("atheris")
-    command = [sys.executable, "-m", "tests.repository.fuzz", name, "-max_total_time=20", "-max_len=2048"]
-    process = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
-    assert process.returncode == 0, process.stderr[-4000:]
-    assert "Done" in process.stderr

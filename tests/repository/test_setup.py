@@ -80,18 +80,18 @@ def test_failed_setup_hides_index_addresses_and_is_repeated(checkout: Path) -> N
         assert "mirror.example" not in result.stdout + result.stderr
 
 
-def test_interpreters_are_listed_newest_first_without_those_that_do_not_start(tmp_path: Path) -> None:
-    for version in ("3.91.2", "3.91.10", "3.92.0"):
-        write_script(tmp_path / f"versions/{version}/bin/python{version[:4]}", f"echo {version} /opt/{version}")
-    write_script(tmp_path / "versions/3.93.0/bin/python3.93", "exit 127")
-    variables = {"PYENV_ROOT": str(tmp_path), "PATH": os.defpath}
-    listing = run(ROOT / "tools/pythons", **variables).stdout
-    assert listing.splitlines()[:2] == ["3.92 /opt/3.92.0", "3.91 /opt/3.91.10"]
-    assert run(ROOT / "tools/pythons", "3.91", **variables).stdout == "/opt/3.91.10\n"
-    assert run(ROOT / "tools/pythons", "3.93", **variables).returncode == 1
+def test_setup_needs_python_315_and_finds_it_in_pyenv(checkout: Path) -> None:
+    shutil.move(checkout / ".venv", checkout / "new-venv")
+    for name in ("python3", "python3.15"):  # an older version, and a shim that does not start
+        write_script(checkout / "bin" / name, "exit 1")
+    variables = {"PYENV_ROOT": str(checkout), "PATH": f"{checkout / 'bin'}:{os.defpath}"}
+    result = run(checkout / "tools/setup", **variables)
+    assert (result.returncode, "CPython 3.15" in result.stderr) == (1, True)
+    write_script(checkout / "versions/3.15.0/bin/python3", 'case "$*" in *venv*) mv new-venv .venv;; esac; echo 3')
+    result = run(checkout / "tools/setup", **variables)
+    assert (result.returncode, (checkout / ".venv/installed-dev").exists()) == (0, True), result.stderr
 
 
-@pytest.mark.slow
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("settings", "variables"),

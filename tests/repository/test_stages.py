@@ -29,7 +29,7 @@ def checkout(tmp_path: Path) -> Path:
         (tmp_path / name).parent.mkdir(exist_ok=True)
         shutil.copy(ROOT / name, tmp_path / name)
     shutil.copy(ROOT / "tests/support/tiers.py", tmp_path / "conftest.py")
-    for name in ("setup", "not_run.py", "run_mutants.py", "check_wheel.py", "check", "pythons"):
+    for name in ("setup", "not_run.py", "run_mutants.py", "check_wheel.py", "check"):
         (tmp_path / "tools" / name).write_text("#!/bin/sh\n")
         (tmp_path / "tools" / name).chmod(0o755)
     (tmp_path / ".venv").symlink_to(sys.prefix)
@@ -80,10 +80,8 @@ def stage_results(result: subprocess.CompletedProcess[str]) -> dict[str, str]:
     ("shard", "areas", "stages"),
     [
         ("1", AREAS[:1], ["quick-mutants"]),
-        ("2", AREAS[1:2], ["oldest"]),
-        ("3", AREAS[2:3], ["lowest"]),
         ("6", AREAS[5:], []),
-        ("all", AREAS, ["quick-mutants", "oldest", "lowest"]),
+        ("all", AREAS, ["quick-mutants"]),
     ],
 )
 def test_ci_runs_the_essential_tests_and_its_shard_even_after_a_failed_stage(
@@ -94,9 +92,8 @@ def test_ci_runs_the_essential_tests_and_its_shard_even_after_a_failed_stage(
     assert result.returncode == 1, result.stdout + result.stderr
     for area in AREAS:
         assert passed(result, area) == sorted(IN_EVERY_SHARD + IN_ONE_SHARD * (area in areas))
-    failures = ("check", "oldest")  # there is no .venv-3.11
     names = ["setup", "check", "wheel", "ci-tests", "ci-alone", *stages]
-    assert stage_results(result) == {name: "FAILED" if name in failures else "ok" for name in names}
+    assert stage_results(result) == {name: "FAILED" if name == "check" else "ok" for name in names}
 
 
 @pytest.mark.slow
@@ -133,13 +130,5 @@ def test_weekly_workflow_runs_every_release_stage_that_ci_omits() -> None:
 
     stages = words("tools/test", r"^stages=(.*?)^python=")
     release, ci = (stages & words("tools/test", rf"^  {option}\)$(.*?);;") for option in ("--full", "--ci"))
-    ci |= words("tools/test", r'^shard_stages="(.*?)"') | {"default", "slow"}
+    ci |= {"default", "slow"}
     assert words(".github/workflows/weekly.yml", r"stage: \[(.*?)\]") == (release - ci) | {"coverage"}
-
-
-def test_version_sensitive_tests_exist() -> None:
-    (selection,) = re.findall(
-        r'^version_sensitive="(.*?)"', (ROOT / "tools/test").read_text(), re.MULTILINE | re.DOTALL
-    )
-    for path, _, function in (test.partition("::") for test in selection.split()):
-        assert f"def {function}(" in (ROOT / path).read_text() if function else (ROOT / path).exists()

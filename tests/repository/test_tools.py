@@ -15,7 +15,7 @@ from tests.support.wording import mentions
 
 ROOT = Path(__file__).resolve().parents[2]
 TOOLS = ROOT / "tools"
-SCRIPTS = ["tools/setup", "tools/check", "tools/test", "tools/pythons", "tools/uv", ".ci/run"]
+SCRIPTS = ["tools/setup", "tools/check", "tools/test", "tools/uv", ".ci/run"]
 
 
 def run(tool: str, *arguments: object) -> tuple[int, str]:
@@ -628,7 +628,6 @@ def test_every_dependency_is_locked_to_a_version_that_is_allowed() -> None:
     for extra in project["optional-dependencies"].values():  # type: ignore[attr-defined]
         requirements += extra
     lock = [Requirement(line) for line in (TOOLS / "constraints.txt").read_text(encoding="utf-8").splitlines()]
-    # One name may have a line for each range of Python versions.
     locked: dict[str, set[str]] = {}
     for entry in lock:
         locked.setdefault(entry.name, set()).add(str(entry.specifier).removeprefix("=="))

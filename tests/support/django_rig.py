@@ -10,15 +10,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-import pytest
 from tests.support.cli_rig import environment
-from tests.support.services.django6 import django6_python
 
 
 @dataclass
 class Project:
     folder: Path
-    python: str = sys.executable
     database: dict[str, object] = field(default_factory=dict)
     settings: dict[str, object] = field(default_factory=dict)
 
@@ -27,7 +24,7 @@ class Project:
         (elsewhere := self.folder / "tmp").mkdir(exist_ok=True)
         variables = {"SHOP_DATABASE": json.dumps(self.database), "SHOP_REDRIVE": json.dumps(self.settings)}
         return subprocess.Popen(
-            [self.python, str(self.folder / "manage.py"), *arguments],
+            [sys.executable, str(self.folder / "manage.py"), *arguments],
             cwd=elsewhere,
             env=environment(TMPDIR=str(elsewhere), **variables),
             text=True,
@@ -50,8 +47,3 @@ class Project:
 
     def test(self, *arguments: str) -> None:
         assert re.search(r"Ran [1-9]\d* tests? .*\n\nOK\n", self.manage("test", "--noinput", *arguments))
-
-
-@pytest.fixture(scope="module")
-def django6() -> str:
-    return django6_python()

@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 from tests.support.django_rig import Project
-from tests.support.django_rig import django6 as django6
 from tests.support.lazy_annotations import each_header
 from tests.support.pages import ROOT, examples
 
@@ -224,7 +223,6 @@ def test_missing_ledger_is_reported_with_the_django_command(project: Project) ->
 @pytest.mark.promise("django-tasks")
 @pytest.mark.full_except("sqlite")
 def test_django_tasks_backend_test_suite_passes(project: Project) -> None:
-    """On Python 3.11, this uses Django 5.2 and the django-tasks package."""
     project.test("suites.backend")
 
 
@@ -256,8 +254,7 @@ def test_django_test_runs_leave_jobs_in_the_non_test_database_alone(on_sqlite: P
 
 
 @pytest.mark.full
-def test_worker_processes_discover_tasks_and_select_queues(project: Project, django6: str) -> None:
-    project.python = django6
+def test_worker_processes_discover_tasks_and_select_queues(project: Project) -> None:
     project.settings = {"TASK_MODULES": ["shop.background"], "ENVIRONMENT": "staging"}
     project.manage("migrate")
     project.shell(
@@ -314,7 +311,7 @@ def test_configuration_errors_name_the_setting(on_sqlite: Project) -> None:
 
 
 @pytest.mark.full
-def test_django_guide_examples_work(tmp_path: Path, django6: str) -> None:
+def test_django_guide_examples_work(tmp_path: Path) -> None:
     shutil.copytree(ROOT / "examples/django", tmp_path, dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.db*"))
     (tmp_path / "shop/tasks.py").unlink()
     for code in examples("start/django"):  # each starts with a comment that names its file
@@ -322,7 +319,7 @@ def test_django_guide_examples_work(tmp_path: Path, django6: str) -> None:
             file.write(code)
     settings = tmp_path / "shop/settings.py"
     settings.write_text(settings.read_text().replace('"redrive.contrib.django",', "", 1))
-    project = Project(tmp_path, django6)
+    project = Project(tmp_path)
     project.test("shop")
     project.manage("migrate")
     project.shell("from shop.customers import sign_up; sign_up('customer@example.org')")
@@ -337,8 +334,7 @@ def test_django_guide_examples_work(tmp_path: Path, django6: str) -> None:
     assert "mail to customer@example.org" in project.manage("redrive", "worker", "--until-idle")
 
 
-def use_schema_per_tenant(project: Project, django6: str) -> None:
-    project.python = django6
+def use_schema_per_tenant(project: Project) -> None:
     (recipe,) = examples("reference/django")
     (project.folder / "shop/tenancy.py").write_text(recipe)
     (project.folder / "shop/tasks/visits.py").write_text(TENANT_TASKS)
@@ -347,8 +343,8 @@ def use_schema_per_tenant(project: Project, django6: str) -> None:
 
 @pytest.mark.promise("job-django-sessions")
 @pytest.mark.parametrize("url", ["postgres"], indirect=True)
-def test_schema_per_tenant_recipe_runs_each_task_in_its_own_schema(project: Project, django6: str) -> None:
-    use_schema_per_tenant(project, django6)
+def test_schema_per_tenant_recipe_runs_each_task_in_its_own_schema(project: Project) -> None:
+    use_schema_per_tenant(project)
     project.shell(ENQUEUE_FOR_TENANTS)
     project.manage("redrive", "worker", "--burst", "--slots", "40")
     visits = project.shell("from shop.tasks.visits import print_visits; print_visits()").splitlines()
@@ -356,8 +352,8 @@ def test_schema_per_tenant_recipe_runs_each_task_in_its_own_schema(project: Proj
 
 
 @pytest.mark.parametrize("url", ["postgres"], indirect=True)
-def test_schema_per_tenant_recipe_keeps_tenants_out_of_the_public_schema(project: Project, django6: str) -> None:
-    use_schema_per_tenant(project, django6)
+def test_schema_per_tenant_recipe_keeps_tenants_out_of_the_public_schema(project: Project) -> None:
+    use_schema_per_tenant(project)
     (project.folder / "shop/tasks/strays.py").write_text(STRAY_TASKS)
     project.shell(ENQUEUE_STRAYS)
     assert "SynchronousOnlyOperation" in project.manage("redrive", "worker", "--burst")
@@ -365,8 +361,7 @@ def test_schema_per_tenant_recipe_keeps_tenants_out_of_the_public_schema(project
     assert visits == [f"{schema} {schema} 6" for schema in ("acme", "globex", "public")]
 
 
-def test_django_tasks_inherit_the_running_jobs_tenant(on_sqlite: Project, django6: str) -> None:
-    on_sqlite.python = django6
+def test_django_tasks_inherit_the_running_jobs_tenant(on_sqlite: Project) -> None:
     (on_sqlite.folder / "shop/tasks/family.py").write_text(FAMILY_TASKS)
     on_sqlite.shell("from shop.tasks.family import app, parent; app.init(); parent.using(tenant='acme').enqueue()")
     output = on_sqlite.manage("redrive", "worker", "--burst", "--slots", "1")
@@ -375,8 +370,7 @@ def test_django_tasks_inherit_the_running_jobs_tenant(on_sqlite: Project, django
 
 
 @each_header
-def test_django_tasks_run_with_lazy_annotations(on_sqlite: Project, django6: str, header: str) -> None:
-    on_sqlite.python = django6
+def test_django_tasks_run_with_lazy_annotations(on_sqlite: Project, header: str) -> None:
     (on_sqlite.folder / "shop/tasks/lazy.py").write_text(header + LAZY_TASKS)
     on_sqlite.manage("migrate")
     on_sqlite.manage("redrive", "enqueue", "shop.tasks.lazy.greet", '{"name": "zoe"}', "--unique")
@@ -386,9 +380,9 @@ def test_django_tasks_run_with_lazy_annotations(on_sqlite: Project, django6: str
 
 
 @pytest.mark.promise("limits-inherited")
-def test_django_task_has_a_limit_for_each_tenant(on_sqlite: Project, django6: str) -> None:
+def test_django_task_has_a_limit_for_each_tenant(on_sqlite: Project) -> None:
     limits = {"handler": {"shop.tasks.family.child": {"tenant": {"*": {"rate": "1/h", "burst": 1}}}}}
-    on_sqlite.python, on_sqlite.settings = django6, {"OPTIONS": {"limits": limits}}
+    on_sqlite.settings = {"OPTIONS": {"limits": limits}}
     (on_sqlite.folder / "shop/tasks/family.py").write_text(FAMILY_TASKS)
     on_sqlite.shell(
         "from shop.tasks.family import app, parent; app.init(); "

@@ -20,7 +20,6 @@ import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 from tests.support.django_rig import Project
-from tests.support.django_rig import django6 as django6
 from tests.support.pages import ROOT
 from tests.support.services.postgres import PostgresServer
 from tests.support.waiting import until
@@ -118,12 +117,11 @@ print(json.dumps([[result.status, result.attempts, len(result.errors)] for resul
 
 
 @pytest.fixture
-def site(tmp_path: Path, database: str, django6: str) -> Iterator[Site]:
+def site(tmp_path: Path, database: str) -> Iterator[Site]:
     parts = conninfo_to_dict(database)
     name, options = parts.pop("dbname"), {**parts, "application_name": "shop"}
     project = Project(
         shutil.copytree(ROOT / "tests/support/django_project", tmp_path / "project"),
-        django6,
         {"ENGINE": "django.db.backends.postgresql", "NAME": name, "OPTIONS": options},
         {"TASK_MODULES": ["shop.probes"], "LEDGER_PARAMETERS": {"application_name": "ledger"}},
     )

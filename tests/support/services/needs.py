@@ -13,7 +13,6 @@ Code that uses a program or a system feature calls `required`, which raises `Mis
 from __future__ import annotations
 
 import argparse
-import importlib.util
 import os
 import re
 import shutil
@@ -29,6 +28,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
 OLDEST_POSTGRES = 13
+OLDEST_NODE = 26
 SBIN = ("/usr/sbin", "/sbin", "/usr/local/sbin")
 DROP_IN = Path("/etc/postgresql-common/createcluster.d/redrive-tests.conf")
 POLICY = Path("/usr/sbin/policy-rc.d")
@@ -143,15 +143,13 @@ def rabbitmq_program() -> Path | None:
     return _find_program("/usr/lib/rabbitmq/bin/rabbitmq-server") or _find_program("rabbitmq-server")
 
 
-def _python_3_12() -> Path | None:
-    """Return the newest installed Python, unless it is 3.11."""
-    version, path = subprocess.check_output([ROOT / "tools/pythons"], text=True).splitlines()[0].split(" ", 1)
-    return None if version == "3.11" else Path(path)
-
-
-def _atheris() -> Path | None:
-    spec = importlib.util.find_spec("atheris")
-    return Path(spec.origin) if spec and spec.origin else None
+@cache
+def _node_program() -> Path | None:
+    """Return Node.js, unless it is too old."""
+    node = _find_program("node")
+    version = subprocess.run([node, "--version"], capture_output=True, text=True, check=False).stdout if node else ""
+    match = re.match(r"v(\d+)", version)
+    return node if match and int(match[1]) >= OLDEST_NODE else None
 
 
 @cache
@@ -182,10 +180,7 @@ def _second_loopback() -> Path | None:
 NEEDS = [
     Need("PostgreSQL", postgres_bin, ("postgresql",), f"PostgreSQL {OLDEST_POSTGRES} or later with initdb on PATH"),
     Need("pgbouncer", pgbouncer_program, ("pgbouncer",), "pgbouncer on PATH"),
-    # Where Node.js comes from another source than Debian it brings npm, and Debian's npm would not fit it.
-    Need("Node.js", lambda: _find_program("node"), ("nodejs", "npm"), "Node.js 26 or later"),
     Need("Chromium", chromium_program, ("chromium",), "Chromium on PATH"),
-    Need("npm", lambda: _find_program("npm"), ("npm",), "npm"),
     Need("promtool", lambda: _find_program("promtool"), ("prometheus",), "promtool of Prometheus 2.40 or later"),
     Need("nginx", lambda: _find_program("nginx"), ("nginx",), "nginx with its SSL module on PATH"),
     Need("Redis", lambda: _find_program("redis-server"), ("redis-server",), "redis-server 7 or later on PATH"),
@@ -199,8 +194,8 @@ NEEDS = [
 MANUAL_NEEDS = [
     Need("git", lambda: _find_program("git"), (), "git on PATH"),
     Need("git history", _git_with_history, (), "git and a full clone (in a shallow clone: git fetch --unshallow)"),
-    Need("Python 3.12", _python_3_12, (), "Python 3.12 or later, on PATH or in pyenv"),
-    Need("atheris", _atheris, (), "Linux on x86-64 with Python 3.11 to 3.13, where `make setup` installs atheris"),
+    Need("Node.js", _node_program, (), f"Node.js {OLDEST_NODE} or later on PATH"),  # Debian's is too old
+    Need("npm", lambda: _find_program("npm"), (), "npm on PATH"),
     Need("Linux", _linux, (), "Linux, for example in a container"),
     Need("127.0.0.2", _second_loopback, (), "this loopback address (macOS: sudo ifconfig lo0 alias 127.0.0.2)"),
 ]
