@@ -7,7 +7,6 @@ import pkgutil
 import sys
 from functools import cache
 from importlib import import_module
-from importlib.util import find_spec
 from pathlib import Path
 
 import django
@@ -23,9 +22,9 @@ _log = logging.getLogger("redrive.django")
 def discover_tasks() -> None:
     """Import the task modules and load the task backends, which register their handlers."""
     import_task_modules()
-    if django.VERSION < (6, 0) and find_spec("django_tasks") is None:
+    if django.VERSION < (6, 0):  # has no django.tasks
         return
-    task_backends = import_module("django.tasks" if django.VERSION >= (6, 0) else "django_tasks").task_backends
+    task_backends = import_module("django.tasks").task_backends
     for alias in task_backends:
         try:
             task_backends[alias]

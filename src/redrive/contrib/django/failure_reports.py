@@ -21,7 +21,6 @@ _MAX_EXCEPTIONS: Final = 100
 _KEEP_S: Final = 60.0
 _log = logging.getLogger("django.tasks")
 _log.addFilter(redact_record)
-logging.getLogger("django_tasks").addFilter(redact_record)  # the backport logs the same exceptions
 
 
 class FailureReports:

@@ -3,8 +3,7 @@
 import asyncio
 
 from django.contrib.auth.models import Group
-
-from shop.tasks_api import task
+from django.tasks import task
 
 calls = []
 

@@ -4,13 +4,13 @@ from pathlib import Path
 
 from asgiref.sync import sync_to_async
 from django.db import connection, transaction
+from django.tasks import task
 
 from redrive import UNIQUE, current_context
 from redrive.contrib.django import app
 from redrive.ledger.postgres.connections import Connections
 from redrive.worker.scopes import django_reuse
 from redrive.worker.scopes.django import _thread_state
-from shop.tasks_api import task
 
 FOLDER = Path(__file__).parents[1]
 django_reuse.HEALTHY_S = django_reuse.MAX_IDLE_S = 600  # a slow machine must not add health checks or connections

@@ -3,8 +3,6 @@ import os
 import sys
 from pathlib import Path
 
-import django
-
 from redrive import Policy
 
 sys.path.append(str(Path(__file__).parents[1] / "site-packages"))
@@ -32,7 +30,6 @@ SQLITE = {
 DATABASES = {"default": {**SQLITE, "ATOMIC_REQUESTS": True, **json.loads(os.environ.get("SHOP_DATABASE", "{}"))}}
 REDRIVE = json.loads(os.environ.get("SHOP_REDRIVE", "{}"))
 BACKEND = "redrive.contrib.django.backend.RedriveBackend"
-TASKS_PACKAGE = "django.tasks" if django.VERSION >= (6, 0) else "django_tasks"
 TASKS = {
     "default": {"BACKEND": BACKEND, "QUEUES": ["default", "emails"]},
     "retrying": {
@@ -44,5 +41,5 @@ TASKS = {
     "isolated": {"BACKEND": BACKEND, "OPTIONS": {"isolate": True}},
     "once": {"BACKEND": BACKEND, "OPTIONS": {"policy": Policy(max_attempts=1)}},
     "holding": {"BACKEND": BACKEND, "OPTIONS": {"unknown": "hold"}},
-    "immediate": {"BACKEND": f"{TASKS_PACKAGE}.backends.immediate.ImmediateBackend"},
+    "immediate": {"BACKEND": "django.tasks.backends.immediate.ImmediateBackend"},
 }

@@ -13,12 +13,12 @@ from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import call_command
 from django.db import transaction
+from django.tasks import default_task_backend, exceptions, signals
 from django.test import TestCase, TransactionTestCase
 from django.utils import timezone
 from shop import background
 from shop.background import calls, create_group, echo, flaky, hang, unserializable, urgent
 from shop.tasks import groups
-from shop.tasks_api import default_task_backend, exceptions, signals
 
 from redrive import UNIQUE, Policy
 from redrive.contrib.django import app

@@ -5,8 +5,8 @@ from functools import partial
 from asgiref.sync import async_to_sync
 from django.contrib.auth.models import Group
 from django.db import transaction
+from django.tasks import task
 from django.test import TestCase, TransactionTestCase
-from shop.tasks_api import task
 
 from redrive import current_context
 from redrive.contrib.django.testing import DjangoSandbox

@@ -5,10 +5,10 @@ from datetime import timedelta
 from asgiref.sync import sync_to_async
 from django.contrib.auth.models import Group
 from django.db import transaction
+from django.tasks import task
 from django.test import TestCase, TransactionTestCase
 from django.utils import timezone
 from shop.tasks.groups import create_group
-from shop.tasks_api import task
 
 from redrive import current_context
 from redrive.contrib.django import app

@@ -6,13 +6,12 @@ import sys
 from dataclasses import replace
 from unittest.mock import patch
 
-import django
 from django.conf import settings
 from django.core import mail
 from django.core.exceptions import ImproperlyConfigured
+from django.tasks import default_task_backend, signals
 from django.test import TransactionTestCase, override_settings
 from shop.background import calls, create_group, echo, flaky, hang, urgent
-from shop.tasks_api import default_task_backend, signals
 from vendored import outages, purge, reindex
 
 from redrive import UNIQUE, Policy
@@ -204,7 +203,7 @@ class Options(SandboxCase):
         assert len(self.box.deliveries(flaky)) == 1
 
 
-@override_settings(ADMINS=["ops@example.org"] if django.VERSION >= (6, 0) else [("Ops", "ops@example.org")])
+@override_settings(ADMINS=["ops@example.org"])
 class FailureReports(SandboxCase):
     def test_storm_sends_one_mail_with_the_exception_for_each_task(self):
         seen = []

@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from asgiref.sync import async_to_sync
 from django.core.management import call_command
+from django.tasks import task
 from django.test import TransactionTestCase
-from shop.tasks_api import task
 from tests.support.hangs import report_hang
 from vendored import outages, purge
 

@@ -1,4 +1,4 @@
-"""The backend for ``django.tasks``, which requires Django 6 or the ``django-tasks`` package."""
+"""The backend for ``django.tasks``, which requires Django 6."""
 
 from redrive.contrib.django.backend.backend import RedriveBackend
 

@@ -9,6 +9,9 @@ from typing import Any, Final
 
 from django.apps import apps
 from django.core import checks
+from django.tasks import Task, TaskResult, signals, task_backends
+from django.tasks.backends.base import BaseTaskBackend
+from django.tasks.exceptions import TaskResultDoesNotExist
 from django.utils import timezone
 
 from redrive.contrib.django.application import app
@@ -16,14 +19,6 @@ from redrive.contrib.django.backend import registration
 from redrive.contrib.django.backend.calls import DECLARED, TaskCall
 from redrive.contrib.django.backend.execution import QueueHandler
 from redrive.contrib.django.backend.results import TaskHistory, new_key, read_call, read_history, task_result
-from redrive.contrib.django.backend.tasks_api import (
-    BaseTaskBackend,
-    Task,
-    TaskResult,
-    TaskResultDoesNotExist,
-    signals,
-    task_backends,
-)
 from redrive.contrib.django.discovery import import_task_modules
 from redrive.domain.values import MAX_NAME
 from redrive.errors import InvalidInput, NotFound, UnknownHandler

@@ -10,7 +10,10 @@ from dataclasses import dataclass, field, fields, replace
 from datetime import datetime
 from typing import Any, Final, Self
 
-from redrive.contrib.django.backend.tasks_api import InvalidTask, Task, normalize_json
+from django.tasks import Task
+from django.tasks.exceptions import InvalidTask
+from django.utils.json import normalize_json
+
 from redrive.errors import PayloadInvalid, UnknownHandler
 from redrive.process.argument_types import read_signature
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from asgiref.sync import sync_to_async
+from django.tasks import Task, TaskContext, TaskResult, TaskResultStatus, signals
 from django.utils import timezone
 
 from redrive.contrib.django.application import app
@@ -23,7 +24,6 @@ from redrive.contrib.django.backend.results import (
     unavailable,
     with_value,
 )
-from redrive.contrib.django.backend.tasks_api import Task, TaskContext, TaskResult, TaskResultStatus, signals
 from redrive.domain.outcome import Category
 from redrive.domain.signals import NoOp, Snooze
 from redrive.errors import LedgerError, PayloadInvalid, UnknownHandler

@@ -17,12 +17,12 @@ from functools import partial
 from typing import Any, Final, Self
 
 from django.core.exceptions import ImproperlyConfigured
+from django.tasks import Task
 
 from redrive.contrib.django.application import app
 from redrive.contrib.django.backend.calls import TaskCall, plain
 from redrive.contrib.django.backend.execution import QueueHandler, TaskHandler
 from redrive.contrib.django.backend.interruptions import is_database_outage
-from redrive.contrib.django.backend.tasks_api import Task
 from redrive.contrib.django.conf import check_keys
 from redrive.domain.policy import Policy, given_fields
 from redrive.domain.pools import DJANGO_QUEUE_PREFIX, MAX_POOL_NAME, is_django_queue

@@ -10,11 +10,12 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from django.conf import settings
+from django.tasks import Task, TaskResult, TaskResultStatus
+from django.tasks.base import TaskError
 from django.utils import timezone
 
 from redrive.contrib.django.application import app
 from redrive.contrib.django.backend.calls import TaskCall
-from redrive.contrib.django.backend.tasks_api import Task, TaskError, TaskResult, TaskResultStatus
 from redrive.domain.delivery import Lease
 from redrive.domain.identity import to_text
 from redrive.domain.job_options import enqueued_at_of
