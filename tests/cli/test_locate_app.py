@@ -10,7 +10,7 @@ APPLICATION = object()
 def test_application_is_found_while_another_thread_imports_modules(monkeypatch):
     modules, thresholds = {f"filler_{number}": None for number in range(5000)} | sys.modules, gc.get_threshold()
 
-    def import_module(phase, details):  # on Python 3.11, any allocation can start a collection and switch threads
+    def import_module(phase, details):  # a collection can switch threads
         modules[f"late_{len(modules)}"] = ModuleType("late")
 
     monkeypatch.setattr(sys, "modules", modules)

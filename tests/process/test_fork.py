@@ -38,7 +38,7 @@ def url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
 
 def run_fork_scenario(scenario: str, url: str, count: int, timeout_s: float = 120) -> None:
     """Run a scenario of ``fork_child.py``: whatever it was told is accepted must be on the ledger, and nothing else."""
-    # Python 3.12 and later warn about a fork beside other threads, which is what the scenarios test.
+    # Python warns about a fork beside other threads, which is what the scenarios test.
     allow_threads = "-Wignore:This process:DeprecationWarning"
     command = [sys.executable, allow_threads, "-m", "tests.process.fork_child", scenario, url, str(count)]
     result = subprocess.run(command, capture_output=True, text=True, timeout=timeout_s, check=False)
@@ -102,7 +102,7 @@ def app_connection(app: Redrive, tmp_path: Path) -> Iterator[sqlite3.Connection]
 
 
 THREADS = pytest.mark.filterwarnings("ignore:This process .* is multi-threaded:DeprecationWarning")
-"""From Python 3.12 on, a fork beside other threads is worth a warning. Here it is what is tested."""
+"""A fork beside other threads is worth a warning. Here it is what is tested."""
 
 
 def in_child(work: Callable[[], Any]) -> Callable[[], str]:

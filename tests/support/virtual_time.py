@@ -98,7 +98,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         return self.outside(lambda: target_executor.submit(func, *args).result(REAL_S))
 
     async def shutdown_default_executor(self, timeout: float | None = None) -> None:
-        """Leave this to :meth:`close`. From Python 3.13 on, the timeout would pass at once in virtual time."""
+        """Leave this to :meth:`close`. The timeout would pass at once in virtual time."""
 
     def close(self) -> None:
         if not self.is_closed():

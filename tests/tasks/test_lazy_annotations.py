@@ -152,8 +152,6 @@ def test_tasks_run_with_lazy_annotations(load):
 @pytest.mark.parametrize("base", ["object", "NamedTuple", "pydantic.BaseModel", "TypedDict"])
 def test_arguments_and_results_have_types_with_lazy_annotations(load, base):
     source = RECORDS.format(base=base, decorator="@dataclass" if base == "object" else "")
-    if sys.version_info < (3, 12):  # pydantic rejects the standard library's TypedDict there
-        source = "from typing_extensions import TypedDict\n" + source
     shop = load(source)
     with Sandbox(shop.app):
         for task, record in ((shop.early, shop.Early), (shop.late, shop.Late)):

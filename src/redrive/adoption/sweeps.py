@@ -18,7 +18,6 @@ from redrive.cleanup.database.tables import PARTITION, SWEEP, check_schema_acces
 from redrive.cleanup.runs.cancellation import cancel_sweep
 from redrive.cleanup.selection.target import LONG_TIMEOUT_MS, SweptDatabase, translate_errors
 from redrive.errors import Conflict, RedriveError
-from redrive.process.shared_objects import create_dicts
 
 KINDS: Final = ("sweeps", "after_delete_jobs", "archives")
 """The kinds of records that a report counts."""
@@ -94,6 +93,3 @@ def stop_sweeps(databases: Iterable[InheritedSweeps], actor: str, reason: str, n
             with inherited.target.write_transaction(statement_ms=LONG_TIMEOUT_MS) as db:
                 db.execute(sa.delete(OUTBOX))
                 db.execute(sa.update(ARCHIVE).where(_HAS_DEFERRED_JOBS).values(after_delete=None))
-
-
-create_dicts(globals())

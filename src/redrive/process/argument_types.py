@@ -16,6 +16,8 @@ from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from types import FunctionType, GeneratorType, UnionType
 from typing import Any, Final, NamedTuple, TypeVar, Union, cast, get_args, get_origin
 
+from annotationlib import Format
+
 from redrive.errors import InvalidInput
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -28,14 +30,9 @@ _TEXT: Final = re.compile(r"(str|Sequence\[str\]|tuple\[str, \.\.\.\])( \| \w+)*
 def read_signature(function: Callable[..., Any], *, follow_wrapped: bool = True) -> inspect.Signature:
     """Return a function's signature, with forward references for the annotations that cannot be evaluated yet.
 
-    From Python 3.14, an unquoted annotation can use a name that is defined later, or only for type checkers (PEP 649).
+    An unquoted annotation can use a name that is defined later, or only for type checkers (PEP 649).
     """
-    options: dict[str, Any] = {}
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
-
-        options["annotation_format"] = Format.FORWARDREF
-    return inspect.signature(function, follow_wrapped=follow_wrapped, **options)  # noqa: TID251
+    return inspect.signature(function, follow_wrapped=follow_wrapped, annotation_format=Format.FORWARDREF)  # noqa: TID251
 
 
 class WrongArgumentType(InvalidInput, TypeError):

@@ -21,7 +21,7 @@ _deferred_names: Final[set[str]] = set()
 
 
 class DeferredModule:
-    """Stands for a module that is imported on first use. Unlike ``LazyLoader`` in Python 3.11, it is thread-safe."""
+    """Stands for a module that is imported on first use. It is thread-safe."""
 
     __slots__ = ("_name",)
 

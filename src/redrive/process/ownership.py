@@ -64,7 +64,7 @@ class Owner:
             # An eager task takes its first step inside the task that creates it.
             if own_task is task or (own_task.get_loop() is task.get_loop() and _is_running(own_task)):
                 return True
-        return sys.version_info >= (3, 14) and self._is_only_waiter(asyncio.capture_call_graph(task, limit=0))
+        return self._is_only_waiter(asyncio.capture_call_graph(task, limit=0))
 
     def _is_only_waiter(self, graph: Any) -> bool:
         if graph.future in self._tasks:

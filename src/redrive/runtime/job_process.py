@@ -158,7 +158,7 @@ class _ForkedProcess:
             executor.submit(self._start).result()
 
     def _start(self) -> None:
-        # From Python 3.15, a test suite that turns warnings into errors would fail here, after the child has started.
+        # A test suite that turns warnings into errors would fail here, after the child has started.
         with warnings.catch_warnings():
             warnings.filterwarnings("ignore", "This process .* is multi-threaded", DeprecationWarning)
             self._process.start()

@@ -1,7 +1,7 @@
 """SSRF protection: restricts the addresses and ports that webhooks can reach.
 
 The check runs when a destination is saved and again on the resolved addresses before each connection, which prevents
-DNS rebinding. ``ipaddress.is_global`` is not enough: on Python 3.11 it is True for ``64:ff9b::7f00:1``,
+DNS rebinding. ``ipaddress.is_global`` is not enough: it is True for ``64:ff9b::7f00:1``,
 ``2002:7f00:1::1``, ``::127.0.0.1``, ``fec0::1`` and others. The tables here cover the IANA special-purpose registries
 (RFC 6890 and its updates), multicast, and every form that embeds an IPv4 address.
 

@@ -193,7 +193,7 @@ def _normalize_ipv6(text: str) -> str:
     if address is None:
         # Raise outside the except block, so that the original error, which quotes the input, is not chained.
         _refuse("the URL's host is not an IPv6 address")
-    # Format IPv4-mapped addresses as in RFC 5952, section 5. Python's own format changed in 3.13.
+    # Format IPv4-mapped addresses as in RFC 5952, section 5.
     mapped = address.ipv4_mapped
     return address.compressed if mapped is None else f"::ffff:{mapped}"
 

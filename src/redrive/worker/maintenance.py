@@ -114,7 +114,7 @@ class Maintenance:
         """Repeat every task until cancelled, then wait for them to stop."""
         threads, context = DaemonExecutor(max(len(self._jobs), 1), "redrive-duty"), contextvars.copy_context()
         context.run(_reused_threads.set, threads)
-        # A run can lose its cancellation, as ``asyncio.wait_for`` does on Python 3.11. The loops therefore also check
+        # A library that a run calls can discard its cancellation. The loops therefore also check
         # this future, which is cancelled before they are.
         running: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         try:

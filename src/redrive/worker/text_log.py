@@ -82,7 +82,7 @@ class _TextLogFilter(logging.Filter):
             shortened = self._shorten(record)
         except Exception:  # the handler reports a record that cannot be formatted
             return True
-        self._handler.handle(shortened)  # before Python 3.12, a filter cannot return a replacement
+        self._handler.handle(shortened)
         return False
 
     def _shorten(self, original: logging.LogRecord) -> logging.LogRecord:

@@ -1,7 +1,5 @@
-"""Threads share a swept database's schema but not its statements, whose concurrent compilation crashes Python 3.11."""
+"""Threads share a swept database's schema but not its statements."""
 
-import gc
-import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -26,9 +24,6 @@ def test_each_thread_has_its_own_statements_until_any_thread_sees_a_schema_chang
         assert database.rows(policy) is rows
         assert other_rows is not rows
         assert other_rows.graph is rows.graph
-        if sys.version_info < (3, 12):  # an object refers to its __dict__ only once that exists
-            column_type = rows.graph.types["hold"]["id"]
-            assert any(isinstance(referent, dict) for referent in gc.get_referents(column_type))
         other_rows.outdated = True
         assert database.rows(policy).graph is not rows.graph
 

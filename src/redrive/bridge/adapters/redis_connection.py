@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import re
 from collections.abc import Iterator
@@ -43,27 +42,7 @@ def create_client(settings: QueueSettings, **options: Any) -> Any:
     except (TypeError, ValueError, exceptions.RedisError):
         raise ConfigError(f"queues.{settings.name}: url has an invalid query option", param="queues") from None
     reconnect_after_failover(client.connection_pool)
-    _preserve_cancellation(client.connection_pool)
     return client
-
-
-def _preserve_cancellation(pool: Any) -> None:
-    """Make the connections of an unused pool raise a cancellation that arrives just as a command has been written.
-
-    redis-py writes through ``asyncio.wait_for``, which discards such a cancellation on Python 3.11. A stopped consumer
-    would then go on to read entries that it never enqueues, and other workers would have to wait to reclaim them.
-    """
-
-    class CancellableConnection(pool.connection_class):  # type: ignore[misc]
-        async def send_packed_command(self, *arguments: Any, **options: Any) -> None:
-            task = asyncio.current_task()
-            earlier_cancellations = task.cancelling() if task else 0
-            await super().send_packed_command(*arguments, **options)
-            if task and task.cancelling() > earlier_cancellations:
-                await self.disconnect(nowait=True)  # or the next command would read this one's reply
-                raise asyncio.CancelledError
-
-    pool.connection_class = CancellableConnection
 
 
 async def persistence_hazards(client: Any, failures: BrokerErrorFactory) -> list[Hazard]:

@@ -19,14 +19,12 @@ from redrive.cleanup.archive_storage.archive_format import Part
 from redrive.cleanup.database.archive_tables import NO_INLINE_JOBS, OUTBOX, OUTBOX_PAYLOAD
 from redrive.cleanup.database.tables import own_time
 from redrive.cleanup.policies.policy import AfterDelete
-from redrive.process.shared_objects import create_dicts
 
 _CHECKED: Final = " after a reuse check"
 """Follows the handler of an entry that has lookups, so that releases before 0.9.0, which ignore them, skip it."""
 _JOB_KEY: Final = re.compile(r"([^:]+):[^/]+/[0-9a-f]{32}/[0-9]+")
 WRITTEN_AT: Final = sa.cast(OUTBOX.c.payloads["written_at"].as_string(), sa.BigInteger)
 """When an entry was written. NULL if a release before 0.9.0 wrote it."""
-create_dicts(WRITTEN_AT)
 
 
 class ReuseLookup(NamedTuple):

@@ -33,7 +33,6 @@ from redrive.cleanup.database.columns import (
 from redrive.cleanup.database.tables import dialect_of, statement, temporary_setting
 from redrive.cleanup.policies.policy import DeclaredReference, RetentionPolicy, last_name
 from redrive.errors import ConfigError
-from redrive.process.shared_objects import create_dicts
 
 _SMALL_TABLE_PAGES: Final = 10
 """About a thousand legal holds."""
@@ -511,6 +510,3 @@ def _match_case(name: str, actual_names: Sequence[str]) -> str:
 
 def _unquoted(name: str) -> str:
     return name.replace('"', "")
-
-
-create_dicts(globals())

@@ -12,7 +12,6 @@ from sqlalchemy import JSON, BigInteger, Column, Connection, Identity, Index, In
 from sqlalchemy.dialects.postgresql import ARRAY, REGCLASS
 
 from redrive.cleanup.policies.policy import RetentionPolicy
-from redrive.process.shared_objects import create_dicts
 
 OPTIONAL: Final = MetaData()
 _SERIAL: Final = BigInteger().with_variant(Integer(), "sqlite")
@@ -122,6 +121,3 @@ def tables_for(policy: RetentionPolicy) -> list[Table]:
 def are_installed(db: Connection) -> bool:
     """Return whether the optional tables exist."""
     return sa.inspect(db).has_table(ARCHIVE.name)
-
-
-create_dicts(globals())

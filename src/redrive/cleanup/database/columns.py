@@ -17,7 +17,6 @@ from sqlalchemy.sql.elements import quoted_name
 from sqlalchemy.types import NullType, TypeEngine, UserDefinedType
 
 from redrive.errors import ConfigError
-from redrive.process.shared_objects import create_dicts
 
 Types = dict[str, TypeEngine[Any]]
 TEXT: Final = sa.Text()
@@ -229,6 +228,3 @@ def any_row(table: sa.FromClause, *conditions: ColumnElement[bool]) -> ColumnEle
 def filtered_alias(table: sa.TableClause, where: ColumnElement[bool]) -> sa.FromClause:
     """Return the matching rows of a table under a fresh alias."""
     return table.alias() if where is sa.true() else sa.select(table).where(where).correlate(None).subquery()
-
-
-create_dicts(globals())

@@ -25,7 +25,6 @@ from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.errors import ConfigError
 from redrive.ledger.statements import read
 from redrive.ledger.tx import Dialect
-from redrive.process.shared_objects import create_dicts
 
 _metadata: Final = MetaData()
 ROWS_PER_FETCH: Final = 1000
@@ -236,6 +235,3 @@ def check_schema_access(db: Connection) -> None:
         if denied.is_ours:
             hint += f"; GRANT SELECT, INSERT, UPDATE ON ALL TABLES IN {grant_target}"
         raise ConfigError(f"role {denied.role} cannot access the schema {denied.schema}", param="cleanup", hint=hint)
-
-
-create_dicts(globals())

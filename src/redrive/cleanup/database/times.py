@@ -19,7 +19,6 @@ from redrive.cleanup.database.columns import NUMBERS, TEXT, is_typed, julian_day
 from redrive.cleanup.database.zones import UTC_ONLY, Zones, current_instant, lacks_zone, local_time
 from redrive.cleanup.policies.policy import UNITS
 from redrive.domain.units import DAY, SECOND
-from redrive.process.shared_objects import create_dicts
 
 EARLIEST: Final = sa.literal(365 * DAY, sa.BigInteger())
 """The start of 1971. Earlier values, such as 0, the epoch or the year 1, are placeholders for a missing time."""
@@ -175,6 +174,3 @@ def is_flag(name: str, kind: TypeEngine[Any]) -> bool:
 def is_not_true(test: ColumnElement[bool]) -> ColumnElement[bool]:
     """Negate a test, so that NULL becomes true."""
     return ~func.coalesce(test, sa.false(), type_=sa.Boolean())
-
-
-create_dicts(globals())

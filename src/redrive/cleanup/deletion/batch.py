@@ -29,7 +29,6 @@ from redrive.cleanup.selection.stuck_rows import count_stuck, stuck_count_statem
 from redrive.domain.payload import canonical_json
 from redrive.domain.units import HOUR, MINUTE
 from redrive.errors import ConfigError
-from redrive.process.shared_objects import create_dicts
 from redrive.worker.context import LeaseLost
 
 LEFT_US: Final = 4 * HOUR
@@ -447,6 +446,3 @@ def _empty_result(db: Connection, rows: Rows, policy: RetentionPolicy, scope: Sc
 def chain_digest(before: str, receipt: dict[str, Any]) -> str:
     """Return the digest of a receipt, chained to the digest of the previous one."""
     return hashlib.sha256(before.encode() + canonical_json(receipt)).hexdigest()
-
-
-create_dicts(globals())

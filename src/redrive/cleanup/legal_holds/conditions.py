@@ -41,7 +41,6 @@ from redrive.cleanup.database.identifiers import normalized_id_sql
 from redrive.cleanup.database.times import EARLIEST, is_at_or_after, is_not_true
 from redrive.cleanup.legal_holds import holds
 from redrive.cleanup.policies.policy import Holds, RetentionPolicy, RowHold, Tenants, as_tuple, last_name
-from redrive.process.shared_objects import create_dicts
 
 __all__ = ["AS_OF", "Conditions", "Test", "among"]
 
@@ -434,6 +433,3 @@ class Conditions:
 
 def _bigint(number: int) -> ColumnElement[int]:
     return sa.literal(number, sa.BigInteger())
-
-
-create_dicts(globals())

@@ -16,7 +16,6 @@ from redrive.cleanup.database.identifiers import may_be_uuid, normalize_id, norm
 from redrive.cleanup.database.times import has_passed, is_false, is_not_true, is_true, is_unset
 from redrive.cleanup.database.zones import UTC_ONLY, Zones
 from redrive.cleanup.policies.policy import Holds, RowHold, as_tuple
-from redrive.process.shared_objects import create_dicts
 
 _PADDING: Final = sa.literal_column("'0 \t\r\n'", sa.Text())
 _TYPE_COLUMN: Final = re.compile(r"(type|kind|class|model|table|scope)_?(id|name)?$", re.IGNORECASE)
@@ -170,6 +169,3 @@ def _not_false(holds: Holds | RowHold, row: sa.FromClause, graph: Graph | None) 
     """Build the SQL condition that the optional filter ``where`` is true or NULL, so that NULL keeps a hold active."""
     where = graph.in_zones(holds.where, row, graph.hold_zones(holds), "OR") if graph else holds.where
     return sa.true() if where is None else func.coalesce(evaluate_on_row(where, row), sa.true())
-
-
-create_dicts(globals())

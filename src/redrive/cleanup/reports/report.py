@@ -37,7 +37,6 @@ from redrive.cleanup.selection.stuck_rows import count_stuck
 from redrive.domain.text import plural
 from redrive.errors import NotFound
 from redrive.ledger.records import Record
-from redrive.process.shared_objects import create_dicts
 
 PAGE_SIZE: Final = 1000
 _MAX_EXAMINED: Final = 20
@@ -561,6 +560,3 @@ def _iter_partitions(db: Connection, sweep: str, last_number: int = 0) -> Iterat
             return
         yield from page
         last_number = page[-1].number
-
-
-create_dicts(globals())

@@ -17,7 +17,6 @@ from redrive.cleanup.database.tables import PARTITION, SWEEP
 from redrive.cleanup.deletion.batch import RESUMABLE, TENANT_ERASED, PartitionResult, without_positions
 from redrive.cleanup.reports.report import latest_complete
 from redrive.cleanup.selection.target import LONG_LOCK_TIMEOUT_MS, SweptDatabase, error_summary
-from redrive.process.shared_objects import create_dicts
 
 PAGE_SIZE: Final = 1000
 """Partitions updated per transaction."""
@@ -135,6 +134,3 @@ def _mark_if_erased(db: Connection, sweep_id: str, *, is_obsolete: bool) -> None
 
 def _update_partition(db: Connection, partition: Any, **values: object) -> None:
     db.execute(sa.update(PARTITION).where(PARTITION.c.delivery == partition.delivery).values(**values))
-
-
-create_dicts(globals())

@@ -23,7 +23,6 @@ from redrive.cleanup.database.columns import TEXT, any_row, condition
 from redrive.cleanup.database.guard import widen_guard
 from redrive.cleanup.database.tables import ROWS_PER_FETCH
 from redrive.cleanup.legal_holds.conditions import Conditions
-from redrive.process.shared_objects import create_dicts
 
 MAX_CHAIN_REPEATS: Final = 10
 """How often a batch locks the owners of further late rows before it gives up, because new holds wait meanwhile."""
@@ -31,7 +30,6 @@ MAX_CHAIN_REPEATS: Final = 10
 _COUNT_SETTING: Final = sa.literal_column("'redrive.late_rows'", TEXT)
 _LAST_COUNT: Final = sa.select(sa.cast(sa.func.current_setting(_COUNT_SETTING), sa.BigInteger))
 """Reads the count that the last statement with :meth:`RowLocks.counting_tests` has saved."""
-create_dicts(globals())
 
 
 class ChildrenChanged(Exception):

@@ -39,7 +39,6 @@ from redrive.cleanup.policies.policy import Child, RetentionPolicy, as_tuple
 from redrive.cleanup.policies.scope import ALL_ROWS, NO_TENANT, ExpiredRowCounts, Key, Place, Scope, Value
 from redrive.cleanup.selection.locks import LateRows, RowLocks
 from redrive.errors import ConfigError
-from redrive.process.shared_objects import create_dicts
 
 __all__ = ["Asked", "ExpiredRowCounts", "Place", "Rows", "Scope", "Value"]
 
@@ -673,6 +672,3 @@ def _constant(column: ColumnElement[Any], value: Value | None) -> ColumnElement[
     if value is None:
         return sa.null()
     return sa.cast(sa.literal(str(value), TEXT), column.type) if is_typed(column) else sa.literal(value)
-
-
-create_dicts(globals())

@@ -27,7 +27,6 @@ from redrive.errors import ConfigError, RedriveError
 from redrive.ledger.opening import check_url, has_open_file, is_postgres, is_same_ledger, reset_after_fork
 from redrive.process import fork
 from redrive.process.dry_run import stop_if_dry_run
-from redrive.process.shared_objects import create_dicts
 
 LONG_LOCK_TIMEOUT_MS: Final = 30_000
 """Lock timeout for transactions that wait for running batches while holding no row locks."""
@@ -97,8 +96,7 @@ class SqliteWriteLock:
 class _StatementCache:
     """A policy's statements for one reading of the schema.
 
-    Threads never use one copy at the same time, because of the CPython 3.11 bug in
-    :mod:`redrive.process.shared_objects`. Batches borrow a copy, and other callers have one for each thread.
+    Threads never use one copy at the same time. Batches borrow a copy, and other callers have one for each thread.
     """
 
     def __init__(self, rows: Rows) -> None:
@@ -111,7 +109,6 @@ class _StatementCache:
         self._copies_changed = threading.Condition()
         self.has_all_hold_sources = False
         """Whether :func:`check_hold_sources` has passed."""
-        create_dicts(rows.graph.types, rows.graph.expression_types)  # the threads share the types
 
     def is_stale(self) -> bool:
         """Return whether the schema must be read again, because of its age or because any thread saw a change."""

@@ -53,7 +53,6 @@ from redrive.ledger.queries.schema import (
 from redrive.ledger.queries.schema import identity as identities
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Tx
-from redrive.process.shared_objects import create_dicts
 
 LIVE_DRIVES: Final = 200_000
 """Maximum number of unfinished deliveries for which a search uses their index. Above it, the scan is newest first."""
@@ -542,6 +541,3 @@ def _unfinished_subquery(tx: Tx, plan: _SearchPlan) -> Any:
         clauses.append(until >= ENDS)
     unfinished = sa.select(*state.c, position.label("place")).where(*clauses)
     return unfinished.order_by(plan.direction(position)).offset(_NO_MERGE).subquery("s")
-
-
-create_dicts(globals())

@@ -26,7 +26,6 @@ from redrive.ledger.records import ABSENT
 from redrive.ledger.tables.audit import CLOCK, CLOCK_REPAIRED
 from redrive.ledger.tables.resends import RESEND
 from redrive.ledger.tx import Row, Tx
-from redrive.process.shared_objects import create_dicts
 
 Clause = sa.ColumnElement[bool]
 Select = sa.Select[Any]
@@ -305,6 +304,3 @@ def keys_between(
         None if since is None else first_at(since - skew_us),
         None if until is None else first_at(until + skew_us),
     )
-
-
-create_dicts(globals())

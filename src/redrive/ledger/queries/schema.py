@@ -10,7 +10,6 @@ from sqlalchemy.dialects.sqlite.base import SQLiteCompiler, SQLiteDialect
 from sqlalchemy.sql.compiler import SQLCompiler
 
 from redrive.ledger.tx import Params, Tx
-from redrive.process.shared_objects import create_dicts
 
 metadata: Final = sa.MetaData()
 
@@ -93,6 +92,3 @@ def compile_statement(tx: Tx, statement: sa.ClauseElement) -> tuple[str, Params]
     compiler = cast("SQLCompiler", statement.compile(**options, compile_kwargs={"render_postcompile": True}))
     values = compiler.params
     return str(compiler), [values[name] for name in compiler.positiontup or ()]
-
-
-create_dicts(globals())

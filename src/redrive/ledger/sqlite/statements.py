@@ -1,6 +1,6 @@
 """Named SQL statements for SQLite.
 
-The SQL files use numbered parameters (``?1``), which can be reused and documented. Python 3.14's sqlite3 accepts a
+The SQL files use numbered parameters (``?1``), which can be reused and documented. Python's sqlite3 accepts a
 sequence only for anonymous parameters, so the numbers are stripped here and :func:`order_params` reorders the values.
 """
 

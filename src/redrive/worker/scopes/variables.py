@@ -46,7 +46,7 @@ def copies_in_threads(marker: object) -> list[Context]:
 def _unwrap(local: Any) -> object:
     """Reduce ``context.run``, a partial of it or the work item of that partial to the context."""
     if type(local).__name__ == "_WorkItem":
-        local = local.task[0] if hasattr(local, "task") else local.fn  # renamed in Python 3.14
+        local = local.task[0]
     if type(local) is partial:
         local = local.func
     return local.__self__ if type(local) is BuiltinMethodType else local
