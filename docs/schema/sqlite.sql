@@ -794,6 +794,15 @@ BEGIN SELECT RAISE(ABORT, 'redrive: generation is append-only'); END;
 CREATE TRIGGER generation_no_update BEFORE UPDATE ON generation
 BEGIN SELECT RAISE(ABORT, 'redrive: generation is append-only'); END;
 
+CREATE TABLE handler (
+  handler          TEXT    NOT NULL PRIMARY KEY,
+  envelope_version INTEGER NOT NULL,
+  policy_version   INTEGER NOT NULL,
+  max_attempts     INTEGER NOT NULL,
+  max_age          INTEGER NOT NULL,
+  updated_at       INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+
 CREATE TABLE handler_period (
   minutes    INTEGER NOT NULL,  -- length of the period
   start_at   INTEGER NOT NULL,
