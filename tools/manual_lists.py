@@ -13,8 +13,6 @@ import tomllib
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from redrive.cli.command_index import MOVED, current_spelling
-
 ROOT = Path(__file__).resolve().parent.parent
 
 EXTRAS = {
@@ -167,8 +165,7 @@ def local_commands() -> str:
     test = ast.parse((ROOT / "tests" / "cli" / "test_remote.py").read_text(encoding="utf-8"))
     (table,) = assigned_values(test, "DATABASE_ONLY_COMMANDS")
     assert isinstance(table, ast.Dict)
-    paths = [current_spelling(ast.literal_eval(key)).split() for key in table.keys if key is not None]
-    commands = sorted(" ".join([MOVED.get(group, group), *words]) for group, *words in paths)
+    commands = sorted(ast.literal_eval(key) for key in table.keys if key is not None)
     return ", ".join(f"`{command}`" for command in commands) + "."
 
 

@@ -1,4 +1,4 @@
-"""Regenerate the charts in docs/operate/tuning.md from the report of ``redrive simulate outage``."""
+"""Regenerate the charts in docs/operate/tuning.md from the report of ``redrive policy simulate outage``."""
 
 from __future__ import annotations
 

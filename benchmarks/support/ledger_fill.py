@@ -1,4 +1,4 @@
-"""Fills a ledger with set-based inserts: a million deliveries in seconds, as rows that ``redrive verify`` accepts.
+"""Fills a ledger with set-based inserts: a million deliveries in seconds, as rows that ``ledger verify`` accepts.
 
 What is there afterwards is what enqueuing one by one would have left, but for the delivery IDs, which are unique and
 not derived from a key. The trigger that lets a delivery only be born waiting is passed over for those that are to be

@@ -112,8 +112,8 @@ def redrive(*arguments: str, expected: int = 0) -> str:
 def sweep(page: Path) -> None:
     at = (datetime.now(UTC) - timedelta(minutes=1)).strftime("%Y-%m-%dT%H:%M:%SZ")
     redrive("init")
-    redrive("retention", "install")
-    redrive("retention", "check")
+    redrive("sweep", "install")
+    redrive("sweep", "check")
     redrive("sweep", "plan", "notes")
     name = redrive("sweep", "run", "notes", "--at", at, expected=5).partition(": ")[0]  # a large first sweep waits
     redrive("sweep", "confirm", name, "--reason", "checked the plan")

@@ -219,7 +219,7 @@ def look_further(folder: Path, example: str) -> None:
         f"export REDRIVE_LEDGER=sqlite:///{folder / LEDGER} REDRIVE_ENVIRONMENT={ENVIRONMENT}",
         *(
             f"{REDRIVE} {command}"
-            for command in ("status", "dead count", "delivery list", f"delivery timeline {example}")
+            for command in ("status", "dead count", "delivery list", f"show --timeline {example}")
         ),
     ]
     for line in lines:

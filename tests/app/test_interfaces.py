@@ -103,7 +103,7 @@ def test_console_client_and_cli_name_the_operator_who_confirmed_that_a_delivery_
     for text in (
         page.text,
         client.insight.why(delivery).text,
-        ok("dead", "show", delivery).out,
+        ok("show", "--timeline", delivery).out,
         client.insight.explain(delivery).effect,
     ):
         assert re.search(r"grace\S* confirmed", text)

@@ -166,14 +166,24 @@ def test_secrets_and_payloads_do_not_leak_into_any_output(shop: Path, monkeypatc
     assert len(listed) == 10
     for delivery in listed:
         outputs += [
-            ok("delivery", "timeline", delivery["id"]).out,
-            ok("delivery", "show", delivery["id"], "-o", "json").out,
+            ok("show", "--timeline", delivery["id"]).out,
+            ok("show", delivery["id"], "-o", "json").out,
         ]
-    for command in (("status",), ("why",), ("dead", "list"), ("dead", "count"), ("audit", "export"), ("metrics",)):
+    for command in (
+        ("status",),
+        ("why",),
+        ("dead", "list"),
+        ("dead", "count"),
+        ("ledger", "audit", "export"),
+        (
+            "status",
+            "metrics",
+        ),
+    ):
         outputs.append(run(*command).out)
-    outputs += [ok("destination", "show", "no").out, ok("figures").out, ok("config").out]
+    outputs += [ok("show", "no").out, ok("status", "stats").out, ok("config").out]
     outputs += [span.to_json() for span in exporter.get_finished_spans()]
-    plan = ok("plan", "create", "--destination", "no", "--reason", "mended", "-o", "json").json["id"]
+    plan = ok("replay", "plan", "--destination", "no", "--reason", "mended", "-o", "json").json["id"]
     dead = next(delivery for delivery in listed if delivery["destination_name"] == "no")
     pages = list(
         console_and_api_responses({"delivery": dead["id"], "destination": dead["destination"], "redrive": plan})

@@ -86,7 +86,7 @@ def accepted(app: Redrive) -> int:
 
 
 def gauges() -> dict[str, list[float]]:
-    metrics, prefix = read(ok("metrics").out).metrics, "redrive_queue_"
+    metrics, prefix = read(ok("status", "metrics").out).metrics, "redrive_queue_"
     names = {name for name in metrics if name.startswith(prefix)} - {"redrive_queue_wait_seconds"}  # not a broker's
     return {name[len(prefix) :]: list(metrics[name].samples.values()) for name in names}
 
@@ -212,7 +212,7 @@ def test_killed_workers_lose_and_duplicate_no_job(source: Source, app: Redrive, 
     jobs = set(Path("shipped").read_text().splitlines())
     assert sorted(int(job.split()[0]) for job in jobs) == list(range(messages))
     assert (accepted(app), source.dead_bodies()) == (messages, [])
-    ok("verify")
+    ok("ledger", "verify")
 
 
 @pytest.mark.promise("consume-backpressure")

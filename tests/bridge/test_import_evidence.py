@@ -82,7 +82,7 @@ def test_thirty_bullmq_jobs_with_two_errors_form_two_groups(app: Redrive, redis_
     assert 'id="stack"' in browser.get(f"/deliveries/{job.id}").text
     assert "node/worker.js:11" in ok("show", job.id).out
     assert browser.get("/recover", params=groups[1].filters).status_code == 200
-    ok("verify")
+    ok("ledger", "verify")
 
 
 def test_bullmq_job_belongs_to_the_tenant_that_sent_it_unless_its_data_changed(redis_url: str) -> None:
@@ -165,4 +165,4 @@ def test_sixty_messages_of_a_fifo_group_are_replayed_in_order(app: Redrive, sqs_
         with worker(), consuming(receive, 60) as received:
             ok("replay", "--destination", "orders", "--reason", "fixed", "--yes", "--rate", "100/s", "--wait", "180s")
     assert received == bodies
-    ok("verify")
+    ok("ledger", "verify")

@@ -86,7 +86,7 @@ def test_rabbitmq_dead_letters_appear_in_the_console_and_return_to_their_origin(
 
     listed = ok("dead", "list", "--task", headers["task"], "--category", "consumer_rejected", "-o", "jsonl").lines
     assert len(listed) == 3
-    assert rabbit.orders in ok("dead", "show", listed[0]["delivery"]).out
+    assert rabbit.orders in ok("show", "--timeline", listed[0]["delivery"]).out
     browser = TestClient(Console(app), headers={"sec-fetch-site": "same-origin"})
     browser.post("/sign-in", data={"token": app.tokens.create("ops", Role.ADMIN)[0]})
     for path in ("/deliveries?state=dead", f"/deliveries/{listed[0]['delivery']}"):
@@ -109,7 +109,7 @@ def test_rabbitmq_dead_letters_appear_in_the_console_and_return_to_their_origin(
         assert message.properties == {**original_properties, "delivery_mode": 2}
         assert message.delivery_info["routing_key"] == "order.paid"
     assert rabbit.depth(rabbit.sibling) == 0
-    ok("verify")
+    ok("ledger", "verify")
 
 
 @pytest.mark.promise("import-replay-watched")
@@ -132,7 +132,7 @@ def test_replay_to_a_broken_consumer_halts_after_the_trial_batch_and_sends_nothi
     assert (len(received), view.failed, view.delivered, view.progress.remaining) == (20, 20, 0, 40)
     assert [rabbit.depth(queue) for queue in (rabbit.orders, rabbit.sibling, rabbit.dead)] == [0, 0, 0]
     assert ok("dead", "count", "-o", "json").json["total"] == 60
-    ok("verify")
+    ok("ledger", "verify")
 
 
 @pytest.mark.full
@@ -180,7 +180,7 @@ def test_importing_under_sigkills_loses_nothing(rabbit: Rabbit, app: Redrive, co
     assert sorted(body for body, category in letters if category != "possible_copy") == sorted(bodies)
     assert 0 < len(letters) - count <= kills * importer.BATCH_SIZE
     assert rabbit.depth(rabbit.dead) == 0
-    ok("verify")
+    ok("ledger", "verify")
 
 
 def test_import_keeps_messages_unacknowledged_and_retries_while_the_ledger_is_down(

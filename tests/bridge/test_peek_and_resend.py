@@ -73,7 +73,7 @@ def newest_dead_letter() -> str:
 
 
 def audit_actions() -> list[str]:
-    return [entry["action"] for entry in ok("audit", "list", "-o", "jsonl").lines]
+    return [entry["action"] for entry in ok("ledger", "audit", "list", "-o", "jsonl").lines]
 
 
 def fill_sqs(sqs: Sqs, count: int, **fields: str) -> None:
@@ -210,14 +210,22 @@ def test_message_of_unknown_origin_is_replayed_to_another_queue_and_resent(rabbi
     assert ok(*move, "--dry-run").json["preview"]["to"] == "spare"
     with worker(), consuming(lambda: spare.consume(spare.orders), 2) as copies:
         replay = ok(*move, *WAIT).json["id"]
-        ok("delivery", "resend", copies[0].headers["redrive-id"], *CONFIRM, *WAIT)
+        ok("resend", copies[0].headers["redrive-id"], *CONFIRM, *WAIT)
     moved, resent = copies
     for copy in (moved, resent):
         assert (copy.body, copy.headers["n"], copy.properties["correlation_id"]) == (b"\xff", 1, "c1")
         assert copy.delivery_info["routing_key"] == "order.paid"
     assert [rabbit.depth(rabbit.orders), rabbit.depth(rabbit.sibling), spare.depth(spare.sibling)] == [0, 0, 0]
     assert ok("dead", "count", "-o", "json").json["total"] == 0
-    for command in (("show", replay), ("replay", "items", replay), ("show", moved.headers["redrive-id"]), ("verify",)):
+    for command in (
+        ("show", replay),
+        ("replay", "items", replay),
+        ("show", moved.headers["redrive-id"]),
+        (
+            "ledger",
+            "verify",
+        ),
+    ):
         ok(*command)
 
 
@@ -237,7 +245,7 @@ def test_replay_to_a_broken_queue_halts_at_the_canary(rabbit: Rabbit, spare: Rab
         until(halted, TIMEOUT_S)
     counts = {group["destination"]: group["count"] for group in ok("dead", "count", "-o", "jsonl").lines}
     assert (len(received), counts, rabbit.depth(rabbit.orders)) == (20, {"orders": 10, "spare": 20}, 0)
-    ok("verify")
+    ok("ledger", "verify")
 
 
 @pytest.mark.full
@@ -248,7 +256,7 @@ def test_sqs_message_is_corrected_and_another_is_replayed_to_a_second_queue(sqs_
             sqs.client.send_message(QueueUrl=sqs.dead, MessageBody=body, MessageAttributes=attributes)
         configure(orders=sqs.table, spare={**other.table, "watch": "1s"})
         import_letters()
-        correct = ("dead", "correct", newest_dead_letter(), "--allow-in-doubt", "--reason", "typo", "-o", "json")
+        correct = ("correct", newest_dead_letter(), "--allow-in-doubt", "--reason", "typo", "-o", "json")
         assert run(*correct, "-", "--dry-run", stdin=b"\xff").error["code"] == "payload_invalid"
         assert ok(*correct, "not JSON", "--dry-run").json["dry_run"]
         ok(*correct, "not JSON")
@@ -259,7 +267,7 @@ def test_sqs_message_is_corrected_and_another_is_replayed_to_a_second_queue(sqs_
         ("not JSON", attributes["n"]),
         ("moved", attributes["n"]),
     ]
-    ok("verify")
+    ok("ledger", "verify")
 
 
 @pytest.mark.full
@@ -333,13 +341,13 @@ def test_bullmq_job_is_replayed_to_another_queue_and_corrected_there(app: Redriv
         replay = run(*REPLAY, "--to", "spare", "--allow-in-doubt", "--wait", "0s").json["id"]
         (moved,) = node_worker(other, 1, "fail")
         until(lambda: app.plans.show(replay).failed, TIMEOUT_S)
-        ok("dead", "correct", newest_dead_letter(), '{"order":7}', "--allow-in-doubt", "--reason", "typo")
+        ok("correct", newest_dead_letter(), '{"order":7}', "--allow-in-doubt", "--reason", "typo")
         (corrected,) = node_worker(other, 1)
     assert [(job["name"], job["data"], job["attempts"]) for job in (moved, corrected)] == [
         ("charge", {"order": "7"}, 1),
         ("charge", {"order": 7}, 1),
     ]
-    ok("verify")
+    ok("ledger", "verify")
 
 
 @pytest.mark.full
@@ -349,10 +357,10 @@ def test_bullmq_flow_jobs_are_copied_only_after_redis_has_lost_them(app: Redrive
     configure(orders={**table, "idempotent": True}, spare={**other, "idempotent": True})
     import_letters()
     original = newest_dead_letter()
-    resend = ("delivery", "resend", original, *CONFIRM, "--dry-run")
+    resend = ("resend", original, *CONFIRM, "--dry-run")
     assert run(*REPLAY, "--to", "spare", "--dry-run").json["left_out"] == {"in_flow": 2}
     assert run(*resend).json["left_out"] == {"in_flow": 1}
-    assert run("dead", "correct", original, "{}", "--reason", "typo").code == 6
+    assert run("correct", original, "{}", "--reason", "typo").code == 6
     assert newest_dead_letter() == original
 
     with redis.Redis.from_url(redis_url) as server:

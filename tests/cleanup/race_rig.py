@@ -25,7 +25,7 @@ def shop(database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iter
     monkeypatch.chdir(tmp_path)
     postgres_shop = Shop(database, tmp_path)
     ok("init")
-    ok("retention", "install")
+    ok("sweep", "install")
     yield postgres_shop
     postgres_shop.engine.dispose()
 

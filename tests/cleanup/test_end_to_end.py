@@ -161,6 +161,6 @@ def test_unopenable_database_is_reported(tmp_path: Path, monkeypatch: pytest.Mon
     shop.engine.dispose()
     ok("init")
     shop.settings(POLICY + 'database = "sqlite:///missing.db"\n')
-    for command in (("retention", "install"), ("sweep", "plan", "notes"), ("sweep", "list")):
+    for command in (("sweep", "install"), ("sweep", "plan", "notes"), ("sweep", "list")):
         refused = run(*command)
         assert (refused.code, "swept database: unable to open" in refused.err) == (1, True)

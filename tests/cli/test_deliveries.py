@@ -72,9 +72,9 @@ def test_timeline_records_the_cli_as_the_source_of_a_duplicate(folder: Path) -> 
     ok(*enqueue_args)
     other_delivery = ok(*enqueue_args, "-o", "json").json["delivery"]
     for delivery_id in (delivery, other_delivery):
-        entries = ok("delivery", "timeline", delivery_id, "-o", "json").json["entries"]
+        entries = ok("show", "--timeline", delivery_id, "-o", "json").json["entries"]
         assert [entry["facts"]["path"] for entry in entries if entry["kind"] == "duplicate"] == ["cli"]
-    assert "(cli, cli:ann@desk)" in ok("delivery", "timeline", delivery).out
+    assert "(cli, cli:ann@desk)" in ok("show", "--timeline", delivery).out
 
 
 @pytest.mark.slow
@@ -275,8 +275,8 @@ def test_published_bytes_arrive_unchanged(local_receiver: Receiver, folder: Path
 
 
 def explanation(delivery: str) -> str:
-    text = ok("delivery", "timeline", delivery).out.splitlines()[0]
-    assert ok("delivery", "timeline", delivery, "-o", "json").json["explanation"].count(" | ") == 1
+    text = ok("show", "--timeline", delivery).out.splitlines()[0]
+    assert ok("show", "--timeline", delivery, "-o", "json").json["explanation"].count(" | ") == 1
     return text
 
 
@@ -289,7 +289,7 @@ def test_timeline_explains_finished_deliveries(folder: Path, local_receiver: Rec
     (hook,) = ok("publish", "order.paid", "{}", "--event-id", "1", "-o", "json").json["deliveries"]
     jobs = {word: enqueue(word, word) for word in ("fine", "retry", "permanent", "no_op")}
     cancelled = enqueue(None, "c", "--delay", "1h")
-    ok("delivery", "cancel", cancelled, "--reason", "not wanted", "-y", "--actor", "ann@desk")
+    ok("cancel", cancelled, "--reason", "not wanted", "-y", "--actor", "ann@desk")
     work(folder)
 
     stamp = r"at 20\d\d-\d\d-\d\d \d\d:\d\d:\d\dZ \((now|\d+ s ago)\)"
@@ -317,17 +317,17 @@ def test_timeline_explains_finished_deliveries(folder: Path, local_receiver: Rec
     ):
         assert re.fullmatch(pattern, explanation(delivery)), explanation(delivery)
 
-    entries = ok("delivery", "timeline", hook, "-o", "json").json["entries"]
+    entries = ok("show", "--timeline", hook, "-o", "json").json["entries"]
     assert [entry["kind"] for entry in entries if entry["kind"] in ("accepted", "dead_letter")] == [
         "accepted",
         "dead_letter",
     ]
     assert sum(entry["kind"] == "attempt" for entry in entries) == 3
-    assert [line["kind"] for line in ok("delivery", "timeline", hook, "-o", "jsonl").lines] == [
+    assert [line["kind"] for line in ok("show", "--timeline", hook, "-o", "jsonl").lines] == [
         entry["kind"] for entry in entries
     ]
-    assert ok("dead", "show", hook).out.splitlines()[0].startswith("dead: attempts_exhausted")
-    assert "order.paid 1 → orders" in ok("delivery", "timeline", hook).out
+    assert ok("show", "--timeline", hook).out.splitlines()[0].startswith("dead: attempts_exhausted")
+    assert "order.paid 1 → orders" in ok("show", "--timeline", hook).out
 
 
 @pytest.mark.full
@@ -354,14 +354,14 @@ def test_timeline_explains_a_running_delivery(folder: Path) -> None:
     worker = spawn("worker", "--app", "shop:app", "--lease", "30s", "--drain", "1m", cwd=folder, HANG_PROCESSES="2")
     until(lambda: (folder / "hanging").exists())
     assert explanation(delivery).startswith("running: 1 of 3 attempts")
-    cancellation = ok("delivery", "cancel", delivery, "--reason", "x", "-y", "-o", "json").json
+    cancellation = ok("cancel", delivery, "--reason", "x", "-y", "-o", "json").json
     assert (cancellation["cancelled"], cancellation["requested"]) == (False, True)
     assert "cancelled unless" in explanation(delivery)
     (folder / "hanging").write_text("two processes")  # lets the job finish
     worker.terminate()
     assert wait_for_exit(worker).code == 0
     assert explanation(delivery).startswith("delivered at attempt 1 of 3")
-    assert run("delivery", "cancel", delivery, "--reason", "x", "-y").code == 6
+    assert run("cancel", delivery, "--reason", "x", "-y").code == 6
 
 
 # Lists
@@ -438,17 +438,17 @@ def test_dead_count_agrees_with_dead_list(folder: Path) -> None:
 @pytest.mark.slow
 def test_show_prints_the_payload_only_on_request(folder: Path) -> None:
     delivery = enqueue({"card": "4242 4242"}, "k")
-    result = ok("delivery", "show", delivery)
-    assert "4242 4242" not in result.out + ok("delivery", "show", delivery, "-o", "json").out
-    assert call("delivery", "show", delivery, "--payload", cwd=folder).out == '{"card":"4242 4242"}'
-    for bad, code in ((f"{delivery[:-3]}000", 1), ("dlv_x", 2), ("nonsense", 2)):
-        assert run("delivery", "show", bad).code == code
+    result = ok("show", delivery)
+    assert "4242 4242" not in result.out + ok("show", delivery, "-o", "json").out
+    assert call("show", delivery, "--payload", cwd=folder).out == '{"card":"4242 4242"}'
+    for bad, code in ((f"{delivery[:-3]}000", 1), ("dlv_x", 2), ("nonsense", 1)):
+        assert run("show", bad).code == code
 
 
 @pytest.mark.promise("cli-terminal-safe")
 def test_terminal_control_characters_are_escaped(folder: Path) -> None:
     delivery = enqueue(1, "\x1b[31mred\x07\u202egnp\n")
-    for arguments in (["delivery", "list"], ["delivery", "show", delivery], ["delivery", "timeline", delivery]):
+    for arguments in (["delivery", "list"], ["show", delivery], ["show", "--timeline", delivery]):
         output = ok(*arguments).out
         assert not any(mark in output for mark in ("\x1b", "\x07", "\u202e"))
         assert "\\x1b[31mred\\x07" in output
@@ -466,9 +466,9 @@ def test_cancel_requires_confirmation_and_a_reason(folder: Path) -> None:
         (["-y"], 2),
         (["-y", "--reason", " "], 2),
     ):
-        assert (run("delivery", "cancel", delivery, *flags).code, flags) == (code, flags)
-    assert ok("delivery", "show", delivery, "-o", "json").json["disposition"] == "waiting"
-    assert "is cancelled" in ok("delivery", "cancel", delivery, "--reason", "x", "-y").out
+        assert (run("cancel", delivery, *flags).code, flags) == (code, flags)
+    assert ok("show", delivery, "-o", "json").json["disposition"] == "waiting"
+    assert "is cancelled" in ok("cancel", delivery, "--reason", "x", "-y").out
 
 
 # status and verify
@@ -487,14 +487,14 @@ def test_status_headline_reports_the_main_problem(folder: Path, local_receiver: 
     enqueue("permanent", "due")
     assert mentions(headline(), "stopped: no worker", "1 delivery", at_start=True)
     assert headline().endswith("redrive up")
-    ok("delivery", "cancel", later, "--reason", "x", "-y")
+    ok("cancel", later, "--reason", "x", "-y")
     work(folder)
     assert re.fullmatch(r"idle: \D+1 open dead letter \| .*redrive failures", headline())
     ok("destination", "add", "orders", local_receiver.url("/ok"), "--allow-http")
     ok("publish", "a.b", "{}", "--event-id", "1")
     ok("destination", "disable", "orders", "--reason", "x", "-y")
     assert mentions(headline(), "partly held:", "disabled", "1 delivery", "1 open dead letter", at_start=True)
-    ok("delivery", "hold", enqueue("permanent", "suspect"), "--reason", "x")
+    ok("pause", enqueue("permanent", "suspect"), "--reason", "x")
     assert mentions(ok("status").out, "held by an operator", "1 delivery")
     status = ok("status", "-o", "json").json
     assert status["dispositions"]["dead"] == {"count": 1, "more": False}
@@ -505,8 +505,8 @@ def test_status_headline_reports_the_main_problem(folder: Path, local_receiver: 
 def test_verify_passes_and_then_detects_tampering(folder: Path) -> None:
     delivery = enqueue("permanent", "k")
     work(folder)
-    assert "1 delivery verified" in ok("verify").out
-    clean = ok("verify", "-o", "json").json
+    assert "1 delivery verified" in ok("ledger", "verify").out
+    clean = ok("ledger", "verify", "-o", "json").json
     assert (clean["ok"], clean["checked"], clean["problems"]) == (True, 1, [])
     connection = sqlite3.connect("redrive.db")
     connection.execute("PRAGMA ignore_check_constraints = ON")
@@ -515,16 +515,16 @@ def test_verify_passes_and_then_detects_tampering(folder: Path) -> None:
     connection.execute("UPDATE delivery_state SET attempt = 2")
     connection.commit()
     connection.close()
-    result = run("verify")
+    result = run("ledger", "verify")
     assert (result.code, delivery in result.out) == (1, True)
     assert result.out.splitlines()[0].endswith("in 1 delivery")
-    broken = run("verify", "-o", "json")
+    broken = run("ledger", "verify", "-o", "json")
     assert (broken.code, broken.json["ok"], broken.err) == (1, False, "")
     assert broken.json["total"] == len(broken.json["problems"]) > 0
 
 
 def test_repair_clock_does_nothing_when_ledger_time_is_not_ahead(folder: Path) -> None:
-    result = ok("verify", "--repair-clock")
+    result = ok("ledger", "verify", "--repair-clock")
     assert "ledger time was not ahead" in result.err
     assert "is consistent" in result.out
 
@@ -544,7 +544,7 @@ def test_repair_clock_resets_ledger_time_that_is_in_the_future(folder: Path) -> 
     warning = ok("status").err
     assert "ahead of this host's clock" in warning
     assert "SQLite" in warning  # a PostgreSQL ledger refuses the repair, and an API client cannot tell the database
-    result = ok("verify", "--repair-clock", "--actor", "ann@desk")
+    result = ok("ledger", "verify", "--repair-clock", "--actor", "ann@desk")
     assert "ledger time was 2 h ahead" in result.err or "ledger time was 1 h 59 min" in result.err
-    assert "ledger time was not ahead" in ok("verify", "--repair-clock").err
+    assert "ledger time was not ahead" in ok("ledger", "verify", "--repair-clock").err
     assert ok("status", "-o", "json").json["skew_us"] < 1_000_000

@@ -96,7 +96,7 @@ def test_every_option_reaches_the_destination(folder: Path) -> None:
         "on_unknown": "confirm",
     }
     for result in (
-        ok("destination", "show", "orders", "--tenant", "acme"),
+        ok("show", "orders", "--tenant", "acme"),
         ok("destination", "list", "--tenant", "acme"),
         ok("destination", "list", "--all-tenants", "-o", "json"),
     ):
@@ -243,7 +243,7 @@ def test_generated_secrets_are_in_a_private_file_and_nowhere_else(folder: Path, 
     secret = path.read_text().strip()
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
     assert secret.startswith("whsec_")
-    printed = [added, ok("destination", "show", "orders"), ok("destination", "test", "orders", "-vv")]
+    printed = [added, ok("show", "orders"), ok("destination", "test", "orders", "-vv")]
     assert all(secret not in result.out + result.err for result in printed)
     assert f"file:{path}" in printed[1].out
     assert all(secret.encode() not in file.read_bytes() for file in folder.glob("redrive.db*"))
@@ -262,7 +262,7 @@ def test_requests_are_signed_with_old_and_new_secrets_during_rotation(folder: Pa
     assert (folder / "new").read_text().strip() not in result.out + result.err
     ok("destination", "test", "orders")
     assert len(local_receiver.seen[-1][1]["webhook-signature"].split()) == 2
-    refs = [item["ref"] for item in ok("destination", "show", "orders", "-o", "json").json["secrets"]]
+    refs = [item["ref"] for item in ok("show", "orders", "-o", "json").json["secrets"]]
     assert refs == [f"file:{folder}/new", f"file:{folder}/old"]
     assert run("destination", "rotate-secret", "orders").code == 2
 
@@ -312,7 +312,7 @@ def test_destination_test_reports_why_it_failed(folder: Path, local_receiver: Re
     assert (result.code, "status 503" in result.out, "retryable (http_5xx)" in result.out) == (1, True, True)
     add("gone", local_receiver.url("/gone"))
     assert run("destination", "test", "gone", "-o", "json").json["category"] == "gone"
-    assert ok("destination", "show", "gone", "-o", "json").json["enabled"] is True
+    assert ok("show", "gone", "-o", "json").json["enabled"] is True
     add("unset", local_receiver.url("/ok"), "--secret", "env:NOT_SET_HERE")
     missing = run("destination", "test", "unset", "-o", "json")
     assert (missing.code, missing.error["code"]) == (1, "secret_unavailable")
@@ -338,8 +338,8 @@ def test_disabling_a_destination_holds_its_deliveries_until_it_is_enabled(local_
     assert (held["enabled"], held["held"]) == (False, 1)
     assert ok("up", "--until-idle").code == 0
     assert local_receiver.seen == []
-    assert "disabled" in ok("destination", "show", "orders").out
-    assert "maintenance" in ok("destination", "show", "orders").out
+    assert "disabled" in ok("show", "orders").out
+    assert "maintenance" in ok("show", "orders").out
     assert "1 delivery released" in ok("destination", "enable", "orders").out
     ok("up", "--until-idle")
     assert len(local_receiver.seen) == 1
@@ -350,15 +350,15 @@ def test_disabling_a_destination_holds_its_deliveries_until_it_is_enabled(local_
 def test_receiver_reported_duplicates_are_shown(local_receiver: Receiver) -> None:
     add("orders", local_receiver.url("/ok"))
     assert "duplicates" not in ok("status").out
-    destination = ok("destination", "show", "orders", "-o", "json").json
+    destination = ok("show", "orders", "-o", "json").json
     assert destination["receiver_duplicates"] == 0
     with contextlib.closing(sqlite3.connect("redrive.db")) as conn:
         conn.execute("INSERT INTO receiver_duplicate VALUES (?, 1234)", (destination["destination_id"],))
         conn.commit()
-    assert ok("destination", "show", "orders", "-o", "json").json["receiver_duplicates"] == 1234
+    assert ok("show", "orders", "-o", "json").json["receiver_duplicates"] == 1234
     assert [row["receiver_duplicates"] for row in ok("destination", "list", "-o", "jsonl").lines] == [1234]
     assert ok("status", "-o", "json").json["receiver_duplicates"] == 1234
-    assert "1,234 reported by the receiver" in ok("destination", "show", "orders").out
+    assert "1,234 reported by the receiver" in ok("show", "orders").out
     assert "1,234" in ok("destination", "list").out
     assert "1,234 reported by receivers" in ok("status").out
 
@@ -371,7 +371,7 @@ def test_disabling_a_destination_requires_confirmation_and_a_reason(local_receiv
         result = run("destination", "disable", "orders", "--reason", "x", *extra, stdin="y\n")
         assert (result.code, result.out) == (3, "")
         assert "--yes" in result.err
-        assert ok("destination", "show", "orders", "-o", "json").json["enabled"] is True
+        assert ok("show", "orders", "-o", "json").json["enabled"] is True
     assert run("destination", "disable", "orders", "-y").code == 2
     assert run("destination", "disable", "orders", "-y", "--reason", " ").code == 2
 
@@ -384,11 +384,11 @@ def test_disabling_a_destination_requires_confirmation_and_a_reason(local_receiv
 def test_event_payload_schemas_are_set_enforced_and_removed(folder: Path, local_receiver: Receiver) -> None:
     add("orders", local_receiver.url("/ok"))
     (folder / "schema.json").write_text('{"type": "object", "required": ["order"]}')
-    ok("schema", "set", "order.paid", "@schema.json")
-    assert ok("schema", "list", "-o", "jsonl").lines == [
+    ok("destination", "schema", "set", "order.paid", "@schema.json")
+    assert ok("destination", "schema", "list", "-o", "jsonl").lines == [
         {"event_type": "order.paid", "schema": {"type": "object", "required": ["order"]}}
     ]
-    assert "order.paid" in ok("schema", "list").out
+    assert "order.paid" in ok("destination", "schema", "list").out
     ok("publish", "order.paid", "{}", "--event-id", "1")
     ok("up", "--until-idle")
     assert local_receiver.seen == []
@@ -396,12 +396,12 @@ def test_event_payload_schemas_are_set_enforced_and_removed(folder: Path, local_
     assert [(group["cause"], group["category"], group["count"]) for group in counted["items"]] == [
         ("permanent", "payload_invalid", 1)
     ]
-    ok("schema", "remove", "order.paid")
-    assert ok("schema", "list", "-o", "json").json == {"items": []}
-    assert run("schema", "remove", "order.paid").code == 1
+    ok("destination", "schema", "remove", "order.paid")
+    assert ok("destination", "schema", "list", "-o", "json").json == {"items": []}
+    assert run("destination", "schema", "remove", "order.paid").code == 1
     for bad in ("{", '{"type": "nonsense"}', "[]", '{"$ref": "https://example.com/s"}', "@gone.json"):
-        assert (run("schema", "set", "order.paid", bad).code, bad) == (2, bad)
-    assert ok("schema", "set", "order.paid", "-", stdin="true").code == 0
+        assert (run("destination", "schema", "set", "order.paid", bad).code, bad) == (2, bad)
+    assert ok("destination", "schema", "set", "order.paid", "-", stdin="true").code == 0
 
 
 @pytest.mark.slow

@@ -42,14 +42,13 @@ CLEANUP: Final = POLICY.replace("100%", "50%") + 'archive = "7d"\n'
 
 
 def visible_commands(command: Any = None, path: str = "") -> Iterator[tuple[str, Any]]:
-    """Yield each command that can be run. A hidden one runs the same function as one of them, or only reads."""
+    """Yield each command that can be run."""
     command = command or typer.main.get_command(commands)
     runnable = getattr(command, "default_command", command)
     if path and (not hasattr(runnable, "commands") or runnable.invoke_without_command):
         yield path, runnable
     for name, child in getattr(command, "commands", {}).items():
-        if not child.hidden:
-            yield from visible_commands(child, f"{path} {name}".strip())
+        yield from visible_commands(child, f"{path} {name}".strip())
 
 
 COMMANDS: Final = dict(visible_commands())

@@ -45,11 +45,11 @@ def test_files_saved_on_windows_are_read(folder: Path, encoding: str) -> None:
     (folder / "schema.json").write_bytes(windows_bytes('{"type": "object"}', encoding))
     (folder / "key.secret").write_bytes(windows_bytes("whsec_" + "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n \n", encoding))
     ok("init")
-    ok("schema", "set", "order.paid", "@schema.json")
+    ok("destination", "schema", "set", "order.paid", "@schema.json")
     secret = f"file:{folder}/key.secret"
     ok("destination", "add", "shop", "https://example.com/", "--secret", secret)
     published = ok("publish", "order.paid", "@order.json", "--event-id", "A-1", "-o", "json").json
-    assert ok("delivery", "show", published["deliveries"][0], "--payload").out.strip() == '{"order": "Ä-1"}'
+    assert ok("show", published["deliveries"][0], "--payload").out.strip() == '{"order": "Ä-1"}'
     assert ok("status", "-o", "json").json["environment"] == "prod"
     assert run("check").code == 0
 
@@ -58,19 +58,22 @@ def test_files_saved_on_windows_are_read(folder: Path, encoding: str) -> None:
     ("arguments", "expected"),
     [
         (["publish", "a", "@nope.json", "--unique"], "nope.json cannot be read: No such file or directory"),
-        (["schema", "set", "a", "@nope.json"], "nope.json cannot be read: No such file or directory"),
+        (["destination", "schema", "set", "a", "@nope.json"], "nope.json cannot be read: No such file or directory"),
         (["doctor", "--from", "."], ". cannot be read: Is a directory"),
-        (["audit", "verify", "--checkpoint", "redrive-audit-1.txt"], "redrive-audit-1.txt cannot be read: No such"),
+        (
+            ["ledger", "audit", "verify", "--checkpoint", "redrive-audit-1.txt"],
+            "redrive-audit-1.txt cannot be read: No such",
+        ),
         (["publish", "a", "-", "--unique"], "the payload is not JSON: it is empty"),
         (
             ["enqueue", "a", "@blank.json", "--unique", "--allow-unknown", "--default-policy"],
             "the payload is not JSON: it is empty",
         ),
         (["publish", "a", "{}", "--event-id-json", "A-1"], "--event-id-json is not JSON: Expecting value"),
-        (["schema", "set", "a", "-"], "the schema is not JSON: it is empty"),
+        (["destination", "schema", "set", "a", "-"], "the schema is not JSON: it is empty"),
         (["publish", "a", "@comma.json", "--unique"], "at line 3, column"),
-        (["schema", "set", "a", "@comma.json"], "at line 3, column"),
-        (["schema", "set", "a", "@large.json"], "schema exceeds the limit of 262144 bytes"),
+        (["destination", "schema", "set", "a", "@comma.json"], "at line 3, column"),
+        (["destination", "schema", "set", "a", "@large.json"], "schema exceeds the limit of 262144 bytes"),
     ],
 )
 def test_file_errors_report_their_location(folder: Path, arguments: list[str], expected: str) -> None:
@@ -142,7 +145,7 @@ def test_equivalent_json_is_the_same_event() -> None:
 def test_a_payload_that_breaks_its_schema_is_refused_when_it_is_published(folder: Path) -> None:
     (folder / "redrive.toml").write_text("check_schemas = true\n")
     ok("init")
-    ok("schema", "set", "order.paid", '{"required": ["order"]}')
+    ok("destination", "schema", "set", "order.paid", '{"required": ["order"]}')
     result = run("publish", "order.paid", "{}", "--event-id", "1")
     assert (result.code, "schema of order.paid" in result.err) == (2, True)
     ok("publish", "order.paid", "{}", "--event-id", "1", "--no-check-schemas")
@@ -204,8 +207,8 @@ def test_mutating_commands_record_their_reason() -> None:
     ok("destination", "change", "shop", "--excerpt", "10", "--reason", "to see what it answers")
     ok("destination", "disable", "shop", "--reason", "moves", "--yes")
     ok("destination", "enable", "shop", "--reason", "has moved")
-    ok("schema", "set", "order.paid", "{}", "--reason", "agreed")
-    ok("verify", "--repair-clock", "--reason", "clock")
+    ok("destination", "schema", "set", "order.paid", "{}", "--reason", "agreed")
+    ok("ledger", "verify", "--repair-clock", "--reason", "clock")
     with Redrive() as app:
         rows = app.ledger.read_sync(lambda tx: tx.rows("SELECT reason FROM audit ORDER BY audit"))
     reasons = ["new customer", "to see what it answers", "moves", "has moved", "agreed"]

@@ -52,9 +52,9 @@ def test_help_of_every_command_fits_80_columns_with_an_example_and_few_options()
         assert required <= set(listed_options(usual)), path
 
 
-def test_usual_options_belong_to_commands_and_follow_a_released_name() -> None:
+def test_usual_options_belong_to_commands() -> None:
     assert {f"redrive {path}" for path in USUAL_OPTIONS} <= RUNNABLE.keys()
-    assert listed_options(show_help("redrive plan create")) == USUAL_OPTIONS["replay plan"].split()
+    assert listed_options(show_help("redrive replay plan")) == USUAL_OPTIONS["replay plan"].split()
 
 
 def test_every_command_option_and_argument_has_help() -> None:

@@ -67,12 +67,12 @@ def test_destination_disabled_by_http_410_is_shown_in_the_log_status_and_timelin
     assert (disabled["name"], disabled["tenant"], disabled["why"]) == ("orders", "default", "410 Gone")
     assert disabled["disabled_at"].endswith("Z")
 
-    timeline = ok("delivery", "timeline", delivery)
+    timeline = ok("show", "--timeline", delivery)
     assert "410 Gone response disabled destination orders" in timeline.out.splitlines()[0]
     assert mentions(timeline.out, "gone", "410 Gone", "disabled")
     ok("destination", "enable", "orders")
     assert ok("status", "-o", "json").json["disabled"] == []
-    assert "410 Gone disabled its destination" in ok("delivery", "timeline", delivery).out, "it stays part of the story"
+    assert "410 Gone disabled its destination" in ok("show", "--timeline", delivery).out, "it stays part of the story"
 
 
 @pytest.mark.promise("gone-told")
@@ -84,7 +84,7 @@ def test_http_410_configured_as_a_permanent_failure_does_not_disable_the_destina
     local_receiver.answers["/gone"] = 410
     delivery = publish(1)
     assert "WARNING redrive.webhooks" not in call("up", "--until-idle", cwd=folder).err
-    assert "disabled" not in ok("delivery", "timeline", delivery).out
+    assert "disabled" not in ok("show", "--timeline", delivery).out
     assert ok("status", "-o", "json").json["disabled"] == []
 
 

@@ -50,7 +50,7 @@ def test_retention_chosen_by_init_applies_without_its_file(
         assert later.retention == chosen
         if backend == "sqlite":  # PostgreSQL uses the server's clock
             assert later.operations.purge(later.retention, actor="test").delivered == 1
-    purge = ("purge", "--ledger", url, "--dry-run", "-o", "json")
+    purge = ("ledger", "purge", "--ledger", url, "--dry-run", "-o", "json")
     assert ok(*purge).json["rules"]["dead"] == 90 * DAY
     assert ok(*purge, "--retention", "no_op=1d").json["rules"]["dead"] is None
     ok("worker", "--ledger", url, "--burst", "--retention", "delivered=forever")
@@ -111,7 +111,7 @@ def test_init_does_not_add_default_retention_to_an_existing_config_file(tmp_path
 def test_retention_setting_replaces_the_default(tmp_path: Path) -> None:
     ok("init")
     (tmp_path / "pyproject.toml").write_text('[tool.redrive.retention]\nno_op = "1d"\n')
-    rules = ok("purge", "--dry-run", "-o", "json").json["rules"]
+    rules = ok("ledger", "purge", "--dry-run", "-o", "json").json["rules"]
     assert (rules["no_op"], rules["delivered"]) == (DAY, None)
 
 
@@ -120,8 +120,10 @@ def test_default_retention_written_by_init_does_not_apply_to_a_ledger_created_ea
         app.init()
         app.ledger.transact_sync(lambda tx, now: tx.run("UPDATE ledger SET created_at = ?", (now - DAY,)))
     assert ok("init", "--ledger", "sqlite:///scratch.db", "-o", "json").json["config_written"] == "redrive.toml"
-    assert ok("purge", "--ledger", "sqlite:///scratch.db", "--dry-run", "-o", "json").json["rules"] is not None
-    assert ok("purge", "--dry-run", "-o", "json").json["rules"] is None
+    assert (
+        ok("ledger", "purge", "--ledger", "sqlite:///scratch.db", "--dry-run", "-o", "json").json["rules"] is not None
+    )
+    assert ok("ledger", "purge", "--dry-run", "-o", "json").json["rules"] is None
 
 
 @pytest.mark.parametrize(("argument", "days"), [("", 30), ("retention='delivered=900d'", 900)])
@@ -130,19 +132,19 @@ def test_retention_written_by_init_applies_unless_the_application_sets_its_own(
 ) -> None:
     ok("init")
     (tmp_path / "shop.py").write_text(f"from redrive import Redrive\napp = Redrive({argument})\n")
-    result = call("purge", "--dry-run", "-o", "json", cwd=tmp_path, REDRIVE_APP="shop:app")
+    result = call("ledger", "purge", "--dry-run", "-o", "json", cwd=tmp_path, REDRIVE_APP="shop:app")
     assert result.json["rules"]["delivered"] == days * DAY
 
 
 def test_default_retention_stops_applying_once_a_worker_has_run_with_its_own_rules() -> None:
     ok("init")
     ok("worker", "--burst")
-    assert ok("purge", "--dry-run", "-o", "json").json["rules"] is not None
+    assert ok("ledger", "purge", "--dry-run", "-o", "json").json["rules"] is not None
     with Redrive() as earlier_process, Redrive(retention={"delivered": "3650d"}) as app:
         assert earlier_process.retention is not None
         app.run(burst=True)
         assert earlier_process.retention is None
-    assert ok("purge", "--dry-run", "-o", "json").json["rules"] is None
+    assert ok("ledger", "purge", "--dry-run", "-o", "json").json["rules"] is None
 
 
 def test_check_command_omits_the_ledger_size_when_restricted_to_one_tenant() -> None:

@@ -116,14 +116,14 @@ def test_init_creates_the_schema_and_prints_the_next_step(ledger: str, folder: P
 @pytest.mark.real_migrations
 @pytest.mark.promise("postgres-migrations")
 def test_migrate_does_not_create_the_schema_but_prints_its_sql(ledger: str) -> None:
-    result = assert_no_password(run("migrate"), 1)
+    result = assert_no_password(run("ledger", "migrate"), 1)
     assert "redrive init" in result.err
-    script = assert_no_password(run("migrate", "--sql")).out
+    script = assert_no_password(run("ledger", "migrate", "--sql")).out
     assert "CREATE SCHEMA redrive;" in script
     assert "schema" in run_check()
     query(ledger, script)
-    assert "up to date" in assert_no_password(run("migrate")).out
-    assert assert_no_password(run("migrate", "--sql", "-o", "json")).json == {"pending": False, "sql": ""}
+    assert "up to date" in assert_no_password(run("ledger", "migrate")).out
+    assert assert_no_password(run("ledger", "migrate", "--sql", "-o", "json")).json == {"pending": False, "sql": ""}
 
 
 @pytest.mark.slow
@@ -134,7 +134,7 @@ def test_migrate_runs_in_two_phases(ledger: str, monkeypatch: pytest.MonkeyPatch
     ok("init")
     monkeypatch.setattr(rules, "load", lambda package: (*ALL, ADDING, CONTRACT))
     assert run_check()["schema"]["state"] == "failed"
-    first = assert_no_password(run("migrate"))
+    first = assert_no_password(run("ledger", "migrate"))
     assert first.out == f"applied 1 migration: {ADDING.label}\n"
     assert f"pending: {CONTRACT.label}" in first.err
     assert f"once every worker runs redrive {__version__}, run: redrive ledger migrate --finish" in first.err
@@ -144,19 +144,22 @@ def test_migrate_runs_in_two_phases(ledger: str, monkeypatch: pytest.MonkeyPatch
         "INSERT INTO redrive.worker (name, host, pid, version, routes, started_at, seen_at)"
         " SELECT 'w', 'host-a', 77, '0.0.9', '[]', 0, redrive.clock_us()",
     )
-    second = assert_no_password(run("migrate", "-o", "json")).json
+    second = assert_no_password(run("ledger", "migrate", "-o", "json")).json
     assert (second["steps"], second["pending"]) == ([], [CONTRACT.label])
-    refused = assert_no_password(run("migrate", "--finish", "-o", "json"), 6)
+    refused = assert_no_password(run("ledger", "migrate", "--finish", "-o", "json"), 6)
     assert refused.error["code"] == "conflict"
     assert "host-a (pid 77, redrive 0.0.9)" in refused.error["message"]
-    assert assert_no_password(run("migrate", "--force"), 2).err.startswith("error: --force requires --finish")
-    assert assert_no_password(run("migrate", "--finish", "--force")).out == f"applied 1 migration: {CONTRACT.label}\n"
+    assert assert_no_password(run("ledger", "migrate", "--force"), 2).err.startswith("error: --force requires --finish")
+    assert (
+        assert_no_password(run("ledger", "migrate", "--finish", "--force")).out
+        == f"applied 1 migration: {CONTRACT.label}\n"
+    )
 
 
 @pytest.mark.slow
 def test_commands_exit_4_when_the_ledger_belongs_to_another_environment(ledger: str) -> None:
     ok("init", "--environment", "prod")
-    for arguments in (["init"], ["migrate"], ["migrate", "--sql"], ["check"]):
+    for arguments in (["init"], ["ledger", "migrate"], ["ledger", "migrate", "--sql"], ["check"]):
         result = assert_no_password(run(*arguments, "--environment", "staging", "-o", "json"), 4)
         assert result.error["code"] == "environment_mismatch"
 
@@ -182,7 +185,7 @@ def test_error_about_conflicting_ledger_urls_omits_their_passwords(ledger: str, 
 
 @pytest.mark.real_migrations
 @pytest.mark.promise("postgres-url")
-@pytest.mark.parametrize("command", ["init", "migrate", "check"])
+@pytest.mark.parametrize("command", ["init", "ledger migrate", "check"])
 def test_connection_errors_omit_the_password(command: str, postgres: PostgresServer) -> None:
     for url, code in (
         (f"postgresql://u:{PASSWORD}@127.0.0.1:1/d", 1),
@@ -190,7 +193,7 @@ def test_connection_errors_omit_the_password(command: str, postgres: PostgresSer
         (f"postgresql://postgres:{PASSWORD}@127.0.0.1:{postgres.port}/nowhere", 1),
         (f"postgresql://u:a@{PASSWORD}@127.0.0.1:{postgres.port}/postgres", 2),
     ):
-        error = assert_no_password(run(command, "--ledger", url, "-o", "json"), code).error
+        error = assert_no_password(run(*command.split(), "--ledger", url, "-o", "json"), code).error
         assert error["message"]
         assert error["hint"]
 

@@ -84,7 +84,7 @@ def test_user_data_and_json_results_are_unchanged(app: Redrive) -> None:
     (group,) = ok("failures", "--app", APP, "-o", "json").json["items"]
     assert group["recover_command"].startswith("redrive recover ")
     for words in (
-        ("delivery", "show", delivery.id),
+        ("show", delivery.id),
         ("show", delivery.id, "--payload"),
         ("delivery", "list"),
         ("failures", group["id"]),

@@ -43,11 +43,13 @@ def test_commands_work_end_to_end_on_postgres(ledger: str, tmp_path: Path) -> No
         assert run("destination", "add", "orders", server.url("/x"), "--allow-http").code == 6
         changed = ok("destination", "change", "gone", "--max-attempts", "2", "-o", "json").json
         assert changed["policy"]["max_attempts"] == 2
-        assert ok("destination", "show", "gone", "-o", "json").json["event_types"] == ["gone.*"]
+        assert ok("show", "gone", "-o", "json").json["event_types"] == ["gone.*"]
         assert ok("destination", "test", "orders").code == 0
         ok("destination", "disable", "off", "--reason", "moving", "--yes")
-        ok("schema", "set", "orders.strict", '{"type": "object", "required": ["id"]}')
-        assert [item["event_type"] for item in ok("schema", "list", "-o", "json").json["items"]] == ["orders.strict"]
+        ok("destination", "schema", "set", "orders.strict", '{"type": "object", "required": ["id"]}')
+        assert [item["event_type"] for item in ok("destination", "schema", "list", "-o", "json").json["items"]] == [
+            "orders.strict"
+        ]
 
         for event, body in (("orders.paid", "1"), ("orders.strict", "1"), ("gone.out", "1"), ("off.x", "1")):
             ok("publish", event, body, "--event-id", event)
@@ -74,14 +76,16 @@ def test_commands_work_end_to_end_on_postgres(ledger: str, tmp_path: Path) -> No
         }
         counted = ok("dead", "count", "-o", "json").json
         assert (counted["total"], {item["destination_name"] for item in counted["items"]}) == (2, {"gone", "orders"})
-        assert "404" in ok("dead", "show", next(item["id"] for item in dead if item["event_type"] == "gone.out")).out
-        payload = call("delivery", "show", later, "--payload", cwd=tmp_path, REDRIVE_LEDGER=ledger)
+        assert (
+            "404" in ok("show", "--timeline", next(item["id"] for item in dead if item["event_type"] == "gone.out")).out
+        )
+        payload = call("show", later, "--payload", cwd=tmp_path, REDRIVE_LEDGER=ledger)
         assert (payload.code, payload.out) == (0, "1")
-        assert ok("delivery", "show", later, "-o", "json").json["disposition"] == "waiting"
-        assert "accepted" in ok("delivery", "timeline", later).out
-        ok("delivery", "cancel", later, "--reason", "not needed", "--yes")
+        assert ok("show", later, "-o", "json").json["disposition"] == "waiting"
+        assert "accepted" in ok("show", "--timeline", later).out
+        ok("cancel", later, "--reason", "not needed", "--yes")
 
-        ok("schema", "remove", "orders.strict")
+        ok("destination", "schema", "remove", "orders.strict")
         ok("destination", "enable", "off")
         ok("up", *JOBS, "--until-idle")
         rotated = ok("destination", "rotate-secret", "orders", "--secret", "env:NEW", "-o", "json").json
@@ -93,4 +97,4 @@ def test_commands_work_end_to_end_on_postgres(ledger: str, tmp_path: Path) -> No
         ]
     assert dispositions() == {"delivered": 2, "no_op": 1, "dead": 2, "cancelled": 1}
     assert sorted(path for path, _, _ in server.seen) == ["/gone", "/off", "/orders", "/orders"]
-    assert ok("verify").code == 0
+    assert ok("ledger", "verify").code == 0

@@ -21,39 +21,39 @@ from redrive.api import Api
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 
-LOCAL_COMMANDS: Final = ("config", "simulate", "version")
+LOCAL_COMMANDS: Final = ("config", "policy simulate", "config version")
 """These are about this machine."""
 DATABASE_ONLY_COMMANDS: Final = {
     "init": (),
-    "migrate": (),
+    "ledger migrate": (),
     "check": (),
-    "rehearse": (),
+    "ledger rehearse": (),
     "up": (),
-    "relay": (),
+    "worker relay": (),
     "worker": (),
-    "metrics": (),
-    "verify": (),
-    "tune": (),
-    "purge": (),
+    "status metrics": (),
+    "ledger verify": (),
+    "policy tune": (),
+    "ledger purge": (),
     "dead import": ("orders",),
     "dead peek": ("orders",),
-    "backup": ("copy.db",),
+    "ledger backup": ("copy.db",),
     "ledger copy": ("--to", "postgresql:///unused"),
     "ledger reopen": ("--reason", "postponed"),
     "ledger adopt": ("--from", "production"),
     "ledger rename-environment": ("--from", "production"),
     "ledger rekey": (),
-    "audit export": (),
+    "ledger audit export": (),
     "sweep export": (SWEEP,),
-    "audit verify": (),
-    "audit checkpoint": (),
+    "ledger audit verify": (),
+    "ledger audit checkpoint": (),
     "token create": ("--role", "viewer"),
     "token list": (),
     "queue setup": ("orders",),
     "token revoke": ("tok_x",),
-    "retention install": (),
-    "retention uninstall": (),
-    "retention suggest": ("note",),
+    "sweep install": (),
+    "sweep uninstall": (),
+    "sweep suggest": ("note",),
 }
 
 
@@ -90,7 +90,7 @@ def remote(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[RemoteCl
     monkeypatch.chdir(tmp_path)
     shop = Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)
     ok("init")
-    ok("retention", "install")
+    ok("sweep", "install")
     with receiver() as hooks:
         allowed = AddressPolicy((ip_network("127.0.0.0/8"),), frozenset({hooks.port}), allow_http=True)
         rules = {"cleanup": tomllib.loads(POLICY)["cleanup"], "retention": {"delivered": "90d"}}
@@ -153,14 +153,16 @@ def check_destinations(remote: RemoteCli) -> None:
     assert (settings.policy.max_attempts, settings.secrets[0].ref) == (7, "env:HOOKS_SECRET")
     remote("destination", "change", "hooks", "--clear", "secrets")
     assert "held" in remote("destination", "disable", "hooks", "--reason", "moving", "--yes").out
-    assert remote.same("destination", "show", "hooks")["disabled_why"] == "moving"
+    assert remote.same("show", "hooks")["disabled_why"] == "moving"
     remote("destination", "enable", "hooks")
     assert "hooks responded with status 200" in remote("destination", "test", "hooks").out
     assert "status 404" in remote("destination", "test", "lost", code=1).out
     assert len(remote.same("destination", "list")["items"]) == 3
-    remote("schema", "set", "order.paid", '{"type": "object"}')
-    assert remote.same("schema", "list")["items"] == [{"event_type": "order.paid", "schema": {"type": "object"}}]
-    remote("schema", "remove", "order.paid")
+    remote("destination", "schema", "set", "order.paid", '{"type": "object"}')
+    assert remote.same("destination", "schema", "list")["items"] == [
+        {"event_type": "order.paid", "schema": {"type": "object"}}
+    ]
+    remote("destination", "schema", "remove", "order.paid")
     assert remote.app.destinations.schemas() == {}
 
 
@@ -169,25 +171,25 @@ def check_deliveries(remote: RemoteCli) -> list[str]:
     remote("publish", "order.paid", '{"n": 1}', "--event-id", "A-1")
     remote("enqueue", "report", "1", "--key", "k")
     job = remote("enqueue", "report", "2", "--key", "later", "--delay", "1h", "-o", "json").json["delivery"]
-    remote("delivery", "hold", job, "--reason", "look")
+    remote("pause", job, "--reason", "look")
     assert "held" in remote("why", job).out
-    remote("delivery", "release", job, "--reason", "fine")
-    assert remote("retry", job, "-o", "json").json["preview"]
+    remote("resume", job, "--reason", "fine")
+    assert remote("delivery", "retry", job, "-o", "json").json["preview"]
     assert remote("failures", "-o", "json").json["complete"]
     assert remote("recover", "--since", "1h", "-o", "json").json["preview"]
-    remote("delivery", "cancel", job, "--reason", "no", "--yes")
+    remote("cancel", job, "--reason", "no", "--yes")
     remote.work(burst=True)
     listed = remote.same("delivery", "list")["items"]
     assert len(listed) == 5
     (sent,) = (delivery for delivery in listed if delivery["event_id"] and delivery["disposition"] == "delivered")
-    assert "delivered" in remote("delivery", "show", sent["id"]).out
-    assert remote.same("delivery", "timeline", sent["id"]) == remote.same("show", sent["id"], "--timeline")
-    assert remote("timeline", sent["event_id"]).out.count("accepted") == 3
-    assert "added destination lost" in remote("timeline", "lost").out
+    assert "delivered" in remote("show", sent["id"]).out
+    assert remote.same("show", "--timeline", sent["id"]) == remote.same("show", sent["id"], "--timeline")
+    assert remote("show", "--timeline", sent["event_id"]).out.count("accepted") == 3
+    assert "added destination lost" in remote("show", "--timeline", "lost").out
     assert remote("dead", "count", "--status", "404", "-o", "json").json["total"] == 1
     assert remote("dead", "errors", "--status", "404", "-o", "json").json["total"] == 1
     dead = remote("dead", "list", "-o", "json").json["items"]
-    remote("dead", "show", dead[0]["delivery"])
+    remote("show", "--timeline", dead[0]["delivery"])
     return [dead_letter["delivery"] for dead_letter in dead]
 
 
@@ -199,39 +201,39 @@ def check_recovery(remote: RemoteCli, dead: list[str]) -> None:
     remote("dead", "unmark", remote.same("dead", "expected")["items"][0]["id"], "--reason", "changed")
     remote("dead", "approve-discard", "--status", "404", "--reason", "agreed", "--yes")
     selection = ("--destination", "lost", "--reason", "mended", "-o", "json")
-    remote("plan", "rules", "--approve-over", "0", "--reason", "be careful")
-    plan = remote("plan", "create", *selection).json["id"]
-    for subcommand in ("show", "items", "diff"):
-        remote("plan", subcommand, plan)
+    remote("replay", "rules", "--approve-over", "0", "--reason", "be careful")
+    plan = remote("replay", "plan", *selection).json["id"]
+    for subcommand in ("items", "diff"):
+        remote("replay", subcommand, plan)
     assert f"redrive replay approve {plan}" in remote("show", plan).err
-    remote("plan", "approve", plan, "--reason", "fine", code=4)  # who plans does not approve
-    remote("plan", "reject", plan, "--reason", "no")
-    remote("plan", "rules", "--approve-over", "never", "--reason", "trust")
+    remote("replay", "approve", plan, "--reason", "fine", code=4)  # who plans does not approve
+    remote("replay", "reject", plan, "--reason", "no")
+    remote("replay", "rules", "--approve-over", "never", "--reason", "trust")
     assert remote.app.plans.rules().approve_over is None
     remote.receiver.answers.clear()
-    plan = remote("plan", "create", *selection).json["id"]
-    remote("release", "start", plan)
-    remote("release", "halt", plan, "--reason", "wait")
-    remote("release", "resume", plan, "--reason", "go", "--rate", "5/s")
-    remote("release", "set-rate", plan, "4/s", "--reason", "slower")
+    plan = remote("replay", "plan", *selection).json["id"]
+    remote("replay", "start", plan)
+    remote("replay", "halt", plan, "--reason", "wait")
+    remote("replay", "resume", plan, "--reason", "go", "--rate", "5/s")
+    remote("replay", "set-rate", plan, "4/s", "--reason", "slower")
     while remote.app.releases.list_running():
         remote.app.releases.step(plan)
         remote.work(burst=True)
-    assert "1 delivered" in remote("release", "watch", plan).out
-    assert "1 delivered" in remote("release", "report", plan).out
-    assert "was delivered" in remote("timeline", plan).out
-    other_plan = remote("plan", "create", "--destination", "strict", "--reason", "mended", "-o", "json").json["id"]
-    remote("release", "start", other_plan)
-    remote("release", "end", other_plan, "--reason", "no")
-    assert len(remote("plan", "list", "-o", "json").json["items"]) == 3
+    assert "1 delivered" in remote("replay", "watch", plan).out
+    assert "1 delivered" in remote("replay", "report", plan).out
+    assert "was delivered" in remote("show", "--timeline", plan).out
+    other_plan = remote("replay", "plan", "--destination", "strict", "--reason", "mended", "-o", "json").json["id"]
+    remote("replay", "start", other_plan)
+    remote("replay", "end", other_plan, "--reason", "no")
+    assert len(remote("replay", "list", "-o", "json").json["items"]) == 3
     still_dead = next(
         delivery_id for delivery_id in dead if remote.app.operations.show(delivery_id).disposition == "dead"
     )
     assert remote("recover", still_dead, "-o", "json").json["replay"]["selected"] == 1
     remote("correct", still_dead, "{}", "--dry-run")
     remote("cancel", still_dead, "--reason", "too old", "--dry-run")
-    remote("dead", "correct", still_dead, '{"n": 2}', "--reason", "a typo")
-    remote("dead", "discard", "--destination", "strict", "--reason", "too old", "--yes")
+    remote("correct", still_dead, '{"n": 2}', "--reason", "a typo")
+    remote("cancel", "--dead", "--destination", "strict", "--reason", "too old", "--yes")
 
 
 def check_limits(remote: RemoteCli) -> None:
@@ -263,8 +265,8 @@ def check_sweeps(remote: RemoteCli) -> None:
         remote.shop.add(f"t{number}", 200, 2)
     assert "6 rows of 3 tenants" in remote("sweep", "plan", "notes", "--at", AT).out
     remote.same("sweep", "plan", "notes", "--at", AT)
-    remote.same("retention", "check", "--no-counts", "--rehearse")
-    assert [impact["policy"] for impact in remote("retention", "check", "-o", "json").json["impacts"]] == ["notes"]
+    remote.same("sweep", "check", "--no-counts", "--rehearse")
+    assert [impact["policy"] for impact in remote("sweep", "check", "-o", "json").json["impacts"]] == ["notes"]
     remote("sweep", "run", "notes", "--at", AT)
     assert "does not await" in remote("sweep", "confirm", SWEEP, "--reason", "expected", code=6).err
     remote("sweep", "cancel", SWEEP, "--reason", "wait")
@@ -273,7 +275,7 @@ def check_sweeps(remote: RemoteCli) -> None:
     assert remote.shop.notes() == set()
     assert remote.same("sweep", "report", SWEEP)["deleted"] == 6
     assert len(remote.same("sweep", "list")["items"]) == 1
-    remote.same("sweep", "show", SWEEP)
+    remote.same("show", SWEEP)
     assert remote.same("sweep", "verify", SWEEP)["problems"] == []
     assert remote("sweep", "forecast", "notes", "-o", "json").json["partitions"] == 3
     assert "no rows" in remote("sweep", "restore", SWEEP, code=6).err
@@ -287,14 +289,14 @@ def check_fleet(remote: RemoteCli) -> None:
     # Backfilled runs start one at a time, so the last burst may have enqueued one as it ended.
     for delivery in remote("delivery", "list", "--handler", "report", "-o", "json").json["items"]:
         if delivery["disposition"] == "waiting":
-            remote("delivery", "cancel", delivery["id"], "--reason", "not needed", "--yes")
+            remote("cancel", delivery["id"], "--reason", "not needed", "--yes")
     assert "deliveries" in remote("doctor").out
-    assert "Jain" in remote("figures", "--window", "1h").out
+    assert "Jain" in remote("status", "stats", "--window", "1h").out
     assert "nothing is waiting for tenant default" in remote("why", "--tenant", "default").out
     assert "delivered=90d" in remote("status").out
     assert "due" in remote("status", "--due").out
     remote("worker", "list")
     remote("worker", "stacks")
     remote("worker", "interrupt", "--handler", "job", "--reason", "hung", "--yes")
-    remote("envelope", "list")
-    assert "ada" in remote("audit", "list").out
+    remote("worker", "versions")
+    assert "ada" in remote("ledger", "audit", "list").out

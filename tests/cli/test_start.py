@@ -60,19 +60,19 @@ def test_init_creates_a_ledger_and_prints_the_next_steps(folder: Path) -> None:
 @pytest.mark.promise("migrations", "cli-commands")
 def test_migrate_prints_the_pending_sql_and_changes_nothing(folder: Path) -> None:
     (folder / "redrive.db").touch()
-    result = ok("migrate", "--sql")
+    result = ok("ledger", "migrate", "--sql")
     assert "CREATE TABLE" in result.out
     assert (folder / "redrive.db").stat().st_size == 0
-    assert ok("migrate", "--sql", "-o", "json").json["pending"] is True
-    assert f"applied {len(migrations())} " in ok("migrate").out
-    assert ok("migrate", "--sql").out == ""
-    assert ok("migrate", "-o", "json").json["steps"] == []
+    assert ok("ledger", "migrate", "--sql", "-o", "json").json["pending"] is True
+    assert f"applied {len(migrations())} " in ok("ledger", "migrate").out
+    assert ok("ledger", "migrate", "--sql").out == ""
+    assert ok("ledger", "migrate", "-o", "json").json["steps"] == []
     assert ok("status").code == 0
 
 
 @pytest.mark.real_migrations
 def test_migrate_does_not_create_a_missing_database_file(folder: Path) -> None:
-    result = run("migrate")
+    result = run("ledger", "migrate")
     assert (result.code, result.out) == (1, "")
     assert "does not exist" in result.err
     assert "redrive init" in result.err
@@ -81,9 +81,9 @@ def test_migrate_does_not_create_a_missing_database_file(folder: Path) -> None:
 
 def test_version_command_prints_package_python_and_database_versions() -> None:
     assert ok("--version").out == f"redrive {__version__}\n"
-    assert ok("version", "-o", "json").json["redrive"] == __version__
-    assert re.match(rf"redrive {re.escape(__version__)} \(Python \S+, SQLite \S+\)$", ok("version").out)
-    server = ok("version", "--ledger", "postgresql://h/d")
+    assert ok("config", "version", "-o", "json").json["redrive"] == __version__
+    assert re.match(rf"redrive {re.escape(__version__)} \(Python \S+, SQLite \S+\)$", ok("config", "version").out)
+    server = ok("config", "version", "--ledger", "postgresql://h/d")
     assert re.search(r"Python \S+, psycopg \S+, libpq \d+\.\d+\)$", server.out)
     assert server.err == "", "what is known about SQLite does not matter there"
 
@@ -200,11 +200,11 @@ def test_environment_mismatch_exits_4_and_changes_nothing(folder: Path) -> None:
     for arguments in (
         ["status"],
         ["init"],
-        ["migrate"],
-        ["migrate", "--sql"],
+        ["ledger", "migrate"],
+        ["ledger", "migrate", "--sql"],
         ["check"],
         ["up", "--until-idle"],
-        ["verify"],
+        ["ledger", "verify"],
         ["publish", "a.b", "{}", "--unique"],
     ):
         result = run(*arguments, "--environment", "staging", "-o", "json")
@@ -245,7 +245,7 @@ def test_commands_reject_a_non_ledger_file_or_newer_schema_without_modifying_the
         connection.commit()
         connection.close()
     before = path.read_bytes()
-    for arguments in (["status"], ["init"], ["migrate"], ["up", "--until-idle"]):
+    for arguments in (["status"], ["init"], ["ledger", "migrate"], ["up", "--until-idle"]):
         if (kind, arguments) == ("other database", ["init"]):
             continue  # that adds a ledger to it
         result = run(*arguments, "-o", "json")
@@ -269,7 +269,7 @@ def test_commands_reject_a_non_ledger_file_or_newer_schema_without_modifying_the
         ["enqueue", "job", "null", "--key", "1", "--unique"],
         ["publish", "a.b", "{}"],
         ["publish", "a.b", "{}", "--event-id", "1", "--unique"],
-        ["delivery", "cancel", "dlv_1", "-y"],
+        ["cancel", "dlv_1", "-y"],
         ["destination", "disable", "x", "-y"],
     ],
 )
@@ -296,15 +296,15 @@ def test_errors_are_printed_as_one_json_document_in_json_output_modes(spelling: 
 READS = [
     ["status"],
     ["config"],
-    ["version"],
-    ["verify"],
-    ["migrate"],
+    ["config", "version"],
+    ["ledger", "verify"],
+    ["ledger", "migrate"],
     ["check"],
     ["delivery", "list"],
     ["dead", "list"],
     ["dead", "count"],
     ["destination", "list"],
-    ["schema", "list"],
+    ["destination", "schema", "list"],
 ]
 
 

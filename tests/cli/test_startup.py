@@ -10,8 +10,8 @@ import typer
 from typer.testing import CliRunner
 
 from redrive.cli.command import COMMON_SETTINGS, setting_options
-from redrive.cli.command_index import SUMMARIES
-from redrive.cli.main import MODULES, app, application, lazy_application
+from redrive.cli.command_index import MODULES, SUMMARIES
+from redrive.cli.main import app, application, lazy_application
 
 ROOT_COMMAND: Any = typer.main.get_command(app)
 
@@ -53,7 +53,7 @@ def test_global_cli_options_are_the_same_before_and_after_the_subcommand() -> No
         ("stauts", 2),
         ("-o json dead lst", 2),
         ("status -o yaml", 2),
-        ("destination show", 2),
+        ("show", 2),
     ],
 )
 def test_lazily_loaded_cli_prints_the_same_output_as_the_fully_loaded_one(arguments: str, code: int) -> None:

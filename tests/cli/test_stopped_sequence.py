@@ -40,6 +40,6 @@ def test_list_selects_a_lock(jobs):
 
 
 def test_cancel_selects_a_sequence(jobs):
-    ok("delivery", "cancel", "--sequence", SEQUENCE, "--reason", "obsolete", "--yes")
+    ok("cancel", "--sequence", SEQUENCE, "--reason", "obsolete", "--yes")
     deliveries = ok("delivery", "list", "-o", "jsonl").lines
     assert {item["id"] for item in deliveries if item["disposition"] == "cancelled"} == set(jobs[1:])

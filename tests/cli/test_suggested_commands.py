@@ -106,7 +106,7 @@ def usage_error(line: str) -> str | None:
 def test_commands_suggested_in_messages_are_valid_cli_syntax() -> None:
     builder = HintBuilder.from_options({**dict.fromkeys(CONNECTION_OPTIONS, "a b"), "ledger": "sqlite:///a.db"})
     assert usage_error("--app a:b destination test")
-    assert usage_error("release halt --all")
+    assert usage_error("replay halt --all")
     errors, count = {}, 0
     for name, text in source_strings():
         if any(part in text for part in NOT_HINTS):
@@ -165,14 +165,14 @@ class Operator:
         paths = ["/", "/pauses", "/redrives/new?destination=-"]
         for delivery in app.operations.search().items:
             self.run("why", delivery.id)
-            self.run("delivery", "show", delivery.id)
+            self.run("show", delivery.id)
             paths.append(f"/deliveries/{delivery.id}")
         for destination in app.operations.destination_names():
             self.run("why", destination)
             paths += [f"/destinations/{destination}{page}" for page in ("", "/settings", "/remove")]
             paths.append(f"/redrives/new?destination={destination}")
         for plan in app.plans.list():
-            self.run("release", "report", plan.id)
+            self.run("replay", "report", plan.id)
             paths.append(f"/redrives/{plan.id}")
         for path in paths:
             page = browser.get(path)
@@ -207,7 +207,7 @@ def test_commands_suggested_during_an_incident_run_successfully(
         ok("worker", "--until-idle")
         for step in (
             ("publish", "order.paid", "{}", "--event-id", "2", *tenant),
-            ("plan", "create", "--destination", "-", "--allow-in-doubt", *reason),
+            ("replay", "plan", "--destination", "-", "--allow-in-doubt", *reason),
             ("pause", "--destination", "crm", *tenant, *reason),
             ("destination", "disable", "crm", *tenant, *reason, "--yes"),
             ("destination", "remove", "crm", *tenant, *reason, "--yes"),

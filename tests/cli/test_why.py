@@ -138,7 +138,7 @@ def without_relative_times(text: str) -> str:
 def test_status_reports_a_destination_blocked_by_429(ledger: str) -> None:
     ok("destination", "add", "orders", "https://example.com/x", "--tenant", "acme")
     waiting_id = enqueue("a", "--tenant", "acme")
-    assert "blocked" not in ok("destination", "show", "orders", "--tenant", "acme").out
+    assert "blocked" not in ok("show", "orders", "--tenant", "acme").out
     with Redrive(ledger) as app:
         worker(app, 5)
         destination = app.destinations.get("orders", tenant="acme").destination_id
@@ -154,9 +154,9 @@ def test_status_reports_a_destination_blocked_by_429(ledger: str) -> None:
     assert status["closed_total"] == 1
     assert without_relative_times(status["explanation"]) == without_relative_times(first)
     assert ok(*first.rpartition(": redrive ")[2].split()).code == 0, "what it says to do can be done"
-    output = ok("destination", "show", "orders", "--tenant", "acme").out
+    output = ok("show", "orders", "--tenant", "acme").out
     assert re.search(r"^blocked +destination orders .*until ", output, re.M), output
-    assert "first in the queue" in ok("delivery", "timeline", waiting_id).out.replace("\n", " ")
+    assert "first in the queue" in ok("show", "--timeline", waiting_id).out.replace("\n", " ")
 
 
 def test_status_reports_a_pause_even_without_a_worker(ledger: str) -> None:
@@ -189,20 +189,20 @@ def test_statistics_command_shows_queue_wait_fairness_contention_and_limits(ledg
     report = WorkerReport(tenants, [], claims=50, empty=5, lock_wait_us=100_000, attempts=40, busy_us=20_000_000)
     with Redrive(ledger) as app:
         worker(app, 10, report=report)
-    statistics = ok("figures", "-o", "json").json
+    statistics = ok("status", "stats", "-o", "json").json
     assert (statistics["jain"], statistics["served"], statistics["dwell_us"]) == (0.8, 40, 625_000)
     assert (statistics["empty_share"], statistics["lock_wait_us"], statistics["attempt_us"]) == (0.1, 2000.0, 500_000)
     assert [row["tenant"] for row in statistics["tenants"]] == ["acme", "zeta"]
     assert (statistics["gates"][0]["rate"], statistics["gates"][0]["tokens"]) == ("10/s", 2)
-    lines = ok("figures", "--window", "1m").out.splitlines()
+    lines = ok("status", "stats", "--window", "1m").out.splitlines()
     assert any(re.match(r"Jain's index +0\.800 ", line) for line in lines)
     assert any(re.match(r"claims +50, 10\.0% ", line) for line in lines)
     assert any(re.match(r"acme +1 +10 +\S+ +1 s +5 s", line) for line in lines)
     assert any(re.match(r"tenant acme +10/s +\d+% +0 of 2 +-$", line.rstrip()) for line in lines)
     ok("limit", "set", "--handler", "work", "--rate", "10/s")
-    (row,) = [line for line in ok("figures").out.splitlines() if line.startswith("handler work")]
+    (row,) = [line for line in ok("status", "stats").out.splitlines() if line.startswith("handler work")]
     assert re.match(r"handler work +10/s +- +0 of 1 +-$", row.rstrip()), "only everything and tenants are measured"
-    assert run("figures", "--window", "30s").code == 2
+    assert run("status", "stats", "--window", "30s").code == 2
 
 
 @pytest.mark.promise("overload-is-said")

@@ -55,7 +55,7 @@ def test_commands_take_its_name_and_suggest_no_tenant(saas, failing):
         "why jobs": "disabled",
         "why --handler http/jobs.digest": "disabled",
         f"show {failing[1]}": "jobs",
-        "destination show jobs": "internal",
+        "show jobs": "internal",
         "dead list --destination jobs --tenant t1": "t1",
         "limit list": "jobs",
         "limit set --handler http/jobs.digest --concurrency 2": "2",

@@ -70,7 +70,7 @@ def test_every_interface_refuses_an_empty_filter(testbed: ConsoleRig, name: str)
     empty: dict[str, Any] = {name: ""}
     with pytest.raises(InvalidInput):
         Selection(DeadLetterFilter(**empty))
-    for command in (["dead", "discard"], ["plan", "create"], ["replay"]):
+    for command in (["cancel", "--dead"], ["replay", "plan"], ["replay"]):
         result = run(*command, f"--{name}", "", "--reason", "x", "--ledger", testbed.desk.url)
         assert (result.code, "empty" in str(result)) == (2, True)
     ops = testbed.browser()

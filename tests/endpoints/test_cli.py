@@ -86,7 +86,7 @@ def test_destination_commands_set_and_show_signature_formats(saas):
     ok(*add, "--signature", "github", "--signature", "standard")
     ok("destination", "change", "crm", "--max-attempts", "3")
     assert stored() == ("github", "standard")
-    assert "github, standard" in ok("destination", "show", "crm").out
+    assert "github, standard" in ok("show", "crm").out
     ok("destination", "test", "crm")
     assert {"x-hub-signature-256", "webhook-signature"} <= saas.hooks.seen[0][1].keys()
     ok("destination", "change", "crm", "--clear", "signature")
@@ -99,12 +99,12 @@ def test_cli_publishes_to_one_endpoint_marks_it_and_reports_an_erased_payload(sa
     assert run(*publish, "unknown").error["code"] == "not_found"
     (delivery_id,) = ok(*publish, endpoint.id).json["deliveries"]
     assert saas.acme.delivery(delivery_id).endpoint_id == endpoint.id
-    assert ok("destination", "show", endpoint.id, "-o", "json").json["is_endpoint"]
-    assert "customer" in ok("destination", "show", endpoint.id).out
+    assert ok("show", endpoint.id, "-o", "json").json["is_endpoint"]
+    assert "customer" in ok("show", endpoint.id).out
     assert "customer" in ok("destination", "list", "--tenant", "acme").out
     with saas.application(clock=None) as app:
         app.endpoints("acme").erase_payload("1")
-    erased = run("delivery", "show", delivery_id, "--payload")
+    erased = run("show", delivery_id, "--payload")
     assert (erased.code, erased.out, "erased" in erased.err) == (6, "", True)
 
 

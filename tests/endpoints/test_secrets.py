@@ -325,7 +325,7 @@ def test_backup_and_ledger_copy_keep_the_secrets_encrypted_and_usable(saas, tmp_
     endpoint = saas.acme.create(saas.hooks.url("/"), headers={"X-A": "badger"})
     saas.acme.create(saas.hooks.url("/other"))
     saas.publish(destination=endpoint.id)
-    ok("backup", str(tmp_path / "backup.db"), "--ledger", saas.url)
+    ok("ledger", "backup", str(tmp_path / "backup.db"), "--ledger", saas.url)
     ok("ledger", "copy", "--ledger", saas.url, "--to", database)
     for url in (f"sqlite:///{tmp_path}/backup.db", database):
         assert not any(text.encode() in dump(url) for text in ("badger", endpoint.secret, KEY))

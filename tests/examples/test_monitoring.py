@@ -58,8 +58,8 @@ def page(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Page]:
             # Dated ahead so that the count cannot expire before the scrape.
             app.ledger.transact_sync(lambda tx, now: stuck.record(tx, now + HOUR, 1, [("mail", 1)]))
         ok("pause", "--destination", "acme", "--reason", "they asked")
-        ok("retention", "install")
-        text = ok("metrics").out
+        ok("sweep", "install")
+        text = ok("status", "metrics").out
         promtool("check", "metrics", text=text)
         yield read(text)
 

@@ -29,7 +29,7 @@ def start_monitoring(stack: ExitStack, directory: Path) -> str:
     (directory / "prometheus.yml").write_text(json.dumps(config))
     rules = ALERTS.read_text().replace(">= 30", ">= 3").replace("interval: 10s", "interval: 1s")
     (directory / "alerts.yml").write_text(re.sub(r"for: \w+", "for: 3s", rules))
-    stack.callback(stack.enter_context(spawn("metrics", "--listen", target, cwd=directory)).kill)
+    stack.callback(stack.enter_context(spawn("status", "metrics", "--listen", target, cwd=directory)).kill)
     program = Path(required("promtool")).with_name("prometheus")
     options = ["--config.file=prometheus.yml", "--storage.tsdb.path=data", f"--web.listen-address={address}"]
     stack.callback(stack.enter_context(subprocess.Popen([program, *options], cwd=directory)).kill)

@@ -90,7 +90,7 @@ def test_exception_messages_are_opt_in_redacted_and_hidden_from_other_tenants(sc
     assert scenario.desk.ask("SELECT DISTINCT message FROM @attempt") == [(None,)]
     ids = deploy(scenario, ORDERS, tenant="zoe", store_error_message=True)
     assert scenario.app.operations.attempts(ids[4])[0].message == "no VAT number for ***"
-    assert "<vat>" in ok("dead", "show", ids[0]).out
+    assert "<vat>" in ok("show", "--timeline", ids[0]).out
     browser = scenario.browser()
     for path in ("/errors", "/errors?all=1", f"/deliveries/{ids[0]}"):
         page = browser.get(path).text
@@ -109,7 +109,7 @@ def test_response_excerpt_appears_with_the_attempt(scenario: ConsoleRig) -> None
     (delivery,) = scenario.publish()
     scenario.work(replace(INVALID, excerpt="unknown_customer"))
     assert "unknown_customer" in scenario.browser().get(f"/deliveries/{delivery}").text
-    for command in (("dead", "show"), ("delivery", "show"), ("timeline",), ("why",)):
+    for command in (("show", "--timeline"), ("show",), ("why",)):
         assert "unknown_customer" in ok(*command, delivery).out, command
     assert [group.error for group in scenario.app.operations.dead_letter_errors()] == [None]
 
@@ -133,7 +133,7 @@ def test_payload_needs_the_operator_role_and_each_view_is_audited(scenario: Cons
     assert "no-store" in response.headers["cache-control"]
     with Client(api, scenario.token("ada", Role.OPERATOR)) as client:
         assert client.operations.payload(delivery) == scenario.app.operations.payload(delivery)
-    ok("delivery", "show", delivery, "--payload", "-o", "json")
+    ok("show", delivery, "--payload", "-o", "json")
     views = scenario.desk.ask(
         "SELECT source, target FROM @audit WHERE action = 'delivery.payload_viewed' ORDER BY audit"
     )
@@ -224,7 +224,7 @@ def test_rate_limited_requests_are_shown_and_can_count_against_max_attempts(scen
         scenario.desk.pass_time(HOUR)
     views = map(scenario.app.operations.show, (default, capped))
     assert [(view.disposition, view.attempt, view.throttled) for view in views] == [("waiting", 0, 5), ("dead", 3, 0)]
-    for text in (browser.get(f"/deliveries/{default}").text, ok("delivery", "timeline", default).out):
+    for text in (browser.get(f"/deliveries/{default}").text, ok("show", "--timeline", default).out):
         assert "5 requests" in text
         assert "request 5" in text
     assert scenario.work(OK) == 1

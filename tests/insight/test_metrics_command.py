@@ -38,7 +38,7 @@ def used_ledger_dir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @pytest.mark.promise("metrics-outcomes")
 @pytest.mark.full
 def test_metrics_persist_after_the_worker_exits(used_ledger_dir: Path) -> None:
-    page = read(ok("metrics").out)
+    page = read(ok("status", "metrics").out)
     assert page.all("redrive_attempts_total", "handler", "outcome") == {
         ("mail", "delivered"): 2,
         ("mail", "retryable"): 1,
@@ -50,7 +50,7 @@ def test_metrics_persist_after_the_worker_exits(used_ledger_dir: Path) -> None:
 @pytest.mark.promise("metrics-served")
 @pytest.mark.full
 def test_metrics_are_served_until_sigterm(used_ledger_dir: Path) -> None:
-    server = spawn("metrics", "--listen", "127.0.0.1:0", cwd=used_ledger_dir)
+    server = spawn("status", "metrics", "--listen", "127.0.0.1:0", cwd=used_ledger_dir)
     assert server.stderr is not None
     address = re.search(r"http://\S+?/metrics", server.stderr.readline())
     assert address
@@ -80,6 +80,6 @@ def test_exporter_returns_503_when_the_ledger_is_unavailable(used_ledger_dir: Pa
 @pytest.mark.parametrize("address", ["here", "127.0.0.1:", "127.0.0.1:99999", ":-1"])
 @pytest.mark.full
 def test_invalid_listen_address_is_rejected(used_ledger_dir: Path, address: str) -> None:
-    result = run("metrics", "--listen", address)
+    result = run("status", "metrics", "--listen", address)
     assert result.code == 2
     assert "127.0.0.1:9464" in result.err

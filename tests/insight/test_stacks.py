@@ -77,10 +77,10 @@ def test_every_interface_shows_the_frames_and_none_stores_values(
     ((stored,),) = scenario.desk.ask("SELECT frames FROM @error_stack")
     with Client(api, scenario.token("ada")) as client:
         assert list(client.operations.attempts(ids[-1])) == [attempt]
-    for text in (ok("timeline", ids[0]).out, scenario.browser().get(f"/deliveries/{ids[0]}").text):
+    for text in (ok("show", "--timeline", ids[0]).out, scenario.browser().get(f"/deliveries/{ids[0]}").text):
         assert f"{FILE}:{line} in " in text
         assert "private" not in text + stored
-    assert "look_up" not in ok("timeline", ids[0], "-o", "json").out
+    assert "look_up" not in ok("show", "--timeline", ids[0], "-o", "json").out
 
 
 @pytest.mark.slow
@@ -125,10 +125,10 @@ def test_identical_attempts_are_collapsed_except_in_machine_readable_output(scen
     assert [[attempt.number for attempt in item.attempts] for item in series] == [[3, 4, 5], [*range(7, 14)]]
     assert [entry for item in items for entry in getattr(item, "entries", [item])] == list(entries)
 
-    table = ok("timeline", delivery).out
+    table = ok("show", "--timeline", delivery).out
     assert re.findall(r"attempt (\d+) of 20 ended", table) == ["1", "2", "6", "14"]
     assert re.findall(r"shop/billing.py:42 in (\S+)", table) == ["<old>", "new"]
-    assert ok("timeline", delivery, "-o", "json").json["entries"] == [entry.as_dict() for entry in entries]
+    assert ok("show", "--timeline", delivery, "-o", "json").json["entries"] == [entry.as_dict() for entry in entries]
 
     page = scenario.browser().get(f"/deliveries/{delivery}").text
     visible = re.sub(r"<details>.*?</details>", "", page, flags=re.DOTALL)

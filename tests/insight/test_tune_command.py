@@ -38,7 +38,7 @@ def deployment(request, tmp_path, monkeypatch):
 
 
 def arguments(deployment, *extra_args):
-    return "tune", "--ledger", deployment.app.url, "--environment", "test", "--survive", "0", *extra_args
+    return "policy", "tune", "--ledger", deployment.app.url, "--environment", "test", "--survive", "0", *extra_args
 
 
 def run_tune(deployment, *extra_args):
@@ -244,7 +244,7 @@ def test_retry_tuning_exports_its_recommendation_as_a_scenario_and_html_report(d
     page = (tmp_path / "crm.html").read_text()
     assert page.rindex("Note:") < page.index("destination change")
     assert (page.count("<svg"), page.count("Recommended cap: 4")) == (3, 1)
-    current, recommended = ok("simulate", "crm.toml", "--fleet", "warm", "-o", "json").json["results"]
+    current, recommended = ok("policy", "simulate", "crm.toml", "--fleet", "warm", "-o", "json").json["results"]
     assert current["delivered"] == recommended["delivered"]
     assert run(*arguments(deployment, "-o", "json", "--save-scenario", "crm.toml")).error["param"] == "save_scenario"
 
@@ -330,7 +330,7 @@ def test_budget_of_one_job_type_comes_without_a_command_that_changes_every_type(
             (lease,) = deployment.desk.reserve(routes=[("http/jobs.order", 1)])
             deployment.desk.end(lease, outcome)
     options = "--ledger", deployment.app.url, "--environment", "test", "--survive", "1h", "-o", "json"
-    (finding,) = ok("tune", "--handler", "http/jobs.order", *options).json["items"]
+    (finding,) = ok("policy", "tune", "--handler", "http/jobs.order", *options).json["items"]
     assert (finding["verdict"], finding["change"]["kind"], finding["change"]["text"]) == ("recommended", "none", "")
     comparison = shlex.split(finding["change"]["instruction"].partition("redrive ")[2])
     assert [item["handler"] for item in ok(*comparison, *options).json["items"]] == ["http/jobs.order"]
@@ -348,7 +348,7 @@ def test_budget_of_a_declared_job_type_is_a_table_for_only_that_type(deployment,
             deployment.desk.pass_time(STEP)
             (lease,) = deployment.desk.reserve(routes=[("http/jobs.order", 1)])
             deployment.desk.end(lease, outcome)
-    tune = "tune", "--handler", "http/jobs.order", "--survive", "1h", *options
+    tune = "policy", "tune", "--handler", "http/jobs.order", "--survive", "1h", *options
     (before,) = ok(*tune).json["items"]
     settings = deployment.app.destinations.get("jobs").settings
     file.write_text(file.read_text() + before["change"]["text"])

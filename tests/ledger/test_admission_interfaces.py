@@ -350,7 +350,7 @@ def test_publish_over_the_queue_depth_limit_names_the_destination(cli_ledger_url
     assert mentions(ok("publish", "paid", "1", "--unique").out, "2 deliveries", "queue depth", "destination shop")
     publication = ok("publish", "paid", "1", "--unique", "-o", "json").json
     assert publication["over_ceiling"] == ["destination shop"]
-    histories = [ok("delivery", "timeline", delivery_id).out for delivery_id in publication["deliveries"]]
+    histories = [ok("show", "--timeline", delivery_id).out for delivery_id in publication["deliveries"]]
     assert sum("limit: destination shop: more than 1" in history for history in histories) == 1
 
 

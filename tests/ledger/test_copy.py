@@ -133,7 +133,7 @@ def test_keys_of_purged_deliveries_still_deduplicate(tmp_path: Path, database: s
         app.run(until_idle=True)
     config = tmp_path / "redrive.toml"
     config.write_text('[retention]\ndelivered = "90d"\n', encoding="utf-8")
-    ok("purge", "--ledger", url, "--config", str(config))
+    ok("ledger", "purge", "--ledger", url, "--config", str(config))
     with application(url) as old, application(database) as new:
         assert not old.enqueue("bill", {}, key="purged").created
         result = copy(old, database)
@@ -290,7 +290,7 @@ def test_time_filters_find_deliveries_from_before_a_clock_repair(source_app: Red
     tomorrow = time.time_ns() // 1000 + 86_400_000_000
     with application(source_app.url, clock=lambda: tomorrow) as ahead:
         misdated = ahead.enqueue("bill", {}, key="misdated")
-    ok("verify", "--repair-clock", "--ledger", source_app.url)
+    ok("ledger", "verify", "--repair-clock", "--ledger", source_app.url)
     for _ in range(5):
         assert_writable(source_app)
     assert copy(source_app, database).code == 0

@@ -109,7 +109,7 @@ def test_commands_keep_the_filter(rig: ConsoleRig) -> None:
     env = {"REDRIVE_LEDGER": rig.desk.url, "REDRIVE_ENVIRONMENT": "test"}
     assert [item["key"] for item in ok("delivery", "list", "--lock", "7", "-o", "jsonl", env=env).lines] == ["f", "e"]
     assert ok("dead", "count", "--lock", "7", "-o", "json", env=env).json["total"] == 1
-    cancel = ("delivery", "cancel", "--tenant", "acme", "--reason", "obsolete", "--yes", "--sequence")
+    cancel = ("cancel", "--tenant", "acme", "--reason", "obsolete", "--yes", "--sequence")
     assert run(*cancel, "", env=env).code == 2
     ok(*cancel, NAME, env=env)
     assert cancelled(rig) == "b"

@@ -61,13 +61,13 @@ def retention_finding() -> Any:
 @pytest.mark.full_except("sqlite")
 def test_purge_previews_deletes_and_reports_its_rules(ledger: str, tmp_path: Path) -> None:
     (tmp_path / "redrive.toml").write_text(TABLE)
-    preview = run_json("purge", "--dry-run")
+    preview = run_json("ledger", "purge", "--dry-run")
     assert (preview["delivered"], preview["dry_run"], preview["more"]) == (3, True, False)
-    assert "would delete 3 deliveries (3 delivered)" in ok("purge", "--dry-run").out
-    first = run_json("purge", "--limit", "2")
+    assert "would delete 3 deliveries (3 delivered)" in ok("ledger", "purge", "--dry-run").out
+    first = run_json("ledger", "purge", "--limit", "2")
     assert (first["delivered"], first["more"], first["rules"]["delivered"]) == (2, True, 90 * DAY)
-    assert "deleted 1 delivery (1 delivered)" in ok("purge", "--actor", "ada").out
-    assert "deleted 0 deliveries" in ok("purge").out
+    assert "deleted 1 delivery (1 delivered)" in ok("ledger", "purge", "--actor", "ada").out
+    assert "deleted 0 deliveries" in ok("ledger", "purge").out
     runs = run_json("sweep", "list", "ledger")["items"]
     assert [run["deleted"] for run in runs] == [1, 2]
     assert "ENDED AS   STATE" in ok("sweep", "report", runs[0]["id"]).out
@@ -77,7 +77,7 @@ def test_purge_previews_deletes_and_reports_its_rules(ledger: str, tmp_path: Pat
     status = run_json("status")["retention"]
     assert (status["rules"]["identity"], status["purged"], status["ran_at"]) == (100 * DAY, 3, None)
     assert "delivered=90d, no_op=2d" in ok("status").out
-    ok("verify")
+    ok("ledger", "verify")
 
 
 @pytest.mark.promise("identity-tombstone-horizon")
@@ -99,13 +99,13 @@ def test_check_command_reports_the_deduplication_window_set_by_retention_rules(l
 @pytest.mark.promise("retention-by-disposition")
 @pytest.mark.full_except("sqlite")
 def test_purge_deletes_nothing_without_retention_rules(ledger: str, tmp_path: Path) -> None:
-    refused = run("purge")
+    refused = run("ledger", "purge")
     assert refused.code == 2
     assert "retention is not set" in refused.err
-    assert "retention is not set" in ok("purge", "--dry-run").out
-    assert run_json("purge", "--dry-run")["rules"] is None
+    assert "retention is not set" in ok("ledger", "purge", "--dry-run").out
+    assert run_json("ledger", "purge", "--dry-run")["rules"] is None
     (tmp_path / "redrive.toml").write_text('[retention]\nidentity = "400d"\n')
-    assert run("purge").code == 2
+    assert run("ledger", "purge").code == 2
     status = run_json("status")["retention"]
     assert (status["purged"], status["oldest_at"] is None) == (0, False)
 
@@ -116,24 +116,27 @@ def test_only_an_option_overrides_the_applications_retention(ledger: str, tmp_pa
     (tmp_path / f"{name}.py").write_text(
         f"from redrive import Redrive\napp = Redrive({ledger!r}, retention={{'delivered': '96d'}})\n"
     )
-    assert run_json("purge", "--app", f"{name}:app")["rules"]["delivered"] == 96 * DAY
-    assert run_json("purge", "--app", f"{name}:app", "--retention", "delivered=94d", "--dry-run")["delivered"] == 3
+    assert run_json("ledger", "purge", "--app", f"{name}:app")["rules"]["delivered"] == 96 * DAY
+    assert (
+        run_json("ledger", "purge", "--app", f"{name}:app", "--retention", "delivered=94d", "--dry-run")["delivered"]
+        == 3
+    )
     (tmp_path / "redrive.toml").write_text(TABLE)
-    assert run("purge", "--app", f"{name}:app", "--dry-run", "-o", "json").error["param"] == "retention"
+    assert run("ledger", "purge", "--app", f"{name}:app", "--dry-run", "-o", "json").error["param"] == "retention"
 
 
 @pytest.mark.full_except("sqlite")
 def test_uninstall_needs_confirmation_and_is_audited(shop: Shop) -> None:
-    assert "DROP TABLE" in ok("retention", "uninstall", "--sql").out
-    assert json.loads(run("retention", "uninstall", "-o", "json").err)["error"]["param"] == "yes"
+    assert "DROP TABLE" in ok("sweep", "uninstall", "--sql").out
+    assert json.loads(run("sweep", "uninstall", "-o", "json").err)["error"]["param"] == "yes"
     shop.settings(more='tenant = "acme"\n')
-    assert json.loads(run("retention", "uninstall", "--yes", "-o", "json").err)["error"]["param"] == "tenant"
-    assert ok("retention", "install", "--sql", "-o", "json").json == {"sql": ""}
+    assert json.loads(run("sweep", "uninstall", "--yes", "-o", "json").err)["error"]["param"] == "tenant"
+    assert ok("sweep", "install", "--sql", "-o", "json").json == {"sql": ""}
 
     shop.settings(policy="")  # the last policy has been deleted
-    uninstall = ("retention", "uninstall", "--yes", "--force", "--reason", "moving out", "-o", "json")
+    uninstall = ("sweep", "uninstall", "--yes", "--force", "--reason", "moving out", "-o", "json")
     assert [ok(*uninstall).json["uninstalled"] for _ in range(2)] == [True, False]
-    entries = ok("audit", "list", "-o", "json").json["items"]
+    entries = ok("ledger", "audit", "list", "-o", "json").json["items"]
     assert [entry["reason"] for entry in entries if entry["action"] == "retention.uninstalled"] == ["moving out"]
     shop.settings()
-    assert "CREATE TRIGGER" in ok("retention", "install", "--sql").out
+    assert "CREATE TRIGGER" in ok("sweep", "install", "--sql").out

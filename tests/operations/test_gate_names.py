@@ -30,7 +30,7 @@ def ledger(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.M
 def add(name: str, tenant: str = "default", *flags: str) -> str:
     """A webhook destination; its ID."""
     ok("destination", "add", name, "https://example.com/x", "--tenant", tenant, "--no-input", "-q", *flags)
-    return str(ok("destination", "show", name, "--tenant", tenant, "-o", "json").json["destination_id"])
+    return str(ok("show", name, "--tenant", tenant, "-o", "json").json["destination_id"])
 
 
 def paused() -> list[tuple[str, str]]:

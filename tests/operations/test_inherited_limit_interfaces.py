@@ -275,7 +275,7 @@ def test_listings_hide_stored_names_while_inherited_limits_are_in_use(rig):
     routes = ("/limits", "/figures", "/blockers", "/why", "/why?tenant=acme", "/status", "/failures")
     responses = [*map(browser.get, pages), *(api.ask("GET", route) for route in routes)]
     assert {response.status_code for response in responses} == {200}
-    commands = ("limit list", "status", "status stats", "why", "why --tenant acme", "failures", "metrics")
+    commands = ("limit list", "status", "status stats", "why", "why --tenant acme", "failures", "status metrics")
     results = [run(*command.split()) for command in commands]
     assert all(result.out or result.code == 0 for result in results)
     for text in (overview, *(response.text for response in responses), *(result.out for result in results)):

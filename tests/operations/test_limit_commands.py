@@ -141,7 +141,7 @@ def test_invalid_limit_is_rejected_with_a_hint_and_changes_nothing(
 @pytest.mark.full
 def test_limit_set_accepts_a_webhook_destination_name_or_id_or_a_job_destination_name(ledger: str) -> None:
     ok("destination", "add", "acme", "https://example.com/a", "--tenant", "t1", "--no-input")
-    destination = ok("destination", "show", "acme", "--tenant", "t1", "-o", "json").json
+    destination = ok("show", "acme", "--tenant", "t1", "-o", "json").json
     identity = destination["destination_id"]
     ok("limit", "set", "--destination", "acme", "--tenant", "t1", "--rate", "5/s")
     ok("limit", "set", "--destination", identity, "--concurrency", "4")

@@ -1,4 +1,4 @@
-"""``pause``, ``resume``, ``delivery hold`` and ``delivery release``, and every face that shows what they did."""
+"""``pause``, ``resume``, ``pause`` and ``resume``, and every face that shows what they did."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def is_delivered(delivery: str) -> bool:
 
 
 def state(delivery: str) -> str:
-    return str(ok("delivery", "show", delivery, "-o", "json").json["disposition"])
+    return str(ok("show", delivery, "-o", "json").json["disposition"])
 
 
 @pytest.mark.slow
@@ -63,14 +63,14 @@ def test_running_worker_skips_a_paused_tenants_job_until_the_tenant_is_resumed(f
     assert "maintenance" in result.out
     with worker(folder):
         until(lambda: is_delivered(free))
-        view = ok("delivery", "show", paused, "-o", "json").json
+        view = ok("show", paused, "-o", "json").json
         assert (view["disposition"], view["attempt"], view["deferrals"]) == ("waiting", 0, 0)
         ok("resume", "--tenant", "default", "--reason", "done")
         until(lambda: is_delivered(paused))
-    kinds = [entry["kind"] for entry in ok("delivery", "timeline", paused, "-o", "json").json["entries"]]
+    kinds = [entry["kind"] for entry in ok("show", "--timeline", paused, "-o", "json").json["entries"]]
     assert kinds.index("paused") < kinds.index("resumed") < kinds.index("reserved")
-    assert "paused" not in [event["kind"] for event in ok("delivery", "timeline", free, "-o", "json").json["entries"]]
-    assert ok("verify").code == 0
+    assert "paused" not in [event["kind"] for event in ok("show", "--timeline", free, "-o", "json").json["entries"]]
+    assert ok("ledger", "verify").code == 0
 
 
 @pytest.mark.promise("pause-in-force-at-once")
@@ -106,24 +106,24 @@ def test_active_pause_is_shown_in_status_and_list_commands(folder: Path) -> None
     assert [line.split()[1] for line in lines if line.startswith(delivery)] == ["paused"]
     assert [line.split()[1] for line in lines if line.startswith(unpaused)] == ["waiting"]
 
-    details = ok("delivery", "show", delivery, "-o", "json").json
+    details = ok("show", delivery, "-o", "json").json
     assert details["paused"] is True
     assert [entry["reason"] for entry in details["pauses"]] == ["why not"]
     assert mentions(details["explanation"], "paused:", at_start=True)
     assert mentions(details["explanation"], "tenant default", "ada")
     assert "not expire" in details["explanation"]
-    facts = ok("delivery", "show", delivery).out
+    facts = ok("show", delivery).out
     assert "paused by ada" in facts
     assert "paused" in next(line for line in facts.splitlines() if line.startswith("state"))
-    assert "tenant default paused by ada" in ok("delivery", "timeline", delivery).out
+    assert "tenant default paused by ada" in ok("show", "--timeline", delivery).out
 
-    assert "(paused)" not in ok("envelope", "list").out, "not all of it is"
+    assert "(paused)" not in ok("worker", "versions").out, "not all of it is"
     for gate in (("--handler", "work"), ("--all",)):
         ok("pause", *gate, "--reason", "x")
-        assert " 2 (paused)" in ok("envelope", "list").out
+        assert " 2 (paused)" in ok("worker", "versions").out
         ok("resume", *gate, "--reason", "x")
     ok("pause", "--handler", "other", "--as-is", "--reason", "x")
-    assert "(paused)" not in ok("envelope", "list").out
+    assert "(paused)" not in ok("worker", "versions").out
 
 
 @pytest.mark.full
@@ -136,8 +136,8 @@ def test_paused_destinations_are_marked_in_listings(folder: Path) -> None:
     assert {item["name"]: item["paused"] for item in listed} == {"orders": True, "bills": False}
     lines = ok("destination", "list", "--tenant", "acme").out
     assert "paused" in next(line for line in lines.splitlines() if line.startswith("orders"))
-    assert ok("destination", "show", "orders", "--tenant", "acme", "-o", "json").json["paused"] is True
-    assert "destination orders is paused" in ok("destination", "show", "orders", "--tenant", "acme").out
+    assert ok("show", "orders", "--tenant", "acme", "-o", "json").json["paused"] is True
+    assert "destination orders is paused" in ok("show", "orders", "--tenant", "acme").out
     assert "destination orders is paused" in ok("status").out
     ok("pause", "--tenant", "acme", "--reason", "x")
     listed = ok("destination", "list", "--tenant", "acme", "-o", "json").json["items"]
@@ -155,11 +155,11 @@ def test_commands_show_a_destination_name_instead_of_its_id(folder: Path) -> Non
     (item,) = ok("delivery", "list", "-o", "json").json["items"]
     ok("pause", *orders, "--reason", "x")
     ok("resume", *orders, "--reason", "y")
-    timeline = ok("delivery", "timeline", item["id"]).out
+    timeline = ok("show", "--timeline", item["id"]).out
     assert "destination orders paused by" in timeline
     assert "destination orders resumed by" in timeline
     ok("limit", "set", *orders, "--rate", "5/s")
-    statistics = ok("figures").out
+    statistics = ok("status", "stats").out
     assert "destination orders " in statistics
     assert "dst_" not in statistics
 
@@ -175,7 +175,7 @@ def test_pause_all_is_shown_in_status_and_expires(folder: Path) -> None:
     ok("pause", "--all", "--reason", "a moment more", "--for", "500ms", "--replace")
     with worker(folder):
         until(lambda: is_delivered(paused))
-    entries = ok("delivery", "timeline", paused, "-o", "json").json["entries"]
+    entries = ok("show", "--timeline", paused, "-o", "json").json["entries"]
     pause_end = next(entry["facts"]["until_at"] for entry in entries if entry["facts"].get("reason") == "a moment more")
     assert min(entry["at"] for entry in entries if entry["kind"] == "reserved") >= pause_end
     assert ok("status", "-o", "json").json["pauses"] == []
@@ -227,9 +227,9 @@ def test_resume_warns_about_unknown_outcomes_when_a_webhook_reuses_the_paused_na
         (["pause", "--all", "--reason", "x", "--age", "slow"], 2, "age"),
         (["resume", "--all"], 2, "reason"),
         (["resume", "--all", "--reason", "x"], 1, "not paused"),
-        (["delivery", "hold", "dlv_0"], 2, "reason"),
-        (["delivery", "release", "dlv_0"], 2, "reason"),
-        (["delivery", "hold", "dlv_" + "0" * 26, "--reason", "x"], 1, "no delivery"),
+        (["pause", "dlv_0"], 2, "reason"),
+        (["resume", "dlv_0"], 2, "reason"),
+        (["pause", "dlv_" + "0" * 26, "--reason", "x"], 1, "no delivery"),
     ],
     ids=lambda value: " ".join(value) if isinstance(value, list) else "",
 )
@@ -258,17 +258,17 @@ def test_second_pause_conflicts_unless_replace_is_passed(folder: Path) -> None:
 @pytest.mark.full
 def test_held_delivery_is_not_run_until_it_is_released(folder: Path) -> None:
     suspect, valid = enqueue("a"), enqueue("b")
-    held = ok("delivery", "hold", suspect, "--reason", "suspect", "--actor", "ada")
+    held = ok("pause", suspect, "--reason", "suspect", "--actor", "ada")
     with worker(folder):
         until(lambda: is_delivered(valid))
     assert state(suspect) == "waiting"
     (item,) = ok("delivery", "list", "--held", "-o", "json").json["items"]
     assert (item["id"], item["hold"]) == (suspect, "operator")
-    assert "held by ada since" in ok("delivery", "show", suspect).out
-    assert "suspect" in ok("delivery", "show", suspect, "-o", "json").json["explanation"]
+    assert "held by ada since" in ok("show", suspect).out
+    assert "suspect" in ok("show", suspect, "-o", "json").json["explanation"]
     assert mentions(ok("status").out, "held by an operator", "1 delivery")
-    assert run("delivery", "hold", suspect, "--reason", "again").code == 6
-    assert run("delivery", "release", valid, "--reason", "x").code == 6
+    assert run("pause", suspect, "--reason", "again").code == 6
+    assert run("resume", valid, "--reason", "x").code == 6
     undo = held.err.partition("undo with: redrive ")[2].split()
     assert undo[:2] == ["resume", suspect]
     ok(*undo)

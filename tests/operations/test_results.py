@@ -227,7 +227,7 @@ def test_result_needs_the_operator_role_and_each_view_is_audited(
     with Client(server.address, scenario.token("ada", Role.OPERATOR)) as client:
         assert client.operations.result(job).value == value
         assert client.operations.progress(job) == JobProgress(1, 4, "<i>rows")
-    assert ok("delivery", "show", job, "--result", "-o", "json").json["value"] == value
+    assert ok("show", job, "--result", "-o", "json").json["value"] == value
     views = scenario.desk.ask("SELECT source FROM @audit WHERE action = 'delivery.result_viewed' ORDER BY audit")
     assert views == [("console",), ("api",), ("cli",)]
 

@@ -82,7 +82,7 @@ def test_missing_broker_client_library_error_names_the_extra_to_install(monkeypa
 
 @pytest.mark.usefixtures("ledger")
 def test_relay_command_fails_without_a_configured_broker() -> None:
-    assert run("relay").code == 2
+    assert run("worker", "relay").code == 2
 
 
 @pytest.mark.slow

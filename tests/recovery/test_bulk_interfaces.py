@@ -37,18 +37,18 @@ def test_cli_retry_previews_the_deliveries_and_requires_confirmation(testbed: Co
     testbed.work(BUSY)
     hint = ok("replay", "--destination", "crm")
     assert "redrive recover --destination crm" in hint.out + hint.err
-    assert re.search(r"is due (now|in \d|\d)", ok("retry", ids[0]).out)
-    assert ok("retry", "--destination", "crm", "-o", "json").json["count"] == 3
-    assert run("retry", "--destination", "crm", "--reason", "fixed", "-o", "json").error["param"] == "yes"
+    assert re.search(r"is due (now|in \d|\d)", ok("delivery", "retry", ids[0]).out)
+    assert ok("delivery", "retry", "--destination", "crm", "-o", "json").json["count"] == 3
+    assert run("delivery", "retry", "--destination", "crm", "--reason", "fixed", "-o", "json").error["param"] == "yes"
     assert testbed.work() == 0
     testbed.app.operations.pausing.hold(ids[2], reason="checking")
-    assert run("retry", "--destination", "crm", *CONFIRM).code == 5
+    assert run("delivery", "retry", "--destination", "crm", *CONFIRM).code == 5
     testbed.desk.pass_time(SECOND)
     assert testbed.work() == 2
 
 
 @pytest.mark.usefixtures("cli")
-@pytest.mark.parametrize("command", ["retry", "delivery cancel", "dead discard", "replay", "resend"])
+@pytest.mark.parametrize("command", ["delivery retry", "cancel", "cancel --dead", "replay", "resend"])
 def test_bulk_command_that_selects_no_deliveries_is_an_error(command: str) -> None:
     for selection in ((), ("-",), ("--destination", ""), ("@missing.txt",)):
         assert run(*command.split(), *selection, *CONFIRM, "-o", "json", stdin="\n").error["code"] == "invalid_input"
@@ -60,12 +60,12 @@ def test_bulk_commands_read_delivery_ids_from_a_file_or_stdin(testbed: ConsoleRi
     testbed.work(INVALID)
     waiting = testbed.publish(3)
     Path("ids.txt").write_text("\r\n".join(waiting[:2]), encoding="utf-16")
-    ok("delivery", "cancel", "@ids.txt", *CONFIRM)
+    ok("cancel", "@ids.txt", *CONFIRM)
     assert states(testbed, waiting) == ["cancelled", "cancelled", "waiting"]
     assert ok("replay", "-", "-o", "json", stdin="\n".join(dead)).json["selected"] == 3
-    assert run("dead", "discard", "-", *CONFIRM, "-o", "json", stdin="\n".join(dead)).error["param"] == "approval"
+    assert run("cancel", "--dead", "-", *CONFIRM, "-o", "json", stdin="\n".join(dead)).error["param"] == "approval"
     ok("dead", "approve-discard", *dead, *CONFIRM, env={"REDRIVE_TOKEN": testbed.token("bob", Role.APPROVER)})
-    discarded = ok("dead", "discard", "-", *CONFIRM, stdin="\n".join(dead))
+    discarded = ok("cancel", "--dead", "-", *CONFIRM, stdin="\n".join(dead))
     assert "crm: 3" in discarded.out + discarded.err
     assert testbed.app.operations.dead_letters().items == []
 

@@ -87,10 +87,14 @@ def test_audit_exports_match_the_log(scenario: ConsoleRig) -> None:
     browser = scenario.browser()
     entries = [entry.as_dict() for entry in scenario.app.audit.export()]
     assert REASON in {entry["reason"] for entry in entries}
-    assert cli(scenario, "audit", "export").lines == cli(scenario, "audit", "export", "-o", "jsonl").lines == entries
-    assert cli(scenario, "audit", "export", "-o", "json").json["items"] == entries
+    assert (
+        cli(scenario, "ledger", "audit", "export").lines
+        == cli(scenario, "ledger", "audit", "export", "-o", "jsonl").lines
+        == entries
+    )
+    assert cli(scenario, "ledger", "audit", "export", "-o", "json").json["items"] == entries
     assert parse_csv(browser.get("/audit.csv").content.decode()) == as_cells(entries)
-    printed = cli(scenario, "audit", "export", "--csv").out  # the test runner converts line endings
+    printed = cli(scenario, "ledger", "audit", "export", "--csv").out  # the test runner converts line endings
     assert parse_csv(printed) == parse_csv(browser.get("/audit.csv").text.replace("\r\n", "\n"))
 
 
@@ -103,16 +107,16 @@ def test_json_lists_match_in_the_cli_and_the_api(scenario: ConsoleRig) -> None:
         (("delivery", "list"), "/deliveries", "event_key", EVENT_IDS[0]),
         (("dead", "list"), "/dead-letters", "tenant", TENANT),
         (("destination", "list", "--tenant", TENANT), "/destinations", "tenant", TENANT),
-        (("plan", "list"), "/redrives", "reason", REASON),
-        (("plan", "items", replay), f"/redrives/{replay}/items", "event_id", EVENT_IDS[2]),
-        (("audit", "list"), "/audit", "reason", REASON),
+        (("replay", "list"), "/redrives", "reason", REASON),
+        (("replay", "items", replay), f"/redrives/{replay}/items", "event_id", EVENT_IDS[2]),
+        (("ledger", "audit", "list"), "/audit", "reason", REASON),
     ):
         items = cli(scenario, *command, "-o", "json").json["items"]
         assert cli(scenario, *command, "-o", "jsonl").lines == items
         assert value in [item[field] for item in items]
         assert [item[field] for item in api.get(f"/api/v1{path}").json()["items"]] == [item[field] for item in items]
     entries = [entry.as_dict() for entry in scenario.app.operations.timeline(delivery)]
-    assert cli(scenario, "delivery", "timeline", delivery, "-o", "jsonl").lines == entries
-    assert cli(scenario, "delivery", "timeline", delivery, "-o", "json").json["entries"] == entries
-    payload = cli(scenario, "delivery", "show", delivery, "--payload", "-o", "json").json["payload_base64"]
+    assert cli(scenario, "show", "--timeline", delivery, "-o", "jsonl").lines == entries
+    assert cli(scenario, "show", "--timeline", delivery, "-o", "json").json["entries"] == entries
+    payload = cli(scenario, "show", delivery, "--payload", "-o", "json").json["payload_base64"]
     assert json.loads(base64.b64decode(payload)) == {"text": REASON}

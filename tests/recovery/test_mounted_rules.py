@@ -38,7 +38,7 @@ def scenario(tmp_path: Path) -> Iterator[ConsoleRig]:
 
 def test_mounted_api_enforces_the_replay_approval_threshold_from_the_config_file(scenario: ConsoleRig) -> None:
     admin = ApiRig(scenario).person()
-    assert admin.get("/redrives/rules")["approve_over"] == ok("plan", "rules", "-o", "json").json["approve_over"] == 5
+    assert admin.get("/redrives/rules")["approve_over"] == ok("replay", "rules", "-o", "json").json["approve_over"] == 5
     assert admin.post("/redrives", destination=scenario.ids["crm"], reason="fixed")["awaits_approval"]
 
 
@@ -55,7 +55,7 @@ def test_mounted_console_enforces_the_replay_approval_threshold_from_the_config_
 
 @pytest.mark.slow
 def test_cli_suggests_a_command_that_stores_the_approval_threshold_in_the_ledger(scenario: ConsoleRig) -> None:
-    suggestion = ok("plan", "rules").err.rpartition(": redrive ")[2]
+    suggestion = ok("replay", "rules").err.rpartition(": redrive ")[2]
     ok(*suggestion.split())
     assert scenario.app.plans.rules().approve_over == 5
-    assert ok("plan", "rules").err == ""
+    assert ok("replay", "rules").err == ""

@@ -63,7 +63,7 @@ def test_resend_warns_only_of_sequenced_events(rig):
     for sequence in (None, "s"):
         (delivery,) = rig.app.publish("paid", [0], event_id=str(sequence), tenant="acme", sequence=sequence).deliveries
         assert rig.drain()
-        assert ("order:" in cli(rig, f"delivery resend {delivery}")) == bool(sequence)
+        assert ("order:" in cli(rig, f"resend {delivery}")) == bool(sequence)
 
 
 @pytest.mark.full_except("sqlite")

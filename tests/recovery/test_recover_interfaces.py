@@ -99,7 +99,7 @@ def test_console_offers_no_confirmation_that_would_be_refused(testbed: ConsoleRi
 def test_cli_previews_and_recovers_over_the_api(testbed: ConsoleRig) -> None:
     fail_webhooks(testbed, dead=11)
     command = ("recover", "--destination", "crm")
-    hint = ok("retry", "--destination", "crm")
+    hint = ok("delivery", "retry", "--destination", "crm")
     assert "redrive recover --destination crm" in hint.out + hint.err
     testbed.app.destinations.disable(testbed.ids["crm"], reason="outage")
     assert run(*command, *CONFIRM).code == run(*command, "--dry-run").code == 5
@@ -183,7 +183,7 @@ def test_halted_replay_shows_the_new_exception(testbed: ConsoleRig) -> None:
     testbed.app.releases.step(replay.id)
     assert testbed.app.plans.show(replay.id).state == "halted"
     assert "ZeroDivisionError" in testbed.browser().get(f"/redrives/{replay.id}").text
-    assert "ZeroDivisionError" in run("release", "report", replay.id).out
+    assert "ZeroDivisionError" in run("replay", "report", replay.id).out
 
 
 @pytest.mark.usefixtures("cli")

@@ -88,7 +88,7 @@ def test_replay_delivers_dead_letters_once_the_cause_is_fixed(shop: Path) -> Non
     assert result.code == 0
     assert len(set(effects(shop))) == len(effects(shop)) == 12
     assert "nothing would be replayed" in ok("replay", *ACCOUNTING).out
-    assert ok("verify", "-o", "json").json["ok"] is True
+    assert ok("ledger", "verify", "-o", "json").json["ok"] is True
     with Redrive() as app:
         rows = app.ledger.read_sync(lambda tx: tx.rows("SELECT action FROM audit ORDER BY audit"))
     assert [action for (action,) in rows] == ["redrive.plan", "redrive.start", "redrive.done"]
@@ -103,7 +103,7 @@ def test_a_replay_warns_if_no_worker_is_running(shop: Path) -> None:
 @pytest.mark.full
 def test_replay_exits_5_when_some_dead_letters_are_excluded(shop: Path) -> None:
     (delivery_id, *_) = (dead_letter["delivery"] for dead_letter in ok("dead", "list", "-o", "json").json["items"])
-    ok("plan", "create", delivery_id, "--reason", "this one later")
+    ok("replay", "plan", delivery_id, "--reason", "this one later")
     with worker(shop):
         flags = ("--reason", "new secret", "--rate", "100/s", "--yes", "--wait", "30s")
         result = call("replay", *ACCOUNTING, *flags, cwd=shop)
@@ -134,57 +134,59 @@ def test_replay_accepts_delivery_ids_and_rejects_invalid_selections(shop: Path) 
 
 @pytest.mark.promise("redrive-second-person")
 def test_replay_plan_is_approved_by_a_second_user_and_reports_failed_deliveries(shop: Path) -> None:
-    assert run("plan", "rules", "--approve-over", "10").code == 2  # why?
-    assert "more than 10 deliveries" in ok("plan", "rules", "--approve-over", "10", "--reason", "two people").out
-    assert "approve_over 1,000 → 10" in ok("audit", "list").out
+    assert run("replay", "rules", "--approve-over", "10").code == 2  # why?
+    assert "more than 10 deliveries" in ok("replay", "rules", "--approve-over", "10", "--reason", "two people").out
+    assert "approve_over 1,000 → 10" in ok("ledger", "audit", "list").out
     (shop / "eleven").touch()
-    preview = ok("plan", "create", *ACCOUNTING).out
+    preview = ok("replay", "plan", *ACCOUNTING).out
     planned = ok(
-        "plan", "create", *ACCOUNTING, "--reason", "new secret", "--canary", "12", "--actor", "ada", "-o", "json"
+        "replay", "plan", *ACCOUNTING, "--reason", "new secret", "--canary", "12", "--actor", "ada", "-o", "json"
     )
     redrive = planned.json["id"]
     sample = planned.json["shown"]["sample"]
-    for table in (preview, ok("plan", "show", redrive).out):
+    for table in (preview, ok("show", redrive).out):
         assert [line[:30] for line in table.splitlines() if " safe: " in line] == sample
     assert re.search(r"dead-lettered +2\S+ \S+Z to 2\S+ \S+Z", table)
-    assert ok("plan", "items", redrive).out.count(" safe ") == 12
-    assert "awaits approval" in ok("plan", "list").out
-    assert "approval" in run("release", "start", redrive).err
-    assert run("plan", "approve", redrive, "--reason", "x", "--actor", "ada", "-o", "json").error["code"] == "forbidden"
-    assert planned.json["digest"] in ok("plan", "show", redrive).out
-    assert "nothing has changed" in ok("plan", "diff", redrive).out
-    ok("plan", "approve", redrive, "--reason", "agreed", "--actor", "ben", "--digest", planned.json["digest"][:12])
-    ok("release", "start", redrive, "--actor", "ada")
+    assert ok("replay", "items", redrive).out.count(" safe ") == 12
+    assert "awaits approval" in ok("replay", "list").out
+    assert "approval" in run("replay", "start", redrive).err
+    assert (
+        run("replay", "approve", redrive, "--reason", "x", "--actor", "ada", "-o", "json").error["code"] == "forbidden"
+    )
+    assert planned.json["digest"] in ok("show", redrive).out
+    assert "nothing has changed" in ok("replay", "diff", redrive).out
+    ok("replay", "approve", redrive, "--reason", "agreed", "--actor", "ben", "--digest", planned.json["digest"][:12])
+    ok("replay", "start", redrive, "--actor", "ada")
     with worker(shop):
-        watched = call("release", "watch", redrive, "--wait", "30s", cwd=shop)
+        watched = call("replay", "watch", redrive, "--wait", "30s", cwd=shop)
     assert mentions(watched.out, "12 selected", "11 delivered", "1 failed", "0 skipped", "0 in progress", "0 remaining")
-    assert watched.code == run("release", "report", redrive).code == 5
+    assert watched.code == run("replay", "report", redrive).code == 5
     (dead_letter,) = ok("dead", "list", "-o", "json").json["items"]
     assert dead_letter["generation"] == 1
-    first_page = ok("plan", "items", redrive, "--limit", "7", "-o", "json").json
-    second_page = ok("plan", "items", redrive, "--after", str(first_page["next"]), "-o", "json").json
+    first_page = ok("replay", "items", redrive, "--limit", "7", "-o", "json").json
+    second_page = ok("replay", "items", redrive, "--after", str(first_page["next"]), "-o", "json").json
     (failed,) = [item for item in first_page["items"] + second_page["items"] if item["state"] != "delivered"]
     assert (failed["delivery"], failed["state"], failed["why"]) == (dead_letter["delivery"], "failed", "rejected")
-    assert "failed" in ok("plan", "items", redrive).out
+    assert "failed" in ok("replay", "items", redrive).out
 
 
 @pytest.mark.full
 def test_running_replay_can_be_halted_slowed_and_ended(shop: Path) -> None:
-    redrive = ok("plan", "create", *ACCOUNTING, "--reason", "new secret", "--canary", "0", "-o", "json").json["id"]
-    ok("release", "start", redrive)
+    redrive = ok("replay", "plan", *ACCOUNTING, "--reason", "new secret", "--canary", "0", "-o", "json").json["id"]
+    ok("replay", "start", redrive)
     with Redrive() as app:
         app.releases.step(redrive)
-    (delivery_id, *_) = (item["delivery"] for item in ok("plan", "items", redrive, "-o", "json").json["items"])
-    assert redrive in ok("release", "halt", "--all", "--reason", "wrong one").err
-    explanation = ok("delivery", "timeline", delivery_id, "-o", "json").json["explanation"]
+    (delivery_id, *_) = (item["delivery"] for item in ok("replay", "items", redrive, "-o", "json").json["items"])
+    assert redrive in ok("replay", "halt", "--all", "--reason", "wrong one").err
+    explanation = ok("show", "--timeline", delivery_id, "-o", "json").json["explanation"]
     assert mentions(explanation, f"{redrive}", "halted", "wrong one", f"redrive why {delivery_id}")
     assert "resume the replay" in ok("why", delivery_id).out
-    assert "halted by" in run("release", "report", redrive).err
-    assert "is faster than" in run("release", "resume", redrive, "--reason", "right after all", "--rate", "1000/s").err
-    ok("release", "resume", redrive, "--reason", "right after all", "--rate", "1/s")
-    ok("release", "set-rate", redrive, "2/s", "--reason", "it copes")
-    ok("release", "end", redrive, "--reason", "enough")
-    report = run("release", "report", redrive)
+    assert "halted by" in run("replay", "report", redrive).err
+    assert "is faster than" in run("replay", "resume", redrive, "--reason", "right after all", "--rate", "1000/s").err
+    ok("replay", "resume", redrive, "--reason", "right after all", "--rate", "1/s")
+    ok("replay", "set-rate", redrive, "2/s", "--reason", "it copes")
+    ok("replay", "end", redrive, "--reason", "enough")
+    report = run("replay", "report", redrive)
     assert (report.code, "still dead-lettered" in report.err) == (5, True)
     assert ok("replay", *ACCOUNTING, "-o", "json").json["selected"] == 12
 
@@ -193,12 +195,12 @@ def test_running_replay_can_be_halted_slowed_and_ended(shop: Path) -> None:
 @pytest.mark.full
 def test_no_attempt_starts_more_than_a_second_after_a_halt(shop: Path) -> None:
     """While a worker releases two a second; it takes the time in which three more would have begun."""
-    plan = ("plan", "create", *ACCOUNTING, "--reason", "new secret", "--canary", "0", "--rate", "2/s", "-o", "json")
+    plan = ("replay", "plan", *ACCOUNTING, "--reason", "new secret", "--canary", "0", "--rate", "2/s", "-o", "json")
     redrive = ok(*plan).json["id"]
     with worker(shop):
-        ok("release", "start", redrive)
+        ok("replay", "start", redrive)
         until((shop / "effects").exists)
-        ok("release", "halt", "--all", "--reason", "wrong secret")
+        ok("replay", "halt", "--all", "--reason", "wrong secret")
         time.sleep(1.5)
     with Redrive() as app:
         halted_at = app.plans.show(redrive).decided_at
@@ -208,7 +210,7 @@ def test_no_attempt_starts_more_than_a_second_after_a_halt(shop: Path) -> None:
     assert halted_at is not None
     assert stats[0] <= halted_at + 1_000_000
     assert stats[1] == len(effects(shop)) < 12
-    report = run("release", "report", redrive, "-o", "json").json
+    report = run("replay", "report", redrive, "-o", "json").json
     assert (report["state"], report["under_way"], report["to_go"]) == ("halted", 0, 12 - stats[1])
 
 
@@ -216,10 +218,10 @@ def test_no_attempt_starts_more_than_a_second_after_a_halt(shop: Path) -> None:
 @pytest.mark.full
 def test_dead_letters_are_discarded_with_a_reason(shop: Path) -> None:
     first, second, *_ = (dead_letter["delivery"] for dead_letter in ok("dead", "list", "-o", "json").json["items"])
-    assert "--reason" in run("dead", "discard", first).err
-    assert "redrive cancel --dead dlv_..." in run("dead", "discard", "--reason", "test data").err
-    assert run("dead", "discard", first, "--reason", "test data").code == 3  # nobody is there to be asked
-    assert "discarded 1 dead letter" in ok("dead", "discard", first, "--reason", "test data", "--yes").err
+    assert "--reason" in run("cancel", "--dead", first).err
+    assert "redrive cancel --dead dlv_..." in run("cancel", "--dead", "--reason", "test data").err
+    assert run("cancel", "--dead", first, "--reason", "test data").code == 3  # nobody is there to be asked
+    assert "discarded 1 dead letter" in ok("cancel", "--dead", first, "--reason", "test data", "--yes").err
     with Redrive() as app:
         (seq,) = app.ledger.read_sync(lambda tx: search.resolve_seqs(tx, [second]))
         late = (seq, app.ledger.estimate(), "evidence_delivered", 0, 1, "ok", None, None, None)
@@ -227,10 +229,10 @@ def test_dead_letters_are_discarded_with_a_reason(shop: Path) -> None:
     stderr = " ".join(ok("replay", *ACCOUNTING).err.split())
     assert f"close them: redrive cancel {second} --resolved applied --reason" in stderr
     confirmed = ("--resolved", "applied", "--reason", "they have all of them", "--yes")
-    assert "11 dead letters as already applied" in ok("dead", "discard", *ACCOUNTING, *confirmed).err
+    assert "11 dead letters as already applied" in ok("cancel", "--dead", *ACCOUNTING, *confirmed).err
     assert ok("dead", "count", "-o", "json").json["total"] == 0
-    assert "without another attempt: test data" in ok("delivery", "timeline", first).out
-    assert mentions(ok("delivery", "timeline", second).out, "took effect", "they have all of them")
+    assert "without another attempt: test data" in ok("show", "--timeline", first).out
+    assert mentions(ok("show", "--timeline", second).out, "took effect", "they have all of them")
     assert "nothing would be replayed" in ok("replay", *ACCOUNTING).out
     assert run("replay", first, "--reason", "after all").code == 5
 
@@ -268,11 +270,11 @@ def test_non_interactive_replay_of_jobs_that_failed_a_previous_replay_requires_a
     assert refused.code != 0
     stderr = " ".join(refused.err.split())
     assert re.search("12 of .*failed again.* accounting.* changed", stderr)
-    plan = ok("plan", "create", *ACCOUNTING, "--reason", "perhaps now", "-o", "json").json["id"]
-    assert "failed again" in " ".join(run("release", "start", plan).err.split())
+    plan = ok("replay", "plan", *ACCOUNTING, "--reason", "perhaps now", "-o", "json").json["id"]
+    assert "failed again" in " ".join(run("replay", "start", plan).err.split())
     with Redrive() as app:
         app.ledger.transact_sync(lambda tx, now: tx.run("UPDATE worker SET app_version = '2' WHERE name = 'w2'"))
-    ok("release", "start", plan)
+    ok("replay", "start", plan)
 
 
 @pytest.mark.promise("redrive-second-person")
@@ -286,7 +288,7 @@ def test_replay_report_suggests_resuming_only_while_the_approval_is_valid(shop: 
         rig.app.releases.start(plan)
         rig.app.releases.halt(plan, reason="wrong secret")
         env = {"REDRIVE_LEDGER": rig.desk.url, "REDRIVE_ENVIRONMENT": "test"}
-        watch = ("release", "watch", plan, "--wait", "0s")
+        watch = ("replay", "watch", plan, "--wait", "0s")
         assert f"redrive resume {plan}" in run(*watch, env=env).err
         rig.desk.pass_time(2 * HOUR)
         rig.publish()

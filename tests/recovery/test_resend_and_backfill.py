@@ -430,7 +430,7 @@ def test_halt_all_with_a_tenant_token_reports_a_multi_tenant_replay_it_cannot_ha
     plans = [start_plan(scenario, Selection(deliveries=tuple(ids))) for ids in ([own_delivery], shared)]
     for tenant, fails in (("other", False), ("acme", True)):
         env = {"REDRIVE_LEDGER": address, "REDRIVE_TOKEN": scenario.token(tenant, Role.OPERATOR, [tenant])}
-        result = run("release", "halt", "--all", "--reason", "stop", env=env)
+        result = run("replay", "halt", "--all", "--reason", "stop", env=env)
         assert bool(result.code) is fails, result
         assert "zoe" not in result.err
     assert [scenario.app.plans.show(plan).state for plan in plans] == ["halted", "releasing"]
@@ -450,32 +450,32 @@ def test_cli_resend_reaches_a_receiver_before_an_idle_worker_exits(
         for number in range(4):
             ok("publish", "order.paid", str(number), "--event-id", str(number))
         ok("worker", "--until-idle")
-        ok("plan", "rules", "--approve-over", "1", *as_json)
+        ok("replay", "rules", "--approve-over", "1", *as_json)
         resend = ("resend", "--destination", "crm", "--canary", "1", "--yes", *as_json)
-        assert ok("plan", "reject", run(*resend).json["id"], *as_json).json["state"] == "rejected"
-        assert ok("release", "end", run(*resend).json["id"], *as_json).json["state"] == "ended"
+        assert ok("replay", "reject", run(*resend).json["id"], *as_json).json["state"] == "rejected"
+        assert ok("replay", "end", run(*resend).json["id"], *as_json).json["state"] == "ended"
         plan = run(*resend).json["id"]
-        assert "order.paid" in ok("plan", "show", plan).out
-        assert ok("plan", "approve", plan, "--actor", "grace", *as_json).json["approver"] == "grace"
-        assert [obstacle["code"] for obstacle in ok("release", "start", plan, "-o", "json").json["obstacles"]] == [
+        assert "order.paid" in ok("show", plan).out
+        assert ok("replay", "approve", plan, "--actor", "grace", *as_json).json["approver"] == "grace"
+        assert [obstacle["code"] for obstacle in ok("replay", "start", plan, "-o", "json").json["obstacles"]] == [
             "no_worker"
         ]
-        watch_output = run("release", "watch", plan, "--wait", "1ms").err
+        watch_output = run("replay", "watch", plan, "--wait", "1ms").err
         assert "redrive worker" in watch_output.splitlines()[0]
         assert "10/s" not in watch_output
         for target, key in ((plan, "id"), ("--all", "halted")):
-            assert plan in ok("release", "halt", target, *as_json).json[key]
-            assert ok("release", "resume", plan, *as_json).json["state"] == "releasing"
-        assert ok("release", "set-rate", plan, "8/s", *as_json).json["pace"] == "8/s"
+            assert plan in ok("replay", "halt", target, *as_json).json[key]
+            assert ok("replay", "resume", plan, *as_json).json["state"] == "releasing"
+        assert ok("replay", "set-rate", plan, "8/s", *as_json).json["pace"] == "8/s"
         ok("worker", "--until-idle")
-    assert ok("release", "report", plan, "-o", "json").json["state"] == "done"
+    assert ok("replay", "report", plan, "-o", "json").json["state"] == "done"
     assert len({headers["webhook-id"] for _, headers, _ in server.seen}) == len(server.seen) == 8
     assert len({(headers["redrive-event-id"], body) for _, headers, body in server.seen}) == 4
     assert not ok("destination", "remove", "crm", "-o", "json").json["removed"]
     assert ok("destination", "remove", "crm", "--yes", *as_json).json["removed"]
     assert "crm~removed" in ok("destination", "list", "--removed").out
     assert ok("delivery", "list", "--destination", "crm~removed").out.count("delivered") >= 8
-    ok("verify")
+    ok("ledger", "verify")
     ok("doctor")
 
 

@@ -52,7 +52,7 @@ def replay_and_report(*selection: str) -> str:
     released = run("replay", *selection, "--reason", "mended", "--rate", "100/s", "--yes", "--wait", "0s", "-o", "json")
     assert released.code == 8, released.err
     ok("up", "--until-idle")
-    return ok("release", "report", released.json["id"]).out
+    return ok("replay", "report", released.json["id"]).out
 
 
 @pytest.mark.slow
@@ -73,7 +73,7 @@ def test_replay_after_a_destination_url_change_reaches_the_new_url_with_the_same
         "attempts_exhausted",
         3,
     )
-    assert "may have taken effect" in ok("delivery", "timeline", payment).out, "a router answers 503, too"
+    assert "may have taken effect" in ok("show", "--timeline", payment).out, "a router answers 503, too"
     ok("destination", "disable", "accounting", "--yes", "--reason", "to see")
     ok("destination", "enable", "accounting")
     assert evidence_names() == []
@@ -85,7 +85,7 @@ def test_replay_after_a_destination_url_change_reaches_the_new_url_with_the_same
     assert {
         (delivery_id, body) for delivery_id, _, body in attempts(endpoint, "/old") + attempts(endpoint, "/new")
     } == {(payment, b'{"amount": 4200}')}
-    assert ok("verify", "-o", "json").json["ok"] is True
+    assert ok("ledger", "verify", "-o", "json").json["ok"] is True
 
 
 @pytest.mark.slow
@@ -102,12 +102,12 @@ def test_rejected_payment_is_not_retried_and_is_corrected_for_one_destination(en
 
     (dead_letter,) = ok("dead", "list", "-o", "json").json["items"]
     endpoint.answers["/strict"] = 200
-    corrected = ok("dead", "correct", dead_letter["delivery"], '{"amount": 42}', "--reason", "in euros", "-o", "json")
+    corrected = ok("correct", dead_letter["delivery"], '{"amount": 42}', "--reason", "in euros", "-o", "json")
     ok("up", "--until-idle")
     assert attempts(endpoint, "/strict")[1:] == [(corrected.json["delivery"], "0.1", b'{"amount": 42}')]
     assert corrected.json["delivery"] not in payments
     assert len(attempts(endpoint, "/other")) == 1
-    assert "cannot be replayed: corrected by" in ok("delivery", "timeline", dead_letter["delivery"]).out
+    assert "cannot be replayed: corrected by" in ok("show", "--timeline", dead_letter["delivery"]).out
 
 
 @pytest.mark.slow
@@ -130,7 +130,7 @@ def test_non_json_file_is_sent_byte_for_byte_when_published_and_corrected(endpoi
     ok("up", "--until-idle")
     for kind, (data, _) in saved.items():
         Path("order").write_bytes(data)
-        ok("dead", "correct", dead[kind], "@order", "--reason", "they mended it")
+        ok("correct", dead[kind], "@order", "--reason", "they mended it")
     ok("up", "--until-idle")
     for kind, (_, sent) in saved.items():
         assert [body for _, head, body in endpoint.seen if head["content-type"] == kind] == [sent, sent], kind
@@ -144,9 +144,9 @@ def test_replay_after_a_lost_response_keeps_the_delivery_id(endpoint: Receiver) 
     ok("destination", "add", "accounting", endpoint.url("/hooks"), *QUICK, "--max-attempts", "1")
     (payment,) = ok(*PAYMENT).json["deliveries"]
     ok("up", "--until-idle")
-    assert "may have taken effect" in ok("delivery", "timeline", payment).out
+    assert "may have taken effect" in ok("show", "--timeline", payment).out
     assert "unknown outcome: 1 " in ok("replay", payment).err
-    assert "may have taken effect" in run("dead", "correct", payment, "{}", "--reason", "empty").err
+    assert "may have taken effect" in run("correct", payment, "{}", "--reason", "empty").err
 
     endpoint.answers["/hooks"] = 200
     replay_and_report(payment)
@@ -183,14 +183,14 @@ def test_replay_after_a_lost_response_takes_effect_once(
     ok("destination", "add", "accounting", endpoint.url("/hooks"), *QUICK, *signed)
     (payment,) = ok(*PAYMENT).json["deliveries"]
     ok("up", "--until-idle")
-    assert "may have taken effect" in ok("delivery", "timeline", payment).out
+    assert "may have taken effect" in ok("show", "--timeline", payment).out
 
     endpoint.answers["/hooks"] = 200
     assert "1 selected = 1 delivered" in replay_and_report(payment)
     assert [number for _, number, _ in attempts(endpoint, "/hooks")] == ["0.1", "1.1"]
     with engine.begin() as connection:
         assert connection.execute(text("SELECT cents FROM payment")).all() == [(4200,)]
-    timeline = ok("delivery", "timeline", payment).out
+    timeline = ok("show", "--timeline", payment).out
     assert "receiver reported duplicate" in timeline
     assert "generation 1: " in " ".join(timeline.split())
     engine.dispose()
@@ -205,7 +205,7 @@ def test_timeline_covers_events_destinations_and_replays(endpoint: Receiver) -> 
     ok("destination", "add", "other", endpoint.url("/other"), *QUICK)
     event = ok(*PAYMENT).json["event"]
     ok("up", "--until-idle")
-    next_steps = " ".join(ok("timeline", event).err.split())
+    next_steps = " ".join(ok("show", "--timeline", event).err.split())
     assert re.search(r"accounting: dead: .* no replay", next_steps)
     assert re.search(r"other: delivered .* no action", next_steps)
     endpoint.answers["/hooks"] = 200
@@ -214,9 +214,9 @@ def test_timeline_covers_events_destinations_and_replays(endpoint: Receiver) -> 
     replay_and_report("--destination", "accounting")
 
     def kinds(subject: str) -> list[str]:
-        return [entry["kind"] for entry in ok("timeline", subject, "-o", "jsonl").lines]
+        return [entry["kind"] for entry in ok("show", "--timeline", subject, "-o", "jsonl").lines]
 
-    entries = ok("timeline", event, "-o", "jsonl").lines
+    entries = ok("show", "--timeline", event, "-o", "jsonl").lines
     assert {entry["facts"]["destination"][:4] for entry in entries} == {"dst_"}
     assert [entry["kind"] for entry in entries if entry["text"].startswith("accounting: ")][-3:] == [
         "generation",
@@ -225,7 +225,7 @@ def test_timeline_covers_events_destinations_and_replays(endpoint: Receiver) -> 
     ]
     replay_actions = ["redrive.plan", "redrive.start", "redrive.done"]
     assert kinds("accounting") == ["destination.add", "dead_letter", "gate.paused", "gate.resumed", *replay_actions]
-    (plan,) = ok("plan", "list", "-o", "json").json["items"]
+    (plan,) = ok("replay", "list", "-o", "json").json["items"]
     assert sorted(kinds(plan["id"])) == sorted([*replay_actions, "delivered"])
-    assert "1 were delivered" in ok("timeline", plan["id"]).err
-    assert "no event" in run("timeline", "evt_" + "0" * 26).err
+    assert "1 were delivered" in ok("show", "--timeline", plan["id"]).err
+    assert "no event" in run("show", "--timeline", "evt_" + "0" * 26).err

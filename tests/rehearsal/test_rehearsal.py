@@ -70,7 +70,7 @@ def start_cli(*arguments: str, **variables: str) -> Iterator[subprocess.Popen[st
 
 
 def rehearse(*arguments: str, **variables: str) -> CliResult:
-    with start_cli("rehearse", "-o", "json", *arguments, **variables) as process:
+    with start_cli("ledger", "rehearse", "-o", "json", *arguments, **variables) as process:
         return wait_for_exit(process, TIMEOUT_S)
 
 
@@ -97,10 +97,18 @@ def assert_clean(app: Redrive) -> None:
     assert all(plan.state.is_final and not plan.progress.in_flight for plan in app.plans.list())
     assert not [worker for worker in app.operations.workers() if worker.routes == ROUTES]
     assert not [destination for destination in app.destinations.list() if destination.tenant in TENANTS]
-    for listing in ("status", "figures", "metrics", "doctor", "tune", "limit list", "destination list --all-tenants"):
+    for listing in (
+        "status",
+        "status stats",
+        "status metrics",
+        "doctor",
+        "policy tune",
+        "limit list",
+        "destination list --all-tenants",
+    ):
         assert "redrive-rehearsal" not in run(*listing.split()).out, listing
     assert app.operations.verify().ok
-    ok("audit", "verify")
+    ok("ledger", "audit", "verify")
 
 
 def assert_separate_workers(app: Redrive) -> None:
@@ -122,7 +130,7 @@ def test_self_test_passes_without_disturbing_real_deliveries(app: Redrive, crm: 
     with start_cli("worker"):
         until(lambda: app.operations.dead_letters().items)
         crm.answers.clear()
-        with start_cli("rehearse", "-o", "json", "--junit", "report.xml") as process:
+        with start_cli("ledger", "rehearse", "-o", "json", "--junit", "report.xml") as process:
             until(lambda: app.plans.list() or process.poll() is not None, TIMEOUT_S)
             for number in range(20):
                 app.publish("order.paid", {}, event_id=number)
@@ -238,7 +246,7 @@ def test_injected_fault_fails_only_the_matching_self_test_check(app: Redrive, ch
     ids=["retrying", "replaying"],
 )
 def test_self_test_cleans_up_when_interrupted_by_a_signal(app: Redrive, number: int, moment: str) -> None:
-    with start_cli("rehearse") as process:
+    with start_cli("ledger", "rehearse") as process:
         until(lambda: rows(app, moment), TIMEOUT_S)
         workers = children(process.pid)
         process.send_signal(number)
@@ -254,7 +262,7 @@ import pathlib, time
 from redrive.recovery.releases import Releases
 Releases.halt = lambda *arguments, **options: (pathlib.Path("stalled").touch(), time.sleep(400))
 """
-    with start_cli("rehearse", **plant_fault(stall)):
+    with start_cli("ledger", "rehearse", **plant_fault(stall)):
         until(Path("stalled").exists, TIMEOUT_S)
         idle, busy = sorted(app.operations.workers(), key=lambda worker: worker.leases)
         os.kill(busy.pid, signal.SIGKILL)
@@ -268,8 +276,8 @@ Releases.halt = lambda *arguments, **options: (pathlib.Path("stalled").touch(), 
 @SQLITE_ONLY
 def test_dry_run_sends_and_writes_nothing(app: Redrive, crm: cli_rig.Receiver) -> None:
     audit = rows(app, "SELECT * FROM @audit")
-    assert ok("rehearse", "--dry-run", "--junit", "report.xml", "-o", "json").json["tenants"] == list(TENANTS)
-    assert "crm" in ok("rehearse", "--dry-run", "--destination", "crm").out
+    assert ok("ledger", "rehearse", "--dry-run", "--junit", "report.xml", "-o", "json").json["tenants"] == list(TENANTS)
+    assert "crm" in ok("ledger", "rehearse", "--dry-run", "--destination", "crm").out
     assert rows(app, "SELECT * FROM @audit") == audit
     assert (crm.seen, app.operations.search().items, Path("report.xml").exists()) == ([], [], False)
 
@@ -289,7 +297,7 @@ def test_concurrent_second_self_test_is_refused(app: Redrive) -> None:
 @SQLITE_ONLY
 def test_self_test_fails_before_publishing_when_everything_is_paused(app: Redrive) -> None:
     ok("pause", "--all", "--reason", "incident")
-    result = run("rehearse", "-o", "json")
+    result = run("ledger", "rehearse", "-o", "json")
     assert (result.code, checks_with_status(result, "failed")) == (1, ["delivery"])
     assert not app.operations.search().items
     assert_clean(app)
@@ -326,7 +334,7 @@ def test_self_test_sends_the_same_event_twice_to_see_whether_the_webhook_receive
         return {"Webhook-Duplicate": is_duplicate}
 
     crm.act = respond
-    result = run("rehearse", "--destination", "crm", "--yes", "-o", "json")
+    result = run("ledger", "rehearse", "--destination", "crm", "--yes", "-o", "json")
     assert [check["status"] for check in result.json["checks"]] == statuses
     assert result.code == int("failed" in statuses)
     assert [headers["redrive-event-type"] for _, headers, _ in crm.seen] == ["redrive.test"] * len(responses)
@@ -339,7 +347,7 @@ def test_self_test_sends_the_same_event_twice_to_see_whether_the_webhook_receive
 @SQLITE_ONLY
 @pytest.mark.promise("rehearsal-needs-confirmation")
 def test_self_test_of_a_real_destination_needs_confirmation_and_obeys_ssrf_rules(crm: cli_rig.Receiver) -> None:
-    assert run("rehearse", "--destination", "crm").code == 3
-    assert run("rehearse", "--destination", "crm", "--yes", "--no-allow-http").code == 1
-    assert run("rehearse", "--destination", "crm", "--yes", "--junit", "missing/report.xml").code == 2
+    assert run("ledger", "rehearse", "--destination", "crm").code == 3
+    assert run("ledger", "rehearse", "--destination", "crm", "--yes", "--no-allow-http").code == 1
+    assert run("ledger", "rehearse", "--destination", "crm", "--yes", "--junit", "missing/report.xml").code == 2
     assert not crm.seen

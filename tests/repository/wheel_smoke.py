@@ -112,7 +112,7 @@ def main() -> None:
         cli("init")
         cli("show", code=2)  # some pairs of typer and click pass None for a missing argument
         cli("check")
-        cli("simulate", "sweep")
+        cli("policy", "simulate", "sweep")
         run_job()
         send_rejected_webhook(inbox)
         passed = "job, signed webhook"

@@ -1,4 +1,4 @@
-"""``worker --burst``, ``worker list``, ``status --due`` and ``envelope list``, on both kinds of ledger."""
+"""``worker --burst``, ``worker list``, ``status --due`` and ``worker versions``, on both kinds of ledger."""
 
 from __future__ import annotations
 
@@ -251,7 +251,7 @@ def test_worker_list_marks_a_worker_silent_then_stale_as_its_last_heartbeat_ages
 @pytest.mark.promise("envelope-list")
 @pytest.mark.full_except("sqlite")
 def test_cli_lists_the_payload_versions_that_pending_jobs_need(ledger: str) -> None:
-    empty = ok("envelope", "list")
+    empty = ok("worker", "versions")
     assert (empty.out, "no worker" in empty.err) == ("", True)
     enqueue("a")
     enqueue("b")
@@ -259,13 +259,13 @@ def test_cli_lists_the_payload_versions_that_pending_jobs_need(ledger: str) -> N
         register_worker(app, ("work", 1), ("work", 2), name="wrk_1")
         execute(ledger, "UPDATE {s}worker SET version = '7.0.0'")
         register_worker(app, ("work", 2), name="wrk_2")
-        listing = ok("envelope", "list", "-o", "json").json
+        listing = ok("worker", "versions", "-o", "json").json
         assert listing["complete"] is True
         v1, v2 = listing["items"]
         assert (v1["envelope_version"], v1["waiting"]["count"], v1["worker_versions"]) == (1, 2, ["7.0.0"])
         assert (v2["envelope_version"], v2["policy_version"], v2["workers"]) == (2, None, 2)
-        assert [json.loads(line) for line in ok("envelope", "list", "-o", "jsonl").out.splitlines()] == [v1, v2]
-        result = ok("envelope", "list")
+        assert [json.loads(line) for line in ok("worker", "versions", "-o", "jsonl").out.splitlines()] == [v1, v2]
+        result = ok("worker", "versions")
         head, first, second = result.out.splitlines()
         assert head.split()[:6] == ["HANDLER", "ENVELOPE", "POLICY", "WAITING", "LEASED", "HELD"]
         assert re.match(r"work +v1 +\d+ +2 +0 +0 .+ 1 worker \(7\.0\.0\)$", first)

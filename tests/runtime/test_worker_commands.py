@@ -59,7 +59,7 @@ def counts(folder: Path) -> dict[str, int]:
 
 
 def ledger_verifies(folder: Path) -> bool:
-    return call("verify", cwd=folder).code == 0
+    return call("ledger", "verify", cwd=folder).code == 0
 
 
 @pytest.mark.promise("cli-commands", "cli-up-tells")
@@ -432,7 +432,7 @@ def test_destructive_command_prompts_on_a_terminal(folder: Path, typed: str, cod
     arguments = ("destination", "disable", "orders", "--reason", "x")
     exit_code, output = at_terminal(folder, *arguments, typed=typed, wait_for="[y/N]")
     assert (exit_code, "disable orders and hold" in output) == (code, True)
-    assert ('"enabled": true' in call("destination", "show", "orders", "-o", "json", cwd=folder).out) is enabled
+    assert ('"enabled": true' in call("show", "orders", "-o", "json", cwd=folder).out) is enabled
 
 
 @pytest.mark.full

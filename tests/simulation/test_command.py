@@ -19,11 +19,13 @@ def _empty_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_exported_built_in_scenario_simulates_to_the_same_results() -> None:
-    assert {"outage", "sweep"} <= {row["scenario"] for row in ok("simulate", "--list", "-o", "json").json["items"]}
-    Path("mine.toml").write_text(ok("simulate", "sweep", "--print").out)
-    results = ok("simulate", "mine.toml", "-o", "json").json["results"]
-    assert results == ok("simulate", "sweep", "-o", "json").json["results"]
-    assert results != ok("simulate", "sweep", "--seed", "0", "-o", "json").json["results"]
+    assert {"outage", "sweep"} <= {
+        row["scenario"] for row in ok("policy", "simulate", "--list", "-o", "json").json["items"]
+    }
+    Path("mine.toml").write_text(ok("policy", "simulate", "sweep", "--print").out)
+    results = ok("policy", "simulate", "mine.toml", "-o", "json").json["results"]
+    assert results == ok("policy", "simulate", "sweep", "-o", "json").json["results"]
+    assert results != ok("policy", "simulate", "sweep", "--seed", "0", "-o", "json").json["results"]
     assert [result["fleet"] for result in results] == ["warm"] * 3 + ["from-zero"] * 3
     assert [path.name for path in Path().iterdir()] == ["mine.toml"]
 
@@ -31,18 +33,18 @@ def test_exported_built_in_scenario_simulates_to_the_same_results() -> None:
 @pytest.mark.slow
 def test_simulate_docs_show_the_real_output_and_every_json_field() -> None:
     manual = MANUAL.read_text()
-    assert ok("simulate", "outage", "--fleet", "warm").out in manual
+    assert ok("policy", "simulate", "outage", "--fleet", "warm").out in manual
     Path("mine.toml").write_text(section("reference/tuning.md", "Scenario files").split("```toml")[1].split("```")[0])
-    fields = ok("simulate", "mine.toml", "-o", "json").json["results"][0]
+    fields = ok("policy", "simulate", "mine.toml", "-o", "json").json["results"][0]
     reference = section("reference/tuning.md", "Simulation results")
     assert [field for field in fields if f"`{field}`" not in reference] == []
 
 
 @pytest.mark.full
 def test_simulation_html_report_is_self_contained_and_escapes_text() -> None:
-    source = ok("simulate", "outage", "--print").out.replace("A receiver", "<script>x</script> 東京")
+    source = ok("policy", "simulate", "outage", "--print").out.replace("A receiver", "<script>x</script> 東京")
     Path("<i>.toml").write_text(source, encoding="utf-8")
-    results = ok("simulate", "<i>.toml", "--html", "report.html", "-o", "json").json["results"]
+    results = ok("policy", "simulate", "<i>.toml", "--html", "report.html", "-o", "json").json["results"]
     page = Path("report.html").read_text(encoding="utf-8")
     assert page.count("<svg") == 5
     assert "&lt;script&gt;x&lt;/script&gt; 東京" in page
@@ -57,7 +59,7 @@ def test_simulation_html_report_is_self_contained_and_escapes_text() -> None:
 @pytest.mark.full
 def test_html_report_collapses_a_long_scenario() -> None:
     Path("long.toml").write_text("".join(f"[[arrivals]]\ncount = 1\nat = {at}\n" for at in range(200)))
-    ok("simulate", "long.toml", "--fleet", "warm", "--html", "report.html")
+    ok("policy", "simulate", "long.toml", "--fleet", "warm", "--html", "report.html")
     visible, _, collapsed = Path("report.html").read_text().partition("<details>")
     assert (visible.count("[[arrivals]]"), collapsed.count("[[arrivals]]")) == (0, 200)
 
@@ -65,15 +67,15 @@ def test_html_report_collapses_a_long_scenario() -> None:
 @pytest.mark.full
 def test_html_report_renders_when_every_job_expires_before_a_worker_starts() -> None:
     Path("late.toml").write_text("arrivals.count = 1\npolicies.p.max_age = 1")
-    ok("simulate", "late.toml", "--fleet", "from-zero", "--html", "report.html")
+    ok("policy", "simulate", "late.toml", "--fleet", "from-zero", "--html", "report.html")
     assert Path("report.html").read_text().count("<svg") == 1
 
 
 def test_only_the_html_report_requires_matplotlib(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "matplotlib", None)
-    ok("simulate", "sweep")
+    ok("policy", "simulate", "sweep")
     monkeypatch.delattr("redrive.simulation.engine.simulate")  # the error must precede the run
-    result = run("simulate", "sweep", "--html", "report.html", "-o", "json")
+    result = run("policy", "simulate", "sweep", "--html", "report.html", "-o", "json")
     assert result.code == 2
     assert "redrive[reports]" in result.error["hint"]
 
@@ -93,5 +95,5 @@ def test_only_the_html_report_requires_matplotlib(monkeypatch: pytest.MonkeyPatc
 )
 def test_error_names_the_invalid_argument(arguments: str, param: str) -> None:
     Path("mine.toml").write_text("arrivals.count = 1")
-    result = run("simulate", *arguments.split(), "-o", "json")
+    result = run("policy", "simulate", *arguments.split(), "-o", "json")
     assert (result.code, result.error["param"], result.out) == (2, param, "")

@@ -204,6 +204,6 @@ def shop(url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[
     monkeypatch.chdir(tmp_path)
     shop = Shop(url, tmp_path)
     ok("init")
-    ok("retention", "install")
+    ok("sweep", "install")
     yield shop
     shop.engine.dispose()

@@ -9,7 +9,6 @@ from typing import Any
 
 import typer
 
-from redrive.cli.command_index import ALIASES, MOVED
 from redrive.cli.main import app
 
 ROOT_COMMAND: Any = typer.main.get_command(app)
@@ -19,7 +18,7 @@ OPTION = re.compile(r"(?<![\w-])--[a-z][a-z-]*")
 
 @cache
 def all_commands() -> frozenset[str]:
-    """Return every command, such as ``dead list``, under the name with which it is registered."""
+    """Return every command, such as ``dead list``."""
 
     def walk(group: Any, prefix: str) -> Iterator[str]:
         for name, command in group.commands.items():
@@ -28,15 +27,13 @@ def all_commands() -> frozenset[str]:
             if not getattr(command, "commands", None) or name == "worker" or hasattr(command, "default_command"):
                 yield prefix + name
 
-    names = walk(typer.main.get_command(app), "")
-    return frozenset(name for name in names if not name.startswith((*MOVED.values(), *ALIASES.values())))
+    return frozenset(walk(ROOT_COMMAND, ""))
 
 
 def walk(command: Any, path: str) -> Iterator[tuple[str, Any]]:
     yield path, command
     for name, child in getattr(command, "commands", {}).items():
-        if not child.hidden:
-            yield from walk(child, f"{path} {name}")
+        yield from walk(child, f"{path} {name}")
 
 
 COMMANDS = dict(walk(typer.main.get_command(app), "redrive"))

@@ -31,56 +31,56 @@ def each(targets, options=""):
 
 COMMANDS = {
     "delivery list": ["", *FILTERS],
-    "delivery show": ["{dead}", "{dead} --payload"],
-    "delivery timeline": ["{dead}"],
     "dead list": ["", *FILTERS],
     "dead count": ["", *FILTERS],
     "dead errors": ["", *FILTERS],
-    "dead show": ["{dead}"],
     "dead export": each(["{dead}", *FILTERS], "--file export.jsonl"),
     "failures": ["", "{failure}"],
-    "show": [*NAMES, "{dead}", "{dead} --timeline", "{event}", "{failure}", *REPLAYS],
+    "show": [
+        *NAMES,
+        "{dead}",
+        "{dead} --payload",
+        "{event}",
+        "{failure}",
+        *REPLAYS,
+        *each([*NAMES, "{dead}", *REPLAYS], "--timeline"),
+    ],
     "destination list": [""],
-    "destination show": NAMES,
-    "timeline": [*NAMES, "{dead}", "{event}", *REPLAYS],
     "why": [*NAMES, "{dead}", *each(["--destination"], "{destination}")],
     "worker stacks": [""],
     "worker interrupt": [f"--handler job --pause {CHANGE}"],
-    "plan list": [""],
-    "plan show": REPLAYS,
-    "plan items": REPLAYS,
-    "plan diff": REPLAYS,
-    "release report": REPLAYS,
-    "release watch": ["{planned} --wait 0s"],
+    "replay list": [""],
+    "replay items": REPLAYS,
+    "replay diff": REPLAYS,
+    "replay report": REPLAYS,
+    "replay watch": ["{planned} --wait 0s"],
     "destination test": NAMES,
     "resend": each(["{delivered}", "--destination {destination}", "--event-type order.paid"], f"{CONFIRM} --wait 0s"),
     "replay": each(["{dead}", *FILTERS], f"{CONFIRM} --wait 0s"),
-    "plan create": each(["{dead}", *FILTERS], CHANGE),
-    "plan approve": each(REPLAYS, CHANGE),
-    "release start": ["{planned} --wait 0s"],
-    "release set-rate": each(REPLAYS, f"1/s {CHANGE}"),
-    "release halt": each([*REPLAYS, "--all"], CHANGE),
-    "release resume": each(REPLAYS, f"{CHANGE} --wait 0s"),
-    "release end": each(REPLAYS, CONFIRM),
-    "plan reject": each(REPLAYS, CHANGE),
+    "replay plan": each(["{dead}", *FILTERS], CHANGE),
+    "replay approve": each(REPLAYS, CHANGE),
+    "replay start": ["{planned} --wait 0s"],
+    "replay set-rate": each(REPLAYS, f"1/s {CHANGE}"),
+    "replay halt": each([*REPLAYS, "--all"], CHANGE),
+    "replay resume": each(REPLAYS, f"{CHANGE} --wait 0s"),
+    "replay end": each(REPLAYS, CONFIRM),
+    "replay reject": each(REPLAYS, CHANGE),
     "resume": [*each(SCOPES, "--yes"), *each(["{held}", *REPLAYS], CHANGE)],
     "pause": [*SCOPES, *each(["{waiting}", *REPLAYS], CHANGE)],
     "limit set": each(SCOPES, "--rate 1/s"),
     "limit clear": SCOPES,
     "limit unblock": SCOPES,
-    "delivery hold": [f"{{waiting}} {CHANGE}"],
-    "delivery release": [f"{{held}} {CHANGE}"],
     "recover": each(["{failure}", "{dead}", "{waiting}", *FILTERS], f"{CONFIRM} --resume"),
-    "retry": each(["{waiting}", *FILTERS], CONFIRM),
-    "delivery cancel": each(["{waiting}", "{waiting} {held}", *FILTERS, "--state waiting"], CONFIRM),
-    "cancel": each(["{waiting}", "{dead}", "{dead} --dead", "--dead --destination {destination}", *REPLAYS], CONFIRM),
+    "delivery retry": each(["{waiting}", *FILTERS], CONFIRM),
+    "cancel": [
+        *each(["{waiting}", "{waiting} {held}", "{dead}", *FILTERS, "--state waiting", *REPLAYS], CONFIRM),
+        *each(["{dead}", *FILTERS], f"--dead {CONFIRM}"),
+    ],
     "correct": [f"{{dead}} null {CHANGE}"],
-    "dead correct": [f"{{dead}} null {CHANGE}"],
     "dead acknowledge": each(["{dead}", "{dead} --expected", *FILTERS], CONFIRM),
     "dead expected": [""],
     "dead unmark": [f"{{mark}} {CHANGE}"],
     "dead approve-discard": each(["{dead}", *FILTERS], CONFIRM),
-    "dead discard": each(["{dead}", *FILTERS], CONFIRM),
     "sweep erase": ["{name}", f"{{name}} {CONFIRM}"],
     "ledger erase-tenant": ["{name}", f"{{name}} {CONFIRM}"],
     "ledger erasures": ["", "{name}"],
@@ -99,16 +99,70 @@ COMMANDS = {
     "destination remove": each(NAMES, CONFIRM),
 }
 """Arguments that aim each command at a tenant's objects."""
-TESTED_BELOW = {"purge", "sweep run", "sweep confirm", "sweep resume", "tune", "enqueue", "publish", "destination add"}
-TESTED_BELOW |= {"retention uninstall", "token portal-link", "token revoke-sessions"}
+TESTED_BELOW = {
+    "ledger purge",
+    "sweep run",
+    "sweep confirm",
+    "sweep resume",
+    "policy tune",
+    "enqueue",
+    "publish",
+    "destination add",
+}
+TESTED_BELOW |= {"sweep uninstall", "token portal-link", "token revoke-sessions"}
 LEDGER_WIDE = {
-    *("audit checkpoint", "audit export", "audit list", "audit verify", "backup", "check", "config", "dead import"),
-    *("doctor", "envelope list", "figures", "init", "ledger copy", "ledger reopen", "limit list", "metrics", "migrate"),
-    *("plan rules", "queue setup", "rehearse", "relay", "retention check", "retention install", "retention suggest"),
-    *("schedule history", "schedule list", "schedule next", "schema list", "schema remove", "schema set", "simulate"),
-    *("status", "sweep cancel", "sweep forecast", "sweep list", "sweep plan", "sweep report", "sweep show"),
+    *(
+        "ledger audit checkpoint",
+        "ledger audit export",
+        "ledger audit list",
+        "ledger audit verify",
+        "ledger backup",
+        "check",
+        "config",
+        "dead import",
+    ),
+    *(
+        "doctor",
+        "worker versions",
+        "status stats",
+        "init",
+        "ledger copy",
+        "ledger reopen",
+        "limit list",
+        "status metrics",
+        "ledger migrate",
+    ),
+    *(
+        "replay rules",
+        "queue setup",
+        "ledger rehearse",
+        "worker relay",
+        "sweep check",
+        "sweep install",
+        "sweep suggest",
+    ),
+    *(
+        "schedule history",
+        "schedule list",
+        "schedule next",
+        "destination schema list",
+        "destination schema remove",
+        "destination schema set",
+        "policy simulate",
+    ),
+    *("status", "sweep cancel", "sweep forecast", "sweep list", "sweep plan", "sweep report"),
     *("ledger rekey", "ledger adopt", "ledger rename-environment", "dead peek", "destination release-type"),
-    *("sweep verify", "token create", "token list", "token revoke", "up", "verify", "version", "worker", "worker list"),
+    *(
+        "sweep verify",
+        "token create",
+        "token list",
+        "token revoke",
+        "up",
+        "ledger verify",
+        "config version",
+        "worker",
+        "worker list",
+    ),
 }
 """Commands about the whole ledger or the configuration, to which the tenant setting does not apply."""
 
@@ -165,7 +219,7 @@ def test_a_tenant_in_the_configuration_file_confines_commands_unless_it_is_overr
         {"zenith"},
         {"acme", "zenith"},
     )
-    refused = run("delivery", "show", world.other.dead, "-o", "json")
+    refused = run("show", world.other.dead, "-o", "json")
     assert refused.error["code"] == "not_found"
     assert "--all-tenants" in refused.error["hint"]
     assert ok("status", "-o", "json").json["dispositions"]["dead"]["count"] == 6
@@ -196,16 +250,16 @@ def test_a_token_with_one_tenant_needs_no_tenant_option(world, cli, monkeypatch)
     monkeypatch.setenv("REDRIVE_LEDGER", world.address)
     monkeypatch.setenv("REDRIVE_TOKEN", world.night.token("ada", Role.OPERATOR, ["acme"]))
     assert [item["name"] for item in ok("destination", "list", "-o", "jsonl").lines] == ["acme-hooks"]
-    assert ok("destination", "show", "acme-hooks", "-o", "json").json["tenant"] == "acme"
-    assert world.own.dead in ok("delivery", "show", world.own.dead).out
-    assert world.own.dead in ok("dead", "show", world.own.dead).out
+    assert ok("show", "acme-hooks", "-o", "json").json["tenant"] == "acme"
+    assert world.own.dead in ok("show", world.own.dead).out
+    assert world.own.dead in ok("show", "--timeline", world.own.dead).out
 
 
 @pytest.mark.parametrize(
     "line",
     [
-        "delivery cancel --state waiting --reason testing --no-input",
-        "dead discard --event-type order.paid --reason testing --no-input",
+        "cancel --state waiting --reason testing --no-input",
+        "cancel --dead --event-type order.paid --reason testing --no-input",
         "replay --event-type order.paid",
         "resend --event-type order.paid",
     ],
@@ -222,7 +276,7 @@ def test_deletion_across_all_tenants_is_refused_while_a_tenant_is_selected(world
     lines = ["sweep run notes", f"sweep confirm {world.sweep} {CHANGE}", f"sweep resume {world.sweep}"]
     for line in [
         *lines,
-        *["purge --retention delivered=1d", "retention uninstall --force --yes"] * (cli == "database"),
+        *["ledger purge --retention delivered=1d", "sweep uninstall --force --yes"] * (cli == "database"),
     ]:
         error = json.loads(run(*shlex.split(line), "-o", "json").err)["error"]
         assert (error["code"], error["param"]) == ("conflict", "tenant"), line
@@ -232,8 +286,8 @@ def test_deletion_across_all_tenants_is_refused_while_a_tenant_is_selected(world
 
 def test_tune_command_reports_only_on_the_selected_tenant(world, cli, monkeypatch):
     monkeypatch.setenv("REDRIVE_LEDGER", world.url)
-    assert "zenith" in ok("tune").out
-    assert "zenith" not in ok("tune", env={"REDRIVE_TENANT": "acme"}).out
+    assert "zenith" in ok("policy", "tune").out
+    assert "zenith" not in ok("policy", "tune", env={"REDRIVE_TENANT": "acme"}).out
 
 
 def test_the_default_tenant_is_not_an_alias_for_the_tokens_tenant(world, cli, monkeypatch):
@@ -280,13 +334,13 @@ def test_destination_filter_finds_jobs_even_if_a_tenants_webhook_has_the_same_na
 @pytest.mark.parametrize(
     "line",
     [
-        "delivery show {dead}",
+        "show {dead}",
         "why {dead}",
-        "plan show {planned}",
-        f"plan create {{dead}} {CHANGE}",
-        f"dead discard {{dead}} {CONFIRM}",
-        f"delivery cancel {{waiting}} {CONFIRM}",
-        f"retry {{waiting}} {CONFIRM}",
+        "show {planned}",
+        f"replay plan {{dead}} {CHANGE}",
+        f"cancel --dead {{dead}} {CONFIRM}",
+        f"cancel {{waiting}} {CONFIRM}",
+        f"delivery retry {{waiting}} {CONFIRM}",
         "resend {delivered}",
     ],
 )

@@ -100,7 +100,7 @@ def test_diagnostic_commands_report_expired_signing_secrets(hooks: Rig) -> None:
     (finding,) = findings()
     assert (finding["state"], "crm" in finding["value"], "zoe" in finding["value"]) == ("warning", True, False)
     assert "rotate-secret crm --tenant acme" in finding["advice"]
-    assert "expired" in ok("destination", "show", "crm", "--tenant", "acme", env=env).out
+    assert "expired" in ok("show", "crm", "--tenant", "acme", env=env).out
     app.destinations.remove("crm", tenant="acme", reason="customer left")
     assert findings() == []
 

@@ -90,7 +90,7 @@ def test_cli_views_show_the_exception_class_and_possible_side_effects(
         assert result.exit_code == 0, result.output
         return " ".join(result.stdout.split())
 
-    for view in (("delivery", "timeline", job), ("delivery", "show", job), ("dead", "show", job)):
+    for view in (("show", "--timeline", job), ("show", job)):
         assert mentions(cli_output(*view), "handler_error (KeyError)", "handler charge")
         assert mentions(cli_output(*view), "attempts 1, 2, 3 may", "handler charge")
         assert "no attempt can" not in cli_output(*view)
@@ -104,7 +104,7 @@ def test_cli_views_show_the_exception_class_and_possible_side_effects(
     for output in (
         cli_output("dead", "list", "-o", "json"),
         cli_output("delivery", "list", "-o", "json"),
-        cli_output("delivery", "show", job, "-o", "json"),
+        cli_output("show", job, "-o", "json"),
     ):
         assert '"ambiguous": true' in output
         assert '"effect": "in_doubt"' in output

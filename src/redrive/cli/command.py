@@ -153,19 +153,14 @@ class CliCommand(_Presentation, TyperCommand):
 
 
 class CliGroup(_Presentation, TyperGroup):
-    """A command group with redrive's help, which suggests only current names for a typo."""
-
-    def spellings(self) -> Mapping[str, str]:
-        """Map each name that a user may have meant to the command to suggest for it."""
-        return {name: name for name, child in self.commands.items() if not child.hidden}
+    """A command group with redrive's help, which suggests commands for a typo."""
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         """Return the command that ``args`` starts with, or fail with a suggestion."""
         if args and args[0] not in self.commands and not args[0].startswith("-") and not ctx.resilient_parsing:
             from redrive.domain.spelling import close_names
 
-            spellings = self.spellings()
-            matches = dict.fromkeys(repr(spellings[name]) for name in close_names(args[0], spellings))
+            matches = [repr(name) for name in close_names(args[0], self.commands)]
             ctx.fail(f"No such command {args[0]!r}." + (f" Did you mean {', '.join(matches)}?" if matches else ""))
         return super().resolve_command(ctx, args)
 
@@ -176,7 +171,6 @@ def command(
     *,
     settings: Sequence[str] = (),
     options: Mapping[str, Any] | None = None,
-    hidden: bool = False,
     ledger_wide: bool = False,
     changes: bool = False,
 ) -> Callable[[Callable[..., int | None]], Callable[..., None]]:
@@ -225,7 +219,7 @@ def command(
 
         all_options = {**(options or {}), **extra_options, **flags, **GLOBAL_OPTIONS}
         _set_signature(run, list(function_params.values()), all_options)
-        group.command(name, cls=CliCommand, help=_help_text(function), hidden=hidden)(run)
+        group.command(name, cls=CliCommand, help=_help_text(function))(run)
         return run
 
     return attach

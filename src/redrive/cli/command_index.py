@@ -1,8 +1,4 @@
-"""The layout of the commands, so that ``--help`` and shell completion can list them without importing their modules.
-
-A module registers each command under the name with which it was first released. :data:`MOVED` and :data:`FOLDED` give
-the current names, and the released ones remain as hidden aliases.
-"""
+"""The layout of the commands, so that ``--help`` and shell completion can list them without importing their modules."""
 
 from __future__ import annotations
 
@@ -12,7 +8,7 @@ from typing import Final, NamedTuple
 class CommandEntry(NamedTuple):
     """A command's module in :mod:`redrive.cli.commands`, and the first paragraph of its help.
 
-    A group without a module consists of :data:`MOVED` commands. ``tests/cli/test_startup.py`` fails if a summary
+    A group without a module consists of :data:`SUBCOMMAND_MODULES`. ``tests/cli/test_startup.py`` fails if a summary
     differs from the command's own.
     """
 
@@ -90,77 +86,45 @@ USUAL_OPTIONS: Final = {
 }
 """The options that ``--help`` lists for the commands that have many. ``--help-all`` lists the others."""
 
-MOVED: Final = {
-    "plan create": "replay plan",
-    "plan list": "replay list",
-    "plan items": "replay items",
-    "plan diff": "replay diff",
-    "plan approve": "replay approve",
-    "plan reject": "replay reject",
-    "release start": "replay start",
-    "release watch": "replay watch",
-    "release report": "replay report",
-    "release halt": "replay halt",
-    "release resume": "replay resume",
-    "release set-rate": "replay set-rate",
-    "release end": "replay end",
-    "plan rules": "replay rules",
-    "retry": "delivery retry",
-    "retention suggest": "sweep suggest",
-    "retention check": "sweep check",
-    "retention install": "sweep install",
-    "retention uninstall": "sweep uninstall",
-    "migrate": "ledger migrate",
-    "verify": "ledger verify",
-    "backup": "ledger backup",
-    "purge": "ledger purge",
-    "audit": "ledger audit",
-    "rehearse": "ledger rehearse",
-    "schema": "destination schema",
-    "relay": "worker relay",
-    "envelope list": "worker versions",
-    "figures": "status stats",
-    "metrics": "status metrics",
-    "tune": "policy tune",
-    "simulate": "policy simulate",
-    "version": "config version",
+SUBCOMMAND_MODULES: Final = {
+    "replay plan": "plan",
+    "replay list": "plan",
+    "replay items": "plan",
+    "replay diff": "plan",
+    "replay approve": "plan",
+    "replay reject": "plan",
+    "replay start": "release",
+    "replay watch": "release",
+    "replay report": "release",
+    "replay halt": "release",
+    "replay resume": "release",
+    "replay set-rate": "release",
+    "replay end": "release",
+    "replay rules": "plan",
+    "delivery retry": "retry",
+    "sweep suggest": "retention",
+    "sweep check": "retention",
+    "sweep install": "retention",
+    "sweep uninstall": "retention",
+    "ledger migrate": "setup",
+    "ledger verify": "verify",
+    "ledger backup": "backup",
+    "ledger purge": "purge",
+    "ledger audit": "audit",
+    "ledger rehearse": "rehearse",
+    "destination schema": "schema",
+    "worker relay": "worker",
+    "worker versions": "envelope",
+    "status stats": "why",
+    "status metrics": "metrics",
+    "policy tune": "tune",
+    "policy simulate": "simulate",
+    "config version": "setup",
 }
-"""The current name of each command or group that has moved, by registered name. Both names run the same function."""
+"""The subcommands that are defined outside their parent's module, which registers them under these full names."""
 
-FOLDED: Final = {
-    **dict.fromkeys(("timeline", "delivery timeline", "delivery show", "dead show", "plan show"), "show"),
-    **dict.fromkeys(("destination show", "sweep show"), "show"),
-    "delivery resend": "resend",
-    "dead correct": "correct",
-    "delivery hold": "pause",
-    "delivery release": "resume",
-    "delivery cancel": "cancel",
-    "dead discard": "cancel",
-}
-"""The hidden commands that keep their own output, and the command that covers each of them."""
-
-ALIASES: Final = {"resend": "delivery resend"}
-"""The released second name of each command that is visible under its registered name."""
-
-_HIDDEN_MODULES: Final = {
-    **{name: name for name in ("plan", "release", "retry", "retention", "verify", "backup", "purge")},
-    **{name: name for name in ("audit", "rehearse", "schema", "envelope", "metrics", "tune", "simulate", "timeline")},
-    "migrate": "setup",
-    "version": "setup",
-    "relay": "worker",
-    "figures": "why",
-}
 _ENTRIES: Final = {name: entry for section in SECTIONS.values() for name, entry in section.items()}
 SUMMARIES: Final = {name: entry.summary for name, entry in _ENTRIES.items()}
-"""The summary of each visible top-level command, in the order of ``--help``."""
-MODULES: Final = {name: entry.module for name, entry in _ENTRIES.items() if entry.module} | _HIDDEN_MODULES
-"""The module that registers each top-level name."""
-TOP_LEVEL_NAMES: Final = (*SUMMARIES, *_HIDDEN_MODULES)
-
-
-def current_spelling(path: str) -> str:
-    """Return the current name of a command. A dissolved group, such as ``plan``, gives the one with its commands."""
-    if path in SUMMARIES:
-        return path
-    successors = (new.split()[0] for old, new in MOVED.items() if old.startswith(f"{path} "))
-    return MOVED.get(path) or FOLDED.get(path) or next(successors, path)
+"""The summary of each top-level command, in the order of ``--help``."""
+MODULES: Final = {name: entry.module for name, entry in _ENTRIES.items() if entry.module} | SUBCOMMAND_MODULES
+"""The module that registers each name."""

@@ -1,4 +1,4 @@
-"""Gives the registered commands their current names, as listed in :mod:`redrive.cli.command_index`."""
+"""Joins commands with the subcommands that other modules define, as listed in :mod:`redrive.cli.command_index`."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from collections.abc import Callable
 from typing import Any
 
 from redrive.cli.command import OPTIONS_WITH_VALUE, CliGroup
-from redrive.cli.command_index import ALIASES, FOLDED, MOVED, SUMMARIES
+from redrive.cli.command_index import SUBCOMMAND_MODULES, SUMMARIES
 
 
-class MovedCommand:
-    """A command under its current name. Its module is imported on first use."""
+class LazySubcommand:
+    """A subcommand whose module is imported on first use."""
 
     hidden = False
     rich_help_panel = None
@@ -24,7 +24,7 @@ class MovedCommand:
     @functools.cached_property
     def _command(self) -> Any:
         command = copy.copy(self._load())
-        command.name, command.hidden = self.name, False
+        command.name = self.name
         return command
 
     def __getattr__(self, name: str) -> Any:
@@ -85,21 +85,19 @@ class DefaultCommandGroup(CliGroup):
 
 
 def arrange(name: str, command: Any, find_registered: Callable[[str], Any]) -> Any:
-    """Return the top-level command ``name`` with the commands that moved into it, and its aliases hidden.
+    """Return the top-level command ``name`` with the subcommands that other modules define.
 
     Args:
         name: The top-level name.
-        command: The command registered under that name, or None for a group that only has moved commands.
-        find_registered: Function that returns the command registered under a name such as ``plan list``.
+        command: The command registered under that name, or None for a group without a module.
+        find_registered: Function that returns the command registered under a name such as ``replay list``.
     """
-    moved = {new.partition(" ")[2]: old for old, new in (MOVED | ALIASES).items() if new.startswith(f"{name} ")}
+    paths = [path for path in SUBCOMMAND_MODULES if path.startswith(f"{name} ")]
     if command is None:
         command = CliGroup(name=name, help=SUMMARIES[name], no_args_is_help=True, rich_markup_mode="rich")
-    elif moved and not hasattr(command, "commands"):
+    elif paths and not hasattr(command, "commands"):
         command = DefaultCommandGroup(command)
-    for subcommand, registered_name in moved.items():
-        command.commands[subcommand] = MovedCommand(subcommand, functools.partial(find_registered, registered_name))
-    if name in SUMMARIES:  # the help of a hidden group still lists its commands
-        for subcommand, child in getattr(command, "commands", {}).items():
-            child.hidden |= f"{name} {subcommand}" in FOLDED
+    for path in paths:
+        subcommand = path.partition(" ")[2]
+        command.commands[subcommand] = LazySubcommand(subcommand, functools.partial(find_registered, path))
     return command

@@ -11,7 +11,7 @@ import textwrap
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
-from redrive.cli.command_index import MOVED, USUAL_OPTIONS
+from redrive.cli.command_index import USUAL_OPTIONS
 from redrive.cli.filter_help import help_panel, only_common_filters, wants_full_help
 
 GLOBAL_PANEL: Final = "Global options"
@@ -56,7 +56,7 @@ def format_help(command: Any, ctx: Any) -> str:
 def _usual_options(ctx: Any, options: Sequence[Any]) -> list[Any]:
     """Return a command's ``USUAL_OPTIONS``, or else its own options, the common filters and ``--tenant``."""
     path = " ".join(reversed([context.info_name for context in _subcommand_contexts(ctx)]))
-    if flags := USUAL_OPTIONS.get(MOVED.get(path, path)):
+    if flags := USUAL_OPTIONS.get(path):
         by_flag = {flag: option for option in options for flag in option.opts}
         return [by_flag[flag] for flag in flags.split()]
     with only_common_filters(ctx):
@@ -83,8 +83,7 @@ def _usage(command: Any, ctx: Any, arguments: Sequence[Any], width: int) -> Iter
 def _subcommands(command: Any, ctx: Any) -> Iterator[tuple[str, _Row]]:
     for name in command.list_commands(ctx) if hasattr(command, "commands") else ():
         child = command.commands[name]
-        if not child.hidden:
-            yield help_panel(child) or "Commands", (name, child.help.partition("\n\n")[0])
+        yield help_panel(child) or "Commands", (name, child.help.partition("\n\n")[0])
 
 
 def _panel(ctx: Any, option: Any) -> str:

@@ -11,7 +11,7 @@ import contextlib
 import importlib
 import os
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from functools import cache
 from typing import Annotated, Any
 
@@ -29,8 +29,7 @@ from redrive.cli.command import (
     root,
     silence_stdout,
 )
-from redrive.cli.command_index import MODULES as MODULES
-from redrive.cli.command_index import SECTIONS, SUMMARIES, TOP_LEVEL_NAMES, current_spelling
+from redrive.cli.command_index import MODULES, SECTIONS, SUMMARIES
 from redrive.cli.command_tree import arrange
 from redrive.cli.output import Output, OutputMode
 
@@ -57,33 +56,27 @@ class RootGroup(CliGroup):
         super().__init__(**attributes)
         self._registered: dict[str, Any] = dict(self.commands)
         self.commands = {}
-        for name in TOP_LEVEL_NAMES:
+        for name in SUMMARIES:
             is_loaded = name in self._registered or name not in MODULES
-            self._place(name, self._arrange(name) if is_loaded else _UnloadedCommand(name, help=SUMMARIES.get(name)))
+            self._place(name, self._arrange(name) if is_loaded else _UnloadedCommand(name, help=SUMMARIES[name]))
 
     def _arrange(self, name: str) -> Any:
         return arrange(name, self._find_registered(name) if name in MODULES else None, self._find_registered)
 
     def _place(self, name: str, command: Any) -> None:
-        command.hidden = name not in SUMMARIES
         command.rich_help_panel = next((title for title, section in SECTIONS.items() if name in section), None)
         self.commands[name] = command
 
-    def _find_registered(self, path: str) -> Any:
-        """Return the command that a module registers at ``path``, such as ``replay list``. Import it if necessary."""
-        name, _, subcommand = path.partition(" ")
+    def _find_registered(self, name: str) -> Any:
+        """Return the command that a module registers as ``name``, such as ``replay list``. Import it if necessary."""
         if name not in self._registered:
             group: Any = typer.main.get_command(application(name))
             self._registered = {**group._registered, **self._registered}
-        return self._registered[name].commands[subcommand] if subcommand else self._registered[name]
+        return self._registered[name]
 
     def list_commands(self, ctx: Any) -> list[str]:
-        """Return the names of the visible commands, in the order of the help sections."""
+        """Return the names of the commands, in the order of the help sections."""
         return list(SUMMARIES)
-
-    def spellings(self) -> Mapping[str, str]:
-        """Map each name that a user may have meant to the command to suggest for it."""
-        return {name: current_spelling(name) for name in TOP_LEVEL_NAMES}
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         """Import the command that ``args`` starts with, before it is run or its options are completed."""

@@ -1,4 +1,4 @@
-"""Sweeps of the table shapes that common frameworks create, starting from ``retention suggest``."""
+"""Sweeps of the table shapes that common frameworks create, starting from ``sweep suggest``."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def db(url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Sw
 
 def apply_suggested_policy(db: Swept, table: str, **changes: str) -> None:
     """Create the suggested indexes and configure the suggested policy, with some options replaced by TOML values."""
-    policy = ok("retention", "suggest", table).out
+    policy = ok("sweep", "suggest", table).out
     db.do(*re.findall(r"CREATE INDEX[^;]+", policy.replace(" CONCURRENTLY", "")))
     for option in ("max_share", *changes):
         policy = re.sub(rf"(?ms)^{option} = (\[\n.*?^\]|.*?)\n", "", policy)
@@ -50,8 +50,8 @@ def apply_suggested_policy(db: Swept, table: str, **changes: str) -> None:
 
 
 def sweep(policy: str) -> None:
-    ok("retention", "install")
-    ok("retention", "check")
+    ok("sweep", "install")
+    ok("sweep", "check")
     ok("sweep", "run", policy)
     ok("worker", "--burst")
 

@@ -1,4 +1,4 @@
-"""``retention check`` reports the schema properties that would stop a deletion or an update."""
+"""``sweep check`` reports the schema properties that would stop a deletion or an update."""
 
 from __future__ import annotations
 

@@ -44,7 +44,7 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
         "INSERT INTO line (note_id) VALUES (1), (1), (1), (8)",
     )
     ok("init")
-    ok("retention", "install")
+    ok("sweep", "install")
     yield seeded_shop
     seeded_shop.engine.dispose()
 
@@ -64,7 +64,7 @@ def test_sweep_preview_counts_affected_rows_in_every_table_and_legal_holds(shop:
     shop.settings(CHILDREN)
     planned = ok("sweep", "plan", "notes", "--at", AT, "-o", "json").json["impact"]
     assert planned["cutoff_at"].startswith("2026-02-22T02:00")
-    (checked,) = ok("retention", "check", "-o", "json").json["impacts"]
+    (checked,) = ok("sweep", "check", "-o", "json").json["impacts"]
     for impact in (planned, checked):
         assert [tuple(table.values()) for table in impact["tables"]] == [("note", 5, 10, 0.5), ("line", 3, 4, 0.75)]
         assert [(hold["open"], hold["protected"]) for hold in impact["holds"]] == [(2, 1)]
@@ -139,7 +139,7 @@ def test_resuming_or_editing_a_policy_does_not_bypass_sweep_confirmation(shop: S
 
 
 def backlog() -> tuple[float, bool]:
-    page = read(ok("metrics").out)
+    page = read(ok("status", "metrics").out)
     completed = page("redrive_sweep_last_complete_timestamp_seconds", policy="notes")
     return page("redrive_sweep_overdue_rows", policy="notes"), completed > 0
 
@@ -156,7 +156,7 @@ def test_sweep_with_an_undeletable_row_is_shown_as_incomplete_in_every_interface
     (tenant,) = ok("sweep", "report", SWEEP, "-o", "json").json["tenants"]
     assert [tenant[name] for name in ("state", "eligible", "deleted", "held", "remaining")] == ["blocked", 6, 4, 1, 1]
     ok("sweep", "report", SWEEP, "--html", "report.html")
-    pages = [ok("sweep", "list").out, ok("sweep", "show", SWEEP).out, Path("report.html").read_text(encoding="utf-8")]
+    pages = [ok("sweep", "list").out, ok("show", SWEEP).out, Path("report.html").read_text(encoding="utf-8")]
     with application(shop, POLICY + SCHEDULE) as app:
         client = browser(app)
         pages += [client.get(path).text for path in ("/sweeps", f"/sweeps/{SWEEP}")]
@@ -184,7 +184,7 @@ def test_schedule_is_reported_as_failing_when_part_of_its_sweep_is_dead_lettered
 @pytest.mark.slow
 def test_metrics_scrape_succeeds_when_the_database_to_clean_up_is_unreachable(shop: Shop) -> None:
     shop.settings(POLICY + 'database = "sqlite:///missing.db"\n')
-    page = read(ok("metrics").out)
+    page = read(ok("status", "metrics").out)
     assert list(page.metrics["redrive_sweep_metrics_up"].samples.values()) == [0]
     assert not page.metrics["redrive_sweep_overdue_rows"].samples
 

@@ -130,7 +130,7 @@ def kill_worker_mid_sweep(shop: Shop) -> None:
 
 def sweep_with_racing_holds(shop: Shop, kinds: dict[str, str], table: str, kills: int) -> dict[int, str]:
     """Run a sweep while holds are placed and workers are killed. Check that held notes survive, and return them."""
-    ok("retention", "install", "--forget", "notes")  # the shop was installed with other holds
+    ok("sweep", "install", "--forget", "notes")  # the shop was installed with other holds
     ok("sweep", "run", "notes", "--at", AT)
 
     with racing_holds(shop, kinds, table) as held:

@@ -86,10 +86,10 @@ def test_sweep_batch_waits_for_a_legal_hold_inserted_into_a_table_partition(
         f"CREATE TABLE legal_hold (id int, tenant_id text, note_id int, released_at timestamptz) {parent_clause}",
         "CREATE INDEX ON legal_hold (note_id)",
     )
-    ok("retention", "install")
+    ok("sweep", "install")
     shop.do(f"CREATE TABLE part {child_clause}")
-    assert "legal_hold lacks the triggers" in run("retention", "check").out, "the new part has none"
-    ok("retention", "install")
+    assert "legal_hold lacks the triggers" in run("sweep", "check").out, "the new part has none"
+    ok("sweep", "install")
     held, free = shop.add("acme", 200, 2)
     ok("sweep", "run", "notes", "--at", AT)
     with uncommitted_change(shop, sa.text(f"INSERT INTO part VALUES (1, 'acme', {held})")):
@@ -479,7 +479,7 @@ def test_sweep_calling_an_api_respects_its_rate_limit_and_retry_after(
         retried_at = next(at for at, path, status in api.calls if path == tenant and status == 204)
         assert retried_at - refused_at >= 1.0, "Retry-After is a floor"
     assert attempts == {1: tenants - refused, 2: refused}, "who waits because others were refused is not charged"
-    assert ok("sweep", "show", SWEEP, "-o", "json").json["deleted"] == tenants
+    assert ok("show", SWEEP, "-o", "json").json["deleted"] == tenants
 
 
 def test_config_file_policy_overrides_the_application_policy(shop: Shop) -> None:

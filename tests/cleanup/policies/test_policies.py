@@ -62,7 +62,7 @@ def test_failed_sweep_job_of_one_tenant_is_dead_lettered_with_its_reason(shop: S
     run_worker()
     assert (shop.notes(), shop.count("note_line")) == (set(), 0)
     assert tenants()["northgate"]["state"] == "done"
-    assert ok("sweep", "show", SWEEP, "-o", "json").json["children"] == 1
+    assert ok("show", SWEEP, "-o", "json").json["children"] == 1
 
 
 @pytest.mark.promise("sweep-anonymises")
@@ -101,7 +101,7 @@ def test_policy_change_during_a_sweep_can_only_reduce_the_rows_deleted(shop: Sho
     ok("resume", "--tenant", "b", "--reason", "now")
     run_worker()
     assert (len(shop.notes("b")), tenants()["b"]["narrowed"]) == (4, 2)
-    frozen = ok("sweep", "show", SWEEP, "-o", "json").json["policy_version"]
+    frozen = ok("show", SWEEP, "-o", "json").json["policy_version"]
     versions = [frozen, *(tenants()[name]["policy_version"] for name in ("a", "b"))]
     assert len(set(versions)) == 3, "what was authorised stays on record beside what each batch went by"
     shop.settings(POLICY)
@@ -169,11 +169,11 @@ def test_a_cancelled_sweep_deletes_nothing_more_and_can_be_resumed(shop: Shop) -
     assert (tenants()["acme"]["state"], tenants()["acme"]["remaining"]) == ("cancelled", 5)
     assert ok("sweep", "list", "-o", "json").json["items"][0]["cancelled_why"] == "wait for legal"
     assert f"{SWEEP}  cancelled by " in ok("sweep", "list").out
-    assert f"sweep resume {SWEEP}" in ok("sweep", "show", SWEEP).out
+    assert f"sweep resume {SWEEP}" in ok("show", SWEEP).out
     assert ok("sweep", "resume", SWEEP, "-o", "json").json["cancelled_at"] is None
     run_worker()
     assert (shop.notes(), tenants()["acme"]["deleted"]) == (set(), 5)
-    actions = [entry["action"] for entry in ok("audit", "list", "-o", "json").json["items"]]
+    actions = [entry["action"] for entry in ok("ledger", "audit", "list", "-o", "json").json["items"]]
     assert [action for action in actions if action.startswith("sweep.")] == [
         "sweep.resumed",
         "sweep.cancelled",
@@ -202,7 +202,7 @@ def test_killed_and_concurrent_sweep_starts_create_one_set_of_partitions(shop: S
     begin = ("sweep", "run", "notes", "--at", AT)
     killed = wait_for_exit(spawn(*begin, cwd=shop.folder, REDRIVE_FAILPOINT="enqueue.after_commit:1"))
     assert killed.code == -9
-    interrupted = ok("sweep", "show", SWEEP, "-o", "json").json
+    interrupted = ok("show", SWEEP, "-o", "json").json
     assert (interrupted["admitted_at"], 0 < interrupted["partitions"] < 1025) == (None, True), (
         "it says how far it has come"
     )
@@ -210,7 +210,7 @@ def test_killed_and_concurrent_sweep_starts_create_one_set_of_partitions(shop: S
     second_process = spawn(*begin, cwd=shop.folder)
     ok(*begin)
     assert wait_for_exit(second_process).code == 0
-    assert ok("sweep", "show", SWEEP, "-o", "json").json["partitions"] == 1025
+    assert ok("show", SWEEP, "-o", "json").json["partitions"] == 1025
     accepted = {delivery["id"] for delivery in ok("delivery", "list", "--all", "-o", "jsonl").lines}
     assert accepted == {row.delivery for row in shop.rows("redrive_partition")}
 
@@ -232,7 +232,7 @@ def test_retry_after_a_committed_batch_deletes_nothing_more(shop: Shop) -> None:
 
 def retry_without_backoff() -> None:
     (job,) = ok("delivery", "list", "-o", "json").json["items"]
-    ok("retry", job["id"], "--reason", "fixed", "--yes")
+    ok("delivery", "retry", job["id"], "--reason", "fixed", "--yes")
     ok("worker", "--until-idle")
 
 
@@ -256,7 +256,7 @@ def test_nothing_is_deleted_while_the_legal_hold_trigger_is_missing(
     monkeypatch.chdir(tmp_path)
     shop = Shop(database, tmp_path)
     ok("init")
-    ok("retention", "install")
+    ok("sweep", "install")
     notes = shop.add("acme", 200, 3)
     ok("sweep", "run", "notes", "--at", AT)
     shop.do("DROP TRIGGER redrive_hold_placed_tenant_id ON legal_hold")
@@ -264,7 +264,7 @@ def test_nothing_is_deleted_while_the_legal_hold_trigger_is_missing(
     assert shop.notes() == set(notes)
     refused = run("sweep", "run", "notes")
     assert (refused.code, "legal_hold lacks the triggers" in refused.err) == (2, True)
-    ok("retention", "install")
+    ok("sweep", "install")
     retry_without_backoff()
     assert shop.notes() == set()
     shop.engine.dispose()
@@ -274,13 +274,13 @@ def test_nothing_is_deleted_while_the_legal_hold_trigger_is_missing(
 @pytest.mark.full
 def test_missing_indexes_fail_the_check_and_block_the_sweep(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("redrive.cleanup.checks.indexes.SMALL_TABLE_ROWS", 0)
-    assert "no problems found" in ok("retention", "check").out
+    assert "no problems found" in ok("sweep", "check").out
     shop.do(
         "DROP INDEX note_age",
         "DROP INDEX legal_hold_note",
         "CREATE TABLE line (id INTEGER PRIMARY KEY, note INTEGER REFERENCES note (id) ON DELETE CASCADE)",
     )
-    result = run("retention", "check", "notes", "-o", "json")
+    result = run("sweep", "check", "notes", "-o", "json")
     assert result.code == 5
     blockers = [finding["what"] for finding in result.json["items"] if finding["stops"]]
     commands = [
@@ -292,7 +292,7 @@ def test_missing_indexes_fail_the_check_and_block_the_sweep(shop: Shop, monkeypa
     refused = run("sweep", "run", "notes")
     assert (refused.code, "note has no index" in refused.err) == (2, True)
     shop.do(*(command.replace(" CONCURRENTLY", "") for command in commands), "DROP TABLE line")
-    assert "no problems found" in ok("retention", "check").out
+    assert "no problems found" in ok("sweep", "check").out
 
 
 @pytest.mark.promise("retention-check")
@@ -306,7 +306,7 @@ def test_policy_check_warns_when_deleting_child_rows_would_cascade_to_another_ta
     )
     shop.settings(f'{POLICY}children = [{{ table = "line", column = "note" }}]\n')
     ok("sweep", "install")
-    (finding,) = run("retention", "check", "-o", "json").json["items"]
+    (finding,) = run("sweep", "check", "-o", "json").json["items"]
     assert (finding["stops"], "item" in finding["what"]) == (False, True)
 
 
@@ -379,7 +379,7 @@ def test_rows_kept_by_a_trigger_are_reported_and_not_retried_forever(
     shop = Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)
     shop.settings(f"{POLICY}batch = {batch}\n")
     ok("init")
-    ok("retention", "install")
+    ok("sweep", "install")
     shop.do("CREATE TRIGGER refuse BEFORE DELETE ON note BEGIN SELECT RAISE(IGNORE); END")
     notes = shop.add("acme", 200, 3)
     ok("sweep", "run", "notes", "--at", AT)

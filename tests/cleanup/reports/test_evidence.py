@@ -57,7 +57,7 @@ def test_sweep_report_includes_policy_and_legal_hold_versions_failures_and_durat
     acme, bad = shop.add("acme", 200, 3), shop.add("northgate", 200, 4)
     shop.do("INSERT INTO legal_hold (tenant_id, note_id) VALUES ('acme', -1)")
     shop.do("DELETE FROM redrive_hold_change")  # as if this case had been there before the triggers
-    ok("retention", "install")
+    ok("sweep", "install")
     shop.do(f"INSERT INTO note_line VALUES (1, {bad[0]})")
     shop.release(shop.place("acme", acme[0]))
     shop.release(shop.place(None, None))
@@ -120,7 +120,7 @@ def test_sweep_report_counts_undeleted_rows_when_the_cleanup_policy_is_disabled_
     run_worker()
     (tenant,) = ok("sweep", "report", SWEEP, "-o", "json").json["tenants"]
     assert [tenant[name] for name in ("state", "eligible", "held", "remaining")] == ["disabled", 3, 1, 2]
-    assert mentions(ok("sweep", "show", SWEEP).out, "ended", "switched off", "1 partition")
+    assert mentions(ok("show", SWEEP).out, "ended", "switched off", "1 partition")
     page = shop.folder / "report.html"
     ok("sweep", "report", SWEEP, "--html", str(page))
     assert mentions(page.read_text(), "0 of 1", "disabled")

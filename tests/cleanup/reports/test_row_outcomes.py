@@ -159,7 +159,10 @@ def test_cli_and_console_show_waiting_and_stuck_rows(swept: Swept, tmp_path: Pat
         remainder = app.sweeps.show(sweep).describe_remainder()
     options = ("--ledger", swept.ledger, "--config", str(config))
     assert list(remainder) == ["waiting", "stuck"]
-    for output in (page.text, *(ok("sweep", verb, sweep, *options, "-o", "table").out for verb in ("show", "report"))):
+    for output in (
+        page.text,
+        *(ok(*verb, sweep, *options, "-o", "table").out for verb in (["show"], ["sweep", "report"])),
+    ):
         assert all(description in output for description in remainder.values())
     tenants = json.loads(ok("sweep", "report", sweep, *options, "-o", "json").out)["tenants"]
     assert [(row["tenant"], row["waiting"], row["stuck"]) for row in tenants] == [("acme", 1, 0), (NO_TENANT, 0, 1)]

@@ -26,7 +26,7 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
     for tenant in ("acme", "zenith"):
         shop.add(tenant, 200, 2)
     ok("init")
-    ok("retention", "install")
+    ok("sweep", "install")
     ok("sweep", "run", "notes", "--at", AT)
     run_worker()
     yield shop
@@ -35,9 +35,11 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
 
 @pytest.mark.slow
 def test_sweep_reports_show_when_archived_rows_are_erased_and_export_lists_them(shop: Shop, tmp_path: Path) -> None:
-    day = ok("sweep", "show", SWEEP, "-o", "json").json["archive"]["expires_at"][:7]
+    day = ok("show", SWEEP, "-o", "json").json["archive"]["expires_at"][:7]
     ok("sweep", "report", SWEEP, "--html", "report.html")
-    outputs = [ok("sweep", *command).out for command in (("plan", "notes"), ("show", SWEEP), ("report", SWEEP))]
+    outputs = [
+        ok(*command).out for command in (("sweep", "plan", "notes"), ("show", SWEEP), ("sweep", "report", SWEEP))
+    ]
     for output in (*outputs, (tmp_path / "report.html").read_text()):
         assert f"erased at {day}" in " ".join(output.split())
     exported = ok("sweep", "export", SWEEP, "--tenant", "zenith").lines

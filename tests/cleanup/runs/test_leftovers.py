@@ -77,7 +77,7 @@ def test_scheduled_sweep_is_reported_as_failing_after_a_column_is_renamed(
     settings = tomllib.loads((tmp_path / "redrive.toml").read_text())
     app_options = {name: settings[name] for name in ("cleanup", "schedules")}
     ok("init")
-    ok("retention", "install")
+    ok("sweep", "install")
     ok(*(("schedule", "run", "yearly") if renamed == "before the sweep" else ("sweep", "run", "notes")), "--at", AT)
     ok("schedule", "list", "--fail")
     shop.do("ALTER TABLE note RENAME COLUMN created_at TO made_at")

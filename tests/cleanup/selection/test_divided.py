@@ -89,7 +89,7 @@ def test_invalid_output_of_a_custom_partitioning_function_starts_no_sweep(tmp_pa
     monkeypatch.chdir(tmp_path)
     shop = Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)
     ok("init")
-    ok("retention", "install")
+    ok("sweep", "install")
     good = {"tenant": "acme", "key": "all"}
     yielded: list[Any] = []
     with Redrive(shop.url, cleanup={"notes": {**NOTES, "divide": lambda db, before: yielded[-1]}}) as app:

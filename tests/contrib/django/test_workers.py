@@ -113,7 +113,7 @@ print(json.dumps([[result.status, result.attempts, len(result.errors)] for resul
             return [row[0] for row in connection.execute(f"SELECT {action} FROM pg_stat_activity WHERE {where}")]
 
     def verify(self) -> None:
-        self.project.manage("redrive", "verify")
+        self.project.manage("redrive", "ledger", "verify")
 
 
 @pytest.fixture

@@ -51,7 +51,7 @@ def test_backup_taken_while_a_worker_runs_is_complete_and_restorable(folder: Pat
         worker = spawn("worker", "--app", "shop:app", "--slots", "2", *SHORT_LEASE, cwd=folder)
         try:
             until(lambda: delivery_counts("sqlite:///redrive.db")[1])
-            assert ok("backup", "copy.db").out == "copied the ledger to copy.db\n"
+            assert ok("ledger", "backup", "copy.db").out == "copied the ledger to copy.db\n"
         finally:
             worker.terminate()
             wait_for_exit(worker)
@@ -61,27 +61,27 @@ def test_backup_taken_while_a_worker_runs_is_complete_and_restorable(folder: Pat
     accepted, before = delivery_counts("sqlite:///copy.db")
     assert accepted == 300
     assert before >= 1
-    ok("verify", "--ledger", "sqlite:///copy.db")
+    ok("ledger", "verify", "--ledger", "sqlite:///copy.db")
 
     for name in ("redrive.db-wal", "redrive.db-shm"):
         (folder / name).unlink(missing_ok=True)
     shutil.move("copy.db", "redrive.db")
     assert call("up", "--app", "shop:app", "--until-idle", *SHORT_LEASE, cwd=folder).code == 0
     assert delivery_counts("sqlite:///redrive.db") == (300, 300)
-    ok("verify")
+    ok("ledger", "verify")
 
 
 def test_backup_does_not_overwrite_an_existing_file(folder: Path) -> None:
     ok("init")
     (folder / "there").write_text("mine")
-    result = run("backup", "there")
+    result = run("ledger", "backup", "there")
     assert result.code == 6
     assert "there already exists" in result.err
     assert (folder / "there").read_text() == "mine"
-    result = run("backup", "nowhere/copy.db")
+    result = run("ledger", "backup", "nowhere/copy.db")
     assert (result.code, result.err.count("No such file or directory")) == (2, 1)
-    assert run("backup", "copy.db", "--environment", "other").code == 4
-    assert run("backup", "copy.db", "--ledger", "sqlite:///none.db").code == 1
+    assert run("ledger", "backup", "copy.db", "--environment", "other").code == 4
+    assert run("ledger", "backup", "copy.db", "--ledger", "sqlite:///none.db").code == 1
     assert not list(folder.glob("*copy*"))
 
 
@@ -102,7 +102,7 @@ def create_application_tables() -> None:
 def test_application_tables_are_copied_without_integrity_checks(folder: Path) -> None:
     create_application_tables()
     ok("init")
-    ok("backup", "copy.db")
+    ok("ledger", "backup", "copy.db")
     with closing(sqlite3.connect("copy.db")) as conn:
         assert conn.execute("SELECT * FROM shop_coupon").fetchall() == [("SPRING", -1), ("SUMMER", 2)]
     with Redrive("sqlite:///copy.db") as app:
@@ -124,7 +124,7 @@ def test_backup_of_a_corrupt_ledger_fails(folder: Path, with_app_tables: bool) -
     with (folder / "redrive.db").open("r+b") as file:
         file.seek((page - 1) * size)
         file.write(b"\xaa" * size)
-    result = run("backup", "copy.db")
+    result = run("ledger", "backup", "copy.db")
     assert (result.code, "ledger redrive.db is corrupt" in result.err) == (1, True), result.err
     assert not list(folder.glob("*copy*"))
 
@@ -134,7 +134,7 @@ def test_the_documented_dump_of_a_postgres_ledger_can_be_restored(database: str,
     with Redrive(database) as app:
         app.init()
         enqueue(app, 30)
-    result = run("backup", "redrive.dump", "--ledger", database)
+    result = run("ledger", "backup", "redrive.dump", "--ledger", database)
     assert result.code == 2
     assert "pg_dump --format=custom --schema=redrive --file=redrive.dump" in result.err.replace("\n", " ")
     dump = ["--format=custom", "--schema=redrive", "--file=redrive.dump", database]
@@ -144,7 +144,7 @@ def test_the_documented_dump_of_a_postgres_ledger_can_be_restored(database: str,
         restored = postgres.url(name)
         subprocess.run([postgres.bin / "pg_restore", f"--dbname={restored}", "redrive.dump"], check=True, timeout=60)
         assert delivery_counts(restored) == (30, 0)
-        ok("verify", "--ledger", restored)
+        ok("ledger", "verify", "--ledger", restored)
         with Redrive(restored) as app:
             app.handler("work")(lambda context, payload: None)
             app.run(until_idle=True)

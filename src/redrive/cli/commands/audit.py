@@ -1,4 +1,4 @@
-"""``audit``: list, export and verify the audit log."""
+"""``ledger audit``: list, export and verify the audit log."""
 
 from __future__ import annotations
 

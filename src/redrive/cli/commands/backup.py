@@ -1,4 +1,4 @@
-"""``backup``: copy a SQLite ledger."""
+"""``ledger backup``: copy a SQLite ledger."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ File = Annotated[Path, typer.Argument(help="Path of the backup, which must not e
 
 
 def register(app: typer.Typer) -> None:
-    """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "backup", changes=True)(backup)
+    """Register this module's command."""
+    command(app, "ledger backup", changes=True)(backup)
 
 
 def backup(session: CliSession, file: File) -> int | None:

@@ -11,7 +11,6 @@ from rich.text import Text
 from redrive.cli.bulk import Ids as Ids
 from redrive.cli.bulk import read_ids
 from redrive.cli.command import command
-from redrive.cli.commands.delivery import Id, timeline
 from redrive.cli.delivery_rows import Arguments, RowDetails, check_arguments_option, print_filled_columns
 from redrive.cli.filters import (
     After,
@@ -154,11 +153,6 @@ def _print_table(session: CliSession, items: list[DeadLetterView], names: Mappin
     )
 
 
-def show(session: CliSession, delivery: Id) -> int | None:
-    """Show why a delivery was dead-lettered, with its full history."""
-    return timeline(session, delivery)
-
-
 def count(session: CliSession, options: dict[str, Any], deliveries: Ids = None) -> int | None:
     """Count open dead letters by destination, cause and category, the most frequent first.
 
@@ -230,6 +224,5 @@ def _print_error_table(session: CliSession, groups: Sequence[ErrorGroup]) -> Non
 
 
 command(group, "list", settings=("actor",), options=FILTERS)(list_)
-command(group, "show", settings=("tenant",))(show)
 command(group, "count", options=FILTERS)(count)
 command(group, "errors", options=FILTERS)(errors)

@@ -1,4 +1,4 @@
-"""``correct``, ``dead discard`` and ``dead acknowledge``: settle dead letters without replaying them."""
+"""``correct``, ``cancel --dead`` and ``dead acknowledge``: settle dead letters without replaying them."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ CauseId = Annotated[str, typer.Argument(help="ID of the expected cause (exp_...)
 
 
 def register(app: typer.Typer) -> None:
-    """Add ``correct`` to a command group."""
+    """Add ``correct`` to the top-level command group."""
     command(app, "correct", settings=("actor", "tenant"))(correct)
 
 
@@ -260,31 +260,19 @@ def approve_discard(
 def discard(
     session: CliSession,
     options: dict[str, Any],
-    reason: Reason = None,
-    deliveries: Ids = None,
-    resolved: Settled = None,
-    yes: Yes = False,
-    dry_run: DryRun = False,
+    reason: str,
+    deliveries: list[str] | None,
+    resolved: Resolution | None,
+    yes: bool,
 ) -> int | None:
-    """Close dead letters permanently, so that they cannot be replayed. Their history is kept.
-
-    Example: redrive cancel --dead --destination staging --reason 'test data'
-    """
-    reason = _checked_reason(reason, dry_run=dry_run)
+    """Close dead letters permanently, so that they cannot be replayed. Their history is kept."""
     selected, preview = _preview_selection(session, options, deliveries)
     output, closed_count, applied = session.out, 0, resolved is Resolution.APPLIED
-
-    def close() -> int:
-        dead_letters = session.backend().dead_letters
-        return dead_letters.discard(selected, reason=reason, actor=session.actor, applied=applied, seen=preview)
-
-    if preview.count and dry_run:
-        check_change(close)
-    elif preview.count:
+    if preview.count:
         output.confirm(f"permanently discard {plural(preview.count, 'dead letter')}?", yes=yes)
-        closed_count = close()
-    count = preview.count if dry_run else closed_count
-    count_text = plural(count, "dead letter") + (" as already applied" if applied and count else "")
+        dead_letters = session.backend().dead_letters
+        closed_count = dead_letters.discard(selected, reason=reason, actor=session.actor, applied=applied, seen=preview)
+    count_text = plural(closed_count, "dead letter") + (" as already applied" if applied and closed_count else "")
     if not output.is_table:
         output.document(
             {
@@ -296,11 +284,9 @@ def discard(
                 "digest": preview.digest,
                 "needs_approval": preview.needs_approval,
                 "approver": preview.approver,
-                "dry_run": dry_run,
+                "dry_run": False,
             }
         )
-    elif dry_run:
-        output.line(f"would discard {count_text}")
     else:
         output.print_stderr(f"discarded {count_text}")
     return 0
@@ -395,6 +381,4 @@ group = dead.group
 command(group, "acknowledge", settings=("actor",), options=SELECTION)(acknowledge)
 command(group, "expected", settings=("actor", "tenant"))(list_expected)
 command(group, "unmark", settings=("actor", "tenant"))(unmark)
-command(group, "discard", settings=("actor",), options=SELECTION)(discard)
 command(group, "approve-discard", settings=("actor",), options=SELECTION)(approve_discard)
-register(group)

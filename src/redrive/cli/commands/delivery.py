@@ -416,8 +416,3 @@ def release(session: CliSession, delivery: Id, reason: Reason) -> int | None:
 
 
 command(group, "list", settings=("actor",), options=LIST_FILTERS)(list_)
-command(group, "show", settings=("actor", "tenant"))(show)
-command(group, "timeline", settings=("tenant",))(timeline)
-command(group, "hold", settings=("actor", "tenant"), changes=True)(hold)
-command(group, "release", settings=("actor", "tenant"), changes=True)(release)
-command(group, "cancel", settings=("actor",), options=LIST_FILTERS, changes=True)(cancel_selection)

@@ -537,7 +537,6 @@ def _print_secret_note(session: CliSession, options: Mapping[str, Any]) -> None:
 command(group, "add", settings=_SETTINGS, options=ADD_OPTIONS, changes=True)(add)
 command(group, "change", settings=_SETTINGS, options=OPTIONS, changes=True)(change)
 command(group, "list", settings=("tenant",))(list_)
-command(group, "show", settings=("tenant",))(show)
 command(group, "test", settings=(*_SETTINGS, *ENDPOINT_ADDRESS_SETTINGS), changes=True)(probe)
 command(group, "enable", settings=("tenant", "actor"), changes=True)(enable)
 command(group, "disable", settings=("tenant", "actor"), changes=True)(disable)

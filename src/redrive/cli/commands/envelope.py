@@ -1,4 +1,4 @@
-"""``envelope``: show the payload versions in use and the workers that decode them."""
+"""``worker versions``: show the payload versions in use and the workers that decode them."""
 
 from __future__ import annotations
 
@@ -11,8 +11,6 @@ from redrive.cli.command import command
 from redrive.cli.output import format_ago, plural
 from redrive.cli.session import CliSession
 from redrive.ledger.stats.fleet import Envelopes, EnvelopeView
-
-group = typer.Typer(help="Show the payload versions in use and the workers that decode them.", no_args_is_help=True)
 
 
 def list_(session: CliSession) -> int | None:
@@ -83,4 +81,6 @@ def _unused_versions(view: Envelopes) -> list[str]:
     ]
 
 
-command(group, "list", ledger_wide=True)(list_)
+def register(app: typer.Typer) -> None:
+    """Register this module's commands."""
+    command(app, "worker versions", ledger_wide=True)(list_)

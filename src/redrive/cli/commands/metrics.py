@@ -1,4 +1,4 @@
-"""``metrics``: print or serve Prometheus metrics."""
+"""``status metrics``: print or serve Prometheus metrics."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ Listen = Annotated[
 
 
 def register(app: typer.Typer) -> None:
-    """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "metrics")(metrics)
+    """Register this module's command."""
+    command(app, "status metrics")(metrics)
 
 
 def metrics(session: CliSession, listen: Listen = None) -> int | None:

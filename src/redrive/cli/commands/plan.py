@@ -1,4 +1,4 @@
-"""``plan``: create, review and approve replay plans."""
+"""``replay plan`` and its review commands: create, review and approve replay plans."""
 
 from __future__ import annotations
 
@@ -40,7 +40,6 @@ from redrive.domain.values import utc_us
 from redrive.ledger.records import format_span
 from redrive.process.dry_run import describe_change
 
-group = typer.Typer(help="Create, review and approve replay plans.", no_args_is_help=True)
 Digest = Annotated[
     str | None,
     typer.Option("--digest", help="Approve only if the plan has this digest or digest prefix", metavar="SHA256"),
@@ -295,11 +294,12 @@ def rules(
     return 0
 
 
-command(group, "create", settings=("actor",), options={**SELECTION, **PACING, **TARGET}, changes=True)(create)
-command(group, "list", settings=("tenant",))(list_)
-command(group, "show", settings=("tenant",))(show)
-command(group, "items", settings=("tenant",))(items)
-command(group, "diff", settings=("tenant",))(diff)
-command(group, "approve", settings=("actor", "tenant"), changes=True)(approve)
-command(group, "reject", settings=("actor", "tenant"), changes=True)(reject)
-command(group, "rules", settings=("actor",), changes=True)(rules)
+def register(app: typer.Typer) -> None:
+    """Register this module's commands."""
+    command(app, "replay plan", settings=("actor",), options={**SELECTION, **PACING, **TARGET}, changes=True)(create)
+    command(app, "replay list", settings=("tenant",))(list_)
+    command(app, "replay items", settings=("tenant",))(items)
+    command(app, "replay diff", settings=("tenant",))(diff)
+    command(app, "replay approve", settings=("actor", "tenant"), changes=True)(approve)
+    command(app, "replay reject", settings=("actor", "tenant"), changes=True)(reject)
+    command(app, "replay rules", settings=("actor",), changes=True)(rules)

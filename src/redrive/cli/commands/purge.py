@@ -1,4 +1,4 @@
-"""``purge``: apply ledger retention on demand."""
+"""``ledger purge``: apply ledger retention on demand."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ Limit = Annotated[
 
 
 def register(app: typer.Typer) -> None:
-    """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "purge", settings=("retention", "actor"))(purge)
+    """Register this module's command."""
+    command(app, "ledger purge", settings=("retention", "actor"))(purge)
 
 
 def purge(session: CliSession, dry_run: DryRun = False, limit: Limit = None, reason: WhyNot = None) -> int | None:

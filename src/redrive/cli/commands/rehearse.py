@@ -1,4 +1,4 @@
-"""``rehearse``: test retries and recovery end to end, or test a receiver's deduplication."""
+"""``ledger rehearse``: test retries and recovery end to end, or test a receiver's deduplication."""
 
 from __future__ import annotations
 
@@ -39,9 +39,9 @@ _MARKS: Final = {
 
 
 def register(app: typer.Typer) -> None:
-    """Add this module's command to the top-level ``redrive`` command group."""
+    """Register this module's command."""
     settings = ("mechanism", "tenant", "actor", "allowed_private", "allowed_ports", "allow_http")
-    command(app, "rehearse", settings=settings)(rehearse)
+    command(app, "ledger rehearse", settings=settings)(rehearse)
 
 
 def rehearse(

@@ -1,4 +1,4 @@
-"""``release``: run a replay plan at a controlled rate."""
+"""``replay start`` and the commands for a running replay: run a replay plan at a controlled rate."""
 
 from __future__ import annotations
 
@@ -33,7 +33,6 @@ from redrive.process.dry_run import current_dry_run, describe_change, stop_if_dr
 
 _CHECK_S: Final = 2.0
 """Seconds between checks for blocked destinations and missing workers while watching."""
-group = typer.Typer(help="Start, watch, halt or resume a planned replay.", no_args_is_help=True)
 Some = Annotated[str | None, typer.Argument(help="Replay ID (rdr_...); omit with --all", metavar="[ID]")]
 
 
@@ -239,10 +238,12 @@ def _interruptible() -> Iterator[threading.Event]:
         signal.signal(signal.SIGINT, previous_handler)
 
 
-command(group, "start", settings=("actor", "tenant"), changes=True)(start)
-command(group, "watch", settings=("tenant",), changes=True)(watch)
-command(group, "halt", settings=("actor", "tenant"), changes=True)(halt)
-command(group, "resume", settings=("actor", "tenant"), changes=True)(resume)
-command(group, "set-rate", settings=("actor", "tenant"), changes=True)(set_rate)
-command(group, "end", settings=("actor", "tenant"), changes=True)(end)
-command(group, "report", settings=("tenant",))(report)
+def register(app: typer.Typer) -> None:
+    """Register this module's commands."""
+    command(app, "replay start", settings=("actor", "tenant"), changes=True)(start)
+    command(app, "replay watch", settings=("tenant",), changes=True)(watch)
+    command(app, "replay halt", settings=("actor", "tenant"), changes=True)(halt)
+    command(app, "replay resume", settings=("actor", "tenant"), changes=True)(resume)
+    command(app, "replay set-rate", settings=("actor", "tenant"), changes=True)(set_rate)
+    command(app, "replay end", settings=("actor", "tenant"), changes=True)(end)
+    command(app, "replay report", settings=("tenant",))(report)

@@ -1,4 +1,4 @@
-"""``retention``: draft, check, install and uninstall cleanup policies."""
+"""``sweep suggest``, ``check``, ``install`` and ``uninstall``: draft, check, install and uninstall cleanup policies."""
 
 from __future__ import annotations
 
@@ -14,7 +14,6 @@ from redrive.domain.selectors import without_none
 from redrive.errors import Conflict, RedriveError
 from redrive.process.dry_run import current_dry_run, describe_change
 
-group = typer.Typer(help="Draft, check and install cleanup policies for your tables.", no_args_is_help=True)
 EXIT_BLOCKED = 5
 NO_POLICY = "there is no policy yet: draft one with redrive sweep suggest TABLE"
 _Sql = Annotated[bool, typer.Option("--sql", help="Print the SQL for your own migrations, and change nothing")]
@@ -201,7 +200,9 @@ def _print_sql(session: CliSession, script: str) -> int:
     return 0
 
 
-command(group, "suggest")(suggest)
-command(group, "check")(check)
-command(group, "install", changes=True)(install)
-command(group, "uninstall", settings=("actor",), changes=True)(uninstall)
+def register(app: typer.Typer) -> None:
+    """Register this module's commands."""
+    command(app, "sweep suggest")(suggest)
+    command(app, "sweep check")(check)
+    command(app, "sweep install", changes=True)(install)
+    command(app, "sweep uninstall", settings=("actor",), changes=True)(uninstall)

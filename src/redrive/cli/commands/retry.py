@@ -1,4 +1,4 @@
-"""``retry``: move the next attempt of waiting deliveries forward."""
+"""``delivery retry``: move the next attempt of waiting deliveries forward."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ RetryRate = Annotated[
 
 
 def register(app: typer.Typer) -> None:
-    """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "retry", settings=("actor",), options=LIST_FILTERS, changes=True)(retry)
+    """Register this module's command."""
+    command(app, "delivery retry", settings=("actor",), options=LIST_FILTERS, changes=True)(retry)
 
 
 def retry(

@@ -1,4 +1,4 @@
-"""``schema``: manage the JSON Schemas that event payloads must satisfy."""
+"""``destination schema``: manage the JSON Schemas that event payloads must satisfy."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``init``, ``migrate``, ``check``, ``config``, ``version``."""
+"""``init``, ``ledger migrate``, ``check``, ``config``, ``config version``."""
 
 from __future__ import annotations
 
@@ -63,12 +63,12 @@ _MAX_CHECK_WIDTH = 40
 
 
 def register(app: typer.Typer) -> None:
-    """Add this module's commands to the top-level ``redrive`` command group."""
+    """Register this module's commands."""
     command(app, "init", changes=True)(init)
-    command(app, "migrate", changes=True)(migrate)
+    command(app, "ledger migrate", changes=True)(migrate)
     command(app, "check", settings=("retention", "mechanism"))(check)
     command(app, "config", settings=[name for name in setting_options() if name not in COMMON_SETTINGS])(config)
-    command(app, "version")(version)
+    command(app, "config version")(version)
 
 
 def init(

@@ -1,4 +1,4 @@
-"""``simulate``: compare retry policies on a scenario."""
+"""``policy simulate``: compare retry policies on a scenario."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ Print = Annotated[bool, typer.Option("--print", help="Print the scenario's TOML 
 
 
 def register(app: typer.Typer) -> None:
-    """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "simulate")(simulate)
+    """Register this module's command."""
+    command(app, "policy simulate")(simulate)
 
 
 def simulate(

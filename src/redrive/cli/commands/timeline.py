@@ -1,12 +1,9 @@
-"""``timeline``: show the history of a delivery, event, destination or replay."""
+"""``show --timeline``: show the history of a delivery, event, destination or replay."""
 
 from __future__ import annotations
 
-from typing import Annotated, Final
+from typing import Final
 
-import typer
-
-from redrive.cli.command import command
 from redrive.cli.commands import delivery
 from redrive.cli.commands.redrive_output import format_replay, print_approval_steps
 from redrive.cli.explain import entry_line
@@ -14,22 +11,12 @@ from redrive.cli.session import CliSession
 
 _MAX_SHOWN: Final = 5
 """Maximum number of an event's deliveries whose current state is explained."""
-Subject = Annotated[
-    str, typer.Argument(help="ID of a delivery, event, replay or destination, or a destination name", metavar="ID|NAME")
-]
 
 
-def register(app: typer.Typer) -> None:
-    """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "timeline", settings=("tenant",))(timeline)
-
-
-def timeline(session: CliSession, subject: Subject) -> int | None:
+def timeline(session: CliSession, subject: str) -> int | None:
     """Show the history of a delivery, event, destination or replay.
 
     Entries are listed oldest first.
-
-    Example: redrive show orders
     """
     subject = subject.strip()
     if subject.startswith("dlv_"):

@@ -1,4 +1,4 @@
-"""``tune``: recommend retry budgets from the ledger's history."""
+"""``policy tune``: recommend retry budgets from the ledger's history."""
 
 from __future__ import annotations
 
@@ -88,8 +88,8 @@ HtmlFile = Annotated[
 
 
 def register(app: typer.Typer) -> None:
-    """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "tune")(tune)
+    """Register this module's command."""
+    command(app, "policy tune")(tune)
 
 
 def tune(

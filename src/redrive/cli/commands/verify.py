@@ -1,4 +1,4 @@
-"""``verify``: check the ledger's internal consistency."""
+"""``ledger verify``: check the ledger's internal consistency."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ Repair = Annotated[
 
 
 def register(app: typer.Typer) -> None:
-    """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "verify", settings=("actor",), changes=True)(verify)
+    """Register this module's command."""
+    command(app, "ledger verify", settings=("actor",), changes=True)(verify)
 
 
 def verify(session: CliSession, repair_clock: Repair = False, reason: WhyNot = None) -> int | None:

@@ -1,4 +1,4 @@
-"""``why`` and ``figures``: explain blocked deliveries and show worker statistics."""
+"""``why`` and ``status stats``: explain blocked deliveries and show worker statistics."""
 
 from __future__ import annotations
 
@@ -61,9 +61,9 @@ Credential = Annotated[
 
 
 def register(app: typer.Typer) -> None:
-    """Add this module's commands to the top-level ``redrive`` command group."""
+    """Register this module's commands."""
     command(app, "why")(why)
-    command(app, "figures", ledger_wide=True)(figures)
+    command(app, "status stats", ledger_wide=True)(figures)
 
 
 def why(

@@ -1,4 +1,4 @@
-"""``up``, ``worker`` and ``relay``: run and list workers."""
+"""``up``, ``worker`` and ``worker relay``: run and list workers."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ ProbePipe = Annotated[int | None, typer.Option("--probe-pipe", hidden=True)]
 
 
 def register(app: typer.Typer) -> None:
-    """Add this module's commands to the top-level ``redrive`` command group."""
+    """Register this module's commands."""
     command(app, "up", settings=(*_WORKER_SETTINGS, *_SERVER_SETTINGS))(up)
     group = typer.Typer()
     default(group, settings=(*_WORKER_SETTINGS, "processes", "probe"))(worker)
@@ -83,7 +83,7 @@ def register(app: typer.Typer) -> None:
     command(group, "interrupt", settings=("actor",), changes=True)(hangs.interrupt)
     app.add_typer(group, name="worker", cls=CliGroup)
     relay_settings = ("mechanism", "slots", "lease", "reap", "retention", "log_format", *_HANDLER_SETTINGS, "probe")
-    command(app, "relay", settings=relay_settings)(relay)
+    command(app, "worker relay", settings=relay_settings)(relay)
 
 
 def up(

@@ -1,4 +1,4 @@
--- Cleanup after `redrive rehearse`.
+-- Cleanup after `redrive ledger rehearse`.
 
 -- name: rehearsal_minutes_delete
 -- Delete the recent statistics of one of the rehearsal's tenants. $1 tenant

@@ -1,4 +1,4 @@
--- Queries for `redrive verify`, which reads each table in ranges of seqs.
+-- Queries for `redrive ledger verify`, which reads each table in ranges of seqs.
 
 -- name: verify_top (postgres)
 -- The highest seq in any table that indexes it, and the highest event_seq.

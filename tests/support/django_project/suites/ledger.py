@@ -30,10 +30,10 @@ class Committed(TransactionTestCase):
     def test_idempotency_keys_do_not_leak_between_django_test_cases(self):
         job = create_group.using(key=2).enqueue("staff")
         assert job.created
-        call_command("redrive", "delivery", "show", job.delivery_id, "-o", "json", stdout=(stdout := io.StringIO()))
+        call_command("redrive", "show", job.delivery_id, "-o", "json", stdout=(stdout := io.StringIO()))
         assert json.loads(stdout.getvalue())["handler"] == create_group.name
         with self.assertRaises(CommandError):
-            call_command("redrive", "delivery", "show", "nonsense", stderr=io.StringIO())
+            call_command("redrive", "show", "nonsense", stderr=io.StringIO())
 
     test_again = test_idempotency_keys_do_not_leak_between_django_test_cases
 
