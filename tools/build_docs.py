@@ -18,8 +18,6 @@ from tree import project_files, report, root_argument
 CODE_OR_LINK = re.compile(r"(`+).*?\1|\]\((?![a-z]+:)(?P<path>[^)#\s]+)", re.DOTALL)
 """Matches the path of a relative link. Code is matched first, so that text in code is never read as a link."""
 IMAGES = {".png", ".svg", ".jpg", ".gif"}
-FORWARDING_TITLE = b"# Moved: "
-"""Starts a page that only keeps a released link working. The index does not list such pages."""
 
 
 class Pages:
@@ -86,8 +84,7 @@ def main() -> int:
     for path in [*root.glob("*.md"), *(root / "docs").rglob("*.*")]:
         pages.add(path)
     nav = json.dumps(navigation((root / "docs" / "index.md").read_text(encoding="utf-8")))
-    current_pages = [page for page in root.glob("docs/**/*.md") if not page.read_bytes().startswith(FORWARDING_TITLE)]
-    names = [page.relative_to(root / "docs") for page in current_pages]
+    names = [page.relative_to(root / "docs") for page in root.glob("docs/**/*.md")]
     unlisted = [name for name in names if name.parts[0] != "decisions" and f'"{name}"' not in nav]
     problems = pages.problems + [f"docs/{name}: add this page to docs/index.md" for name in unlisted]
     settings = (root / "mkdocs.yml").read_text(encoding="utf-8")

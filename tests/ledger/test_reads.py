@@ -54,7 +54,6 @@ from redrive.ledger.records import (
 from redrive.ledger.sqlite.statements import sql as sqlite_text
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import status
-from redrive.operations.operator_api import Operations
 
 T0 = "2027-01-15T08:00:00.000000Z"
 
@@ -593,20 +592,6 @@ def test_pages_join_without_a_gap_or_a_repeat_while_rows_arrive(with_deliveries:
             if after is None:
                 break
         assert found_keys == expected_keys
-
-
-def test_cursor_from_0_3_0_still_works(with_deliveries: LedgerHarness) -> None:
-    operations, delivery_cursor, dead_letter_cursor = (
-        Operations(with_deliveries.ledger),
-        "AAAAAAAAAAOKX97TOLEv",
-        "AAAAAAAAAANV2RlG-PF9",
-    )
-    all_deliveries = operations.search().items
-    assert operations.search(after=delivery_cursor).items == all_deliveries[-2:], "each names the third"
-    assert operations.dead_letters(after=dead_letter_cursor).items == operations.dead_letters().items[-2:]
-    for invalid_cursor in (dead_letter_cursor, "AAAAAAAAAAA=", "AAAAAAAAAAOKX97TOLEw"):
-        with pytest.raises(InvalidInput):
-            operations.search(after=invalid_cursor)
 
 
 @pytest.mark.promise("search-keyset")

@@ -70,7 +70,7 @@ def test_purge_previews_deletes_and_reports_its_rules(ledger: str, tmp_path: Pat
     assert "deleted 0 deliveries" in ok("ledger", "purge").out
     runs = run_json("sweep", "list", "ledger")["items"]
     assert [run["deleted"] for run in runs] == [1, 2]
-    assert "ENDED AS   STATE" in ok("sweep", "report", runs[0]["id"]).out
+    assert "FINAL STATE  STATE" in ok("sweep", "report", runs[0]["id"]).out
     page = tmp_path / "report.html"
     ok("sweep", "report", runs[0]["id"], "--html", str(page))
     assert "1 delivery was deleted in " in page.read_text()

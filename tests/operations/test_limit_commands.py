@@ -88,7 +88,7 @@ def test_limits_are_set_listed_changed_and_cleared(ledger: str) -> None:
     }
     assert list(list_limits()) == ["all", "handler mail", "tenant gold", "tenant trial", "credential shared"]
     table = ok("limit", "list").out.splitlines()
-    assert table[0].split() == ["GATE", "LIMITS", "IN", "USE", "CLOSED", "SET", "BY"]
+    assert table[0].split() == ["SCOPE", "LIMITS", "IN", "USE", "BLOCKED", "SET", "BY"]
     assert [" ".join(row.split()) for row in table[1:4]] == [
         "everything 200/s, burst 20 0 of 20 tokens - ops@host",
         "handler mail 5 at once 0 of 5 running - ada@host",

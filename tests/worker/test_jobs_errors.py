@@ -98,7 +98,7 @@ def test_cli_views_show_the_exception_class_and_possible_side_effects(
     assert listed.startswith("DELIVERY STATE TRIES LAST WHAT TO TENANT SCOPE WHEN UTC "), "the columns of 0.3.0"
     assert f" {job} dead 3/3 handler_error charge 1 - default - accepted " in listed
     assert listed.endswith(" in_doubt KeyError")
-    assert dead.startswith("DELIVERY GEN CAUSE LAST TRIES WHAT TO TENANT SCOPE DIED UTC "), "the columns of 0.3.0"
+    assert dead.startswith("DELIVERY GEN CAUSE LAST TRIES WHAT TO TENANT SCOPE FAILED UTC ")
     assert f" {job} 0 attempts_exhausted handler_error 3 charge - default - " in dead
     assert " in_doubt KeyError " in dead
     for output in (

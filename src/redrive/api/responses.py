@@ -103,7 +103,7 @@ class ResponseSchemas:
 
     def _record_ref(self, cls: type) -> dict[str, Any]:
         if cls not in self._names:
-            schema_name = self._names[cls] = schemas.SCHEMA_NAMES.get(cls.__name__, cls.__name__.removesuffix("View"))
+            schema_name = self._names[cls] = cls.__name__.removesuffix("View")
             assert schema_name not in self.named, f"two records are called {schema_name}"
             self.named[schema_name] = {}  # placeholder for recursive records
             build_custom = schemas.CUSTOM_SCHEMAS.get(cls)

@@ -24,41 +24,6 @@ TIME: Final = {"type": "string", "format": "date-time"}
 NULLABLE_TEXT: Final = {"type": ["string", "null"]}
 DIGEST: Final = {"type": "string", "description": "Hash of the selected deliveries and of which may have taken effect."}
 
-SCHEMA_NAMES: Final[Mapping[str, str]] = {
-    "AuditChange": "Change",
-    "BlockedScopeResponse": "ClosedGate",
-    "ClearLimitResponse": "Cleared",
-    "CorrectionResponse": "Corrected",
-    "DeadLetterCount": "DeadCount",
-    "DestinationToggleResponse": "Switched",
-    "DiscardPreviewResponse": "Chosen",
-    "DiscardResponse": "Closed",
-    "FleetStatistics": "Figures",
-    "InDoubtResponse": "InDoubt",
-    "LimitResponse": "LimitedGate",
-    "LimitStatistics": "GateFigure",
-    "OverviewResponse": "Situation",
-    "PlanDiff": "Difference",
-    "PlanPreview": "Survey",
-    "PolicyFinding": "Finding",
-    "PreflightResult": "Evidence",
-    "PreviewGroup": "Group",
-    "ProbeResult": "Tried",
-    "ReceiptVerification": "Proof",
-    "RemovalImpact": "Removal",
-    "RemoveSchemaResponse": "Unchecked",
-    "ReplayItem": "Item",
-    "ReplayLimit": "Ceiling",
-    "ReplayReasonCount": "RedriveReason",
-    "RetentionResponse": "Kept",
-    "StateCount": "Stands",
-    "StateReason": "Reason",
-    "StatusExplanation": "Because",
-    "TenantBacklog": "SweepDue",
-    "TenantStatistics": "TenantFigure",
-    "UnclaimedWork": "Unclaimed",
-}
-"""Released schema names, by the name of the class that they describe."""
 HIDDEN_FIELDS: Final[Mapping[type, str]] = {DeadLetterView: "number", PauseView: "number"}
 """Ledger-wide sequence numbers, which responses omit."""
 PROPERTY_OVERRIDES: Final[Mapping[type, Mapping[str, Any]]] = {

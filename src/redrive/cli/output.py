@@ -49,19 +49,6 @@ _STYLES: Final = {
     "retryable": ("↻", "yellow"),
     "permanent": ("✗", "red"),
 }
-TERMINAL_HEADINGS: Final = {
-    "ASKED FOR BY": "REQUESTED BY",
-    "CLOSED": "BLOCKED",
-    "DIED": "FAILED",
-    "DWELL": "QUEUE WAIT",
-    "ENDED AS": "FINAL STATE",
-    "FOR EXAMPLE": "SAMPLE",
-    "GATE": "SCOPE",
-    "PLACES USED NOW": "CONCURRENCY USED",
-    "TOOK": "DURATION",
-    "WHAT CONTRADICTS WHAT": "INCONSISTENCY",
-}
-"""Column headings shown on a terminal, by piped heading. Piped headings never change, because scripts read them."""
 Cell = str | Text
 """Text to print. Commands in a ``str`` get the user's connection options, but a ``Text`` is never changed."""
 _HINT_COLUMNS: Final = frozenset({"COMMAND", "HINT", "WHAT TO DO"})
@@ -229,8 +216,7 @@ class Output:
             return
         rich_table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
         for name in head:
-            heading = TERMINAL_HEADINGS.get(name, name)
-            rich_table.add_column(heading, justify="right" if name in right else "left", overflow="fold")
+            rich_table.add_column(name, justify="right" if name in right else "left", overflow="fold")
         footnotes: list[str] = []  # a column would wrap a command
         for row in rows:
             cells = list(row)

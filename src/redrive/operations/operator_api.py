@@ -21,7 +21,6 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.cancel import cancel
 from redrive.ledger.lifecycle.continuation import close_audited, find_open_dead_letters, lock_with_continuations
 from redrive.ledger.limits import admission
-from redrive.ledger.queries import legacy_cursors
 from redrive.ledger.queries import timeline as timelines
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.records import (
@@ -89,7 +88,7 @@ class Operations:
         from redrive.ledger.queries import search
 
         def query(tx: Tx) -> Page[DeliveryView]:
-            start = legacy_cursors.read(legacy_cursors.DELIVERIES, lookup.resolve_cursor(tx, actor, after))
+            start = lookup.resolve_cursor(tx, actor, after)
             return search.search_deliveries(
                 tx, lookup.search_filters(tx, actor, filters or DeliveryFilter()), start, _check_page_size(limit)
             )
@@ -485,7 +484,7 @@ class Operations:
         from redrive.ledger.queries import search
 
         def query(tx: Tx) -> Page[DeadLetterView]:
-            start = legacy_cursors.read(legacy_cursors.DEAD_LETTERS, lookup.resolve_cursor(tx, actor, after))
+            start = lookup.resolve_cursor(tx, actor, after)
             return search.search_dead(
                 tx, lookup.search_filters(tx, actor, filters or DeadLetterFilter()), start, _check_page_size(limit)
             )

@@ -72,7 +72,7 @@ def test_sweep_report_includes_policy_and_legal_hold_versions_failures_and_durat
     assert [by_tenant["acme"][name] for name in names] == [3, 2, 1, 0, 0, version, 6]
     assert [by_tenant["northgate"][name] for name in names[:5]] == [4, 3, 0, 1, 1]
     table = ok("sweep", "report", SWEEP).out
-    assert all(word in table for word in ("FAILED", "HOLD VERSION", "TOOK", version, "in progress"))
+    assert all(word in table for word in ("FAILED", "HOLD VERSION", "DURATION", version, "in progress"))
     shop.do("DELETE FROM note_line")
     run("replay", by_tenant["northgate"]["delivery"], "--reason", "its lines are gone", "--yes", "--wait", "0s")
     run_worker()

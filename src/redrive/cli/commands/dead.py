@@ -122,7 +122,7 @@ def _print_table(session: CliSession, items: list[DeadLetterView], names: Mappin
         "TO",
         "TENANT",
         "SCOPE",
-        "DIED",
+        "FAILED",
         "UTC",
         "EFFECT",
         "ERROR",

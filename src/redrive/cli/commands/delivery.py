@@ -32,37 +32,13 @@ from redrive.cli.timeline_output import print_timeline
 from redrive.cli.values import read_seconds
 from redrive.domain.effect import Ambiguity
 from redrive.domain.error_text import missing_message_hint
-from redrive.domain.recovery import RecoveryOption
 from redrive.errors import InvalidInput, ResultUnavailable
-from redrive.insight.explanation import ExplanationInput, last_result, request_count
-from redrive.insight.reasons import StateReason
+from redrive.insight.explanation import last_result, request_count
 from redrive.ledger.limits.pauses import ActivePauses
 from redrive.ledger.records import DeliveryView, PauseView
 
 group = typer.Typer(help="List deliveries, or skip their backoff.", no_args_is_help=True)
 Id = Annotated[str, typer.Argument(help="Delivery ID (dlv_...)", metavar="ID")]
-
-
-def known(session: CliSession, delivery: str) -> ExplanationInput:
-    """Read the data needed to explain a delivery. Kept for compatibility; commands use ``insight.explain``."""
-    operations = session.operations
-    view, attempts, entries = operations.show(delivery), operations.attempts(delivery), operations.timeline(delivery)
-    explanation = session.insight.why(delivery)
-    reasons = (
-        StateReason(explanation.code, explanation.text, explanation.since_at, explanation.until_at),
-        *explanation.also,
-    )
-    is_waiting = view.disposition == "waiting"
-    has_worker = all(reason.code != "no_worker" for reason in reasons) if is_waiting else None
-    pauses = (
-        operations.pausing.active_pauses().for_delivery(view.handler, view.destination, view.tenant)
-        if is_waiting
-        else ()
-    )
-    option = RecoveryOption.in_command(session.insight.explain(delivery).command)
-    return ExplanationInput(
-        view, attempts, entries, operations.destination_names(), session.now(), has_worker, pauses, reasons, option
-    )
 
 
 def list_(

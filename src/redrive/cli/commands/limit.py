@@ -152,7 +152,7 @@ def list_(session: CliSession) -> int | None:
         ]
         for view in views
     ]
-    session.out.table(["GATE", "LIMITS", "IN USE", "CLOSED", "SET BY"], rows)
+    session.out.table(["SCOPE", "LIMITS", "IN USE", "BLOCKED", "SET BY"], rows)
     return 0
 
 

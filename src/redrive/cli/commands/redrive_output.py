@@ -419,7 +419,7 @@ def show_sample(
         for dead_letter in sorted(latest.values(), key=lambda dead_letter: -dead_letter.number)
     ]
     if rows:
-        session.out.table(("FOR EXAMPLE", "TO", "LAST REASON", "DIED", "VERDICT"), rows)
+        session.out.table(("SAMPLE", "TO", "LAST REASON", "FAILED", "VERDICT"), rows)
 
 
 def format_replay(view: RedriveView, now: int) -> str:

@@ -287,7 +287,7 @@ def history(
         [format_utc(view.due_at), view.decision, _outcome_cell(session, view), view.delivery or "-", view.actor or "-"]
         for view in occurrences
     ]
-    session.out.table(["DUE", "DECISION", "OUTCOME", "DELIVERY", "ASKED FOR BY"], rows)
+    session.out.table(["DUE", "DECISION", "OUTCOME", "DELIVERY", "REQUESTED BY"], rows)
     return 0
 
 

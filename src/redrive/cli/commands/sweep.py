@@ -309,8 +309,8 @@ def report(
         for result in results
     ]
     if rows:
-        headers = [*(name.upper() for name in COUNTS), "HOLD VERSION", "TOOK"]
-        first_header = "ENDED AS" if view.policy == OWN_RETENTION else "TENANT"
+        headers = [*(name.upper() for name in COUNTS), "HOLD VERSION", "DURATION"]
+        first_header = "FINAL STATE" if view.policy == OWN_RETENTION else "TENANT"
         columns = [first_header, "STATE", *headers, "PROBLEM"]
         rare_counts = ("NARROWED", "FAILED", "REMAINING", "WAITING", "STUCK")
         print_filled_columns(session, columns, rows, right=headers, omit_if_zero=rare_counts)

@@ -59,7 +59,7 @@ def print_report(out: Output, report: IntegrityReport) -> None:
         return
     out.line(f"{plural(report.total, 'problem')} in {plural(report.checked, 'delivery')}", style="bold red")
     rows = [(problem.rule, problem.delivery or "-", problem.message) for problem in report.problems]
-    out.table(("RULE", "DELIVERY", "WHAT CONTRADICTS WHAT"), rows)
+    out.table(("RULE", "DELIVERY", "INCONSISTENCY"), rows)
     hidden_count = report.total - len(report.problems)
     if hidden_count > 0:
         out.note(f"and {plural(hidden_count, 'more problem')}")

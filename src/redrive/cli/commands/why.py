@@ -153,7 +153,7 @@ def _to_document(explanation: StatusExplanation) -> dict[str, Any]:
 def figures(session: CliSession, window: Window = "5m") -> int | None:
     """Show statistics on queue wait, tenant fairness and limit usage.
 
-    Queue wait (DWELL when piped) is the time from when a delivery is due until its attempt starts. Jain's fairness
+    Queue wait is the time from when a delivery is due until its attempt starts. Jain's fairness
     index is 1 when tenants were served in proportion to their weights, and 1/n when only one of n tenants was served.
 
     Example: redrive status stats --window 1h
@@ -176,13 +176,13 @@ def figures(session: CliSession, window: Window = "5m") -> int | None:
             )
             for tenant_stats in stats.tenants[:_MAX_SHOWN]
         ]
-        output.table(("TENANT", "WEIGHT", "SERVED", "RATE", "DWELL", "LONGEST"), rows)
+        output.table(("TENANT", "WEIGHT", "SERVED", "RATE", "QUEUE WAIT", "LONGEST"), rows)
         if len(stats.tenants) > _MAX_SHOWN:
             output.note(f"and {len(stats.tenants) - _MAX_SHOWN:,} tenants that waited less: -o json has them all")
     if stats.gates:
         names = session.operations.destination_names()
         limit_rows = [_limit_usage_row(limit_stats, names) for limit_stats in stats.gates]
-        output.table(("GATE", "RATE", "USED IN WINDOW", "TOKENS USED NOW", "PLACES USED NOW"), limit_rows)
+        output.table(("SCOPE", "RATE", "USED IN WINDOW", "TOKENS USED NOW", "CONCURRENCY USED"), limit_rows)
     return 0
 
 

@@ -184,16 +184,14 @@ def count_bounded(tx: Tx, filters: DeadLetterFilter, most: int) -> Count:
     return Count(int(matches or 0), count > most)
 
 
-def search_dead(
-    tx: Tx, filters: DeadLetterFilter, after: str | int | None = None, limit: int = 50
-) -> Page[DeadLetterView]:
+def search_dead(tx: Tx, filters: DeadLetterFilter, after: str | None = None, limit: int = 50) -> Page[DeadLetterView]:
     """Return a page of matching dead letters, newest first. Paginates like :func:`search_deliveries`."""
     pairs, next_cursor = search_dead_with_seqs(tx, filters, after, limit)
     return Page([view for _, view in pairs], next_cursor)
 
 
 def search_dead_with_seqs(
-    tx: Tx, filters: DeadLetterFilter, after: str | int | None, limit: int
+    tx: Tx, filters: DeadLetterFilter, after: str | None, limit: int
 ) -> tuple[list[tuple[int, DeadLetterView]], str | None]:
     """Return a page of (delivery seq, dead letter) pairs and the cursor for the next page."""
     prefer_index_scans(tx)
@@ -266,10 +264,10 @@ def _dead_cursor(delivery_id: str, generation_number: int) -> str:
     return f"{delivery_id}.{generation_number}"
 
 
-def _parse_dead_cursor(tx: Tx, after: str | int | None) -> int | None:
+def _parse_dead_cursor(tx: Tx, after: str | None) -> int | None:
     """Resolve a dead letter cursor to a dead letter number."""
-    if after is None or isinstance(after, int):
-        return after
+    if after is None:
+        return None
     delivery_id, _, number = after.partition(".")
     dead, seq = dead_letter.c, parse_delivery_cursor(tx, delivery_id)
     if not _is_number(number):
