@@ -48,7 +48,7 @@ def test_sweep_reports_show_when_archived_rows_are_erased_and_export_lists_them(
 
 @pytest.mark.slow
 def test_policy_name_in_place_of_a_sweep_id_points_to_the_latest_sweep(shop: Shop) -> None:
-    for command, *options in (["show"], ["export"], ["restore"], ["restore", "--reason", "mistake", "--yes"]):
+    for command, *options in (["report"], ["export"], ["restore"], ["restore", "--reason", "mistake", "--yes"]):
         assert f"redrive sweep {command} {SWEEP}" in run("sweep", command, "notes", *options).err
     assert shop.notes() == set()
 

@@ -239,8 +239,7 @@ def list_(
 
 def show(session: CliSession, sweep: Sweep) -> int | None:
     """Show a sweep's cutoff and progress."""
-    with explain_policy_name(session, sweep, "show"):
-        view = _sweeps(session).show(sweep)
+    view = _sweeps(session).show(sweep)
     if not session.out.is_table:
         session.out.document(view.as_dict())
         return 0
