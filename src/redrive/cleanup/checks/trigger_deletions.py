@@ -14,11 +14,11 @@ from redrive.cleanup.catalog.graph import Graph
 from redrive.cleanup.catalog.ownership import Ownership
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.schema import applicable_holds, applicable_peers, hold_declarations
+from redrive.cleanup.catalog.triggers import ApplicationTriggers, RestoreTrigger, TableWrite
 from redrive.cleanup.checks.hold_advice import undeclared_holds_on
 from redrive.cleanup.checks.hold_check import Problem
 from redrive.cleanup.database.columns import split_name
 from redrive.cleanup.policies.policy import Holds, RetentionPolicy, as_tuple
-from redrive.cleanup.restores.restore_triggers import ApplicationTriggers, RestoreTrigger, TableWrite
 from redrive.cleanup.selection.rows import Rows
 from redrive.errors import ConfigError
 

@@ -19,6 +19,7 @@ from redrive.cleanup.archives.archive_report import batch_conditions, batches, l
 from redrive.cleanup.catalog.links import lineages
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.table_resolution import check_resolved_tables
+from redrive.cleanup.catalog.triggers import ApplicationTriggers, RestoreTrigger, TableWrite
 from redrive.cleanup.checks.privileges import find_missing_privileges
 from redrive.cleanup.database.archive_tables import ARCHIVE
 from redrive.cleanup.database.tables import PARTITION, SWEEP
@@ -29,7 +30,6 @@ from redrive.cleanup.restores.restore_batch import BatchRestore
 from redrive.cleanup.restores.restore_conflicts import ConflictCause, ConflictKind
 from redrive.cleanup.restores.restore_options import RestoreOptions
 from redrive.cleanup.restores.restore_schema import LiveSchema
-from redrive.cleanup.restores.restore_triggers import ApplicationTriggers, RestoreTrigger, TableWrite
 from redrive.cleanup.selection.target import (
     LONG_LOCK_TIMEOUT_MS,
     LONG_TIMEOUT_MS,

@@ -10,13 +10,13 @@ from sqlalchemy import Connection
 from redrive.cleanup.archive_storage.archive_format import Layout
 from redrive.cleanup.catalog.graph import Graph
 from redrive.cleanup.catalog.references import SchemaCatalog
+from redrive.cleanup.catalog.triggers import ApplicationTriggers, RestoreTrigger
 from redrive.cleanup.checks.privileges import RequiredPrivilege
 from redrive.cleanup.database.archive_tables import ARCHIVE
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.restores.restore import Restore, RestoreReport
 from redrive.cleanup.restores.restore_options import RestoreOptions
 from redrive.cleanup.restores.restore_schema import LiveSchema
-from redrive.cleanup.restores.restore_triggers import ApplicationTriggers, RestoreTrigger
 
 
 def rehearse_restore(db: Connection, policy: RetentionPolicy, sweep: str) -> RestoreReport:

@@ -18,12 +18,12 @@ from redrive.cleanup.archive_storage.archive_format import (
 )
 from redrive.cleanup.catalog.graph import TenantPath
 from redrive.cleanup.catalog.references import ForeignKey, SchemaCatalog
+from redrive.cleanup.catalog.triggers import TableWrite
 from redrive.cleanup.checks.privileges import RequiredPrivilege, find_missing_privileges
 from redrive.cleanup.database.columns import untyped
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.restores.restore_conflicts import ConflictCause, ConflictKind
 from redrive.cleanup.restores.restore_options import RestoreOptions
-from redrive.cleanup.restores.restore_triggers import TableWrite
 from redrive.cleanup.restores.row_tenants import TenantLocator
 
 

@@ -16,6 +16,7 @@ from redrive.cleanup.archives.reuse_lookups import CONTAINER_TYPES
 from redrive.cleanup.catalog.graph import Graph, Owner
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.schema import read_schema
+from redrive.cleanup.catalog.triggers import CHOICE_HINT
 from redrive.cleanup.checks.check import PolicyFinding, run_if_permitted
 from redrive.cleanup.checks.hold_check import Problem
 from redrive.cleanup.checks.privileges import RequiredPrivilege, find_missing_privileges
@@ -23,7 +24,6 @@ from redrive.cleanup.database.archive_tables import ARCHIVE, tables_for
 from redrive.cleanup.database.columns import TEXT
 from redrive.cleanup.policies.policy import AfterDelete, Holds, RetentionPolicy
 from redrive.cleanup.restores.restore_rehearsal import restore_privileges, restore_triggers
-from redrive.cleanup.restores.restore_triggers import CHOICE_HINT
 from redrive.cleanup.selection.rows import Rows
 from redrive.errors import ConfigError
 
