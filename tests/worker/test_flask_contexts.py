@@ -8,6 +8,7 @@ import runpy
 import subprocess
 import sys
 import threading
+from dataclasses import replace
 from importlib import import_module
 from types import SimpleNamespace
 
@@ -35,7 +36,6 @@ from tests.support.waiting import DEADLINE_S, until_async
 
 from redrive import Permanent, Redrive, Unknown
 from redrive.testing import Sandbox
-from redrive.worker.jobs import with_unknown
 from redrive.worker.scopes import ScopedLoopThreads
 
 pytestmark = pytest.mark.promise("job-flask-contexts")
@@ -352,7 +352,7 @@ def test_signing_and_confirm_functions_of_webhooks_have_their_own_contexts(shop,
     with rig(tmp_path, lambda request, number: 502) as (app, receiver), shop.web.app_context():
         app.signer("token")(as_kind(kind, lambda webhook: {"X-Token": g.setdefault("name", "signer")}))
         app.confirm("ask")(as_kind("async", lambda sent: bool(g.setdefault("name", "confirm"))))
-        policy = with_unknown(FAST, "confirm")
+        policy = replace(FAST, on_unknown="confirm")
         app.destinations.add("crm", settings(receiver.url(), policy=policy, confirm="ask", signatures=("token",)))
         app.publish("order.paid", {}, event_id=1, tenant="default", scope="shop")
         drain(app)

@@ -29,7 +29,7 @@ from redrive.process.running_job import RUNNING_JOB
 T = TypeVar("T")
 
 
-class Owner:
+class WorkOwner:
     """A context manager around one attempt or one call of a hook. ``tenant`` is None unless it is a customer's."""
 
     __slots__ = ("_tasks", "_token", "has_ended", "tenant")
@@ -72,9 +72,9 @@ class Owner:
         return bool(graph.awaited_by) and all(map(self._is_only_waiter, graph.awaited_by))
 
 
-UNKNOWN: Final = Owner(None)
-_OWNER: Final[ContextVar[Owner | None]] = ContextVar("redrive_owner", default=None)
-_submitters: Final[WeakKeyDictionary[threading.Thread, Owner | None]] = WeakKeyDictionary()
+UNKNOWN: Final = WorkOwner(None)
+_OWNER: Final[ContextVar[WorkOwner | None]] = ContextVar("redrive_owner", default=None)
+_submitters: Final[WeakKeyDictionary[threading.Thread, WorkOwner | None]] = WeakKeyDictionary()
 """For a thread that runs calls from other code, the owner of that code."""
 _has_tenants = False
 
@@ -84,7 +84,7 @@ def has_tenants() -> bool:
     return _has_tenants
 
 
-def current_owner() -> Owner | None:
+def current_owner() -> WorkOwner | None:
     """Return the owner that the current code certainly works for, :data:`UNKNOWN`, or None outside jobs and hooks."""
     owner, submitter = _OWNER.get(), _submitters.get(threading.current_thread())
     if owner is None:
@@ -161,19 +161,19 @@ def _tracked_submit(submit: Callable[..., Any]) -> Callable[..., Any]:
     return tracked
 
 
-def _run_as(owner: Owner, run: Callable[[], object]) -> None:
+def _run_as(owner: WorkOwner, run: Callable[[], object]) -> None:
     _OWNER.set(owner)
     run()
 
 
-def _call_in_pool(submitter: Owner | None, function: Callable[..., T], /, *args: Any, **kwargs: Any) -> T:
+def _call_in_pool(submitter: WorkOwner | None, function: Callable[..., T], /, *args: Any, **kwargs: Any) -> T:
     # The pool's thread or process may have the context variables of the job that caused its start.
     _OWNER.set(None)
     RUNNING_JOB.set(None)
     return _call_for(submitter, partial(function, *args, **kwargs))
 
 
-def _call_for(submitter: Owner | None, function: Callable[[], T]) -> T:
+def _call_for(submitter: WorkOwner | None, function: Callable[[], T]) -> T:
     thread = threading.current_thread()
     previous, _submitters[thread] = _submitters.get(thread), submitter
     try:
@@ -182,7 +182,7 @@ def _call_for(submitter: Owner | None, function: Callable[[], T]) -> T:
         _submitters[thread] = previous
 
 
-def _owner_in_child_process(parent_has_tenants: bool) -> Owner:
+def _owner_in_child_process(parent_has_tenants: bool) -> WorkOwner:
     global _has_tenants
     _has_tenants = _has_tenants or parent_has_tenants
     track_threads_and_processes()

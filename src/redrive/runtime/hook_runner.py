@@ -16,7 +16,7 @@ from redrive.domain.handlers import customer_tenant
 from redrive.domain.identity import to_text
 from redrive.errors import RedriveError
 from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, subscription
-from redrive.process.ownership import Owner
+from redrive.process.ownership import WorkOwner
 from redrive.process.running_job import RUNNING_HOOK
 from redrive.process.threads import to_daemon_thread
 from redrive.producer.hooks import Hook
@@ -175,7 +175,7 @@ async def _call_hook(
     token = RUNNING_HOOK.set(name_of(hook))
     try:
         async with asyncio.timeout(timeout_s) as timeout:
-            with Owner(tenant), scopes.task_scope():
+            with WorkOwner(tenant), scopes.task_scope():
                 if is_async(hook):
                     work = scopes.call_async(begin)
                 else:

@@ -42,7 +42,7 @@ from redrive.domain.signals import NoOp, Permanent, Retry, SharedDeliveryId, Unk
 from redrive.errors import ConfigError, RedriveError
 from redrive.process.argument_types import read_signature
 from redrive.process.deferred_import import DeferredModule
-from redrive.process.ownership import Owner
+from redrive.process.ownership import WorkOwner
 from redrive.process.running_job import RUNNING_JOB
 from redrive.process.threads import to_daemon_thread
 from redrive.worker import children, scopes
@@ -250,7 +250,7 @@ class JobHandler:
         HANDLER.set(self.name)
         RUNNING_JOB.set(weakref.ref(context))
         try:
-            with Owner(customer_tenant(lease.tenant)), scopes.task_scope(guard):
+            with WorkOwner(customer_tenant(lease.tenant)), scopes.task_scope(guard):
                 if guard.on_unknown is not OnUnknown.CONFIRM:
                     outcome = await call(context, payload, guard)
                 else:

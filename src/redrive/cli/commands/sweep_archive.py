@@ -87,7 +87,7 @@ def restore(
 
     Example: redrive sweep restore notes:2026-08-21T02:00Z --tenant acme --reason "wrong retention period"
     """
-    from redrive.cleanup.restores.restore_triggers import CHOICE_HINT, require_choice
+    from redrive.cleanup.catalog.triggers import CHOICE_HINT, require_choice
 
     output, sweeps = session.out, session.backend(handlers=True).sweeps
     options: dict[str, Any] = {

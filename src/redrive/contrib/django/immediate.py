@@ -32,7 +32,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables.pools import stored_options
 from redrive.ledger.tx import Tx
 from redrive.operations.results import Results
-from redrive.process.ownership import Owner, adopt_task, track_threads_and_processes
+from redrive.process.ownership import WorkOwner, adopt_task, track_threads_and_processes
 from redrive.process.running_job import RUNNING_JOB
 from redrive.producer.results import Job
 from redrive.worker import scopes
@@ -73,7 +73,7 @@ class ImmediateJobs:
                 lease, is_due = self._read(job.delivery_id)
                 handler = self._app.job_handlers.get(lease.handler)
                 if is_due and handler and handler.dump_result and inspect.isfunction(handler.function):
-                    owner, attempt = Owner(customer_tenant(lease.tenant)), partial(self._attempt, handler, lease)
+                    owner, attempt = WorkOwner(customer_tenant(lease.tenant)), partial(self._attempt, handler, lease)
                     self._outcomes[job.delivery_id] = contextvars.copy_context().run(owner.call, attempt)
 
     def _read(self, delivery_id: str) -> tuple[Lease, bool]:
