@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 from tests.cleanup.archive_support import add_notes, contents, expire, run_sweep
@@ -80,6 +81,19 @@ def test_holds_protect_live_rows_and_cannot_be_dropped_from_the_policy(version: 
         assert versions["acme"] == 2, "the upgrade keeps the count of changed holds"
         app.sweeps.uninstall(force=True)
     swept.do("INSERT INTO hold VALUES (3, 'acme', 4, NULL)")  # no trigger is left behind
+
+
+@pytest.mark.promise("sweep-confirms-first")
+@pytest.mark.parametrize("changes", [{}, {"keep": "90d"}], ids=["unchanged", "widened"])
+def test_only_a_widened_policy_awaits_confirmation_after_the_upgrade(swept: Swept, changes: dict[str, Any]) -> None:
+    stored.load("1.0.0rc2.dev0+244cc2f", swept.url, "swept")
+    # The limit exempts policies with an archive, and ignores backdated sweeps. The stored sweep had both.
+    swept.do("UPDATE redrive_sweep SET began_at = due_at, subject = replace(subject, ' archive 315360000000000', '')")
+    add_notes(swept, *range(100, 220))
+    with swept.app(notes={**POLICY, "holds": HOLDS, **changes}) as app:
+        assert app.sweeps.run("notes").awaits_confirmation == bool(changes)
+        app.run(burst=True)
+    assert swept.count("note") == (123 if changes else 3)
 
 
 def test_install_removes_an_unused_hold_trigger_of_an_early_build(swept: Swept) -> None:
