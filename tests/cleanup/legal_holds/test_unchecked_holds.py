@@ -1,11 +1,11 @@
-"""A sweep stops at holds that it would not check: undeclared ones, and those on rows that a trigger deletes."""
+"""Nothing is deleted or erased past unchecked holds: undeclared ones, and those on rows that a trigger deletes."""
 
 from __future__ import annotations
 
 from typing import Any
 
 import pytest
-from tests.cleanup.archive_support import add_lines, add_notes
+from tests.cleanup.archive_support import ARCHIVED, add_lines, add_notes, blocked, expire, run_sweep
 from tests.support.swept_support import HOLDS, POLICY, Swept
 
 from redrive.errors import ConfigError
@@ -69,6 +69,63 @@ def test_apparent_hold_beside_a_declared_one_must_be_dismissed(swept: Swept, sou
     refuse(swept, source, policy)
     swept.sweep(notes={**policy, "not_holds": [source]})
     assert swept.notes() == []
+
+
+def archive_notes(swept: Swept, **options: Any) -> str:
+    """Archive note 1 of acme and note 2 of zenith. Each belongs to the account with the same ID."""
+    swept.make()
+    add_notes(swept, 1)
+    add_notes(swept, 2, tenant="zenith")
+    swept.do(
+        "CREATE TABLE account (id INTEGER PRIMARY KEY, opened TIMESTAMP)",
+        "INSERT INTO account (id) VALUES (1), (2)",
+        "ALTER TABLE note ADD account INTEGER REFERENCES account",
+        "UPDATE note SET account = id",
+    )
+    with swept.app(notes=ARCHIVED | options) as app:
+        return run_sweep(app)
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+@pytest.mark.parametrize("source", ["litigation", "account.legal_hold"])
+def test_undeclared_hold_keeps_archives_until_it_is_declared(swept: Swept, source: str, is_removed: bool) -> None:
+    sweep, policies = archive_notes(swept), {} if is_removed else {"notes": ARCHIVED}
+    if source == "litigation":
+        swept.do("CREATE TABLE litigation (note_id INTEGER)", "INSERT INTO litigation VALUES (1)")
+        declaration = {**ARCHIVED, "holds": [HOLDS, {"table": "litigation", "object": "note_id"}]}
+        fixed = {"cases" if is_removed else "notes": {**declaration, "enabled": not is_removed}}
+    else:
+        swept.do("ALTER TABLE account ADD legal_hold BOOLEAN", "UPDATE account SET legal_hold = (id = 1)")
+        accounts = {**FILES, "table": "account", "age": "opened", "holds": {"column": "legal_hold"}}
+        fixed = {**policies, "accounts": accounts}
+    with swept.app(**policies) as app:
+        assert expire(swept, app, sweep) == ["acme", "zenith"]
+        assert blocked(app, "erasure_overdue") == [2]
+        assert is_removed or any(source in blocker.summary for blocker in app.insight.health().blockers)
+        (finding,) = (finding for finding in app.sweeps.check() if "cannot be erased" in finding.what)
+        assert f'add "{source}" to not_holds' in str(finding.hint)
+        assert not (is_removed and "this policy" in str(finding.hint))
+        erasure = app.sweeps.erase("acme", reason="request")
+        assert (erasure.erased, app.sweeps.show(sweep).archive.records) == (0, 2)
+        assert str(finding.hint) in erasure.problems[0]
+    with swept.app(**fixed) as app:
+        assert expire(swept, app, sweep) == ["acme"]
+        assert blocked(app, "erasure_overdue") == []
+
+
+@pytest.mark.parametrize("case", ["dismissed", "dismissed_before_removal", "forgotten", "dropped"])
+def test_archive_of_a_removed_policy_still_expires(swept: Swept, case: str) -> None:
+    dismissal = {"not_holds": ["account.on_hold"]}
+    sweep = archive_notes(swept, **(dismissal if case == "dismissed_before_removal" else {}))
+    swept.do("INSERT INTO hold VALUES (1, 'acme', 1, NULL)")
+    if case != "forgotten":
+        swept.do("ALTER TABLE account ADD on_hold BOOLEAN")
+    if case == "dropped":
+        swept.do("DROP TABLE note")
+    accounts = {**FILES, "table": "account", "age": "opened", "holds": False, **dismissal}
+    with swept.app(**({"accounts": accounts} if case == "dismissed" else {})) as app:
+        app.sweeps.install(forget=["notes"] if case == "forgotten" else ())
+        assert expire(swept, app, sweep) == ([] if case == "forgotten" else ["acme"])
 
 
 def test_trigger_cannot_delete_held_rows(swept: Swept) -> None:

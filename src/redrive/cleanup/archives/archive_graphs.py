@@ -24,6 +24,8 @@ from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.schema import build_graph, identifies_row
 from redrive.cleanup.catalog.subqueries import can_lock_rows
 from redrive.cleanup.catalog.table_resolution import check_search_path, follow_tables, map_holds
+from redrive.cleanup.checks.check import run_if_permitted
+from redrive.cleanup.checks.hold_advice import undeclared_holds
 from redrive.cleanup.database.archive_tables import ARCHIVE
 from redrive.cleanup.database.columns import TEXT, Types, any_row, table_clause
 from redrive.cleanup.legal_holds.hold_history import with_earlier_links
@@ -135,6 +137,7 @@ def _resolve_live(
     }
     dropped = {table for table in children if not catalog.has_table(table)}
     refuse_lost_links(policy.name, {link: name for link, name in lost.items() if link.table not in dropped})
+    _refuse_undeclared_holds(catalog, graph, records)
     nodes = [(_deleted_nodes if part.layout.deleted else _reset_nodes)(graph, part) for part in parts]
     tables = {node.table for node in graph.affected_nodes} | {link.parent for link in graph.owner_links}
     tables |= {link.table for node in graph.nodes for link in node.incoming}
@@ -152,6 +155,19 @@ def _resolve_live(
     for record in own_records if dropped else ():
         resolved = _combined(resolved, _DroppedTables(catalog, record).resolve(parts, only=dropped))
     return resolved
+
+
+def _refuse_undeclared_holds(catalog: SchemaCatalog, graph: Graph, records: Sequence[PolicyRecord]) -> None:
+    """Raise :class:`ConfigError` for an apparent hold source that no configured or recorded policy knows.
+
+    A recorded source either still applies, or was retired on purpose.
+    """
+    policy = graph.policy
+    recorded = (replace(follow_tables(catalog, record.policy), database=policy.database) for record in records)
+    rows = Rows(replace(policy, peers=(*policy.peers, *recorded)), graph)
+    for stops, message, hint in run_if_permitted(undeclared_holds, catalog, rows):
+        if stops:
+            raise ConfigError(message, param="not_holds", hint=hint)
 
 
 def build_rename_test(catalog: SchemaCatalog, rows: Rows) -> RenameTest | None:

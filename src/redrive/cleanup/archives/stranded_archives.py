@@ -16,7 +16,7 @@ from redrive.cleanup.checks.check import PolicyFinding
 from redrive.cleanup.checks.privileges import RequiredPrivilege, find_missing_privileges
 from redrive.cleanup.database.archive_tables import ARCHIVE, are_installed
 from redrive.cleanup.selection.target import SweptDatabase, SweptDatabaseError, translate_errors
-from redrive.errors import RedriveError
+from redrive.errors import ConfigError, RedriveError
 
 
 def find_stranded_archives(known: KnownPolicies) -> Iterator[PolicyFinding]:
@@ -57,7 +57,8 @@ def _check_database(known: KnownPolicies, target: SweptDatabase, own_policies: s
                 for header in db.execute(sa.select(ARCHIVE).where(ARCHIVE.c.number == archive.oldest)).all():
                     eraser.held_records(db, header)
         except RedriveError as exc:
-            has_fix = exc.hint and name in known.configured and not isinstance(exc, SweptDatabaseError)
+            can_follow_hint = name in known.configured or (isinstance(exc, ConfigError) and exc.param == "not_holds")
+            has_fix = exc.hint and can_follow_hint and not isinstance(exc, SweptDatabaseError)
             yield PolicyFinding(
                 name, True, f"{subject} cannot be erased: {exc.message}", exc.hint if has_fix else way_out(name)
             )

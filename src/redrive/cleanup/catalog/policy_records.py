@@ -200,6 +200,7 @@ def build_record(graph: Graph) -> PolicyRecord:
         blank_policy(policy.name, policy.table),
         children=tuple(replace(child, sources=()) for child in policy.children),
         timezone=policy.timezone,
+        not_holds=policy.not_holds,
         **{name: getattr(policy, name) for name in options},
     )
     nodes = [

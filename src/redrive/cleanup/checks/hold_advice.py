@@ -129,7 +129,7 @@ def undeclared_holds_on(catalog: SchemaCatalog, rows: Rows, tables: Iterable[str
 
 
 def _where_to_declare(rows: Rows, table: str) -> str:
-    for node in rows.graph.nodes:
+    for node in rows.graph.nodes if rows.policy.enabled else ():  # a disabled policy may stand in for a removed one
         if node.table == table and node.declared:
             return f"the children entry for {table}" if node.path else "this policy"
     return f"a policy for {table}, which may have enabled = false"
