@@ -57,9 +57,12 @@ def expire(swept: Swept, app: Redrive, sweep: str) -> list[int]:
 @pytest.mark.full_except("postgres-plain")
 def test_archived_reference_blocks_the_deletion_of_its_target(swept: Swept, action: str, options: Any) -> None:
     add_uploads(swept, action)
-    with swept.app(notes=ARCHIVED, uploads=UPLOADS | options) as app:
-        record_jobs(app)
+    with swept.app(notes=ARCHIVED) as app:
         notes = run_sweep(app)
+    # A cascade without an archive is refused while the notes' policy still has one.
+    policy = {**POLICY, "holds": ARCHIVED["holds"]} if "CASCADE" in action else ARCHIVED
+    with swept.app(notes=policy, uploads=UPLOADS | options) as app:
+        record_jobs(app)
         run_sweep(app, "uploads")
         assert swept.notes("upload") == [1, 2]
         swept.do(HOLD_NOTE_1)
