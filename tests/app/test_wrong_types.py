@@ -120,6 +120,7 @@ def test_operations(world, interface):
 def test_methods_of_the_application_and_of_its_results(world, interface):
     app = world.app
     app.configure_webhooks(secret_keys="k" * 32)
+    app.endpoint_address_policy = app.address_policy
     task = app.task(name="mail")(lambda: None)
     backend = app if interface == "library" else world.client()
     job, endpoints = task.enqueue(), backend.endpoints("acme")

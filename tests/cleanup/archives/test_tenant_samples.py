@@ -91,6 +91,8 @@ def test_hold_on_a_tenant_protects_the_archive_of_one_that_was_merged_into_it(sw
             "notes": {**ARCHIVED, "holds": {"where": f"tenant = {ZENITH} AND EXISTS (SELECT 1 FROM org WHERE held)"}}
         },
     }
+    if source in ("where", "literal"):
+        swept.do("DROP TABLE hold")  # no policy declares it
     with swept.app(**policies[source]) as app:
         sweep = run_sweep(app)
         rename(swept, ACME, ZENITH)
