@@ -13,7 +13,7 @@ import pytest
 from asgiref.sync import async_to_sync, sync_to_async
 from tests.support.waiting import DEADLINE_S
 
-from redrive import InvalidInput, Redrive, current_context
+from redrive import InvalidInput, Redrive, Retry, current_context
 from redrive.testing import Sandbox
 
 pytestmark = pytest.mark.promise("tenant-never-guessed")
@@ -268,3 +268,23 @@ def test_pools_of_a_worker_process_must_name_the_tenant_although_threads_inherit
         assert output.count(f"child of {tenant}") == 3
         assert f"report of {tenant} refused refused refused" in output
     assert "default" not in output
+
+
+def test_keyless_batch_member_is_refused_where_a_retry_would_add_it_again(app, sandbox):
+    runs, refusals = [], []
+    member = app.task(name="member")(lambda label: runs.append(label))
+
+    @app.task(name="parent", max_attempts=2)
+    def parent():
+        batch = app.current_batch()
+        in_pool(partial(batch.add, [member.using(key="keyed", tenant="acme").spec("keyed")]))
+        try:
+            in_pool(partial(batch.add, [member.using(tenant="acme").spec("keyless")]))
+        except InvalidInput as exc:
+            refusals.append(exc.param)
+        if len(refusals) == 1:
+            raise Retry
+
+    app.batch([parent.spec()], tenant="acme")
+    sandbox.drain()
+    assert (runs, refusals) == (["keyed"], ["key", "key"])

@@ -42,7 +42,7 @@ from redrive.ledger.tables import batches
 from redrive.ledger.tables.stored_request import dump_request
 from redrive.ledger.tx import Operation, Tx
 from redrive.process.dry_run import current_dry_run
-from redrive.process.ownership import own_job
+from redrive.process.ownership import UNKNOWN, current_owner, has_tenants, own_job
 from redrive.producer.batch_members import add_members
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB, Producer, webhook_targets
@@ -96,6 +96,7 @@ class BatchDraft:
         self._policies: dict[int, ResolvedPolicy] = {}
         self._digest = hashlib.sha256()
         self._adding_job = own_job() if batch_id else None
+        self._is_job_unknown = bool(batch_id) and has_tenants() and current_owner() is UNKNOWN
         self._additions = _Additions()
         if self._adding_job is not None:
             self._additions = _ADDED_BY_ATTEMPT.setdefault(self._adding_job, self._additions)
@@ -198,7 +199,15 @@ class BatchDraft:
 
         Equal jobs are numbered from the latest checkpoint, because the next attempt does not repeat earlier steps.
         """
-        if self._adding_job is None or spec.key is not UNIQUE or spec.if_pending or spec.debounce is not None:
+        if spec.key is not UNIQUE or spec.if_pending or spec.debounce is not None:
+            return spec
+        if self._is_job_unknown:
+            raise InvalidInput(
+                "a member that a thread, process or background task adds needs a key, or a retry would add it again",
+                param="key",
+                hint="give each member a key, or add the members in the job itself",
+            )
+        if self._adding_job is None:
             return spec
         origin = (self.batch_id, self._adding_job.delivery_id, spec.handler, spec.destination, spec.scope)
         content = identity.derive_id("member", *origin, canonical_json(earlier_payload(spec.payload)), *self._position)
