@@ -18,6 +18,7 @@ from tests.support.source_rig import Source
 from redrive import Redrive
 from redrive.api import Api
 from redrive.domain.actor import Role
+from redrive.domain.payload import LongDecimal
 from redrive.receiver import sign, verify
 
 pytestmark = pytest.mark.promise("exact-decimals")
@@ -90,3 +91,11 @@ def test_command_and_api_keep_decimals_and_tell_them_apart(app: Redrive) -> None
 def test_receiver_keeps_decimals() -> None:
     secret, body = "whsec_" + "a" * 32, f"[{', '.join(AMOUNTS)}]".encode()
     assert list(map(str, verify(secret, sign(secret, body), body).json())) == AMOUNTS
+
+
+def test_forwarded_decimal_keeps_its_digits_beside_a_tagged_value(app: Redrive) -> None:
+    received = []
+    child = app.task(name="child")(lambda details: received.append(str(details["amounts"][0])))
+    child.enqueue({"amounts": (LongDecimal("12345678901234567.89"),), "day": date(2027, 1, 1)})
+    app.run(burst=True)
+    assert received == ["12345678901234567.89"]

@@ -25,6 +25,14 @@ class RefundModel(pydantic.BaseModel):
     amount: int | None = None
 
 
+class RefundWithInit(pydantic.BaseModel):
+    amount: int | None = None
+    parent: "RefundWithInit | None" = None
+
+    def __init__(self, **fields):
+        super().__init__(**fields)
+
+
 class RefundDict(TypedDict, total=False):
     amount: int
 
@@ -76,6 +84,8 @@ def register(annotation):
     [
         *((cls, dict) for cls in (Refund, CheckedRefund, RefundModel, RefundDict, RefundTuple, Invoice)),
         (Order, in_order),
+        (RefundWithInit, dict),
+        (RefundWithInit, lambda refund: {"parent": refund}),
     ],
 )
 def test_unknown_field_is_refused_at_enqueue_and_in_a_stored_job(annotation, wrap):

@@ -6,12 +6,13 @@ import json
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from copy import deepcopy
 from datetime import datetime
 from io import IOBase
 from types import GenericAlias
 from typing import Any, Final
 
-from redrive.domain.payload import has_long_decimal
+from redrive.domain.payload import LongDecimal, has_long_decimal
 from redrive.errors import ConfigError, PayloadInvalid
 
 try:
@@ -91,8 +92,7 @@ class Codec:
             location, member = _find_unsupported(value)
             problem = f"this {type(member).__name__} cannot be stored as JSON"
             raise self._invalid_error(problem, _ANNOTATE_HINT, location) from None
-        if has_long_decimal(validated) and stored == validated:  # pydantic has rounded it
-            stored = validated
+        stored = _with_long_decimals(validated, stored)
         restored, tags = self.load(stored), None
         if may_tag and (tags := find_tags(validated, restored)) is not None:
             restored = self.load(stored, tags)
@@ -106,8 +106,10 @@ class Codec:
         if type(stored) is self._scalar:
             return stored
         try:
-            if has_long_decimal(stored):  # JSON mode would round it
-                (value,) = self._validator.validate_python((stored,), strict=False, by_alias=False, by_name=True)
+            if has_long_decimal(stored):  # JSON mode would round it. Tags change the value in place
+                (value,) = self._validator.validate_python(
+                    (deepcopy(stored),), strict=False, by_alias=False, by_name=True
+                )
             else:  # only in JSON mode do strict models accept a string for a UUID or a date
                 (value,) = self._validator.validate_json(to_json((stored,)), by_alias=False, by_name=True)
         except ValidationError as exc:
@@ -209,6 +211,17 @@ def _first_difference(sent: Any, restored: Any) -> tuple[object, ...] | None:
         if (path := _first_difference(member, after[name])) is not None:
             return (name, *path)
     return None
+
+
+def _with_long_decimals(value: Any, stored: Any) -> Any:
+    """Return a value's JSON form with the digits that pydantic has rounded away."""
+    if isinstance(value, LongDecimal) and value == stored:
+        return value
+    if isinstance(value, list | tuple) and isinstance(stored, list) and len(value) == len(stored):
+        return list(map(_with_long_decimals, value, stored))
+    if isinstance(value, dict) and isinstance(stored, dict) and len(value) == len(stored):
+        return dict(zip(stored, map(_with_long_decimals, value.values(), stored.values()), strict=True))
+    return stored
 
 
 def _sort_sets(value: Any, stored: Any) -> None:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-from pydantic_core import core_schema
+from pydantic_core import ValidationError, core_schema
 
 _RECORDS: Final = ("model", "dataclass", "typed-dict")
 _NOT_SCHEMAS: Final = ("default", "expected", "members", "metadata", "serialization")
@@ -26,6 +27,10 @@ def forbid_extra_fields(schema: Any) -> Any:
         copy["config"] = {**copy.get("config", {}), "extra_fields_behavior": "forbid"}
         if copy.get("extra_behavior") == "ignore":  # a TypedDict's schema repeats the default
             del copy["extra_behavior"]
+    if kind == "model" and copy.pop("custom_init", False):
+        # The class's own __init__ uses the class's own validator, which would drop the fields.
+        reference = copy.pop("ref", None)
+        return core_schema.no_info_wrap_validator_function(partial(_construct, copy["cls"]), copy, ref=reference)
     if kind == "dataclass-args" and (
         derived := {field["name"] for field in copy["fields"] if not field.get("init", True)}
     ):
@@ -36,3 +41,15 @@ def forbid_extra_fields(schema: Any) -> Any:
 
 def _without(names: set[str], fields: object) -> object:
     return {name: value for name, value in fields.items() if name not in names} if isinstance(fields, dict) else fields
+
+
+def _construct(model: type, value: object, validate: Callable[[object], object]) -> object:
+    """Call a model's own ``__init__``, unless the value has an undeclared field. That call finds any other error."""
+    if not isinstance(value, dict):
+        return validate(value)
+    try:
+        validate(value)
+    except ValidationError as exc:
+        if any(error["type"] == "extra_forbidden" for error in exc.errors()):
+            raise
+    return model(**value)
