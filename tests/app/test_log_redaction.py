@@ -166,8 +166,25 @@ def test_access_record_with_named_arguments_has_no_link(tmp_path, caplog):
     [
         "shipping: 3 parcels are late",
         "jwt.InvalidTokenError: expired",
+        "the Basic plan has ended",
+        "opinion: positive",
         "no table redrive_a_name_that_is_exactly_as_long_as_a_token43",
     ],
 )
 def test_ordinary_text_is_kept(text):
     assert redact_credentials(text) == text
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "GET https://maps.example.com/find?key=hunter2&q=1",
+        "GET https://blobs.example.com/a?sv=1&sig=hunter2",
+        "Command '['dump', '--password', 'hunter2']' returned non-zero exit status 1",
+        "dump --password hunter2 --all",
+        "Basic hunter2aGk=",
+        "pinCode=hunter2",
+    ],
+)
+def test_credentials_in_queries_and_command_lines_are_masked(text):
+    assert "hunter2" not in redact_credentials(text)

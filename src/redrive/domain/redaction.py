@@ -8,10 +8,12 @@ _CONTROLS = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u206
 _TOKEN = re.compile(r"()(?:redrive|portal|readonly)_(?=[\w-]{0,42}[A-Z])[\w-]{43}(?![\w-])")
 """redrive's own tokens, links and sessions. The capital letter distinguishes them from identifiers."""
 _CREDENTIALS = (
-    re.compile(r"\b(bearer|basic)\s+[^\s\"',;]+", re.IGNORECASE),
+    re.compile(r"\b(bearer|basic(?!\s+(?-i:[A-Z]?[a-z]+)(?![\w+/=])))\s+[^\s\"',;]+", re.IGNORECASE),
+    re.compile(r"([?&](?:key|sig)=)[^\s\"'&]+", re.IGNORECASE),
+    re.compile(r"(--password |--(?:password|secret|token|api-key)[\"'], [\"'])[^\s\"']+"),
     re.compile(
         r"((?:token|secret|passw[a-z]{0,4}|passphrase|(?:api|access|private)[_-]?key|authorization|signature|cookie"
-        r"|session|credentials?|pwd|jwt|pin(?!g)|otp)[A-Za-z0-9_-]{0,40}(?<!error)[\"']?\s{0,4}[:=]\s{0,4})"
+        r"|session|credentials?|pwd|jwt|pin(?:code)?(?-i:(?![a-z]))|otp)[A-Za-z0-9_-]{0,40}(?<!error)[\"']?\s{0,4}[:=]\s{0,4})"
         r"(?:\"[^\"]*+\"?|'[^']*+'?|(?:token )?[^\s,;&}\]]+)",
         re.IGNORECASE,
     ),
