@@ -19,7 +19,14 @@ from redrive.access.transactions import watch_transactions
 from redrive.app import Redrive
 from redrive.config.database_urls import sqlite_url
 from redrive.contrib.django.conf import Config, check_keys, read_config
-from redrive.contrib.django.databases import is_testing, ledger_url, locate_database, postgres_url, temporary_database
+from redrive.contrib.django.databases import (
+    is_in_atomic_block,
+    is_testing,
+    ledger_url,
+    locate_database,
+    postgres_url,
+    temporary_database,
+)
 from redrive.contrib.django.failure_reports import FailureReports
 from redrive.contrib.django.immediate import ImmediateJobs
 from redrive.contrib.django.worker_connections import fit_to_pools, prepare_connections
@@ -193,11 +200,6 @@ class DjangoRedrive(Redrive):
         is_shared = self._shared_url is not None and url.startswith(self._shared_url)  # a sandbox appends its schema
         return connection if is_shared and connection.in_atomic_block else None
 
-    def is_in_atomic_block(self) -> bool:
-        """Return whether the caller has opened a transaction. The one in which ``TestCase`` runs does not count."""
-        has_own_block = any(not block._from_testcase for block in self.connection.atomic_blocks)
-        return has_own_block and self.current_transaction() is not None
-
     def enqueue_many(
         self, specs: Iterable[JobSpec], *, connection: Any = None, allow_unknown: bool = False
     ) -> list[Job]:
@@ -251,4 +253,4 @@ class DjangoRedrive(Redrive):
 
 
 app: Final = DjangoRedrive(read_config())
-watch_transactions(app.is_in_atomic_block)
+watch_transactions(is_in_atomic_block)

@@ -5,10 +5,12 @@ from __future__ import annotations
 import secrets
 import sys
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from multiprocessing.util import Finalize
 from pathlib import Path
 from typing import Any
+
+from django.db import connections, transaction
 
 from redrive.config.database_urls import (
     libpq_parameters,
@@ -68,3 +70,16 @@ def temporary_database() -> Path:
 def _delete(path: Path) -> None:
     for file in path.parent.glob(f"{path.stem}*"):  # includes write-ahead logs and clones
         file.unlink(missing_ok=True)
+
+
+def is_in_atomic_block() -> bool:
+    """Return whether the caller is in a transaction of any database, other than the one in which ``TestCase`` runs."""
+    open_blocks = (block for database in connections.all(initialized_only=True) for block in database.atomic_blocks)
+    return any(not block._from_testcase for block in open_blocks)
+
+
+def without_atomic_requests(view: Callable[..., Any]) -> Callable[..., Any]:
+    """Exempt a view from ``ATOMIC_REQUESTS`` in every database, so that it can make management calls."""
+    for alias in connections:
+        view = transaction.non_atomic_requests(alias)(view)
+    return view

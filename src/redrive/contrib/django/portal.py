@@ -11,7 +11,6 @@ from django import urls
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured, PermissionDenied
 from django.core.signals import setting_changed
-from django.db import transaction
 from django.http import HttpRequest, HttpResponseBase
 from django.shortcuts import resolve_url
 from django.utils.module_loading import import_string
@@ -20,6 +19,7 @@ from django.views.decorators.csrf import csrf_exempt
 from redrive.contrib.django.application import app
 from redrive.contrib.django.asgi_adapter import call_asgi
 from redrive.contrib.django.conf import check_keys, read_config
+from redrive.contrib.django.databases import without_atomic_requests
 from redrive.contrib.django.discovery import discover_tasks
 from redrive.errors import ConfigError
 from redrive.process.argument_types import read_signature
@@ -81,7 +81,7 @@ def _reload_options(setting: str, **_: Any) -> None:
 setting_changed.connect(_reload_options)
 
 # The portal checks the origin of each POST itself. On SQLite, ATOMIC_REQUESTS would lock out its writes.
-portal = transaction.non_atomic_requests(app.config.database)(csrf_exempt(_serve))
+portal = without_atomic_requests(csrf_exempt(_serve))
 portal.login_required = False  # LoginRequiredMiddleware would block portal links
 
 app_name = "redrive_portal"

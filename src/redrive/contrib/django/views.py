@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any
 from django.conf import global_settings, settings
 from django.contrib.auth.views import redirect_to_login
 from django.core.exceptions import ImproperlyConfigured, PermissionDenied
-from django.db import transaction
 from django.http import HttpRequest, HttpResponseBase
 from django.urls import NoReverseMatch, is_valid_path, reverse
 from django.utils.module_loading import import_string
@@ -18,6 +17,7 @@ from django.views.decorators.http import require_safe
 from redrive.contrib.django.application import MANAGE_COMMAND, app
 from redrive.contrib.django.asgi_adapter import call_asgi
 from redrive.contrib.django.conf import read_config
+from redrive.contrib.django.databases import without_atomic_requests
 from redrive.contrib.django.discovery import discover_tasks
 from redrive.contrib.django.tenant_schemas import is_in_tenant_schema
 from redrive.domain.actor import Actor, Role
@@ -65,14 +65,14 @@ def _serve(request: HttpRequest, path: str = "") -> HttpResponseBase:
 
 
 # The console checks the origin of each POST itself. On SQLite, ATOMIC_REQUESTS would lock out its writes.
-console = transaction.non_atomic_requests(app.config.database)(csrf_exempt(_serve))
+console = without_atomic_requests(csrf_exempt(_serve))
 
 
 def _serve_health(request: HttpRequest) -> HttpResponseBase:
     return call_asgi(_console(), request, request.path.removesuffix("/healthz"), user=None)
 
 
-health = transaction.non_atomic_requests(app.config.database)(require_safe(_serve_health))
+health = without_atomic_requests(require_safe(_serve_health))
 health.login_required = False  # for LoginRequiredMiddleware
 
 

@@ -3,7 +3,6 @@
 # ruff: noqa: PT027 - these tests run without pytest
 
 from functools import partial
-from unittest import skipIf
 
 from django.db import connection, transaction
 from django.test import TestCase, TransactionTestCase
@@ -61,8 +60,9 @@ class WithCommits(ManagementTests, TransactionTestCase):
         assert self.endpoints.list() == []
 
 
-@skipIf(connection.vendor == "sqlite", "the transaction of the test case holds the write lock")
-class WithoutSandbox(TestCase):
-    def test_transaction_of_the_test_case_does_not_count(self):
-        _, token = app.tokens.create("ada", Role.VIEWER)
-        app.tokens.revoke(token.id)
+if connection.vendor == "postgresql":  # on SQLite, the transaction of the test case holds the write lock
+
+    class WithoutSandbox(TestCase):
+        def test_transaction_of_the_test_case_does_not_count(self):
+            _, token = app.tokens.create("ada", Role.VIEWER)
+            app.tokens.revoke(token.id)
