@@ -13,13 +13,15 @@ from dataclasses import replace
 from typing import Any, Final
 
 from redrive.config.assignments import Assignment, assignments
-from redrive.config.settings import Settings, current_settings, resolve_reference
+from redrive.config.settings import ENDPOINT_ADDRESS_SETTINGS, Settings, current_settings, resolve_reference
 from redrive.errors import ConfigError
 from redrive.ledger import opening
 from redrive.runtime.engine_binding import DEFAULT_LEDGER, EngineBinding
 
 _IDENTITY: Final = ("ledger", "environment")
 """The settings that even a command-line option cannot override, because the application enqueues to that ledger."""
+_KEPT_FOR_TEST_DATABASES: Final = ("secret_keys", "signature_formats", "endpoint_template", *ENDPOINT_ADDRESS_SETTINGS)
+"""The settings that tests of endpoints need. They name no ledger, broker or receiver."""
 _COMPARED_BY: Final[Mapping[str, Callable[[Any], object]]] = {
     "secret_keys": lambda keys: keys._sources,
     "endpoint_template": lambda template: template.spec,
@@ -56,9 +58,10 @@ class Configured(EngineBinding):
                 settings = resolve_reference(settings, name)
         self._settings = settings
         names = (name for name in settings.origins if not settings.is_reference(name))
-        settings = settings.only(
-            name for name in names if not self._skip_reasons or settings.is_flag(name) or name == "environment"
-        )
+        if self._skip_reasons:
+            kept = ("environment", *(() if "sandbox" in self._skip_reasons else _KEPT_FOR_TEST_DATABASES))
+            names = (name for name in names if settings.is_flag(name) or name in kept)
+        settings = settings.only(list(names))
         changes: dict[tuple[str, str | None], Any] = {
             (item.attribute, item.part): previous for item, previous in self._replaced if self._has_value(item)
         }

@@ -38,7 +38,7 @@ class FlaskRedrive:
         """Set up a Flask application, without opening a connection. Call this after your other extensions' set-up.
 
         If a factory creates several Flask applications, as in tests, jobs and the ledger follow the latest one. With
-        ``TESTING``, ``redrive.toml`` and the ``REDRIVE_`` variables do not apply.
+        ``TESTING``, only the webhook settings of ``redrive.toml`` and the ``REDRIVE_`` variables apply.
 
         Args:
             app: The Flask application.
@@ -82,6 +82,8 @@ class FlaskRedrive:
     def _connect_later_extensions(self, app: Flask, **_: object) -> None:
         """Handle the extensions that were configured after :meth:`init_app`. Using them takes a context."""
         hide_ledger_from_autogenerate(app)
+        if app is self.jobs._flask_app:  # a test fixture usually sets TESTING after it has called the factory
+            self.jobs._skip_settings("test database", app.testing)
         if app is self._unbound_app and "sqlalchemy" in app.extensions:
             self._bind(app)
 
