@@ -141,7 +141,7 @@ def test_commands_show_arguments_on_request_and_name_the_sequence(rig: ConsoleRi
         assert "order=7" in ok(group, "list", "--arguments", env=terminal).out
         assert ok(group, "list", "--arguments", env=pipe).out.split()[-3:] == ["-", "account-3", "order=7"]
         assert run(group, "list", "--arguments", "-o", "json", env=pipe).error["param"] == "arguments"
-        assert "account-3" in ok(group, "show", job, env=pipe).out
+        assert "account-3" in ok("show", job, env=pipe).out
     assert audited(rig) == [[job]] * 4
     assert ["DESTINATION" in ok("dead", "count", env=env).out for env in (pipe, terminal)] == [True, False]
 

@@ -52,7 +52,7 @@ def test_jobs_and_events_are_found_by_the_typed_key(rig, monkeypatch, method):
     if method == "lookup":
         monkeypatch.setattr(TIME_LIMIT, 0)
     else:
-        monkeypatch.setattr(type(rig.app.operations), "find_by_key", lambda *args, **kwargs: [])
+        monkeypatch.setattr(type(rig.app.operations), "_find_by_key", lambda *args, **kwargs: [])
         expected["1001"] |= expected['["receipt",1001]']  # a scan also finds part of a key
         expected["/"].update(*(expected[text] for text, key in KEYS.items() if isinstance(key, tuple)))
     ops = rig.browser()
@@ -63,7 +63,7 @@ def test_partial_search_can_be_continued_and_stays_within_the_users_tenants(rig,
     jobs = {tenant: enqueue(rig, "old", tenant) for tenant in ("zoe", "acme")}
     for key in range(4):
         enqueue(rig, key)
-    monkeypatch.setattr(type(rig.app.operations), "find_by_key", lambda *args, **kwargs: [])
+    monkeypatch.setattr(type(rig.app.operations), "_find_by_key", lambda *args, **kwargs: [])
     monkeypatch.setattr("redrive.ledger.queries.text_search._RANGE_ROWS", 2)
     assert listed(get_page(rig.browser(), "/deliveries", search="old")) == set(jobs.values())
     monkeypatch.setattr(TIME_LIMIT, 0)

@@ -8,10 +8,9 @@ from typing import Final
 
 from redrive.console.request_context import UserContext
 from redrive.domain.actor import tenants_of
-from redrive.domain.identity import is_id
 from redrive.domain.typed_keys import stored_text
 from redrive.insight.bounded_queries import BoundedQueries
-from redrive.ledger.queries.search import DeliveryFilter, Page
+from redrive.ledger.queries.search import DeliveryFilter
 from redrive.ledger.records import DeliveryView
 
 _WAIT_S: Final = 0.75
@@ -20,7 +19,7 @@ _RESULT_TTL_S: Final = 60.0
 
 def look_up_key(visit: UserContext, text: str) -> Sequence[DeliveryView]:
     """Find the current tenant's deliveries with this key."""
-    return visit.app.operations.find_by_key(text, None if visit.tenant is None else [visit.tenant], actor=visit.actor)
+    return _look_up(visit, text, None if visit.tenant is None else [visit.tenant])
 
 
 def look_up_key_briefly(visit: UserContext, text: str) -> Sequence[DeliveryView] | None:
@@ -30,15 +29,6 @@ def look_up_key_briefly(visit: UserContext, text: str) -> Sequence[DeliveryView]
     if task is None or task.age_s > _RESULT_TTL_S:
         task = visit.background_queries.begin([name], partial(look_up_key, visit, text))
     return task.result() if task.wait(_WAIT_S) else None
-
-
-def search_key(visit: UserContext, text: str, after: str | None) -> Page[DeliveryView] | None:
-    """Find deliveries by event ID or idempotency key. Kept for compatibility; pages use ``operations.find``."""
-    if is_id(text):
-        return Page(list(look_up_key(visit, text)), None)
-    filters = DeliveryFilter(tenant=visit.tenant)
-    page = visit.app.operations.find(text, filters, after=after, keys_only=True, actor=visit.actor)
-    return Page(list(page.items), page.next)
 
 
 def is_known_key(visit: UserContext, text: str) -> bool:
@@ -54,5 +44,10 @@ def is_known_key(visit: UserContext, text: str) -> bool:
 def other_tenants_with_key(visit: UserContext, text: str) -> list[str]:
     """Return the other tenants of a restricted user in which a lookup finds the key. Such users view one at a time."""
     others = sorted(tenant for tenant in tenants_of(visit.actor) or () if tenant != visit.tenant)
-    matches = visit.app.operations.find_by_key(text, others, actor=visit.actor) if others else ()
+    matches = _look_up(visit, text, others) if others else ()
     return sorted({delivery.tenant for delivery in matches})
+
+
+def _look_up(visit: UserContext, text: str, tenants: Sequence[str] | None) -> Sequence[DeliveryView]:
+    # Most searches are not for a key, and the text search already reads every delivery, a page at a time.
+    return visit.app.operations._find_by_key(text, tenants, visit.actor, scans_if_missing=False)

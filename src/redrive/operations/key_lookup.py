@@ -23,7 +23,7 @@ _NEWEST_DELIVERIES: Final = 1000
 """Number of deliveries whose handlers are tried, besides those of workers and of waiting deliveries."""
 
 
-def find_seqs(tx: Tx, text: str, tenants: Collection[str] | None) -> list[int]:
+def find_seqs(tx: Tx, text: str, tenants: Collection[str] | None, *, scans_if_missing: bool) -> list[int]:
     """Return the deliveries that a key, event ID or imported message's ID may refer to. The caller checks access."""
     if text.lower().startswith("evt_") and is_id(text.lower()):
         return _of_events(tx, [from_text("evt", text)])
@@ -38,7 +38,7 @@ def find_seqs(tx: Tx, text: str, tenants: Collection[str] | None) -> list[int]:
         job_ids = (delivery_id(handler, *tenant_key) for tenant_key in tenant_keys for handler in handlers)
         seqs += [seq for (seq,) in tx.rows(sql("identities_among"), (b"".join(job_ids),))]
     seqs = [seq for seq in seqs if tx.rows(sql("stands"), (seq,))]  # a deleted delivery keeps its identity
-    if not (may_derive and seqs):
+    if not may_derive or (scans_if_missing and not seqs):
         seqs += _scan(tx, keys, tenants)
     return list(dict.fromkeys(seqs))
 

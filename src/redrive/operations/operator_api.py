@@ -182,6 +182,11 @@ class Operations:
             tenants: Tenants to search. None searches all of the actor's tenants.
             actor: User whose permissions apply.
         """
+        return self._find_by_key(text, tenants, actor, scans_if_missing=True)
+
+    def _find_by_key(
+        self, text: str, tenants: Collection[str] | None, actor: str, *, scans_if_missing: bool
+    ) -> Sequence[DeliveryView]:
         from redrive.operations.key_lookup import find_seqs
 
         allowed_tenants = (
@@ -189,7 +194,8 @@ class Operations:
         )
 
         def query(tx: Tx) -> list[DeliveryView]:
-            views = (timelines.load_delivery(tx, seq) for seq in find_seqs(tx, text, allowed_tenants))
+            seqs = find_seqs(tx, text, allowed_tenants, scans_if_missing=scans_if_missing)
+            views = (timelines.load_delivery(tx, seq) for seq in seqs)
             return [
                 view
                 for view in views
