@@ -136,7 +136,7 @@ class CliSession:
             self._settings = _with_app_values(settings, app)
         else:
             self._share_settings()
-            app = Redrive()
+            app = Redrive(settings.ledger)
         app._register_policies()
         app.path = "cli"
         app.producer = f"cli:{settings.actor}"[:200]
