@@ -160,7 +160,7 @@ def test_adding_a_duplicate_destination_name_fails_and_leaves_no_secret_file(fol
         ("https://example.com/", ["--max-age", "-1h"], "must not be negative"),
         ("https://example.com/", ["--max-age", "99999w"], "longer than ten years"),
         ("https://example.com/", ["--factor", "nan"], "factor must be 1 to 1000"),
-        ("https://example.com/", ["--floor", "1h", "--cap", "1m"], "floor <= cap"),
+        ("https://example.com/", ["--floor", "1h", "--cap", "1m"], "must not be more than cap"),
         ("https://example.com/", ["--total-timeout", "0"], "must be more than 0"),
         ("https://example.com/", ["--unknown", "confirm"], "needs the name of a confirm function"),
         ("https://example.com/", ["--override", "404"], "STATUS=OUTCOME"),

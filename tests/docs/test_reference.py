@@ -32,7 +32,7 @@ def test_every_exported_name_is_in_the_python_api_reference(package: str) -> Non
 def test_the_python_reference_shows_default_values_and_omits_internal_methods_and_old_names() -> None:
     pages = python_reference()
     assert set(re.findall(r" = (?:\d+ \* )?([A-Z_]{3,})\b", pages)) == {"ANYTHING", "UNIQUE"}  # exported sentinels
-    assert '= "2d"' in section("reference/python/jobs.md", "`redrive.Policy`")
+    assert 'window: timedelta | str = "1d"' in pages
     assert not re.findall(r"`Redrive\.(accept|tell|hurry|examine)`|\bCeiling\(", pages)
     assert "`DESTINATION = 2`" in section("reference/python/operations.md", "`GateKind`")
 

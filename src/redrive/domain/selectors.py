@@ -24,7 +24,7 @@ def refuse_missing(selectors: Mapping[str, object]) -> None:
     for name, selector in selectors.items():
         for value in selector if isinstance(selector, list | tuple) else (selector,):
             if value is None:
-                hint = f"check for a missing value, or omit {name}"
+                hint = f"check for a missing value; omit {name} only if it should not limit the action at all"
                 raise InvalidInput(f"{name} must not be None or null", param=name, hint=hint)
             if isinstance(value, str) and not isinstance(value, ExplicitEmpty) and not value.strip():
                 hint = "check for an unset variable"

@@ -112,7 +112,9 @@ OPTIONS: Final = {
     "job_types": Option(_read_strings, "Types or patterns that the service runs.", default_text="required"),
     "timeout": Option(_read_timeout, "Time that a job has to respond.", DEFAULT_TIMEOUT_S, unit="s"),
     "concurrency": Option(_read_concurrency, "Maximum running jobs across all workers.", DEFAULT_CONCURRENCY),
-    "success_status": Option(integer_in(200, 299), "The only status that completes a job.", DEFAULT_SUCCESS_STATUS),
+    "success_status": Option(
+        integer_in(200, 299), "The only status that completes a job.", default_text=str(DEFAULT_SUCCESS_STATUS)
+    ),
     "types": Option(_read_types, "A table of settings for each type or pattern.", default_text="none"),
 }
 _POLICY_READERS: Final[dict[str, Reader]] = {item.name: lambda raw, name: raw for item in fields(ResolvedPolicy)}

@@ -234,7 +234,8 @@ def test_polymorphic_column_is_declared_as_a_child_instead_of_a_reference(swept:
     reference = {"references": ["messages.sender_id -> contacts"]}
     with pytest.raises(ConfigError, match="polymorphic"), swept.app(contacts=contacts | reference) as app:
         app.sweeps.run("contacts")
-    with swept.app(messages=messages, contacts=contacts | tomllib.loads(line.replace("...", "Contact"))) as app:
+    child = tomllib.loads(line.replace("...", "Contact")) | {"delete_unexpired": ["messages"]}
+    with swept.app(messages=messages, contacts=contacts | child) as app:
         run_sweep(app, "contacts")
     assert swept.notes("contacts") == [1]
     with swept.app(contacts=contacts | reference | {"not_references": ["messages.sender_type"]}) as app:

@@ -482,12 +482,13 @@ def test_sweep_calling_an_api_respects_its_rate_limit_and_retry_after(
     assert ok("show", SWEEP, "-o", "json").json["deleted"] == tenants
 
 
-def test_config_file_policy_overrides_the_application_policy(shop: Shop) -> None:
+def test_policy_with_different_periods_in_the_file_and_the_application_is_refused(shop: Shop) -> None:
     assert '"note"' in POLICY
     (shop.folder / "cleanup_shop.py").write_text(
         f"from redrive import Redrive\napp = Redrive({shop.url!r}, cleanup={{'notes': {NOTES!r}, 'more': {NOTES!r}}})\n"
     )
     shop.settings(POLICY.replace("180d", "300d"), 'app = "cleanup_shop:app"\n')
     shop.add("acme", 200, 1)
-    assert ok("sweep", "plan", "notes", "--at", AT, "-o", "json").json["items"] == []
-    assert len(ok("sweep", "plan", "more", "--at", AT, "-o", "json").json["items"]) == 1
+    refusal = run("sweep", "run", "notes", "--at", AT)
+    assert refusal.code == 2
+    assert "cleanup.notes" in refusal.err

@@ -110,7 +110,7 @@ def test_commands_name_the_next_step(swept: Swept, tmp_path: Path, monkeypatch: 
     monkeypatch.chdir(tmp_path)
 
     def output(*arguments: str) -> str:
-        result = ok("sweep", *arguments, "--ledger", swept.ledger, "-o", "table")
+        result = ok(*arguments, "--ledger", swept.ledger, "-o", "table")
         return result.out + result.err
 
     swept.do("UPDATE note SET at = '2020-01-01'")
@@ -125,4 +125,4 @@ def test_commands_name_the_next_step(swept: Swept, tmp_path: Path, monkeypatch: 
     shown = output("show", second)
     assert "2 of 2 ended (2 stopped early)" in shown
     assert f"sweep resume {second}" in shown
-    assert ["unblock" in output(command, "notes") for command in ("plan", "check")] == [True, False]
+    assert ["unblock" in output("sweep", command, "notes") for command in ("plan", "check")] == [True, False]

@@ -104,7 +104,7 @@ def test_result_is_read_from_the_job_or_by_its_id(box, record):
 @row("`result.state`")
 @row("`result.ready()`, `result.successful()`")
 @row("`result.revoke()`")
-def test_state_follows_the_job_but_its_attribute_does_not(app, box, record, fail, calls):
+def test_state_follows_the_job(app, box, record, fail, calls):
     running = app.task(name="running")(lambda: state(app, current_context())).enqueue()
     skipped = app.task(name="skipped", outcomes={ZeroDivisionError: NoOp()})(lambda: 1 / 0).enqueue()
     jobs = [running, skipped, fail.using(policy=Policy(max_attempts=1)).enqueue(), record.enqueue(1)]
@@ -112,7 +112,7 @@ def test_state_follows_the_job_but_its_attribute_does_not(app, box, record, fail
     jobs[-1].cancel()
     assert running.result() == "leased"
     assert [state(app, job) for job in jobs] == ["delivered", "no_op", "dead", "cancelled"]
-    assert (running.state, calls) == ("waiting", [])
+    assert ([job.state for job in jobs], calls) == (["delivered", "no_op", "dead", "cancelled"], [])
 
 
 @row("`ignore_result=True`")

@@ -171,7 +171,7 @@ def test_first_monday_needs_the_ordinal_syntax():
     assert len(runs_in_march(cron="0 9 1-7 * MON")) == 11
 
 
-@row("`timezone`, Django's `TIME_ZONE`")
+@row("`timezone`")
 def test_schedule_uses_utc_unless_it_names_a_zone():
     assert runs_in_march(cron="0 9 1 * *") == [(1, 9)]
     assert runs_in_march(cron="0 9 1 * *", timezone="Europe/Berlin") == [(1, 8)]

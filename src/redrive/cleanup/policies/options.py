@@ -496,7 +496,9 @@ OPTIONS: Final = options_of(
         _qualified_names_reader(3),
         "Tables, and columns as ``table.column``, that are [only named like holds](holds.md#undeclared-holds).",
     ),
-    triggers=Option(_read_triggers, "The tables that [each of your triggers](holds.md#triggers) deletes from."),
+    triggers=Option(
+        _read_triggers, "The tables that [each of your triggers](holds.md#triggers) deletes from.", default_text="none"
+    ),
     not_owned_by=Option(_qualified_names_reader(3), "Foreign-key columns through which legal holds are not inherited."),
     delete_unexpired=Option(
         _qualified_names_reader(2), "Child tables whose rows are deleted before their own policies would delete them."
