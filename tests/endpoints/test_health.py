@@ -143,7 +143,7 @@ def test_disabled_event_reaches_staff_destinations_but_no_endpoint(saas):
 @on_sqlite_by_default
 def test_retention_deletes_the_failures_of_an_abandoned_endpoint(saas):
     endpoint = saas.acme.disable(saas.acme.create(saas.hooks.url("/acme")))
-    saas.app.destinations.disable(add_destination(saas, "staff"), reason="maintenance")
+    add_destination(saas, "staff")
     saas.publish()
     saas.work(after="20d")
     saas.publish()

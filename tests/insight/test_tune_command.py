@@ -235,7 +235,7 @@ def test_retry_success_rate_is_not_skewed_when_successes_are_purged_sooner_than_
 @pytest.mark.promise("tune-scenario-is-anonymous")
 def test_retry_tuning_exports_its_recommendation_as_a_scenario_and_html_report(deployment, tmp_path):
     flaky_destination(deployment, hopeless=2)
-    ok("limit", "set", *arguments(deployment)[1:5], "--destination", "crm", "--rate", "5/s", "--reason", "quota")
+    ok("limit", "set", *arguments(deployment)[2:6], "--destination", "crm", "--rate", "5/s", "--reason", "quota")
     ok(*arguments(deployment, "--save-scenario", "crm.toml", "--html", "crm.html"))
     saved_scenario = load("crm.toml")
     assert (saved_scenario.deliveries, saved_scenario.policies["recommended"].max_attempts) == (32, 4)
@@ -268,7 +268,7 @@ def test_doctor_does_not_suggest_fewer_attempts_than_the_destination_now_allows(
     deployment.destination("crm", policy=replace(QUICK, max_attempts=3))
     for _ in range(6):
         send(deployment, BUSY, BUSY, OK)
-    doctor = ("doctor", *arguments(deployment)[1:5])
+    doctor = ("doctor", *arguments(deployment)[2:6])
     assert "--max-attempts 6" in run(*doctor).out
     ok("destination", "change", "crm", "--tenant", "acme", "--max-attempts", "24", *doctor[1:])
     assert "--max-attempts" not in run(*doctor).out

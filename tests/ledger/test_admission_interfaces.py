@@ -216,7 +216,7 @@ def test_sql_batch_enqueue_over_the_queue_depth_limit_adds_nothing(shop: Ledger)
         "enqueue('job', to_json(NEW.total), to_json(NEW.id))",
         "publish('order.paid', to_json(NEW.total), to_json(NEW.id))",
         "enqueue_many(json_build_array(json_build_object('handler', 'job', 'payload', NEW.total, 'key', NEW.id)))",
-        "publish_many(json_build_array(json_build_object('event_type', 'a', 'body', NEW::text, 'event_id', NEW.id)))",
+        "publish_many(json_build_array(json_build_object('event_type', 'a', 'payload', NEW, 'event_id', NEW.id)))",
     ],
     ids=lambda call: call.partition("(")[0],
 )

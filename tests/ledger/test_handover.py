@@ -49,7 +49,9 @@ def claim(harness):
 
 def start_first(harness, app, handlers=("job", "job")):
     """Enqueue a job per handler with one lock and one sequence, and lease the first."""
-    app.enqueue_many([JobSpec(handler, n, n, lock=1, sequence=1) for n, handler in enumerate(handlers)])
+    app.enqueue_many(
+        [JobSpec(handler, n, n, lock=1, sequence=1, on_dead="continue") for n, handler in enumerate(handlers)]
+    )
     harness.ledger.transact_sync(turns.advance)
     (lease,) = claim(harness)
     return lease
@@ -75,7 +77,8 @@ def test_step_takes_two_round_trips(database, options, ending):
             return number if ending == "result" else None
 
         stop = asyncio.Event()
-        app.enqueue_many([JobSpec("job", n, n, **dict.fromkeys(options.split("+"), 1)) for n in range(STEPS)])
+        ordering = dict.fromkeys(options.split("+"), 1) | ({"on_dead": "continue"} if "sequence" in options else {})
+        app.enqueue_many([JobSpec("job", n, n, **ordering) for n in range(STEPS)])
         asyncio.run(asyncio.wait_for(app.work(stop=stop), 60))
     assert list(trips_at_start) == list(range(STEPS))
     # Periodic duties add to some steps.

@@ -189,10 +189,9 @@ def test_replay_keeps_the_order_although_the_first_delivery_failed_last(rig: Rig
 
 @pytest.mark.slow
 def test_expired_cancelled_and_lost_deliveries_pass_the_turn_on(rig: Rig) -> None:
-    held, cancelled, *_ = [rig.enqueue(name, sequence=1, on_dead="continue") for name in "abcd"]
-    rig.app.operations.pausing.hold(held, reason="check")
+    _, cancelled, *_ = [rig.enqueue(name, sequence=1, on_dead="continue") for name in "abcd"]
     rig.app.operations.cancel(cancelled, reason="obsolete")
-    assert rig.run() == []
+    rig.advance()
     rig.harness.pass_time(HOUR)
     rig.harness.reap()
     lost = rig.claim()["c"]

@@ -1027,7 +1027,7 @@ def test_worker_shutdown_stops_a_purge_between_two_transactions(
 
 @pytest.mark.promise("retention-by-disposition")
 def test_retention_rules_round_trip_through_text_and_toml() -> None:
-    rules = RetentionRules.parse({"delivered": "90d", "dead": "forever", "no_op": 90_000})
+    rules = RetentionRules.parse({"delivered": "90d", "dead": "forever", "no_op": "90000s"})
     assert (rules.delivered, rules.no_op, rules.dead, rules.cancelled) == (90 * DAY, 25 * HOUR, None, None)
     assert rules.identity == 365 * DAY
     assert str(rules) == "delivered=90d, no_op=25h, dead=forever, cancelled=forever, identity=365d"

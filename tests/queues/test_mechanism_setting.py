@@ -30,7 +30,6 @@ def finding(mechanism: str) -> dict[str, str]:
 @pytest.mark.parametrize(
     "value",
     [
-        None,
         "redis",
         "kafka://u:hunter2@127.0.0.1",
         "redis://u:hunter2@127.0.0.1:port",

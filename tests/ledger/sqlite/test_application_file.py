@@ -161,8 +161,8 @@ def test_only_the_init_command_creates_ledger_tables_in_an_application_database(
 ) -> None:
     monkeypatch.setenv("REDRIVE_LEDGER", f"sqlite:///{shop}")
     monkeypatch.chdir(shop.parent)
-    for command in ("status", "migrate"):
-        refused = run(command)
+    for command in ("status", "ledger migrate"):
+        refused = run(*command.split())
         assert refused.code == 1
         assert "without a ledger" in refused.err
         assert "redrive init" in refused.err
