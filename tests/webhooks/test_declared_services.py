@@ -103,10 +103,14 @@ def test_only_the_declared_service_reaches_its_private_address(saas, cli, tmp_pa
 
 
 @on_sqlite
+@pytest.mark.configured
 @pytest.mark.usefixtures("cli")
-def test_sandbox_does_not_apply_the_services_that_a_command_has_read(saas):
+def test_sandbox_does_not_apply_the_configured_services(saas, tmp_path, monkeypatch):
+    (tmp_path / "redrive.toml").write_text(JOBS)
+    monkeypatch.chdir(tmp_path)
     app = Redrive(saas.url)
-    app._services = services = parse(JOBS)
+    services = app._services
+    assert services
     with Sandbox(app) as sandbox:
         sandbox.drain()
         assert not app.publish("jobs.a", {}, event_id="a").deliveries

@@ -178,7 +178,7 @@ def test_transaction_that_cannot_see_the_first_job_does_not_release_its_type(saa
         conn.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
         conn.execute("SELECT 1")
         saas.publish("mail.reset", destination="jobs")
-        conn.execute(SQL_JOB, ["1", None])
+        conn.execute(SQL_JOB, ["100", None])
     assert saas.publish("mail.reset").warning
     assert unsent(saas) == ["http/mail.reset"]
     saas.app.erase_tenant("acme", reason="request")
