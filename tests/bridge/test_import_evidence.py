@@ -116,7 +116,7 @@ def test_python_bullmq_worker_failure_has_its_class_and_line(app: Redrive, redis
         consumer, failed = bullmq.Worker(table["queue"], charge, {"connection": redis_url}), asyncio.Event()
         consumer.on("failed", lambda *_: failed.set())
         await asyncio.wait_for(failed.wait(), 60)
-        await consumer.close()
+        await consumer.close(force=True)
 
     asyncio.run(fail_job())
     configure(orders={**table, "store_error_message": True})

@@ -71,7 +71,7 @@ class Shop:
         await queue.retryJobs()
         worker = bullmq.Worker(self.table["queue"], process, options)
         await until_async(have_failed)
-        await worker.close()
+        await worker.close(force=True)  # otherwise it can wait forever for a read that it has just begun
         await queue.close()
 
     def import_tenants(self):
