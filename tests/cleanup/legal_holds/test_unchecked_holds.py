@@ -176,6 +176,7 @@ def test_trigger_that_deletes_unheld_rows_runs_once_it_is_listed(swept: Swept, o
 
 
 @pytest.mark.parametrize("change", ["column", "trigger"])
+@pytest.mark.critical
 def test_worker_stops_a_sweep_that_began_before_the_migration(swept: Swept, change: str) -> None:
     make(swept)
     with swept.app(notes=NOTES, files=FILES) as app:

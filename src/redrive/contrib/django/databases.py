@@ -78,7 +78,7 @@ def is_in_atomic_block() -> bool:
     return any(not block._from_testcase for block in open_blocks)
 
 
-def without_atomic_requests(view: Callable[..., Any]) -> Callable[..., Any]:
+def without_atomic_requests(view: Callable[..., Any]) -> Any:
     """Exempt a view from ``ATOMIC_REQUESTS`` in every database, so that it can make management calls."""
     for alias in connections:
         view = transaction.non_atomic_requests(alias)(view)
