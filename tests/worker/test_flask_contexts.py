@@ -291,9 +291,12 @@ def test_thread_of_a_cancelled_job_keeps_its_whole_transaction(app, shop, monkey
 
     @app.handler("job", policy=ONCE)
     async def job(ctx, payload):
-        call = {"anyio": anyio.to_thread.run_sync, "asgiref": in_asgiref_thread}.get(executor, asyncio.to_thread)
+        call = {"anyio": in_anyio_thread, "asgiref": in_asgiref_thread}.get(executor, asyncio.to_thread)
         with contextlib.suppress(*swallowed):
             await call(transfer, asyncio.current_task())
+
+    def in_anyio_thread(function, task):
+        return anyio.to_thread.run_sync(function, task, abandon_on_cancel=True)
 
     def in_asgiref_thread(function, task):
         return sync_to_async(function, thread_sensitive=False)(task)

@@ -16,7 +16,8 @@ _EXECUTOR_FUNCTIONS: Final = {
     ("concurrent.futures.thread", "run"),
     ("redrive.process.ownership", "_call_for"),
     ("redrive.worker.scopes.django", "call"),
-    ("anyio._backends._asyncio", "run"),
+    ("anyio._backends._asyncio", "run"),  # before anyio 4.17
+    ("anyio._backends._asyncio", "_run_job"),
     ("asgiref.sync", "func"),
     ("asgiref.sync", "thread_handler"),
 }
