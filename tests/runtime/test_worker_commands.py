@@ -268,7 +268,7 @@ def test_supervisor_stops_all_children_when_one_fails_at_startup(folder: Path) -
 @pytest.mark.full
 def test_invalid_settings_are_reported_once_before_starting_children(folder: Path) -> None:
     result = call("worker", "--processes", "2", "--environment", "prod", cwd=folder)
-    assert (result.code, result.out) == (2, "")  # the application says development
+    assert (result.code, result.out) == (4, "")  # the ledger belongs to development
     assert result.err.count("error: ") == 1
     (folder / "redrive.db").unlink()
     missing_ledger = call("worker", "--processes", "2", cwd=folder)
