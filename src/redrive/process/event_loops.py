@@ -46,16 +46,19 @@ def isolate_event_loops() -> None:
     if hub in _isolating_hubs:
         return
     _isolating_hubs.add(hub)
-    suspended_loops: WeakKeyDictionary[Any, asyncio.AbstractEventLoop] = WeakKeyDictionary()
+    swap_task = vars(asyncio.tasks)["_swap_current_task"]  # the current task is also recorded per thread
+    suspended: WeakKeyDictionary[Any, tuple[asyncio.AbstractEventLoop, object]] = WeakKeyDictionary()
 
     def on_switch(event: str, greenlets: tuple[Any, Any]) -> None:
         # Other switches stay within one task, as those of SQLAlchemy's asyncio layer do.
         origin, target = greenlets
         if target is hub and (loop := asyncio._get_running_loop()) is not None:
-            suspended_loops[origin] = loop
+            suspended[origin] = loop, swap_task(loop, None)
             asyncio._set_running_loop(None)
-        elif origin is hub and target in suspended_loops:
-            asyncio._set_running_loop(suspended_loops.pop(target))
+        elif origin is hub and target in suspended:
+            loop, task = suspended.pop(target)
+            asyncio._set_running_loop(loop)
+            swap_task(loop, task)
         if previous_tracer is not None:
             previous_tracer(event, greenlets)
 
