@@ -29,6 +29,7 @@ batch = {BATCH}
 timezone = "UTC"
 max_share = "100%"
 holds = {{ column = "on_hold" }}
+not_holds = ["legal_hold"]
 
 [[cleanup.notes.children]]
 table = "reply"
