@@ -157,7 +157,7 @@ def test_django_worker_recovers_from_a_rejected_password(
             process.communicate(timeout=120)
         assert process.returncode == 0, project.log.read_text()
 
-    run("ledger", "migrate")
+    run("migrate")
     run("redrive", "sweep", "install")
     with (
         project.manage("redrive", "worker", *options) as worker,

@@ -100,7 +100,7 @@ def test_replay_publishes_sixty_dead_letters_of_a_fifo_group_in_order(
     app.add_queues({"orders": table})
     app.worker_settings = replace(app.worker_settings, breaker=replace(app.worker_settings.breaker, enabled=False))
     for number in range(60):
-        app.send("orders", number, key=number, group="account-1")
+        app.send("orders", number, key=number, group="account-1", on_dead="continue")
     app.run(until_idle=True)  # the queue does not exist yet
     assert app.operations.status().dead_letters_open.count == 60
     with connect(table) as client:
