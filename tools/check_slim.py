@@ -15,7 +15,10 @@ WEB = ["fastapi", "starlette", "uvicorn", "jinja2", "redrive.console"]
 BROKERS = ["redis", "aio_pika", "pika", "aiobotocore", "boto3", "botocore"]
 DRIVERS = ["sqlalchemy", "aiosqlite", "psycopg", "psycopg2", "asyncpg", "greenlet", "django"]
 CLIENTS = ["httptools", "uvloop", "aiohttp", "httpx", "requests", "urllib3", "http.client", "urllib.request"]
-HEAVY = ["cryptography", "jsonschema", "tzdata", "pytest", "hypothesis", "opentelemetry", "pydantic"]
+HEAVY = [
+    *("cryptography", "jsonschema", "tzdata", "pytest", "hypothesis", "opentelemetry", "pydantic"),
+    *("prometheus_client", "tomlkit"),
+]
 NEVER = [*CLI, *WEB, *BROKERS, *DRIVERS, *CLIENTS, *HEAVY]
 ENGINE = ["redrive.app", "redrive.producer", "redrive.runtime", "redrive.worker", "redrive.queues"]
 LEDGERS = ["redrive.ledger.sqlite", "redrive.ledger.postgres"]
