@@ -14,13 +14,11 @@ import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import chdir, closing, contextmanager
 from pathlib import Path
-from typing import TypeVar
 from urllib.parse import urlencode, urljoin
 
 import redrive
 from redrive.testing import SandboxReceiver
 
-T = TypeVar("T")
 REDRIVE = Path(sys.prefix, "bin", "redrive")
 
 
@@ -32,7 +30,7 @@ def cli(*arguments: str, code: int = 0) -> str:
     return process.stdout
 
 
-def wait_for(description: str, condition: Callable[[], T | None]) -> T:
+def wait_for[T](description: str, condition: Callable[[], T | None]) -> T:
     deadline = time.monotonic() + 90
     while not (result := condition()):
         assert time.monotonic() < deadline, f"timed out waiting for {description}:\n{Path('up.log').read_text()}"

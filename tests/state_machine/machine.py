@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
 
 import pytest
 from tests.state_machine.comparison import Comparison
@@ -27,7 +26,6 @@ from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
 from redrive.testing import Sandbox
 
-T = TypeVar("T")
 TENANTS = ("acme", "globex", "initech")
 OUTCOMES = {
     "success": OK,
@@ -112,7 +110,7 @@ class Machine:
     def _log(self, *details: object) -> None:
         self.history[-1] += "".join(f" {detail}" for detail in details)
 
-    def _pick(self, candidates: Iterable[T]) -> T:
+    def _pick[T](self, candidates: Iterable[T]) -> T:
         if not (choices := list(candidates)):
             raise NotApplicable
         self._log(choice := self.random.choice(choices))

@@ -6,7 +6,7 @@ import asyncio
 import itertools
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from tests.support.harness import (
     JOB,
@@ -36,8 +36,6 @@ from redrive.domain.delivery import (
 )
 from redrive.domain.outcome import Outcome
 from redrive.domain.ports import LaneDemand, ReapResult, no_grace_period
-
-T = TypeVar("T")
 
 
 class Bench:
@@ -77,10 +75,10 @@ class Bench:
             bench.ledger.close()
         self._runner.close()
 
-    def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         return self._first._runner.run(coroutine)
 
-    def together(self, *awaitables: Awaitable[T]) -> list[T]:
+    def together[T](self, *awaitables: Awaitable[T]) -> list[T]:
         """All of these at the same time; their results in order."""
 
         async def gather() -> list[T]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 from tests.support.policies import full_policy
 
@@ -26,8 +26,6 @@ from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.policy import Jitter
 from redrive.domain.ports import WorkLedger
 from redrive.domain.units import DAY, SECOND
-
-T = TypeVar("T")
 
 START = 1_800_000_000 * SECOND
 LEASE = 30 * SECOND

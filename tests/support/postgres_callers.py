@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import itertools
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlsplit
 
 import asyncpg
@@ -23,7 +23,6 @@ from tests.support.waiting import DEADLINE_S
 from redrive import Context, Redrive
 from redrive.worker.settings import WorkerSettings
 
-T = TypeVar("T")
 SYNC = ["psycopg", "Connection", "Session", "Django"]
 ASYNC = [
     "psycopg async",
@@ -135,7 +134,7 @@ async def caller_transaction(url: str, connection_kind: str, level: str = "READ 
         yield caller
 
 
-def drive(connection_kind: str, work: Coroutine[Any, Any, T]) -> T:
+def drive[T](connection_kind: str, work: Coroutine[Any, Any, T]) -> T:
     """Run a test's body."""
     if connection_kind in SYNC:
         try:

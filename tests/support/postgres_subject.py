@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from tests.support.harness import (
     Attempt,
@@ -32,7 +32,6 @@ from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 
 ENVIRONMENT = "test"
-R = TypeVar("R", bound=NamedTuple)
 
 
 class ServerClock:
@@ -164,7 +163,7 @@ class PostgresSubject(PostgresLedger):
 
         return await self.read(query)
 
-    async def _records(self, kind: type[R], table: str, seq: int, order: str) -> list[R]:
+    async def _records[R: NamedTuple](self, kind: type[R], table: str, seq: int, order: str) -> list[R]:
         columns = ", ".join(kind._fields)
         rows = await self._select(f"SELECT {columns} FROM {{schema}}.{table} WHERE seq = $1 ORDER BY {order}", seq)
         return [kind(*row) for row in rows]

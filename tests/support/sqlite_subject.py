@@ -6,7 +6,7 @@ import asyncio
 import sqlite3
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from tests.support.harness import (
     JOB,
@@ -44,7 +44,6 @@ from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx, Row, Tx
 
 ENVIRONMENT = "test"
-R = TypeVar("R", bound=NamedTuple)
 
 
 def url(place: Path) -> str:
@@ -154,7 +153,7 @@ class SqliteSubject(SqliteLedger):
 
         return await self.read(query)
 
-    async def _rows(self, kind: type[R], table: str, seq: int) -> list[R]:
+    async def _rows[R: NamedTuple](self, kind: type[R], table: str, seq: int) -> list[R]:
         columns = ", ".join(kind._fields)
         order = {"attempt": "fence", "repeat": "number"}.get(table, "rowid")
         rows = await self._select(f"SELECT {columns} FROM {table} WHERE seq = ? ORDER BY {order}", seq)

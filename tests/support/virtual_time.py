@@ -14,7 +14,7 @@ import selectors
 from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Executor, ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -24,7 +24,6 @@ from redrive.ledger.postgres.polling import POLL_INTERVAL_S
 from redrive.ledger.sqlite.ledger import SqliteLedger
 from redrive.process.threads import DaemonExecutor
 
-T = TypeVar("T")
 EPOCH_US = 1_750_000_000_000_000
 """Ledger time when a run begins."""
 SOON_US = (200, 4000)
@@ -74,7 +73,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         """Microseconds UTC: the clock that a ledger is given. From any thread."""
         return EPOCH_US + self._passed_us
 
-    def outside(self, work: Callable[[], T]) -> asyncio.Future[T]:
+    def outside[T](self, work: Callable[[], T]) -> asyncio.Future[T]:
         """Have ``work`` done, a little later and at one instant: it is called here, and may wait for other threads."""
         future: asyncio.Future[T] = self.create_future()
 
@@ -91,7 +90,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         self.call_later(self.random.randint(*SOON_US) / 1e6, do)
         return future
 
-    def run_in_executor(  # type: ignore[override] # a future, as there
+    def run_in_executor[T](  # type: ignore[override] # a future, as there
         self, executor: Executor | None, func: Callable[..., T], *args: Any
     ) -> asyncio.Future[T]:
         target_executor = self._default_executor if executor is None else executor
@@ -121,7 +120,7 @@ def virtual_time(monkeypatch: pytest.MonkeyPatch, seed: int) -> Iterator[Virtual
             loop.close()
 
 
-def run(loop: VirtualLoop, main: Coroutine[Any, Any, T]) -> T:
+def run[T](loop: VirtualLoop, main: Coroutine[Any, Any, T]) -> T:
     """As :func:`asyncio.run`."""
     with asyncio.Runner(loop_factory=lambda: loop) as runner:
         return runner.run(main)

@@ -20,7 +20,7 @@ import inspect
 import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any, Final, ParamSpec, TypeVar, get_type_hints
+from typing import Any, Final, get_type_hints
 
 from redrive.access.transactions import require_no_transaction
 from redrive.domain.actor import Actor, Role, require_permission
@@ -30,9 +30,6 @@ from redrive.domain.selectors import refuse_missing
 from redrive.domain.values import tenant_name
 from redrive.errors import Forbidden
 from redrive.process.argument_types import read_signature, reports_wrong_types
-
-P = ParamSpec("P")
-R = TypeVar("R")
 
 
 class AccessPartition(enum.IntEnum):
@@ -127,7 +124,7 @@ class Operation:
                 )
 
 
-def operation(
+def operation[**P, R](
     role: Role,
     action: str,
     partition: AccessPartition = AccessPartition.NONE,

@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Collection, Sequence
 from dataclasses import replace
-from typing import Final, TypeVar
+from typing import Final
 
 from redrive.domain.actor import (
     DEFAULT_TENANT,
@@ -35,7 +35,6 @@ from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Tx, int_array
 
-Filters = TypeVar("Filters", DeadLetterFilter, DeliveryFilter)
 MAX_LISTED: Final = 100
 """Maximum number of tenants, and of event types, that a replay plan records."""
 _BATCH_SIZE: Final = 1000
@@ -151,13 +150,13 @@ def resolve_event(tx: Tx, actor: str, event_id: str) -> bytes:
     return raw
 
 
-def search_filters(tx: Tx, actor: str, filters: Filters) -> Filters:
+def search_filters[Filters: (DeadLetterFilter, DeliveryFilter)](tx: Tx, actor: str, filters: Filters) -> Filters:
     """Confine the filters of a list or count to the actor's scope. An actor with several tenants must name one."""
     only_tenant(actor, filters.tenant)
     return restrict_filters(tx, actor, filters)
 
 
-def restrict_filters(tx: Tx, actor: str, filters: Filters) -> Filters:
+def restrict_filters[Filters: (DeadLetterFilter, DeliveryFilter)](tx: Tx, actor: str, filters: Filters) -> Filters:
     """Confine filters to the actor's scope, and check the delivery and replay IDs in them.
 
     If the actor has several tenants and the filters name none, the result still matches every tenant. Then check each

@@ -7,7 +7,7 @@ import secrets
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from redrive.domain.release import ReplayState
 from redrive.ledger.base import Ledger
@@ -24,7 +24,6 @@ from redrive.recovery.driver import ReplayDriver
 from redrive.recovery.steps import set_state
 from redrive.webhooks.job_deaths import update_subscribers
 
-T = TypeVar("T")
 PAGE_SIZE: Final = 2000
 """Number of deliveries or batches per transaction."""
 
@@ -37,7 +36,7 @@ class Adoption:
     actor: str
     reason: str
 
-    def write(self, operation: Callable[[Tx, int], T]) -> T:
+    def write[T](self, operation: Callable[[Tx, int], T]) -> T:
         """Run one transaction, whose statements may take as long as the size of the ledger requires."""
 
         def without_timeout(tx: Tx, now: int) -> T:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import MISSING, dataclass, fields, is_dataclass
 from datetime import datetime
-from typing import Annotated, Any, Final, NamedTuple, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, Final, NamedTuple, Union, get_args, get_origin, get_type_hints
 
 from redrive.domain.selectors import refuse_missing
 from redrive.errors import InvalidInput
@@ -19,7 +19,6 @@ from redrive.ledger.times import read_instant
 
 Read = Callable[[Any, str, Any], Any]
 """Parser that takes (JSON value, parameter path, caller) and returns the value or raises :class:`InvalidInput`."""
-T = TypeVar("T")
 _MAX_SAFE_INTEGER: Final = 2**53 - 1
 _MAX_TEXT_LENGTH: Final = 10_000
 _MAX_ITEMS: Final = 1_000
@@ -107,7 +106,7 @@ class RequestSchemas:
             raise TypeError(f"unsupported request field type: {hint}")
         return _SIMPLE_SHAPES[hint]
 
-    def fields(self, kind: type[T], selectors: Collection[str] = ()) -> ObjectParser:
+    def fields[T](self, kind: type[T], selectors: Collection[str] = ()) -> ObjectParser:
         """Compile a dataclass into a parser for JSON objects. ``tenant`` and the ``selectors`` cannot be null."""
         hints = get_type_hints(kind, include_extras=True)
         shapes = {

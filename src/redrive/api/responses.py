@@ -11,7 +11,7 @@ import types
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, fields, is_dataclass
 from functools import cache
-from typing import TYPE_CHECKING, Any, Final, Generic, Literal, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import TYPE_CHECKING, Any, Final, Literal, Union, get_args, get_origin, get_type_hints
 
 from redrive.api import schemas
 from redrive.domain.gates import Rate
@@ -20,11 +20,9 @@ from redrive.ledger.records import Record
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance
 
-T = TypeVar("T")
-
 
 @dataclass(frozen=True, slots=True)
-class PageResponse(Generic[T]):
+class PageResponse[T]:
     """A page of results. Pass ``next`` as ``after`` for the next page; it is None on the last page."""
 
     items: Sequence[T]
@@ -32,7 +30,7 @@ class PageResponse(Generic[T]):
 
 
 @dataclass(frozen=True, slots=True)
-class TaggedResponse(Generic[T]):
+class TaggedResponse[T]:
     """A response value with an ETag for conditional updates."""
 
     value: T

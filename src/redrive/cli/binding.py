@@ -4,17 +4,16 @@ from __future__ import annotations
 
 import functools
 import inspect
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from redrive.domain.actor import Actor
 from redrive.process.argument_types import read_signature
 
-T = TypeVar("T")
 _UNBOUND_METHODS: Final = ("destination_names", "labels")
 """Lookups of display names. A suggested command must know whether another tenant uses the same name."""
 
 
-def bind(backend: T, actor: Actor) -> T:
+def bind[T](backend: T, actor: Actor) -> T:
     """Return a view of an application or client in which ``actor`` is the default of every ``actor`` argument."""
     return cast("T", _ActorProxy(backend, actor))
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -16,7 +16,6 @@ from redrive.ledger.records import Record
 from redrive.verbs import scopes
 
 _PANEL: Final = "Limit scope (choose one)"
-T = TypeVar("T")
 
 
 def _scope_option(annotation: Any, flag: str, text: str, *aliases: str, **option_kwargs: Any) -> Any:
@@ -79,7 +78,7 @@ def resolve_gates(session: CliSession, options: Mapping[str, Any]) -> Sequence[G
     return scopes.resolve_gates(verb_context(session), options)
 
 
-def apply_to_gate(session: CliSession, options: Mapping[str, Any], act: Callable[[Gate], T]) -> tuple[Gate, T]:
+def apply_to_gate[T](session: CliSession, options: Mapping[str, Any], act: Callable[[Gate], T]) -> tuple[Gate, T]:
     """Call ``act`` on the selected limit scope, and return the scope and the result."""
     return scopes.apply_to_gate(verb_context(session), options, act)
 

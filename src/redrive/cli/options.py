@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import fields, replace
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -13,8 +13,6 @@ from redrive.domain.policy import Jitter, OnUnknown, Policy
 from redrive.domain.quantities import parse_size
 from redrive.errors import ConfigError, InvalidInput
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
-
-P = TypeVar("P", bound=Policy)
 
 _EVENTS_PANEL: Final = "Events and signing"
 _RETRY_PANEL: Final = "Retry policy"
@@ -241,7 +239,7 @@ def settings_from_options(
     return replace(base, **changes)
 
 
-def with_options(base: P, options: Mapping[str, Any]) -> P:
+def with_options[P: Policy](base: P, options: Mapping[str, Any]) -> P:
     """Return ``base`` with the given :data:`POLICY_OPTIONS` options applied."""
     try:
         return base.overlay(Policy(**options))

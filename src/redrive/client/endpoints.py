@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
-from typing import Any, Concatenate, ParamSpec, TypeVar, get_args, get_origin
+from typing import Any, Concatenate, get_args, get_origin
 
 from redrive.access.declaration import declaration_of, request_fields, type_hints
 from redrive.access.endpoint_routes import ENDPOINT_ROUTES, is_repeatable
@@ -19,11 +19,8 @@ from redrive.endpoints.service import Endpoints
 from redrive.process.argument_types import ReportsWrongTypes, read_signature
 from redrive.webhooks.secrets import SecretUnavailable
 
-P = ParamSpec("P")
-R = TypeVar("R")
 
-
-def _remote(method: Callable[Concatenate[Any, P], R]) -> Callable[Concatenate[RemoteEndpoints, P], R]:
+def _remote[**P, R](method: Callable[Concatenate[Any, P], R]) -> Callable[Concatenate[RemoteEndpoints, P], R]:
     """Derive a client method with the same arguments and result as a method of ``Endpoints``."""
     route = ENDPOINT_ROUTES[method.__name__]
     parameters, signature = request_fields(method, route), read_signature(method)

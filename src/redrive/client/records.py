@@ -8,16 +8,14 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import MISSING, fields, is_dataclass
 from datetime import datetime
 from functools import cache
-from typing import Any, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import Any, Union, get_args, get_origin, get_type_hints
 
 from redrive.domain.gates import Rate
 from redrive.domain.units import Microseconds
 from redrive.domain.values import utc_us
 
-T = TypeVar("T")
 
-
-def decode_record(kind: Callable[..., T], shown: Mapping[str, Any]) -> T:
+def decode_record[T](kind: Callable[..., T], shown: Mapping[str, Any]) -> T:
     """Decode one record. Required fields that the API omits are set to 0."""
     values = {}
     for name, hint, is_required in _field_specs(kind):

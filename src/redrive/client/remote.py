@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 from collections.abc import Callable, Sequence
 from datetime import datetime, timedelta
-from typing import Any, Concatenate, ParamSpec, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, Concatenate, get_args, get_origin, get_type_hints
 
 from redrive.access.declaration import declaration_of, request_fields
 from redrive.client.http import Http, format_path
@@ -15,9 +15,6 @@ from redrive.domain.gates import Rate
 from redrive.process.argument_types import ReportsWrongTypes, read_signature
 from redrive.worker.parent_tenant import require_tenant
 
-P = ParamSpec("P")
-R = TypeVar("R")
-
 
 class RemoteService(ReportsWrongTypes):
     """Base of the clients of one service."""
@@ -26,7 +23,7 @@ class RemoteService(ReportsWrongTypes):
         self._http = http
 
 
-def remote(
+def remote[**P, R](
     method: Callable[Concatenate[Any, P], R],
     decoder: Callable[[Any], R] | None = None,
     *,

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
 from enum import Enum
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from redrive.console.request_context import RequestContext, UserContext
 from redrive.console.search_syntax import parse_whole_number
@@ -45,7 +45,6 @@ _URL_EXPRESSIBLE_FIELDS: Final = {
     "generations",
 }
 """Selection fields that a URL can express, that are constant, or that each plan sets again."""
-Filters = TypeVar("Filters", DeadLetterFilter, DeliveryFilter)
 
 
 def parse_past_time(asked: RequestContext, name: str, now: int) -> int | None:
@@ -182,6 +181,6 @@ def as_query(visit: UserContext, redrive: RedriveView) -> dict[str, str] | None:
     return {name: str(int(value) if isinstance(value, bool) else value) for name, value in values.items()}
 
 
-def remove_filter(filters: Filters, name: str) -> Filters:
+def remove_filter[Filters: (DeadLetterFilter, DeliveryFilter)](filters: Filters, name: str) -> Filters:
     """Return a copy of the filter without the condition for the query parameter ``name``."""
     return replace(filters, **{_PARAMETERS[name].field: None})

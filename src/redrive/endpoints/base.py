@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from redrive.access import lookup
 from redrive.domain.actor import Role, role_of
@@ -15,8 +15,6 @@ from redrive.webhooks.endpoint_template import DEFAULT_TEMPLATE, EndpointTemplat
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.publish import Event
 from redrive.webhooks.signing_config import SigningConfig
-
-T = TypeVar("T")
 
 
 class EndpointsConfig(NamedTuple):
@@ -47,15 +45,15 @@ class TenantService:
         """Raise :class:`~redrive.errors.Forbidden` if the tenant is outside the actor's scope."""
         lookup.resolve_tenants(actor, self.tenant)
 
-    def _read(self, actor: str, query: Callable[[Tx], T]) -> T:
+    def _read[T](self, actor: str, query: Callable[[Tx], T]) -> T:
         self._authorize(actor)
         return self._ledger.read_sync(query)
 
-    def _write(self, actor: str, write: Callable[[Tx, int], T]) -> T:
+    def _write[T](self, actor: str, write: Callable[[Tx, int], T]) -> T:
         self._authorize(actor)
         return self._ledger.transact_sync(write, "operator")
 
-    def _change(self, actor: str, write: Callable[[Tx, int], T]) -> T:
+    def _change[T](self, actor: str, write: Callable[[Tx, int], T]) -> T:
         """Run a transaction after the tenant's other changes. For a customer, it counts against ``change_limit``."""
 
         def limited_write(tx: Tx, now: int) -> T:

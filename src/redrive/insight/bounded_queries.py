@@ -6,7 +6,7 @@ import time
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from redrive.access import lookup
 from redrive.domain.actor import is_unrestricted_actor
@@ -46,10 +46,9 @@ _KINDS_BY_STATE: Final = {
 _UNKNOWN_OUTCOME_FILTER: Final = DeliveryFilter(dispositions=(Disposition.WAITING,), ambiguous=True)
 """The filter that is served from the retry queues. Its matches are old and rare, so a newest-first scan is slow."""
 _NO_SCOPE_FILTERS: Final[Mapping[str, Any]] = {"tenant": None, "destination": None, "handler": None, "held": None}
-T = TypeVar("T")
 
 
-class _ChunkQuery(Protocol[T]):
+class _ChunkQuery[T](Protocol):
     """A query that scans one chunk of rows from the cursor ``at`` and returns at most ``rest`` items."""
 
     def __call__(self, tx: Tx, *, at: str | None, rest: int) -> Page[T]: ...
@@ -164,10 +163,10 @@ class BoundedQueries:
         estimate = self._ledger.estimate()
         return self._ledger.read_sync(query)
 
-    def _restrict_to_actor(self, filters: lookup.Filters) -> lookup.Filters:
+    def _restrict_to_actor[Filters: (DeadLetterFilter, DeliveryFilter)](self, filters: Filters) -> Filters:
         return self._ledger.read_sync(lambda tx: lookup.search_filters(tx, self._actor, filters))
 
-    def _scan_in_chunks(self, chunk_query: _ChunkQuery[T], after: str | None, limit: int) -> Page[T]:
+    def _scan_in_chunks[T](self, chunk_query: _ChunkQuery[T], after: str | None, limit: int) -> Page[T]:
         """Fill a page with several short queries, until it is full, the rows run out or the time limit passes.
 
         ``chunk_query`` scans from the cursor ``at`` and returns at most ``rest`` items.

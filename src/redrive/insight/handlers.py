@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 from redrive.domain.actor import Role, require_permission
 from redrive.domain.handlers import executor_of
@@ -17,8 +16,6 @@ from redrive.ledger.stats.handler_backlog import Backlogs, HandlerBacklog
 from redrive.ledger.stats.handler_history import AttemptStatistics, HandlerActivity, PeriodRange
 from redrive.ledger.stats.hangs import find_hangs
 from redrive.ledger.tx import Tx
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +97,7 @@ class HandlerStatistics:
 
         return self._read(window_us, query)
 
-    def _read(self, window_us: int, query: Callable[[Tx, int, PeriodRange], T]) -> T:
+    def _read[T](self, window_us: int, query: Callable[[Tx, int, PeriodRange], T]) -> T:
         estimate = self._ledger.estimate()
 
         def run(tx: Tx) -> T:

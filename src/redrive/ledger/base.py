@@ -4,21 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Generic, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 from redrive.domain.delivery import EnqueueResult, EventToInsert, LeaseKey, NewDelivery, PublishResult
 from redrive.domain.ports import RenewalResult, WorkLedger
 from redrive.ledger.turn_reviews import AdvanceResult, ReviewRequests
 from redrive.ledger.tx import Operation, Tx
 
-T = TypeVar("T")
-R = TypeVar("R")
 FanOutOf = Callable[[Tx, Sequence[EventToInsert]], Sequence[Sequence[NewDelivery]]]
 """Callback that returns each event's deliveries. Called in the transaction by ledgers that do not fan out in SQL."""
 
 
 @dataclass(frozen=True, slots=True)
-class WriteRequest(Generic[R]):
+class WriteRequest[R]:
     """The work submitted by one enqueue or publish call.
 
     An order is atomic: if one item conflicts, only the conflict is recorded. ``path`` and ``producer`` identify the
@@ -114,11 +112,11 @@ class Ledger(WorkLedger, Protocol):
 
     # Enqueueing. ``rejected`` counts earlier rejected calls by error code and is stored in the same write.
 
-    def submit(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
+    def submit[R](self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         """Store an enqueue or publish request and block until it is durable."""
         ...
 
-    async def submit_async(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
+    async def submit_async[R](self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         """Store an enqueue or publish request like :meth:`submit`, without blocking the event loop."""
         ...
 
@@ -130,7 +128,7 @@ class Ledger(WorkLedger, Protocol):
         """
         ...
 
-    def submit_in(self, connection: Any, order: WriteRequest[R]) -> R:
+    def submit_in[R](self, connection: Any, order: WriteRequest[R]) -> R:
         """Store an enqueue or publish request in the caller's transaction, to commit or roll back with it.
 
         Raises :class:`~redrive.errors.InvalidInput` if the connection is async, has no transaction or points to another
@@ -138,11 +136,11 @@ class Ledger(WorkLedger, Protocol):
         """
         ...
 
-    async def submit_in_async(self, connection: Any, order: WriteRequest[R]) -> R:
+    async def submit_in_async[R](self, connection: Any, order: WriteRequest[R]) -> R:
         """Store an enqueue or publish request in the caller's async transaction. See :meth:`submit_in`."""
         ...
 
-    def submit_own(self, tx: Tx, now: int, order: WriteRequest[R]) -> R:
+    def submit_own[R](self, tx: Tx, now: int, order: WriteRequest[R]) -> R:
         """Store an enqueue or publish request made by redrive itself, in an open transaction.
 
         If one item conflicts with an existing one, the whole request is rejected.
@@ -155,43 +153,43 @@ class Ledger(WorkLedger, Protocol):
 
     # Transactions for the layers above: registry, operator decisions, reads.
 
-    async def transact(self, operation: Operation[T], point: str = "operator") -> T:
+    async def transact[T](self, operation: Operation[T], point: str = "operator") -> T:
         """Run ``operation(tx, now)`` in one durable write transaction."""
         ...
 
-    def transact_sync(self, operation: Operation[T], point: str = "operator") -> T:
+    def transact_sync[T](self, operation: Operation[T], point: str = "operator") -> T:
         """Run ``operation(tx, now)`` in one write transaction and block until it is durable."""
         ...
 
-    def run_in(self, connection: Any, operation: Operation[T]) -> T:
+    def run_in[T](self, connection: Any, operation: Operation[T]) -> T:
         """Run ``operation(tx, now)`` inside the caller's own transaction. Raises as :meth:`submit_in`."""
         ...
 
-    async def run_in_async(self, connection: Any, operation: Operation[T]) -> T:
+    async def run_in_async[T](self, connection: Any, operation: Operation[T]) -> T:
         """Run ``operation(tx, now)`` in the caller's transaction on an async connection."""
         ...
 
-    def read_sync(self, query: Callable[[Any], T]) -> T:
+    def read_sync[T](self, query: Callable[[Any], T]) -> T:
         """Run ``query(tx)`` on one consistent snapshot, without blocking or being blocked by writers."""
         ...
 
-    def peek_sync(self, query: Callable[[Any], T]) -> T:
+    def peek_sync[T](self, query: Callable[[Any], T]) -> T:
         """Run a cheap read-only ``query(tx)`` whose statements do not need a shared snapshot."""
         ...
 
-    def lookup_sync(self, query: Callable[[Any], T], connection: Any = None) -> T:
+    def lookup_sync[T](self, query: Callable[[Any], T], connection: Any = None) -> T:
         """Run a ``query(tx)`` of index lookups in one round trip each, optionally in the caller's transaction."""
         ...
 
-    async def lookup(self, query: Callable[[Any], T]) -> T:
+    async def lookup[T](self, query: Callable[[Any], T]) -> T:
         """Run :meth:`lookup_sync`'s kind of query without blocking the event loop."""
         ...
 
-    async def lookup_in_async(self, query: Callable[[Any], T], connection: Any) -> T:
+    async def lookup_in_async[T](self, query: Callable[[Any], T], connection: Any) -> T:
         """Run :meth:`lookup_sync`'s kind of query in the caller's transaction on an async connection."""
         ...
 
-    async def read(self, query: Callable[[Any], T]) -> T:
+    async def read[T](self, query: Callable[[Any], T]) -> T:
         """Run ``query(tx)`` on one consistent snapshot, without blocking the event loop."""
         ...
 
@@ -217,7 +215,7 @@ class Ledger(WorkLedger, Protocol):
         """Run the database's own integrity checks and return the problems found."""
         ...
 
-    def repair_clock(self, operation: Callable[[Tx, int, int], T]) -> T:
+    def repair_clock[T](self, operation: Callable[[Tx, int, int], T]) -> T:
         """Run ``operation(tx, ledger_time, host_time)`` to correct a ledger clock that is ahead of the host's.
 
         If the operation sets ledger time back, this process continues from the host clock.

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager
-from typing import Any, Literal, Protocol, TypeVar
+from typing import Any, Literal, Protocol
 
 Row = tuple[Any, ...]
 Params = Sequence[Any]
 Dialect = Literal["sqlite", "postgres"]
-T = TypeVar("T")
 
 
 class Tx(Protocol):
@@ -67,5 +66,5 @@ def int_array(tx: Tx, values: Iterable[int]) -> str:
     return f"[{elements}]" if tx.dialect == "sqlite" else f"{{{elements}}}"
 
 
-Operation = Callable[[Any, int], T]
+type Operation[T] = Callable[[Any, int], T]
 """A transaction body. It receives the open :class:`Tx` and the ledger time in microseconds UTC."""

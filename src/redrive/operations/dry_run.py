@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, Final, NoReturn, TypeVar
+from typing import Any, Final, NoReturn
 
 from redrive.ledger.base import EnqueueRequest, Ledger, WriteRequest
 from redrive.ledger.queries import search
@@ -16,7 +16,6 @@ from redrive.ledger.tx import Operation, Tx
 from redrive.operations.audit_descriptions import AuditChange
 from redrive.process.dry_run import DryRunComplete, DryRunReport
 
-T = TypeVar("T")
 _READING_MEMBERS: Final = frozenset(
     {"environment", "where", "estimate", "now", "policy", "read", "read_sync", "peek_sync", "check_structure"}
     | {"lookup_sync"}
@@ -51,7 +50,7 @@ class DryRunLedger:
             raise AttributeError(f"a dry run cannot use the ledger's {name}")
         return getattr(self._ledger, name)
 
-    def transact_sync(self, operation: Operation[T], point: str = "operator") -> T:
+    def transact_sync[T](self, operation: Operation[T], point: str = "operator") -> T:
         """Run ``operation``, roll it back and end the dry run.
 
         An operation that returns False without an audit entry has declined to act, so its caller continues.
@@ -62,19 +61,19 @@ class DryRunLedger:
             self._stop(rollback)
         return result
 
-    def submit(self, order: WriteRequest[T], rejected: Mapping[str, int]) -> T:
+    def submit[T](self, order: WriteRequest[T], rejected: Mapping[str, int]) -> T:
         """Store an enqueue or publish request, roll it back and return its results, which include any conflict."""
         results: T = self._try(lambda tx, now: self._ledger.submit_own(tx, now, order), "enqueue").result
         return results
 
-    async def submit_async(self, order: WriteRequest[T], rejected: Mapping[str, int]) -> T:
+    async def submit_async[T](self, order: WriteRequest[T], rejected: Mapping[str, int]) -> T:
         """Call :meth:`submit` in a thread."""
         return await asyncio.to_thread(self.submit, order, rejected)
 
     def submit_parts(self, parts: Callable[[], Iterable[EnqueueRequest]]) -> None:
         """Decline, so that the caller uses :meth:`submit`."""
 
-    def repair_clock(self, operation: Callable[[Tx, int, int], T]) -> T:
+    def repair_clock[T](self, operation: Callable[[Tx, int, int], T]) -> T:
         """Run a clock repair, roll it back and end the dry run."""
 
         def repair(tx: Tx, now: int, host_now: int) -> NoReturn:

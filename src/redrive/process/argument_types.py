@@ -14,14 +14,12 @@ import re
 import sys
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from types import FunctionType, GeneratorType, UnionType
-from typing import Any, Final, NamedTuple, TypeVar, Union, cast, get_args, get_origin
+from typing import Any, Final, NamedTuple, Union, cast, get_args, get_origin
 
 from annotationlib import Format
 
 from redrive.errors import InvalidInput
 
-F = TypeVar("F", bound=Callable[..., Any])
-C = TypeVar("C", bound=type)
 _SYMPTOMS: Final = (AttributeError, TypeError)
 _TEXT: Final = re.compile(r"(str|Sequence\[str\]|tuple\[str, \.\.\.\])( \| \w+)*")
 """Annotations of names and IDs. An error that another type causes there often does not name that type."""
@@ -39,7 +37,7 @@ class WrongArgumentType(InvalidInput, TypeError):
     """An argument has the wrong type."""
 
 
-def reports_wrong_types(function: F) -> F:
+def reports_wrong_types[F: Callable[..., Any]](function: F) -> F:
     """Make a function raise :class:`WrongArgumentType` if an argument's type made it fail."""
 
     def call(*args: Any, **kwargs: Any) -> Any:
@@ -81,7 +79,7 @@ class ReportsWrongTypes:
                     setattr(cls, name, wrap(member))
 
 
-def constructor_reports_wrong_types(cls: C) -> C:
+def constructor_reports_wrong_types[C: type](cls: C) -> C:
     """Apply :func:`reports_wrong_types` to a class's constructor, even one that ``dataclass`` generated."""
     cls.__init__ = reports_wrong_types(cls.__init__)  # type: ignore[misc]
     return cls

@@ -5,12 +5,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine
 from importlib import import_module
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from weakref import WeakKeyDictionary, WeakSet
 
 from redrive.process.greenlets import is_patched
 
-T = TypeVar("T")
 _isolating_hubs: Final[WeakSet[Any]] = WeakSet()
 
 
@@ -28,7 +27,7 @@ def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
     return uvloop.new_event_loop
 
 
-def run_coroutine(main: Coroutine[Any, Any, T]) -> T:
+def run_coroutine[T](main: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine as ``asyncio.run`` does, without showing its event loop to other greenlets."""
     isolate_event_loops()
     return asyncio.run(main)

@@ -14,14 +14,13 @@ import select
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 from weakref import WeakKeyDictionary
 
 from redrive.errors import LedgerError
 from redrive.process.greenlets import unpatched
 from redrive.process.unix import IS_UNIX
 
-T = TypeVar("T")
 FORK_TIMEOUT_S: Final = 10.0
 """Seconds that a fork waits for other threads to leave :data:`FORK_LOCK`."""
 _POLL_S: Final = 1.0
@@ -45,7 +44,7 @@ class _CallbackRegistry:
     def __init__(self) -> None:
         self._methods: WeakKeyDictionary[object, Callable[[Any], object]] = WeakKeyDictionary()
 
-    def add(self, owner: T, method: Callable[[T], object]) -> None:
+    def add[T](self, owner: T, method: Callable[[T], object]) -> None:
         self._methods[owner] = method
 
     def call(self) -> list[object]:
@@ -165,7 +164,7 @@ FORK_LOCK: Final = ForkLock()
 _child_callbacks: Final = _CallbackRegistry()
 
 
-def register_after_fork(owner: T, begin_anew: Callable[[T], None]) -> None:
+def register_after_fork[T](owner: T, begin_anew: Callable[[T], None]) -> None:
     """Register ``begin_anew(owner)`` to run at the start of each forked child, for as long as ``owner`` exists."""
     _child_callbacks.add(owner, begin_anew)
 
@@ -197,7 +196,7 @@ def keep_inherited(*objects: Any) -> None:
     _inherited_objects.extend(obj for obj in objects if obj is not None)
 
 
-def wait_for_result(future: Future[T]) -> T:
+def wait_for_result[T](future: Future[T]) -> T:
     """Wait for a future's result. Raise in a child that a signal handler forked during the wait."""
     pid = os.getpid()
     while True:

@@ -11,9 +11,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from importlib import import_module
-from typing import Any, Generic, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 def is_patched() -> bool:
@@ -37,7 +35,7 @@ def halt_if_forked(pid: int) -> None:
         threading.Event().wait()  # returning would print a KeyError, because the child has no record of this thread
 
 
-class Rebuilt(Generic[T]):
+class Rebuilt[T]:
     """A synchronization object that is created again after patching.
 
     A lock from before patching blocks every greenlet, including the one that would release it.

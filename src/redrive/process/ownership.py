@@ -21,12 +21,10 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from weakref import WeakKeyDictionary
 
 from redrive.process.running_job import RUNNING_JOB
-
-T = TypeVar("T")
 
 
 class WorkOwner:
@@ -51,7 +49,7 @@ class WorkOwner:
         with contextlib.suppress(ValueError):  # an abandoned coroutine is finalized in another context
             _OWNER.reset(self._token)
 
-    def call(self, function: Callable[[], T]) -> T:
+    def call[T](self, function: Callable[[], T]) -> T:
         """Call a function as this owner, in a thread that has no task."""
         with self:
             return _call_for(self, function)
@@ -107,7 +105,7 @@ def adopt_task() -> None:
         owner._tasks.append(task)
 
 
-def for_current_owner(function: Callable[[], T]) -> Callable[[], T]:
+def for_current_owner[T](function: Callable[[], T]) -> Callable[[], T]:
     """Wrap a call that another thread will run. It works for the current owner if it restores the context variables."""
     return partial(_call_for, current_owner(), function)
 
@@ -166,14 +164,14 @@ def _run_as(owner: WorkOwner, run: Callable[[], object]) -> None:
     run()
 
 
-def _call_in_pool(submitter: WorkOwner | None, function: Callable[..., T], /, *args: Any, **kwargs: Any) -> T:
+def _call_in_pool[T](submitter: WorkOwner | None, function: Callable[..., T], /, *args: Any, **kwargs: Any) -> T:
     # The pool's thread or process may have the context variables of the job that caused its start.
     _OWNER.set(None)
     RUNNING_JOB.set(None)
     return _call_for(submitter, partial(function, *args, **kwargs))
 
 
-def _call_for(submitter: WorkOwner | None, function: Callable[[], T]) -> T:
+def _call_for[T](submitter: WorkOwner | None, function: Callable[[], T]) -> T:
     thread = threading.current_thread()
     previous, _submitters[thread] = _submitters.get(thread), submitter
     try:

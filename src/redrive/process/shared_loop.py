@@ -12,17 +12,15 @@ import contextvars
 import os
 from collections.abc import Coroutine
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from redrive.process.event_loops import isolate_event_loops, loop_factory
-
-T = TypeVar("T")
 
 _runners: Final[dict[int, asyncio.Runner]] = {}
 """The idle runner of each process ID. A forked child must neither use nor close its parent's."""
 
 
-def run_in_shared_loop(main: Coroutine[Any, Any, T]) -> T:
+def run_in_shared_loop[T](main: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine in this thread on the shared loop, or on a new loop if another thread is using that one."""
     isolate_event_loops()
     runner = _runners.pop(os.getpid(), None) or asyncio.Runner(loop_factory=_new_loop)

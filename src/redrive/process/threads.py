@@ -12,14 +12,11 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
-from typing import Any, ClassVar, NamedTuple, ParamSpec, TypeVar
+from typing import Any, ClassVar, NamedTuple
 
 from redrive.process.ownership import for_current_owner
 from redrive.process.running_job import RUNNING_JOB
 from redrive.process.thread_handle import ThreadHandle
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class _LoopFuture:
@@ -116,7 +113,7 @@ class DaemonExecutor(ThreadPoolExecutor):
         self._idle_count = 0
         self._is_shut_down = False
 
-    def submit(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+    def submit[**P, T](self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         """Schedule ``function`` on the next free thread. The future can be cancelled until the call starts.
 
         Raise :class:`RuntimeError` after :meth:`shutdown`, or if the pool is empty and no thread can be started.
@@ -125,7 +122,7 @@ class DaemonExecutor(ThreadPoolExecutor):
         self._put((future, for_current_owner(partial(function, *args, **kwargs)), RUNNING_JOB.get()))
         return future
 
-    def start(self, function: Callable[[], T]) -> asyncio.Future[T]:
+    def start[T](self, function: Callable[[], T]) -> asyncio.Future[T]:
         """Schedule ``function`` as :meth:`submit` does, and return a future of the running event loop.
 
         This costs much less than ``run_in_executor``. Cancelling the future skips a call that is still queued.
@@ -247,7 +244,7 @@ class LoopThreads(DaemonExecutor):
             super().shutdown(wait=False, cancel_futures=True)
 
 
-async def to_daemon_thread(function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+async def to_daemon_thread[**P, T](function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
     """Run ``function`` in a new daemon thread, because stuck handlers may occupy the whole default executor."""
     executor = DaemonExecutor(1, f"redrive-{getattr(function, '__name__', 'call')}")
     try:

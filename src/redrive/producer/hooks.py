@@ -6,7 +6,7 @@ import contextlib
 import inspect
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from redrive.errors import ConfigError
 from redrive.process.argument_types import read_signature
@@ -18,10 +18,6 @@ if TYPE_CHECKING:
     from redrive.worker.context import Context
 
 Hook = Callable[..., object]
-EnqueueMiddleware = TypeVar("EnqueueMiddleware", bound="Callable[[list[JobSpec]], Iterator[None]]")
-JobMiddleware = TypeVar("JobMiddleware", bound="Callable[[Context, Any], Iterator[None] | AsyncIterator[None]]")
-DeadLetterHook = TypeVar("DeadLetterHook", bound="Callable[[DeadLetterView], object]")
-WorkerHook = TypeVar("WorkerHook", bound=Callable[[], object])
 
 
 @dataclass(eq=False)
@@ -42,7 +38,9 @@ class Hooks:
         self.registered = RegisteredHooks()
         """The registered functions. For use by the worker."""
 
-    def around_enqueue(self, function: EnqueueMiddleware) -> EnqueueMiddleware:
+    def around_enqueue[EnqueueMiddleware: Callable[[list[JobSpec]], Iterator[None]]](
+        self, function: EnqueueMiddleware
+    ) -> EnqueueMiddleware:
         """Register middleware for every enqueue call.
 
         Args:
@@ -53,7 +51,9 @@ class Hooks:
         _register(self.registered.enqueue, function, "specs", yields=True)
         return function
 
-    def around_job(self, function: JobMiddleware) -> JobMiddleware:
+    def around_job[JobMiddleware: Callable[[Context, Any], Iterator[None] | AsyncIterator[None]]](
+        self, function: JobMiddleware
+    ) -> JobMiddleware:
         """Register middleware for every attempt of a sync or async job.
 
         Args:
@@ -64,7 +64,9 @@ class Hooks:
         _register(self.registered.job, function, "context", "payload", yields=True, can_await=True)
         return function
 
-    def on_dead_letter(self, function: DeadLetterHook) -> DeadLetterHook:
+    def on_dead_letter[DeadLetterHook: Callable[[DeadLetterView], object]](
+        self, function: DeadLetterHook
+    ) -> DeadLetterHook:
         """Register a function that a worker calls in the background after committing a dead letter.
 
         Args:
@@ -73,7 +75,7 @@ class Hooks:
         _register(self.registered.dead_letter, function, "letter")
         return function
 
-    def on_worker_start(self, function: WorkerHook) -> WorkerHook:
+    def on_worker_start[WorkerHook: Callable[[], object]](self, function: WorkerHook) -> WorkerHook:
         """Register a function that each worker process calls before claiming deliveries.
 
         Args:
@@ -82,7 +84,7 @@ class Hooks:
         _register(self.registered.start, function)
         return function
 
-    def on_worker_stop(self, function: WorkerHook) -> WorkerHook:
+    def on_worker_stop[WorkerHook: Callable[[], object]](self, function: WorkerHook) -> WorkerHook:
         """Register a function that each worker process calls after draining, in reverse order of registration.
 
         Args:

@@ -15,7 +15,7 @@ from datetime import datetime, timedelta
 from functools import partial
 from operator import attrgetter
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, Final, Protocol, Self, TypeVar, Unpack, cast
+from typing import TYPE_CHECKING, Any, Final, Protocol, Self, Unpack, cast
 
 from redrive import tracing
 from redrive.domain.actor import DEFAULT_TENANT
@@ -57,7 +57,6 @@ if TYPE_CHECKING:
 else:
     unset_fields = DeferredModule("redrive.ledger.lifecycle.unset_fields")
 
-T = TypeVar("T")
 MIB: Final = 1024 * 1024
 FAST_CLOSE_TIMEOUT_S: Final = 0.5
 _ORDERING: Final = attrgetter("ordering")
@@ -71,7 +70,7 @@ def _webhooks() -> ModuleType:
     return publish
 
 
-def _emit_spans(request: WriteRequest[T], results: T, started_ns: int) -> T:
+def _emit_spans[T](request: WriteRequest[T], results: T, started_ns: int) -> T:
     """Emit a span for each new delivery and return ``results`` unchanged."""
     if tracing.active is not None and current_dry_run() is None:
         result_list: Any = results
@@ -737,7 +736,7 @@ class Producer(ReportsWrongTypes):
 
     # Writing to the ledger.
 
-    def _submit(self, request: WriteRequest[T], connection: Any) -> T:
+    def _submit[T](self, request: WriteRequest[T], connection: Any) -> T:
         """Write a request to the ledger, in the caller's transaction if ``connection`` is given.
 
         Rejected calls are counted in memory. The counts are stored with the next write that is outside a caller's
@@ -752,7 +751,7 @@ class Producer(ReportsWrongTypes):
             with self.rejections.drain_counts() as counts:
                 return _emit_spans(request, self.ledger.submit(request, counts), started_ns)
 
-    async def _submit_async(self, request: WriteRequest[T], connection: Any) -> T:
+    async def _submit_async[T](self, request: WriteRequest[T], connection: Any) -> T:
         """Write a request to the ledger and count rejected calls, like :meth:`_submit` but without blocking."""
         started_ns = time.time_ns()
         with self.rejections:
@@ -762,13 +761,13 @@ class Producer(ReportsWrongTypes):
             with self.rejections.drain_counts() as counts:
                 return _emit_spans(request, await self.ledger.submit_async(request, counts), started_ns)
 
-    def _after_write(self, result: T, connection: Any) -> T:
+    def _after_write[T](self, result: T, connection: Any) -> T:
         """Report a finished call to an eager sandbox, if there is one, and return the call's result."""
         if self._write_observer is not None and current_dry_run() is None:
             self._write_observer.after_write(connection)
         return result
 
-    async def _after_write_async(self, result: T, connection: Any) -> T:
+    async def _after_write_async[T](self, result: T, connection: Any) -> T:
         if self._write_observer is not None and current_dry_run() is None:
             await self._write_observer.after_write_async(connection)
         return result
@@ -777,7 +776,7 @@ class Producer(ReportsWrongTypes):
         """Return the connection whose transaction writes join by default. Only Django's application has one."""
         return None
 
-    async def _call_in_thread(self, function: Callable[..., T], *args: Any) -> T:
+    async def _call_in_thread[T](self, function: Callable[..., T], *args: Any) -> T:
         """Call a blocking function in a thread that can see :meth:`current_transaction`."""
         return await asyncio.to_thread(function, *args)
 

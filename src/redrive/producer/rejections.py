@@ -5,12 +5,9 @@ from __future__ import annotations
 import contextlib
 import threading
 from collections.abc import Callable, Iterator, Mapping
-from typing import TypeVar
 
 from redrive.errors import Conflict, NotFound, RedriveError, TooMuchWaiting
 from redrive.process.dry_run import current_dry_run
-
-T = TypeVar("T")
 
 
 class RejectionCounter:
@@ -31,7 +28,7 @@ class RejectionCounter:
         if isinstance(exc, Conflict | TooMuchWaiting) or (isinstance(exc, NotFound) and exc.param == "destination"):
             self._add({exc.code: 1})
 
-    def count_error(self, check: Callable[[], T]) -> T:
+    def count_error[T](self, check: Callable[[], T]) -> T:
         """Call ``check`` and return its result, counting any redrive error that it raises."""
         try:
             return check()
@@ -39,7 +36,7 @@ class RejectionCounter:
             self._add({exc.code: 1})
             raise
 
-    def count_refusal(self, results: T) -> T:
+    def count_refusal[T](self, results: T) -> T:
         """Count a queue depth rejection and return ``results`` unchanged.
 
         It is counted in memory because the caller may roll back the transaction.

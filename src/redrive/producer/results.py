@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Final, TypeVar
+from typing import Final
 
 from redrive.domain import identity
 from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, MatchedJob, NewDelivery, PublishResult
@@ -12,7 +12,6 @@ from redrive.domain.internal import JOB_TYPE_ADVICE, destination_arguments, rele
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger.limits.admission import queue_full_error
 
-J = TypeVar("J", bound="Job")
 _CREATED: Final = AcceptResult.CREATED
 
 
@@ -60,7 +59,7 @@ class Job(_HasStateReader):
             return "deleted" if self.state_at_enqueue == "deleted" else "missing"
 
 
-def with_state_reader(jobs: list[J], read_state: Callable[[str], str]) -> list[J]:
+def with_state_reader[J: Job](jobs: list[J], read_state: Callable[[str], str]) -> list[J]:
     """Return ``jobs``, after giving each the function that reads a delivery's state or raises ``NotFound``."""
     for job in jobs:
         object.__setattr__(job, "_read_state", read_state)

@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import timedelta
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from sqlalchemy import BigInteger, Column, Delete, Index, MetaData, String, Table, delete, func, select
 from sqlalchemy.dialects import postgresql, sqlite
@@ -47,8 +47,6 @@ PRUNE_BATCH_SIZE: Final = 1000
 _CREATE_LOCK_KEY: Final = 0x72656472_696E626F
 """PostgreSQL advisory lock for creating the table. `IF NOT EXISTS` alone can fail when run concurrently."""
 _DIALECTS: Final[dict[str, Any]] = {"postgresql": postgresql, "sqlite": sqlite}
-
-T = TypeVar("T")
 
 
 @constructor_reports_wrong_types
@@ -231,7 +229,7 @@ def _sqlalchemy_connection(connection: Any) -> Any:
     return connection
 
 
-async def _run_sync(connection: Any, work: Callable[[Any], T]) -> T:
+async def _run_sync[T](connection: Any, work: Callable[[Any], T]) -> T:
     connection = unwrap_session(connection)
     if not hasattr(connection, "run_sync"):
         raise sync_connection_error()

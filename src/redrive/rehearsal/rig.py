@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 import time
 from collections.abc import Callable
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from redrive.app import Redrive
 from redrive.domain.policy import JOBS, Policy
@@ -27,7 +27,6 @@ from redrive.webhooks.publish import Event, fan_out_callback, prepare_event
 from redrive.webhooks.sender import Timeouts
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 
-T = TypeVar("T")
 TIMEOUT_S: Final = 120.0
 """The limit on every wait. No check has a tighter deadline, so a busy machine only slows the rehearsal down."""
 POLICY: Final = JOBS.overlay(Policy(max_attempts=3, max_age="5m", base="500ms", jitter="none"))
@@ -123,7 +122,7 @@ class RehearsalHarness:
     def _running_workers(self) -> list[WorkerProcess]:
         return [worker for worker in self.workers if not worker.is_stopped]
 
-    def wait(self, goal: str, probe: Callable[[], T | None], every_s: float = _POLL_S) -> T:
+    def wait[T](self, goal: str, probe: Callable[[], T | None], every_s: float = _POLL_S) -> T:
         """Return the first true result of ``probe``. Fail the current check on a timeout or if a worker exits."""
         deadline = time.monotonic() + TIMEOUT_S
         while not (result := probe()):

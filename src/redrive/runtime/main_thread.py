@@ -11,14 +11,13 @@ import signal
 from collections import deque
 from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from redrive.process.ownership import for_current_owner
 from redrive.process.running_job import RUNNING_JOB
 from redrive.process.threads import start_thread
 from redrive.worker.threads import Threads
 
-T = TypeVar("T")
 MAIN_THREAD: Final[ContextVar[MainThread | None]] = ContextVar("redrive_main_thread", default=None)
 
 
@@ -29,7 +28,7 @@ class MainThread(Threads):
         super().__init__(1, "redrive-main")
         self._calls: deque[tuple[asyncio.Future[Any], Callable[[], Any], Any]] = deque()
 
-    def run(self, main: Coroutine[Any, Any, T], loop_factory: Callable[[], asyncio.AbstractEventLoop] | None) -> T:
+    def run[T](self, main: Coroutine[Any, Any, T], loop_factory: Callable[[], asyncio.AbstractEventLoop] | None) -> T:
         """Run a coroutine in a new event loop, with this executor in :data:`MAIN_THREAD`."""
         MAIN_THREAD.set(self)
         # With a factory, get_event_loop() does not hand this loop to a sync job.
@@ -44,7 +43,7 @@ class MainThread(Threads):
                 while self._calls:
                     self._call_beside_loop(*self._calls.popleft())
 
-    def start(self, function: Callable[[], T]) -> asyncio.Future[T]:
+    def start[T](self, function: Callable[[], T]) -> asyncio.Future[T]:
         """Schedule a function that does not raise, and return a future of the running event loop."""
         loop = asyncio.get_running_loop()
         future: asyncio.Future[T] = loop.create_future()
@@ -52,7 +51,7 @@ class MainThread(Threads):
         loop.stop()
         return future
 
-    def _call_beside_loop(self, future: asyncio.Future[T], function: Callable[[], T], job: Any) -> None:
+    def _call_beside_loop[T](self, future: asyncio.Future[T], function: Callable[[], T], job: Any) -> None:
         loop = future.get_loop()
         loop_thread = start_thread(loop.run_forever, "redrive-loop")
         try:

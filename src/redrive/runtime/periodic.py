@@ -356,7 +356,7 @@ class _Retention(Duty):
     def __init__(self, app: Application) -> None:
         super().__init__(DutyKind.RETENTION, RETENTION_INTERVAL_S)
         self._app = app
-        self._purge: Generator[None, None, None] | None = None
+        self._purge: Generator[None] | None = None
         """The remaining steps of the purge in progress."""
         self._has_turn = False
         """Whether this worker's turn is unfinished. After a failure, it tries again without waiting for another."""

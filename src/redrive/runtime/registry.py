@@ -10,7 +10,7 @@ from dataclasses import replace
 from datetime import UTC, timedelta, tzinfo
 from functools import partial
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Unpack
 
 from redrive.domain.envelope import CURRENT_VERSION, Decoder, Decoders
 from redrive.domain.handlers import WEBHOOK
@@ -44,8 +44,6 @@ if TYPE_CHECKING:
     from redrive.operations.results import Results
     from redrive.scheduling.runs import InsertRuns, ScheduledRun
     from redrive.webhooks.handler import Confirm
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 
 def _new_random_source() -> Callable[[], float]:
@@ -119,7 +117,7 @@ class HandlerRegistry(Producer):
         super().close()
 
     @with_task_defaults
-    def handler(
+    def handler[F: Callable[..., Any]](
         self,
         name: str,
         *,
@@ -241,7 +239,7 @@ class HandlerRegistry(Producer):
 
         return register
 
-    def schedule(
+    def schedule[F: Callable[..., Any]](
         self,
         name: str,
         *,

@@ -71,7 +71,7 @@ def run_with_reload(
     return EXIT_INTERRUPTED if signals.is_forced else 0
 
 
-def _watch_changes(config: Path) -> Generator[set[str], None, None]:
+def _watch_changes(config: Path) -> Generator[set[str]]:
     """Yield the changed Python and configuration files, or an empty set, several times a second."""
     try:
         import watchfiles

@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from redrive.domain.ports import ISOLATED_SUFFIX, Mechanism
 from redrive.domain.values import duration_us
@@ -64,13 +64,12 @@ from redrive.worker.text_log import shorten_text_logs
 if TYPE_CHECKING:
     from redrive.runtime.application import Application
 
-T = TypeVar("T")
 _CLAIM_HEAD_START_S: Final = 0.002
 """Seconds by which duties hear of new work later than the claim loop. In an idle worker they share one connection."""
 _log = logging.getLogger("redrive.worker")
 
 
-def run_loop(main: Coroutine[Any, Any, T]) -> T:
+def run_loop[T](main: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine in a new event loop, using uvloop if available."""
     isolate_event_loops()
     if is_job_process():

@@ -6,7 +6,7 @@ import functools
 from collections.abc import Callable, Mapping
 from datetime import timedelta
 from types import MappingProxyType
-from typing import Any, Final, TypedDict, TypeVar, cast
+from typing import Any, Final, TypedDict, cast
 
 from redrive.domain.job_options import RetryOn, check_priority, check_retry_on
 from redrive.domain.policy import JOBS, OnUnknown, Policy, ResolvedPolicy
@@ -17,8 +17,6 @@ from redrive.domain.values import duration_us
 from redrive.errors import ConfigError
 from redrive.process.argument_types import require_type
 from redrive.worker.outcomes import check_outcomes
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 
 class TaskDefaults(TypedDict, total=False):
@@ -89,7 +87,7 @@ def _check_timeout(timeout: Any) -> None:
         raise ConfigError("timeout must be greater than 0, or None for no limit", param="timeout")
 
 
-def with_task_defaults(handler: F) -> F:
+def with_task_defaults[F: Callable[..., Any]](handler: F) -> F:
     """Make the ``handler`` method take its omitted options from the application's defaults.
 
     An option that is passed overrides the default even if it has the method's own default value, as in

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, Unpack, cast, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Final, Protocol, Unpack, cast, overload
 
 from redrive.domain.envelope import Undecodable
 from redrive.errors import ConfigError, PayloadInvalid, UnknownHandler
@@ -24,8 +24,6 @@ if TYPE_CHECKING:
     from redrive.domain.schedule import Schedule
     from redrive.ledger.records import DeliveryView
 
-P = ParamSpec("P")
-R = TypeVar("R")
 
 _OPTIONS: Final = read_signature(HandlerRegistry.handler).parameters.keys() - {"self"}
 
@@ -38,22 +36,22 @@ class TaskDecorator(Protocol):
     """The decorator that ``app.task(...)`` returns."""
 
     @overload
-    def __call__(self, function: Callable[Concatenate[_Untyped, P], R], /) -> Task[..., R]: ...
+    def __call__[**P, R](self, function: Callable[Concatenate[_Untyped, P], R], /) -> Task[..., R]: ...
     @overload
-    def __call__(self, function: Callable[Concatenate[Context, P], R], /) -> Task[P, R]: ...
+    def __call__[**P, R](self, function: Callable[Concatenate[Context, P], R], /) -> Task[P, R]: ...
     @overload
-    def __call__(self, function: Callable[P, R], /) -> Task[P, R]: ...
+    def __call__[**P, R](self, function: Callable[P, R], /) -> Task[P, R]: ...
 
 
 class TaskRegistry(HandlerRegistry):
     """A handler registry that also registers tasks."""
 
     @overload
-    def task(self, function: Callable[Concatenate[_Untyped, P], R], /) -> Task[..., R]: ...
+    def task[**P, R](self, function: Callable[Concatenate[_Untyped, P], R], /) -> Task[..., R]: ...
     @overload
-    def task(self, function: Callable[Concatenate[Context, P], R], /) -> Task[P, R]: ...
+    def task[**P, R](self, function: Callable[Concatenate[Context, P], R], /) -> Task[P, R]: ...
     @overload
-    def task(self, function: Callable[P, R], /) -> Task[P, R]: ...
+    def task[**P, R](self, function: Callable[P, R], /) -> Task[P, R]: ...
     @overload
     def task(self, /, *, name: str | None = None, **options: Unpack[HandlerOptions]) -> TaskDecorator: ...
     def task(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from redrive.domain.options import boolean
 from redrive.errors import ConfigError
@@ -18,8 +18,6 @@ if TYPE_CHECKING:
     from redrive.webhooks.service_options import ServiceDeclaration
     from redrive.webhooks.signature_formats import Scheme, SignFunction
     from redrive.webhooks.signing_config import SigningConfig
-
-F = TypeVar("F", bound="SignFunction")
 
 
 class WebhookRegistry(HandlerRegistry):
@@ -71,7 +69,7 @@ class WebhookRegistry(HandlerRegistry):
         events = [event._replace(is_listed=event.event_type in listed) for event in request.events]
         return replace(request, events=events)
 
-    def signer(self, name: str) -> Callable[[F], F]:
+    def signer[F: SignFunction](self, name: str) -> Callable[[F], F]:
         """Register a sync or async function that returns the headers to add to a webhook, such as an OAuth 2 token.
 
         The function receives an :class:`~redrive.OutgoingWebhook` before every attempt, so cache any token. If it

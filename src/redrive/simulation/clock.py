@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from heapq import heappop, heappush
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 class SimulationClock:
@@ -17,7 +15,7 @@ class SimulationClock:
         self._calls: list[tuple[int, int, Callable[[Any], None], Any]] = []
         self._order = 0
 
-    def call_at(self, at: int, function: Callable[[T], None], argument: T) -> None:
+    def call_at[T](self, at: int, function: Callable[[T], None], argument: T) -> None:
         """Schedule a call. Calls with the same time run in the order in which they were scheduled.
 
         Every call has exactly one argument, because CPython cannot inline a call that unpacks its arguments.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 from redrive.domain.gates import Rate
 from redrive.domain.options import Reader, boolean, integer_in, one_of
@@ -12,8 +12,6 @@ from redrive.domain.units import TEN_YEARS
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
 from redrive.ledger.records import format_span
-
-T = TypeVar("T")
 
 
 class TomlTable:
@@ -51,7 +49,7 @@ class TomlTable:
         if key not in self:
             self.fail(key, "is missing", f"add it, for example {key} = {example}")
 
-    def build(self, make: Callable[..., T], *args: Any, **fields: Any) -> T:
+    def build[T](self, make: Callable[..., T], *args: Any, **fields: Any) -> T:
         """Call a constructor that validates its arguments, and attribute its error to this table."""
         try:
             return make(*args, **fields)
@@ -76,7 +74,7 @@ class TomlTable:
             self.fail(key, f"has more than {most:,} entries", "merge or remove entries")
         return [TomlTable(item, f"{self._key_path(key)}[{number}]", keys) for number, item in enumerate(value, 1)]
 
-    def integer(self, key: str, default: T, least: int, most: int) -> int | T:
+    def integer[T](self, key: str, default: T, least: int, most: int) -> int | T:
         """Return a whole number within inclusive bounds."""
         quotes = ", without quotes" if isinstance(self.values.get(key), str) else ""
         value: int | T = self._read(
@@ -91,7 +89,7 @@ class TomlTable:
             self.fail(key, "must be a number from 0 to 1", f"for 5%, write {key} = 0.05")
         return float(value)
 
-    def duration(self, key: str, default: T, least: int = 0, most: int = TEN_YEARS) -> int | T:
+    def duration[T](self, key: str, default: T, least: int = 0, most: int = TEN_YEARS) -> int | T:
         """Return a duration in microseconds. A bare number is in seconds, as in ``redrive.toml``."""
         if key not in self:
             return default

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Iterable, Iterator
-from typing import TYPE_CHECKING, Any, Final, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Final, overload
 
 from redrive.ledger.statements import prefer_index_scans
 from redrive.ledger.tables import batches
@@ -22,7 +22,6 @@ if TYPE_CHECKING:
 else:
     batch_draft = DeferredModule("redrive.producer.batch_draft")
 
-R = TypeVar("R")
 _RESULTS_PAGE: Final = 100
 _MEMBERS_PAGE: Final = 1000
 
@@ -97,9 +96,9 @@ class Batch(ReportsWrongTypes):
                 return
 
     @overload
-    def results(self, task: Task[..., Awaitable[R]], *, only_successful: bool = False) -> Iterator[R]: ...
+    def results[R](self, task: Task[..., Awaitable[R]], *, only_successful: bool = False) -> Iterator[R]: ...
     @overload
-    def results(self, task: Task[..., R], *, only_successful: bool = False) -> Iterator[R]: ...
+    def results[R](self, task: Task[..., R], *, only_successful: bool = False) -> Iterator[R]: ...
     @overload
     def results(self, task: str | None = None, *, only_successful: bool = False) -> Iterator[Any]: ...
     def results(self, task: Task[..., Any] | str | None = None, *, only_successful: bool = False) -> Iterator[Any]:
@@ -122,9 +121,9 @@ class Batch(ReportsWrongTypes):
             results, position = self._read_results(position)
 
     @overload
-    def results_async(self, task: Task[..., Awaitable[R]], *, only_successful: bool = False) -> AsyncIterator[R]: ...
+    def results_async[R](self, task: Task[..., Awaitable[R]], *, only_successful: bool = False) -> AsyncIterator[R]: ...
     @overload
-    def results_async(self, task: Task[..., R], *, only_successful: bool = False) -> AsyncIterator[R]: ...
+    def results_async[R](self, task: Task[..., R], *, only_successful: bool = False) -> AsyncIterator[R]: ...
     @overload
     def results_async(self, task: str | None = None, *, only_successful: bool = False) -> AsyncIterator[Any]: ...
     async def results_async(

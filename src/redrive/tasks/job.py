@@ -7,7 +7,7 @@ import json
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Final, overload
 
 from redrive.errors import ConfigError, PayloadInvalid, ResultUnavailable
 from redrive.producer.results import Job, with_state_reader
@@ -17,8 +17,6 @@ if TYPE_CHECKING:
     from redrive.producer.producer import Producer
     from redrive.tasks.codec import Codec
 
-R_co = TypeVar("R_co", covariant=True)
-T = TypeVar("T")
 _FIELDS: Final = tuple(field.name for field in dataclasses.fields(Job))
 
 
@@ -70,7 +68,7 @@ class ReturnValue:
             ) from None
 
 
-class TaskJob(Job, Generic[R_co]):
+class TaskJob[R](Job):
     """A :class:`Job` of a task, which you can cancel or wait for."""
 
     _returns: ReturnValue
@@ -96,9 +94,9 @@ class TaskJob(Job, Generic[R_co]):
         return Operations(self._app.ledger).cancel(self.delivery_id, reason=reason)
 
     @overload
-    def result(self: TaskJob[Awaitable[T]], timeout: float | timedelta | str | None = None) -> T: ...
+    def result[T](self: TaskJob[Awaitable[T]], timeout: float | timedelta | str | None = None) -> T: ...
     @overload
-    def result(self, timeout: float | timedelta | str | None = None) -> R_co: ...
+    def result(self, timeout: float | timedelta | str | None = None) -> R: ...
     def result(self, timeout: float | timedelta | str | None = None) -> Any:
         """Wait until the job has finished, and return its result as the type in the task's return annotation.
 
@@ -115,9 +113,9 @@ class TaskJob(Job, Generic[R_co]):
         return self._returns.load(self._returns.results.wait(self.delivery_id, timeout))
 
     @overload
-    async def result_async(self: TaskJob[Awaitable[T]], timeout: float | timedelta | str | None = None) -> T: ...
+    async def result_async[T](self: TaskJob[Awaitable[T]], timeout: float | timedelta | str | None = None) -> T: ...
     @overload
-    async def result_async(self, timeout: float | timedelta | str | None = None) -> R_co: ...
+    async def result_async(self, timeout: float | timedelta | str | None = None) -> R: ...
     async def result_async(self, timeout: float | timedelta | str | None = None) -> Any:
         """Wait for the result without blocking the event loop. See :meth:`result`."""
         return self._returns.load(await self._returns.results.wait_async(self.delivery_id, timeout))

@@ -6,7 +6,7 @@ import copy
 import dataclasses
 import functools
 from collections.abc import Callable, Coroutine
-from typing import TYPE_CHECKING, Any, Final, Generic, ParamSpec, Self, TypeVar, Unpack, cast
+from typing import TYPE_CHECKING, Any, Final, Self, Unpack, cast
 
 from redrive.domain.outcome import Category
 from redrive.domain.policy import Policy
@@ -24,8 +24,6 @@ from redrive.worker.jobs import Function, is_async
 if TYPE_CHECKING:
     from redrive.operations.results import Results
 
-P = ParamSpec("P")
-R = TypeVar("R")
 
 _OPTIONS: Final = {"connection", *(field.name for field in dataclasses.fields(JobSpec))} - {"handler", "payload"}
 _CELERY_ADVICE: Final = {
@@ -41,7 +39,7 @@ _CELERY_ADVICE: Final = {
 }
 
 
-class Task(Generic[P, R]):
+class Task[**P, R]:
     """A function registered with :meth:`Redrive.task`. Calling it runs the function directly, without a job.
 
     Attributes:
@@ -134,7 +132,7 @@ class Task(Generic[P, R]):
             raise AttributeError(f"a redrive task has no attribute {name!r}{advice}")
 
 
-async def _await_directly(coroutine: Coroutine[Any, Any, R]) -> R:
+async def _await_directly[R](coroutine: Coroutine[Any, Any, R]) -> R:
     with direct_call():
         return await coroutine
 

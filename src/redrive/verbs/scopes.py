@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from redrive.domain.gates import EACH, Gate, GateKind
 from redrive.domain.handlers import is_http_job
@@ -16,7 +16,6 @@ from redrive.operations.naming import ResolvedScopes
 from redrive.verbs.context import VerbContext
 
 SCOPE_KINDS: Final = ("everything", "handler", "destination", "tenant", "credential")
-T = TypeVar("T")
 
 
 def select_gate(context: VerbContext, options: Mapping[str, Any], *, ahead: bool = False) -> tuple[Gate, bool]:
@@ -55,7 +54,7 @@ def resolve_gates(context: VerbContext, options: Mapping[str, Any]) -> Sequence[
     return _resolve(context, options, accepts_star=False)[1].gates
 
 
-def apply_to_gate(context: VerbContext, options: Mapping[str, Any], act: Callable[[Gate], T]) -> tuple[Gate, T]:
+def apply_to_gate[T](context: VerbContext, options: Mapping[str, Any], act: Callable[[Gate], T]) -> tuple[Gate, T]:
     """Call ``act`` on the selected limit scope, and return the scope and the result.
 
     If ``act`` raises :class:`NotFound` for a webhook destination, try the job destination of the same name, which may

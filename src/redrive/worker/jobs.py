@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Collection
 from concurrent.futures import Future
 from dataclasses import replace
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Final, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypedDict
 
 from redrive.domain.delivery import Lease, NewDelivery
 from redrive.domain.envelope import Decoder, Decoders, Undecodable
@@ -80,7 +80,6 @@ else:
     checkpoints = DeferredModule("redrive.worker.checkpoints")
     text_log = DeferredModule("redrive.worker.text_log")
 
-T = TypeVar("T")
 _log = logging.getLogger("redrive.jobs")
 _UNDECODABLE: Final = Outcome(OutcomeKind.PERMANENT, Category.UNDECODABLE)
 _LEASE_GONE: Final = object()
@@ -367,7 +366,7 @@ class JobHandler:
             value = await self._await_with_timeout(remaining_s, await_nested(value), guard)
         return await self._outcome_of_return(context, value)
 
-    async def _wait_for_thread(
+    async def _wait_for_thread[T](
         self, thread_future: Future[T], start_times: list[float], guard: LeaseGuard, timeout_s: float | None
     ) -> T:
         """Wait for a thread. If it exceeds the timeout, raise :class:`_TimedOut` once it has returned."""

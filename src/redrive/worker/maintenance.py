@@ -8,13 +8,12 @@ import threading
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from redrive.ledger.maintenance.signals import WorkSignal
 from redrive.process.threads import DaemonExecutor
 from redrive.worker.failures import FailureStreak
 
-T = TypeVar("T")
 START_DELAY_S: Final = 60.0
 """Average seconds before the first run of a task whose interval is longer than this."""
 SIGNAL_INTERVAL_S: Final = 1.5
@@ -76,7 +75,7 @@ def on_signals(tasks: Sequence[MaintenanceTask], read: Callable[[], Collection[W
     ]
 
 
-def in_thread(function: Callable[[threading.Event], T], *, reuse: bool = False) -> Callable[[], Awaitable[T]]:
+def in_thread[T](function: Callable[[threading.Event], T], *, reuse: bool = False) -> Callable[[], Awaitable[T]]:
     """Wrap a blocking function as a maintenance task.
 
     The function receives an event that is set at shutdown. Cancellation waits for it, so that the ledger is not closed

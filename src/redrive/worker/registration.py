@@ -6,19 +6,17 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from redrive.domain.delivery import LeaseKey
 from redrive.domain.ports import RenewalResult, Unregistered
 from redrive.errors import LedgerBusy, LedgerError, LedgerUnavailable
 from redrive.worker.failures import backoff
 
-T = TypeVar("T")
 SyncExtend = Callable[[int, list[LeaseKey], int], RenewalResult]
 _log = logging.getLogger("redrive.worker")
 
 
-async def run_unless_stopped(stopping: asyncio.Event, work: Awaitable[T]) -> T | None:
+async def run_unless_stopped[T](stopping: asyncio.Event, work: Awaitable[T]) -> T | None:
     """Return the result of ``work``, or cancel it and return None as soon as ``stopping`` is set."""
     work_task, stop_task = asyncio.ensure_future(work), asyncio.create_task(stopping.wait())
     try:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing
 from types import SimpleNamespace
-from typing import Any, TypeVar
+from typing import Any
 from unittest import mock
 
 import pytest
@@ -32,8 +32,6 @@ from redrive.scheduling.scheduler import Scheduler
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical]
 
-First = TypeVar("First")
-Second = TypeVar("Second")
 EACH_TENANT = Gate.for_tenant("*")
 BLOCKED_SESSIONS = "SELECT 1 FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))"
 
@@ -44,7 +42,9 @@ def harness(database: str) -> Iterator[LedgerHarness]:
         yield harness
 
 
-def overlap(harness: LedgerHarness, first: Callable[[], First], second: Callable[[], Second]) -> tuple[First, Second]:
+def overlap[First, Second](
+    harness: LedgerHarness, first: Callable[[], First], second: Callable[[], Second]
+) -> tuple[First, Second]:
     """Return both results. The transaction of ``first`` stays open until ``second`` returns or waits for its locks."""
     futures: list[Future[Second]] = []
 

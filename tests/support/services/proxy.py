@@ -15,7 +15,7 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from dataclasses import dataclass, field
 from types import TracebackType
-from typing import Any, Literal, Self, TypeVar
+from typing import Any, Literal, Self
 from urllib.parse import urlsplit, urlunsplit
 
 from tests.support.services.protocol import (
@@ -35,7 +35,6 @@ TERMINATE = b"X"
 ANSWER_TIMEOUT_S = 30.0
 CONTROL_TIMEOUT_S = 10.0
 Predicate = str | Callable[[str], bool]
-T = TypeVar("T")
 
 
 @dataclass
@@ -163,7 +162,7 @@ class Proxy:
         proxy._run_in_loop(proxy._listen())
         return proxy
 
-    def _run_in_loop(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def _run_in_loop[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result(CONTROL_TIMEOUT_S)
 
     async def _listen(self) -> None:

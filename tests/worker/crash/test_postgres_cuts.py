@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 import psycopg
 import pytest
@@ -40,7 +40,6 @@ from redrive.testing.receiver import Receiver
 pytestmark = [pytest.mark.slow, pytest.mark.critical]
 
 When = Literal["before", "after"]
-T = TypeVar("T")
 JOBS = 3
 ROUTES = [("plain", 1)]
 LEASE_US = 30_000_000
@@ -62,7 +61,7 @@ class CutRig:
     def ledger(self) -> Ledger:
         return self.app.ledger
 
-    def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         return self._runner.run(coroutine)
 
     def at(self, when: When, what: str | Callable[[str], bool], times: int = 1) -> Fault:

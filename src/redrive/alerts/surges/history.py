@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from redrive.alerts.surges.shares import MIN_FAILURES, Period
 from redrive.domain.handlers import ALERT
@@ -20,8 +20,6 @@ from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.failures import find_waiting
 from redrive.ledger.tx import Tx, int_array
 
-K = TypeVar("K", bound=Hashable)
-T = TypeVar("T")
 _HISTORY_US: Final = 7 * DAY
 LASTING_US: Final = 2 * DAY
 _LASTING_FAILURES: Final = 30
@@ -114,7 +112,7 @@ class FailureHistory:
         rows = self.tx.rows(sql("surge_handler_periods"), (json.dumps(names), self._minutes_since)) if names else []
         return group(rows, lambda row: row[0])
 
-    def candidates(
+    def candidates[K: Hashable](
         self, failures: Iterable[CountedFailure], key: Callable[[CountedFailure], K], minimum: int
     ) -> dict[K, list[CountedFailure]]:
         """Group failures by subject, and return the subjects that have enough of them and still fail."""
@@ -149,7 +147,7 @@ class FailureHistory:
         return sorted(seqs)[-_MAX_RETRYING:]
 
 
-def group(items: Iterable[T], key: Callable[[T], K]) -> defaultdict[K, list[T]]:
+def group[T, K: Hashable](items: Iterable[T], key: Callable[[T], K]) -> defaultdict[K, list[T]]:
     groups = defaultdict(list)
     for item in items:
         groups[key(item)].append(item)

@@ -6,7 +6,7 @@ import enum
 import json
 from collections.abc import Callable
 from dataclasses import dataclass, fields
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 from redrive.api.authorization import AnyGate, Caller, OwnGate, Whose
 from redrive.api.requests import FieldFormat, enum_parser, field_doc
@@ -24,7 +24,6 @@ from redrive.operations.limits import Limits
 from redrive.operations.naming import Naming
 from redrive.operations.pausing import Pausing
 
-T = TypeVar("T")
 _KIND_ORDER: Final = {kind.label: int(kind) for kind in GateKind}
 
 
@@ -134,7 +133,7 @@ def _resolve_gate(caller: Caller, gate: Gate) -> Gate:
     return resolution.gates[0]
 
 
-def _apply_to_gate(caller: Caller, gate: Gate, action: Callable[[Gate], T]) -> T:
+def _apply_to_gate[T](caller: Caller, gate: Gate, action: Callable[[Gate], T]) -> T:
     """Call ``action`` on each scope that the name may refer to, until one does not raise :class:`NotFound`."""
     not_found_errors: list[NotFound] = []
     for candidate in caller.app.operations.naming.resolve(gate, actor=caller.actor).gates:

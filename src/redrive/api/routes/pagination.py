@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final
 
 from redrive.api.authorization import Caller, RedriveId, Whose
 from redrive.api.errors import PreconditionFailed
@@ -21,7 +21,6 @@ from redrive.ledger.queries.criteria import (
 )
 from redrive.ledger.times import read_past
 
-T = TypeVar("T")
 Past = Annotated[
     int | None,
     FieldFormat({"type": "string"}, lambda value, param, caller: _parse_past_time(value, param, caller)),
@@ -54,7 +53,7 @@ class PageParams:
     limit: Limit = 50
 
 
-def paginate(found: Iterable[T], given: PageParams, order: Callable[[T], str]) -> PageResponse[T]:
+def paginate[T](found: Iterable[T], given: PageParams, order: Callable[[T], str]) -> PageResponse[T]:
     """Paginate a small collection in memory.
 
     ``order`` returns a unique sort key. The last item's key is the cursor, which stays valid if that item is deleted.
@@ -92,7 +91,7 @@ class TenantFilter:
     tenant: Whose = None
 
 
-def with_filters(of: type[DeliveryFilter | DeadLetterFilter]) -> Callable[[type[T]], type[T]]:
+def with_filters[T](of: type[DeliveryFilter | DeadLetterFilter]) -> Callable[[type[T]], type[T]]:
     """Return a decorator that adds a field for each shared filter parameter. Place it below ``@dataclass``."""
 
     def decorate(request_class: type[T]) -> type[T]:

@@ -6,7 +6,7 @@ import base64
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass, field
 from datetime import datetime
-from typing import Annotated, Any, Final, TypeVar, cast
+from typing import Annotated, Any, Final, cast
 
 from starlette.concurrency import run_in_threadpool
 
@@ -32,7 +32,6 @@ from redrive.ledger.tx import Tx
 from redrive.producer.job_spec import JobSpec, prepare_job
 from redrive.webhooks.publish import Event, is_json_type, prepare_event
 
-T = TypeVar("T")
 MAX_BATCH_SIZE: Final = 500
 KEY_FORMAT: Final = FieldFormat(
     {
@@ -343,7 +342,7 @@ async def enqueue_jobs(caller: Caller, given: NewJobs) -> PageResponse[EnqueuedJ
 # Shared helpers
 
 
-def _convert_each(items: Sequence[Any], name: str, convert: Callable[[Any], T]) -> list[T]:
+def _convert_each[T](items: Sequence[Any], name: str, convert: Callable[[Any], T]) -> list[T]:
     """Convert each item with ``convert``, adding the item's index to any error's ``param``."""
     converted_items = []
     for index, item in enumerate(items):
@@ -355,7 +354,7 @@ def _convert_each(items: Sequence[Any], name: str, convert: Callable[[Any], T]) 
     return converted_items
 
 
-def _with_index(exc: InvalidInput, items: Sequence[T], name: str, check: Callable[[T], object]) -> InvalidInput:
+def _with_index[T](exc: InvalidInput, items: Sequence[T], name: str, check: Callable[[T], object]) -> InvalidInput:
     """Return the first invalid item's error with its index in ``param``, or ``exc`` if each item is valid alone."""
     for index, item in enumerate(items):
         try:

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection
@@ -28,7 +28,6 @@ PAGE_BYTES: Final = 8_000_000
 SAMPLE_SUFFIX: Final = "/sample"
 """Added to a batch's ID to name the part that has the keys of some live rows: see ``archives/tenant_samples.py``."""
 _VALUE_OVERHEAD_BYTES: Final = 50
-_Item = TypeVar("_Item")
 
 
 @dataclass(frozen=True)
@@ -318,9 +317,9 @@ def _is_among(db: Connection, part: StoredPart, numbers: Collection[int]) -> Col
     return sa.and_(ARCHIVE_ROW.c.part == part.id, is_listed)
 
 
-def _paginate(items: Iterable[tuple[_Item, int]]) -> Iterator[list[_Item]]:
+def _paginate[Item](items: Iterable[tuple[Item, int]]) -> Iterator[list[Item]]:
     """Group items, each of which comes with its size, into lists of at most :data:`PAGE_BYTES`."""
-    page, page_size = list[_Item](), 0
+    page, page_size = list[Item](), 0
     for item, size in items:
         if page and page_size + size > PAGE_BYTES:
             yield page

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
@@ -15,7 +15,6 @@ from redrive.cleanup.archives.expiring_batch import ExpiringBatch
 from redrive.cleanup.database.archive_tables import ARCHIVE
 
 BatchOpener = Callable[[Connection, sa.Row[Any]], ExpiringBatch | None]
-_Vertex = TypeVar("_Vertex")
 
 
 def find_held(
@@ -46,7 +45,7 @@ def find_held(
     return {record for batch_id, record in reachable(held, heirs) if batch_id == first.header.id}, pending
 
 
-def reachable(start: Iterable[_Vertex], edges: Mapping[_Vertex, set[_Vertex]]) -> set[_Vertex]:
+def reachable[Vertex](start: Iterable[Vertex], edges: Mapping[Vertex, set[Vertex]]) -> set[Vertex]:
     """Return the vertices in ``start``, and all those that their edges lead to."""
     reached = set(start)
     pending = list(reached)

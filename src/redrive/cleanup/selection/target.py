@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import quote
 
 import sqlalchemy as sa
@@ -45,7 +45,6 @@ WRITER_PAUSE_RATIO: Final = 0.5
 UNTRUSTED: Final = "untrusted:"
 """Marks a URL that was read from the ledger, and that this process must not connect to."""
 _READ_ONLY_OPTION: Final = "redrive_reads"
-_T = TypeVar("_T")
 _log = logging.getLogger("redrive.cleanup")
 
 
@@ -220,13 +219,13 @@ class SweptDatabase:
         """
         self.write_with_retries(alter)
 
-    def write_with_retries(
+    def write_with_retries[T](
         self,
-        write: Callable[[Connection], _T],
+        write: Callable[[Connection], T],
         *,
         statement_ms: int = LONG_LOCK_TIMEOUT_MS,
         idle_ms: int = IDLE_TIMEOUT_MS,
-    ) -> _T:
+    ) -> T:
         """Call ``write`` in a transaction that rolls back and starts again, rather than wait for long with locks."""
         deadline = time.monotonic() + LONG_LOCK_TIMEOUT_MS / 1000
         while True:

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, TypeVar
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -52,7 +52,6 @@ NoCounts = Annotated[
 ]
 MAX_TENANTS_SHOWN = 20
 """The number of tenants in a plan's table. JSON output includes all of them."""
-_Result = TypeVar("_Result", "TenantBacklog", "TenantView")
 COUNTS = ("eligible", "deleted", "held", "narrowed", "failed", "remaining", "waiting", "stuck")
 EXIT_UNCONFIRMED = 5
 """The exit status if a sweep waits for confirmation."""
@@ -63,7 +62,9 @@ def _sweeps(session: CliSession) -> SweepsProtocol:
     return session.backend(handlers=True).sweeps
 
 
-def _of_selected_tenant(session: CliSession, results: Iterable[_Result]) -> Iterable[_Result]:
+def _of_selected_tenant[Result: (TenantBacklog, TenantView)](
+    session: CliSession, results: Iterable[Result]
+) -> Iterable[Result]:
     """Leave out the results of tenants other than the selected one."""
     tenant = session.selected_tenant
     if tenant is None:

@@ -8,7 +8,7 @@ import json
 import logging
 from collections import Counter
 from collections.abc import Callable, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from redrive.bridge.broker import BrokerError, QueueDepth, ReceivedMessage
 from redrive.bridge.settings import QueueSettings
@@ -26,7 +26,6 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 from redrive.process.threads import to_daemon_thread
 
-T = TypeVar("T")
 _log = logging.getLogger("redrive.celery")
 _TIMEOUT_S: Final = 30.0
 UNCLAIMED_US: Final = DAY
@@ -157,7 +156,7 @@ class CeleryReportReader(CeleryAdapter):
             with contextlib.suppress(TimeoutError, RuntimeError):  # no thread can be started while Python exits
                 await asyncio.wait_for(to_daemon_thread(transport.close), self._settings.timeout)
 
-    async def _call(self, request: Callable[[ReportTransport], T]) -> T:
+    async def _call[T](self, request: Callable[[ReportTransport], T]) -> T:
         """Make a blocking request in a thread. A request that fails or is abandoned closes its connection."""
         open_transport, self._transport = self._transport, None
         is_abandoned = False

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from datetime import tzinfo
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from asgiref.sync import sync_to_async
 from django.conf import settings as django_settings
@@ -43,7 +43,6 @@ from redrive.worker.settings import WorkerSettings
 if TYPE_CHECKING:
     from redrive.contrib.django.test_transaction import SavepointMirror
 
-T = TypeVar("T")
 MANAGE_COMMAND: Final = "python manage.py redrive"
 WORKER_APP: Final = "redrive.contrib.django.worker:app"
 _OPTIONS: Final = read_signature(Redrive).parameters.keys() - {"ledger", "environment"}
@@ -223,19 +222,19 @@ class DjangoRedrive(Redrive):
         """API to wait for the return values of jobs."""
         return self._immediate.results() if self._immediate.is_enabled else super().results
 
-    def _submit(self, order: WriteRequest[T], connection: Any) -> T:
+    def _submit[T](self, order: WriteRequest[T], connection: Any) -> T:
         """Write jobs or events, in Django's current transaction unless the caller passed a connection."""
         if connection is None and (connection := self.current_transaction()) is not None and order.path == self.path:
             order = replace(order, path=self._path_of(connection))
         return super()._submit(order, connection)
 
-    async def _submit_async(self, order: WriteRequest[T], connection: Any) -> T:
+    async def _submit_async[T](self, order: WriteRequest[T], connection: Any) -> T:
         # Async code is in a transaction if a sync caller opened one around async_to_sync().
         if connection is None and await sync_to_async(self.current_transaction)() is not None:
             return await sync_to_async(self._submit)(order, None)
         return await super()._submit_async(order, connection)
 
-    async def _call_in_thread(self, function: Callable[..., T], *args: Any) -> T:
+    async def _call_in_thread[T](self, function: Callable[..., T], *args: Any) -> T:
         if await sync_to_async(self.current_transaction)() is None:
             return await super()._call_in_thread(function, *args)
         return await sync_to_async(function)(*args)

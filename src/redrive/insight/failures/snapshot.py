@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import fields, replace
 from functools import cached_property
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.units import SECOND
@@ -47,7 +47,6 @@ from redrive.ledger.maintenance.election import release_turn, try_acquire_turn
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.tx import Tx
 
-T = TypeVar("T")
 LIVE_LIMITS = ScanLimits(failed=2_000, scanned=20_000, groups=500, suspects=50)
 TENANT_LIMITS = ScanLimits(failed=5_000, scanned=20_000, groups=500, suspects=1)
 WORKER_LIMITS = ScanLimits(failed=1_000_000, scanned=5_000_000, groups=100_000, suspects=20_000)
@@ -152,7 +151,7 @@ def refresh_snapshot(ledger: Ledger, stop: threading.Event) -> bool:
     if not try_acquire_turn(ledger, _JOB, INTERVAL_S):
         return False
 
-    def read(query: Callable[[Tx], T]) -> T:
+    def read[T](query: Callable[[Tx], T]) -> T:
         def run(tx: Tx) -> T:
             prefer_index_scans(tx)
             return query(tx)

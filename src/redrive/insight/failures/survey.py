@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache, partial
 from itertools import chain, islice
-from typing import Final, NamedTuple, Protocol, TypeVar
+from typing import Final, NamedTuple, Protocol
 
 from redrive.domain.handlers import WEBHOOK, is_http_job, is_reported_error
 from redrive.domain.identity import derive_id
@@ -48,7 +48,6 @@ from redrive.ledger.stats.failures import FailureCount, Success
 from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 
-T = TypeVar("T")
 MAX_GROUPS: Final = 1_000
 """Maximum number of groups in a report."""
 MAX_DEAD_LETTER_TOTALS: Final = 100
@@ -96,7 +95,7 @@ class ScanLimits(NamedTuple):
 class Reader(Protocol):
     """A function that runs a query in a read transaction, either the caller's or a new one."""
 
-    def __call__(self, query: Callable[[Tx], T], /) -> T: ...
+    def __call__[T](self, query: Callable[[Tx], T], /) -> T: ...
 
 
 class FailureSurvey(NamedTuple):
@@ -193,7 +192,7 @@ def _dismiss_customers_choices(read: Reader, now: int, groups: Sequence[Group], 
             group.state = FailureState.INACTIVE
 
 
-def _batches(items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
+def _batches[T](items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
     return (items[start : start + size] for start in range(0, len(items), size))
 
 

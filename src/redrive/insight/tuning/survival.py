@@ -6,12 +6,11 @@ import random
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from itertools import accumulate
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 EPSILON: Final = 1e-9
 """Tolerance for rounding errors in sums of weights."""
 _RESAMPLES: Final = 200
-N = TypeVar("N", int, float)
 
 
 class Curve(NamedTuple):
@@ -89,7 +88,7 @@ def resample(blocks: Sequence[LifeTable]) -> list[Curve]:
     return [LifeTable.total(generator.choices(blocks, k=len(blocks))).curve() for _ in range(_RESAMPLES)]
 
 
-def interval(values: Iterable[N]) -> tuple[N, N] | None:
+def interval[N: (int, float)](values: Iterable[N]) -> tuple[N, N] | None:
     """Return the central 95% of bootstrap values, or None if there are none."""
     ordered = sorted(values)
     tail = len(ordered) // 40

@@ -9,15 +9,13 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, NewDelivery
 from redrive.domain.ordering import Ordering, is_sequence, lock_id, sequence_id
 from redrive.ledger.base import EnqueueRequest, PublishRequest, WriteRequest
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tx import Tx, int_array
-
-R = TypeVar("R")
 
 
 class _NewMember(NamedTuple):
@@ -26,7 +24,7 @@ class _NewMember(NamedTuple):
     ordering: Ordering
 
 
-def accept_ordered(tx: Tx, request: WriteRequest[R], write: Callable[[WriteRequest[R]], R]) -> R:
+def accept_ordered[R](tx: Tx, request: WriteRequest[R], write: Callable[[WriteRequest[R]], R]) -> R:
     """Store a request with ``write``, and block its new deliveries that have a lock or a sequence."""
     with tx.savepoint():
         results = write(replace(request, is_ordered=False))
@@ -41,7 +39,7 @@ def enrol_deliveries(tx: Tx, deliveries: Sequence[tuple[int, str, Ordering]]) ->
         _enrol(tx, [_NewMember(*delivery) for delivery in deliveries])
 
 
-def with_ordering_of(tx: Tx, seq: int, request: WriteRequest[R]) -> WriteRequest[R]:
+def with_ordering_of[R](tx: Tx, seq: int, request: WriteRequest[R]) -> WriteRequest[R]:
     """Give a request's work the lock of the delivery ``seq``, and its position in its sequence.
 
     Only callers of earlier releases use this. See :mod:`redrive.ledger.lifecycle.successor`.

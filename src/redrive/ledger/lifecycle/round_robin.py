@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from operator import attrgetter
-from typing import Final, TypeVar
+from typing import Final
 
 from redrive.domain.delivery import Lease
 from redrive.domain.job_options import decode_options
 from redrive.domain.pools import PoolLevel, level_of, route_name
 from redrive.domain.ports import LaneDemand
 
-T = TypeVar("T")
 Route = tuple[str, int]
 """A handler and an envelope version."""
 _ROUTE: Final = attrgetter("handler", "envelope_version")
@@ -68,7 +67,7 @@ class RoundRobin:
             self._last_served[kind] = level.pool  # a claim for one pool alone leaves the others' rotation as it is
 
 
-def _rotate(items: Sequence[T], last: object) -> Sequence[T]:
+def _rotate[T](items: Sequence[T], last: object) -> Sequence[T]:
     start = items.index(last) + 1 if last in items else 0
     return (*items[start:], *items[:start])
 

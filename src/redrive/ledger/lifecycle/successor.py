@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Callable, Collection, Mapping
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from redrive.domain.delivery import EnqueueResult, EventToInsert, HoldReason, NewDelivery
 from redrive.domain.job_options import NO_OPTIONS, JobOptions, options_of
@@ -17,9 +17,6 @@ from redrive.ledger.lifecycle.enrolment import load_ordering
 from redrive.ledger.lifecycle.turns import revoke_overtaken
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx, int_array
-
-Draft = TypeVar("Draft", NewDelivery, EventToInsert)
-T = TypeVar("T")
 
 
 class Succession(enum.IntEnum):
@@ -78,7 +75,7 @@ def load_predecessor(tx: Tx, seq: int) -> Predecessor:
     return Predecessor(seq=seq, ordering=None)  # ledger retention has just deleted it
 
 
-def create_successor(
+def create_successor[Draft: (NewDelivery, EventToInsert)](
     tx: Tx, kind: Succession, predecessor: Predecessor | None, draft: Draft, store: Callable[[Draft], EnqueueResult]
 ) -> EnqueueResult:
     """Create a delivery from ``draft`` and the properties that it inherits.
@@ -109,8 +106,8 @@ def precede_newer(tx: Tx, now: int, seqs: Collection[int]) -> None:
         revoke_overtaken(tx, now, {seq: key_id for seq, key_id, _ in places})
 
 
-def _inherit(kind: Succession, predecessor: Predecessor, draft: Draft) -> Draft:
-    def choose(name: str, own: T, inherited: T | None) -> T:
+def _inherit[Draft: (NewDelivery, EventToInsert)](kind: Succession, predecessor: Predecessor, draft: Draft) -> Draft:
+    def choose[T](name: str, own: T, inherited: T | None) -> T:
         rule = INHERITANCE[name][kind]
         applies = rule is Inherits.ALWAYS or (rule is Inherits.UNLESS_SET and own is None)
         return inherited if applies and inherited is not None else own

@@ -74,12 +74,12 @@ def purge(
     return run.purged()
 
 
-def purge_in_steps(ledger: Ledger, rules: RetentionRules) -> Generator[None, None, None]:
+def purge_in_steps(ledger: Ledger, rules: RetentionRules) -> Generator[None]:
     """Run :func:`purge` one transaction at a time. Closing the generator stops the run, and audits it."""
     yield from _audited_steps(_PurgeRun(ledger, rules, CHUNK_SIZE, _MAX_BIGINT, False), "redrive", None)
 
 
-def _audited_steps(run: _PurgeRun, actor: str, reason: str | None) -> Generator[None, None, None]:
+def _audited_steps(run: _PurgeRun, actor: str, reason: str | None) -> Generator[None]:
     started_at = time.monotonic()
     try:
         yield from run.steps()

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
 from itertools import accumulate, groupby, islice, starmap
 from operator import attrgetter
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from redrive.domain import identity
 from redrive.domain.channels import stored_channels
@@ -26,7 +26,6 @@ from redrive.ledger.tables.event_targets import unknown_destination_error
 from redrive.ledger.tables.pools import options_row
 from redrive.ledger.tx import Params, Row, Tx
 
-R = TypeVar("R")
 MODE_RETRY: Final = 1
 """Mode flag for a retry after a lost response. Rows inserted by the earlier try are reported as ``created``."""
 MODE_NOTIFY: Final = 2
@@ -83,7 +82,7 @@ def is_rejected(results: Sequence[EnqueueResult | PublishResult]) -> bool:
     return any(result.refusal is not None for result in results)
 
 
-def write_request(tx: Tx, environment: str, order: WriteRequest[R], mode: int = 0) -> R:
+def write_request[R](tx: Tx, environment: str, order: WriteRequest[R], mode: int = 0) -> R:
     """Write one request in an open transaction, using one statement.
 
     Store its policies first. Otherwise this inserts them, which blocks other producers until the transaction ends.
@@ -159,7 +158,7 @@ def retry_mode(since: float) -> int:
     return MODE_RETRY | int(since * 1000) << 4
 
 
-def write_requests(
+def write_requests[R](
     tx: Tx, environment: str, orders: Sequence[WriteRequest[R]], mode: int, policies: dict[int, str]
 ) -> list[R]:
     """Write requests of one kind in one statement. Each request is atomic and independent of the others."""

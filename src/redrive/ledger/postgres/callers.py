@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from redrive.errors import EnvironmentMismatch, InvalidInput, LedgerVersion
 from redrive.ledger.callers import (
@@ -33,8 +33,6 @@ from redrive.ledger.statements import sql
 
 _ASYNCPG: Final = frozenset({"asyncpg.Connection", "asyncpg.PoolConnectionProxy"})
 
-T = TypeVar("T")
-
 
 class CallerTransactions:
     """A runner for operations in the application's transactions. Tests pass ``clock`` to override ledger time."""
@@ -43,14 +41,14 @@ class CallerTransactions:
         self._url = url
         self._clock = clock
 
-    def run(self, connection: Any, work: Callable[[PostgresTx], T]) -> T:
+    def run[T](self, connection: Any, work: Callable[[PostgresTx], T]) -> T:
         """Run ``work(tx)`` in the open transaction of a sync connection or session."""
         with _connection_errors(self._url.where), translate_errors(self._url.where):
             tx = sync_tx(connection, self._url.schema)
             self._set_clock(tx)
             return work(tx)
 
-    async def run_async(self, connection: Any, work: Callable[[PostgresTx], T]) -> T:
+    async def run_async[T](self, connection: Any, work: Callable[[PostgresTx], T]) -> T:
         """Run ``work(tx)`` in the open transaction of an async connection or session."""
         connection = unwrap_session(connection)
         tx = async_tx(connection, self._url.schema)

@@ -17,7 +17,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from redrive.errors import LedgerBusy, LedgerError
 from redrive.ledger.base import EnqueueRequest, WriteRequest
@@ -29,7 +29,6 @@ from redrive.process import fork
 from redrive.process.greenlets import PatchSafeLock, halt_if_forked
 from redrive.process.threads import DaemonExecutor, start_thread
 
-R = TypeVar("R")
 MAX_BATCH_ITEMS: Final = 2000
 MAX_BATCH_BYTES: Final = 16 * 1024 * 1024
 NOTIFY_INTERVAL_S: Final = 0.01
@@ -89,7 +88,7 @@ class Coalescer:
         """The IDs in requests that wait for another transaction's lock. New requests with these IDs must wait too."""
         self._blocked_count = 0
 
-    def submit(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
+    def submit[R](self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         """Submit a request and block until it is committed."""
         future: Future[R] = Future()
 
@@ -104,7 +103,7 @@ class Coalescer:
         self._submit(PendingWrite(order, rejected, deliver, None))
         return fork.wait_for_result(future)
 
-    async def submit_async(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
+    async def submit_async[R](self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         """Submit a request and await its commit. Cancelling the wait does not cancel the request."""
         loop = asyncio.get_running_loop()
         future: asyncio.Future[R] = loop.create_future()

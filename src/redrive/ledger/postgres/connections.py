@@ -9,7 +9,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 from redrive.errors import LedgerBusy, LedgerError, LedgerUnavailable
 from redrive.ledger.postgres.connect import (
@@ -29,7 +29,6 @@ from redrive.process.threads import DaemonExecutor, IdleTimer
 if TYPE_CHECKING:
     import psycopg
 
-T = TypeVar("T")
 BUSY_REQUESTS: Final = 20
 """Requests within one second that make a process busy. An idle worker makes about three."""
 BUSY_S: Final = 30.0
@@ -283,7 +282,7 @@ class DedicatedThread:
         self._threads = DaemonExecutor(1, f"redrive-{name}")
         self._closed = False
 
-    def _run_with_retry(self, work: Callable[[psycopg.Connection[Any], bool], T]) -> T:
+    def _run_with_retry[T](self, work: Callable[[psycopg.Connection[Any], bool], T]) -> T:
         """Run ``work``, retrying once on a new connection in case the idle one was closed remotely.
 
         The second argument of ``work`` is True if an earlier try may have committed.
@@ -303,19 +302,19 @@ class DedicatedThread:
         with self._connections.use(fresh=True) as conn:
             return work(conn, bool(errors))
 
-    async def run(self, work: Callable[[psycopg.Connection[Any], bool], T]) -> T:
+    async def run[T](self, work: Callable[[psycopg.Connection[Any], bool], T]) -> T:
         """Run ``work(connection, again)`` in the dedicated thread.
 
         ``again`` is True if an earlier try may have committed. Cancelling the wait does not cancel the work.
         """
         return await asyncio.shield(self.start(work))
 
-    def start(self, work: Callable[[psycopg.Connection[Any], bool], T]) -> asyncio.Future[T]:
+    def start[T](self, work: Callable[[psycopg.Connection[Any], bool], T]) -> asyncio.Future[T]:
         """Schedule ``work`` as :meth:`run` does, and return its future."""
         with self._scheduling_errors():
             return self._threads.start(partial(self._run_with_retry, work))
 
-    def call(self, work: Callable[[psycopg.Connection[Any], bool], T]) -> T:
+    def call[T](self, work: Callable[[psycopg.Connection[Any], bool], T]) -> T:
         """Schedule ``work`` as :meth:`run` does, and block until it finishes."""
         with self._scheduling_errors():
             future = self._threads.submit(self._run_with_retry, work)

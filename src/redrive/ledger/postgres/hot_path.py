@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Collection, Sequence
 from functools import reduce
 from operator import itemgetter, or_
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from redrive.domain import identity
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease, LeaseKey, lease_key, leases_from_rows
@@ -37,7 +37,6 @@ from redrive.process.threads import to_daemon_thread
 if TYPE_CHECKING:
     import psycopg
 
-T = TypeVar("T")
 LOST_CLAIM_S: Final = 6.0
 """Seconds that a claim may keep running on the server after a disconnect. Its lock timeout is 5 s."""
 MAX_LOCK_RETRIES: Final = 5

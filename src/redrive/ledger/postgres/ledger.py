@@ -7,7 +7,7 @@ import json
 import threading
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, closing
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from redrive.domain import identity
 from redrive.domain.breaker import BreakerRules
@@ -63,8 +63,6 @@ else:
     worker_report = DeferredModule("redrive.ledger.lifecycle.worker_report")
     hot_path = DeferredModule("redrive.ledger.postgres.hot_path")
 
-T = TypeVar("T")
-R = TypeVar("R")
 _UNGROUPED: Final[tuple[type, ...]] = (MergingEnqueueRequest, BatchRequest)
 _MAX_TIMED_MERGES: Final = 1000
 """Number of jobs above which merging is exempt from the statement timeout. Each lock wait still has its timeout."""
@@ -159,7 +157,7 @@ class PostgresLedger:
 
     # Enqueueing and publishing.
 
-    def submit(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
+    def submit[R](self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         """Store an enqueue or publish request durably, sharing a commit with concurrent requests where possible.
 
         ``rejected`` counts earlier rejected calls by error code, and is stored in the same write.
@@ -168,7 +166,7 @@ class PostgresLedger:
             return self._write_ungrouped(order, rejected)
         return self._coalescer.submit(order, rejected)
 
-    async def submit_async(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
+    async def submit_async[R](self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         if isinstance(order, _UNGROUPED):
             # Waiting for another producer's key must not occupy the threads that a worker in this process needs.
             return await asyncio.shield(asyncio.to_thread(self._write_ungrouped, order, rejected))
@@ -194,7 +192,7 @@ class PostgresLedger:
         self._notifier.notify_local()
         return duplicates
 
-    def _write_ungrouped(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
+    def _write_ungrouped[R](self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         """Write a request that is unsafe to resend after a lost response, and therefore cannot join a group commit."""
         self._request_writer.store_policies(accept.policies_of(order))
 
@@ -207,18 +205,18 @@ class PostgresLedger:
 
         return self.transact_sync(operation, "enqueue")
 
-    def submit_in(self, connection: Any, order: WriteRequest[R]) -> R:
+    def submit_in[R](self, connection: Any, order: WriteRequest[R]) -> R:
         """Store an enqueue or publish request in the caller's transaction, to commit or roll back with it."""
         self._request_writer.store_policies(accept.policies_of(order))
         return self._callers.run(connection, self._accept_operation(order))
 
-    async def submit_in_async(self, connection: Any, order: WriteRequest[R]) -> R:
+    async def submit_in_async[R](self, connection: Any, order: WriteRequest[R]) -> R:
         policies = accept.policies_of(order)
         if not self._request_writer.has_policies(policies):
             await asyncio.to_thread(self._request_writer.store_policies, policies)
         return await self._callers.run_async(connection, self._accept_operation(order))
 
-    def _accept_operation(self, order: WriteRequest[R]) -> Callable[[PostgresTx], R]:
+    def _accept_operation[R](self, order: WriteRequest[R]) -> Callable[[PostgresTx], R]:
         """Return a function that writes a request in the caller's transaction, with a rate-limited NOTIFY."""
 
         def work(tx: PostgresTx) -> R:
@@ -227,11 +225,11 @@ class PostgresLedger:
 
         return work
 
-    def submit_own(self, tx: Tx, now: int, order: WriteRequest[R]) -> R:
+    def submit_own[R](self, tx: Tx, now: int, order: WriteRequest[R]) -> R:
         """Store an enqueue or publish request made by redrive itself, in an open transaction."""
         return self._write_request(tx, order)
 
-    def _write_request(self, tx: Tx, request: WriteRequest[R], mode: int = 0) -> R:
+    def _write_request[R](self, tx: Tx, request: WriteRequest[R], mode: int = 0) -> R:
         if isinstance(request, BatchRequest):
             return cast("R", write_batch(tx, self._ledger_identity, request, mode))
         return accept.write_request(tx, self._ledger_identity, request, mode)
@@ -242,10 +240,10 @@ class PostgresLedger:
 
     # Transactions.
 
-    async def transact(self, operation: Operation[T], point: str = "operator") -> T:
+    async def transact[T](self, operation: Operation[T], point: str = "operator") -> T:
         return await self._in_thread(lambda: self.transact_sync(operation, point))
 
-    def transact_sync(self, operation: Operation[T], point: str = "operator") -> T:
+    def transact_sync[T](self, operation: Operation[T], point: str = "operator") -> T:
         """Run ``operation(tx, now)`` in one durable write transaction.
 
         ``point`` names the kind of write for fault injection. The kinds that can add work also wake the workers.
@@ -258,39 +256,39 @@ class PostgresLedger:
     def announce(self) -> None:
         self._notifier.notify_all()
 
-    def run_in(self, connection: Any, operation: Operation[T]) -> T:
+    def run_in[T](self, connection: Any, operation: Operation[T]) -> T:
         """Run ``operation(tx, now)`` in the caller's transaction, after checking that it is on this ledger."""
         return self._callers.run(connection, lambda tx: operation(tx, check_transaction(tx, self._ledger_identity)))
 
-    async def run_in_async(self, connection: Any, operation: Operation[T]) -> T:
+    async def run_in_async[T](self, connection: Any, operation: Operation[T]) -> T:
         return await self._callers.run_async(
             connection, lambda tx: operation(tx, check_transaction(tx, self._ledger_identity))
         )
 
-    def read_sync(self, query: Callable[[Any], T]) -> T:
+    def read_sync[T](self, query: Callable[[Any], T]) -> T:
         return self._transactions.read(query)
 
-    def peek_sync(self, query: Callable[[Any], T]) -> T:
+    def peek_sync[T](self, query: Callable[[Any], T]) -> T:
         """Run a cheap read-only ``query(tx)`` whose statements do not need a shared snapshot."""
         return self._transactions.peek(query)
 
-    def lookup_sync(self, query: Callable[[Any], T], connection: Any = None) -> T:
+    def lookup_sync[T](self, query: Callable[[Any], T], connection: Any = None) -> T:
         return self._transactions.peek(query, bare=True) if connection is None else self._callers.run(connection, query)
 
-    async def lookup(self, query: Callable[[Any], T]) -> T:
+    async def lookup[T](self, query: Callable[[Any], T]) -> T:
         return await self._in_thread(lambda: self.lookup_sync(query))
 
-    async def lookup_in_async(self, query: Callable[[Any], T], connection: Any) -> T:
+    async def lookup_in_async[T](self, query: Callable[[Any], T], connection: Any) -> T:
         return await self._callers.run_async(connection, query)
 
-    async def read(self, query: Callable[[Any], T]) -> T:
+    async def read[T](self, query: Callable[[Any], T]) -> T:
         return await self._in_thread(lambda: self.read_sync(query))
 
-    async def _peek(self, query: Callable[[PostgresTx], T]) -> T:
+    async def _peek[T](self, query: Callable[[PostgresTx], T]) -> T:
         """Run cheap reads that do not need a consistent snapshot."""
         return await self._in_thread(lambda: self._transactions.peek(query))
 
-    async def _in_thread(self, work: Callable[[], T]) -> T:
+    async def _in_thread[T](self, work: Callable[[], T]) -> T:
         if self._closed:
             raise LedgerError("the ledger is closed")
         # Cancelling the wait does not cancel the work.
@@ -450,7 +448,7 @@ class PostgresLedger:
         """Return no problems: only the SQLite backend checks its storage for corruption."""
         return []
 
-    def repair_clock(self, operation: Callable[[Tx, int, int], T]) -> T:
+    def repair_clock[T](self, operation: Callable[[Tx, int, int], T]) -> T:
         raise InvalidInput(
             "clock repair applies only to SQLite: a PostgreSQL ledger uses the database server's clock",
             param="ledger",

@@ -6,7 +6,7 @@ import random
 import time
 from collections.abc import Callable
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from redrive.errors import InvalidInput, LedgerError, LedgerUnavailable
 from redrive.ledger.migrate import check_stored_environment
@@ -21,7 +21,6 @@ from redrive.process.failpoint import hit
 if TYPE_CHECKING:
     import psycopg
 
-T = TypeVar("T")
 RETRY_TIMEOUT_S: Final = 10.0
 """Seconds to keep retrying an unreachable server before raising."""
 THREAD_COUNT: Final = 4
@@ -87,7 +86,7 @@ class Transactions:
 
     # Writing.
 
-    def statement(
+    def statement[T](
         self, conn: psycopg.Connection[Any], point: str, work: Callable[[PostgresTx], T], *, framed: bool = False
     ) -> T:
         """Run one statement in autocommit mode, or several in one transaction if ``framed`` is set.
@@ -108,7 +107,7 @@ class Transactions:
         hit(point + ".after_commit")
         return result
 
-    def write(self, operation: Operation[T], point: str) -> T:
+    def write[T](self, operation: Operation[T], point: str) -> T:
         """Run ``operation(tx, now)`` and commit, retrying lost connections for up to 10 s.
 
         If the response to COMMIT is lost, look up the transaction ID so that a committed operation is never repeated.
@@ -132,7 +131,7 @@ class Transactions:
                     raise
                 time.sleep(backoff(failures))
 
-    def _attempt(
+    def _attempt[T](
         self, conn: psycopg.Connection[Any], operation: Operation[T], point: str, commit: _Commit, results: list[T]
     ) -> None:
         """Run ``operation`` in one transaction, noting in ``commit`` how far it got in case the connection drops."""
@@ -185,11 +184,11 @@ class Transactions:
 
     # Reading.
 
-    def read(self, query: Callable[[Any], T]) -> T:
+    def read[T](self, query: Callable[[Any], T]) -> T:
         """Run ``query(tx)`` on one snapshot."""
         return self._retry_once(lambda fresh: self._read(query, fresh))
 
-    def _read(self, query: Callable[[Any], T], fresh: bool) -> T:
+    def _read[T](self, query: Callable[[Any], T], fresh: bool) -> T:
         with self.connections.use(fresh=fresh) as conn:
             tx = PsycopgTx(conn, self.url.schema)
             tx.post(sql("read_begin"))
@@ -200,7 +199,7 @@ class Transactions:
                 if not conn.broken:
                     conn.rollback()
 
-    def peek(self, query: Callable[[PsycopgTx], T], *, bare: bool = False) -> T:
+    def peek[T](self, query: Callable[[PsycopgTx], T], *, bare: bool = False) -> T:
         """Run cheap reads that do not need a consistent snapshot.
 
         Set ``bare`` when calling a SQL function that has its own settings and so needs no transaction behind a pooler.
@@ -214,7 +213,7 @@ class Transactions:
 
         return self._retry_once(run_query)
 
-    def _retry_once(self, run_query: Callable[[bool], T]) -> T:
+    def _retry_once[T](self, run_query: Callable[[bool], T]) -> T:
         """Run a read, retrying once on a new connection in case the idle one was closed remotely."""
         try:
             return run_query(False)
@@ -235,7 +234,7 @@ class _Commit:
         """The row of the ``transaction_id`` statement, if the transaction has written."""
         self.after: list[Callable[[], None]] = []
 
-    def done(self, result: T) -> T:
+    def done[T](self, result: T) -> T:
         """Run the post-commit callbacks and return ``result``."""
         for call in self.after:
             call()

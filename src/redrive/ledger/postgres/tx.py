@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import contextmanager
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from redrive.errors import ConfigError
 from redrive.ledger.postgres.connect import PREPARE_ON_REQUEST, driver, get_sqlstate
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     import psycopg
     import sqlalchemy as sa
 
-T = TypeVar("T")
 _SAVEPOINT: Final = "redrive_part"
 _PREPARED: Final = frozenset(
     {"accept", "publish", "submit_jobs", "submit_events", "reserve", "close_successes", "close_failures", "look"}
@@ -236,7 +235,7 @@ class DjangoTx(PostgresTx):
             return count
 
 
-async def run_with_async_driver(work: Callable[[], T]) -> T:
+async def run_with_async_driver[T](work: Callable[[], T]) -> T:
     """Run synchronous code whose statements wait on an async driver."""
     if find_spec("greenlet") is None:
         raise ConfigError(
@@ -248,7 +247,7 @@ async def run_with_async_driver(work: Callable[[], T]) -> T:
     return result
 
 
-def _wait(coroutine: Coroutine[Any, Any, T]) -> T:
+def _wait[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """Await a coroutine from synchronous code, which must be running under :func:`run_with_async_driver`."""
     from sqlalchemy.util import await_only
 

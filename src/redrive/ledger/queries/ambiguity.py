@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Sequence
 from functools import cache
 from itertools import groupby
 from operator import itemgetter
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from redrive.domain.effect import (
     Ambiguity,
@@ -25,7 +25,6 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tx import Row, Tx, int_array
 
-View = TypeVar("View", DeliveryView, DeadLetterView)
 CONFIRMED: Final = "confirmed"
 IMPORTED: Final = "imported"
 """Transition kind of a dead letter that was imported from a broker."""
@@ -108,7 +107,7 @@ def _classify(history: Sequence[Row], late_success: bool, imported: bool) -> tup
     return verdict, ambiguity_of(attempts, imported=imported) if verdict is EffectVerdict.IN_DOUBT else None
 
 
-def with_effects(tx: Tx, found: Sequence[tuple[int, View]]) -> list[View]:
+def with_effects[View: (DeliveryView, DeadLetterView)](tx: Tx, found: Sequence[tuple[int, View]]) -> list[View]:
     """Fill in the fields that derive from a delivery's attempts, in place, given (seq, view) pairs."""
     if not found:
         return []

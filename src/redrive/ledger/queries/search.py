@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 import sqlalchemy as sa
 
@@ -82,12 +82,11 @@ __all__ = [
     "search_deliveries",
 ]
 
-T = TypeVar("T")
 MAX_PAGE: Final = 1000
 
 
 @dataclass(frozen=True, slots=True)
-class Page(Generic[T]):
+class Page[T]:
     """One page of search results.
 
     Attributes:

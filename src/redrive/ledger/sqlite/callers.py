@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from redrive.errors import InvalidInput
 from redrive.ledger.callers import (
@@ -30,14 +30,15 @@ from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import CursorTx, SqliteSqlAlchemyTx, Tx
 from redrive.process.greenlets import is_patched
 
-T = TypeVar("T")
 LOCK_POLL_S: Final = 0.005
 """Seconds between tries for the write lock under gevent, where SQLite's own wait would block every greenlet."""
 _SYNC_ATTRIBUTES: Final = ("exec_driver_sql", "get_bind", "vendor")
 """Attributes that identify a sync SQLAlchemy connection, a SQLAlchemy session or a Django connection."""
 
 
-def run_in(connection: Any, path: Path, environment: str, clock: LedgerClock, operation: Callable[[Tx, int], T]) -> T:
+def run_in[T](
+    connection: Any, path: Path, environment: str, clock: LedgerClock, operation: Callable[[Tx, int], T]
+) -> T:
     """Run ``operation`` in the caller's open transaction on a sync connection or session.
 
     Raises :class:`InvalidInput` for a connection to another file, one without a transaction, or an async one.
@@ -77,7 +78,7 @@ def _poll_for_write_lock(tx: Tx, clock: LedgerClock) -> int:
         time.sleep(LOCK_POLL_S)
 
 
-async def run_in_async(
+async def run_in_async[T](
     connection: Any, path: Path, environment: str, clock: LedgerClock, operation: Callable[[Tx, int], T]
 ) -> T:
     """Call :func:`run_in` through a SQLAlchemy ``AsyncConnection`` or ``AsyncSession``."""

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from redrive.domain import identity
 from redrive.domain.breaker import BreakerRules
@@ -62,8 +62,6 @@ from redrive.ledger.tx import Tx as AnyTx
 from redrive.process import fork
 from redrive.process.fork import FORK_LOCK
 
-T = TypeVar("T")
-R = TypeVar("R")
 _MAX_READERS = 4
 _WAKEUP_POINTS: Final = frozenset({"enqueue", "operator"})
 
@@ -160,23 +158,23 @@ class SqliteLedger:
 
     # Enqueueing and publishing.
 
-    def submit(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
+    def submit[R](self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         """Store an enqueue or publish request, along with the counts of earlier ``rejected`` calls by error code."""
         return self.transact_sync(_write_operation(order, rejected), "enqueue")
 
-    async def submit_async(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
+    async def submit_async[R](self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         return await self.transact(_write_operation(order, rejected), "enqueue")
 
     def submit_parts(self, parts: Callable[[], Iterable[EnqueueRequest]]) -> None:
         """Decline, because preparing jobs inside the transaction would block every other writer."""
 
-    def submit_in(self, connection: Any, order: WriteRequest[R]) -> R:
+    def submit_in[R](self, connection: Any, order: WriteRequest[R]) -> R:
         return self.run_in(connection, _write_operation(order, {}))
 
-    async def submit_in_async(self, connection: Any, order: WriteRequest[R]) -> R:
+    async def submit_in_async[R](self, connection: Any, order: WriteRequest[R]) -> R:
         return await self.run_in_async(connection, _write_operation(order, {}))
 
-    def submit_own(self, tx: AnyTx, now: int, order: WriteRequest[R]) -> R:
+    def submit_own[R](self, tx: AnyTx, now: int, order: WriteRequest[R]) -> R:
         """Store an enqueue or publish request made by redrive itself, in an open transaction."""
         return _write_operation(order, {})(tx, now)
 
@@ -184,11 +182,11 @@ class SqliteLedger:
         """Enqueue deliveries that redrive itself generated, independently and ignoring queue depth limits."""
         return enqueue.accept(tx, now, items, path=ENGINES_PATH, producer=ENGINES_PATH)
 
-    def run_in(self, connection: Any, operation: AnyOperation[T]) -> T:
+    def run_in[T](self, connection: Any, operation: AnyOperation[T]) -> T:
         with FORK_LOCK:
             return run_in(connection, self.path, self.environment, self.clock, operation)
 
-    async def run_in_async(self, connection: Any, operation: AnyOperation[T]) -> T:
+    async def run_in_async[T](self, connection: Any, operation: AnyOperation[T]) -> T:
         return await run_in_async(connection, self.path, self.environment, self.clock, operation)
 
     def expire_connections(self, idle_s: float) -> None:
@@ -210,15 +208,15 @@ class SqliteLedger:
 
     # Transactions for the layers above: enqueue, publish, registry, operator decisions.
 
-    async def transact(self, operation: Operation[T], point: str = "operator") -> T:
+    async def transact[T](self, operation: Operation[T], point: str = "operator") -> T:
         """Run ``operation(tx, now)`` in one durable write transaction."""
         return await self.writer.run(operation, point)
 
-    def transact_sync(self, operation: Operation[T], point: str = "operator") -> T:
+    def transact_sync[T](self, operation: Operation[T], point: str = "operator") -> T:
         """Run ``operation(tx, now)`` in a write transaction and block until it commits."""
         return fork.wait_for_result(self.writer.submit(operation, point))
 
-    def read_sync(self, query: Callable[[Tx], T]) -> T:
+    def read_sync[T](self, query: Callable[[Tx], T]) -> T:
         """Run ``query(tx)`` on one consistent snapshot, without blocking or being blocked by writers."""
         if self._closed:
             raise LedgerError("the ledger is closed")
@@ -242,19 +240,19 @@ class SqliteLedger:
                 else:
                     self._readers.append(conn)
 
-    def lookup_sync(self, query: Callable[[Tx], T], connection: Any = None) -> T:
+    def lookup_sync[T](self, query: Callable[[Tx], T], connection: Any = None) -> T:
         return self.peek_sync(query) if connection is None else self.run_in(connection, lambda tx, now: query(tx))
 
-    async def lookup(self, query: Callable[[Tx], T]) -> T:
+    async def lookup[T](self, query: Callable[[Tx], T]) -> T:
         return await self.read(query)
 
-    async def lookup_in_async(self, query: Callable[[Tx], T], connection: Any) -> T:
+    async def lookup_in_async[T](self, query: Callable[[Tx], T], connection: Any) -> T:
         return await self.run_in_async(connection, lambda tx, now: query(tx))
 
-    def peek_sync(self, query: Callable[[Tx], T]) -> T:
+    def peek_sync[T](self, query: Callable[[Tx], T]) -> T:
         return self.read_sync(query)
 
-    async def read(self, query: Callable[[Tx], T]) -> T:
+    async def read[T](self, query: Callable[[Tx], T]) -> T:
         """Run :meth:`read_sync` in a thread."""
         if self._pool is None:
             self._pool = ThreadPoolExecutor(_MAX_READERS, thread_name_prefix="redrive-reader")
@@ -443,7 +441,7 @@ class SqliteLedger:
     def check_structure(self) -> list[str]:
         return self.read_sync(find_corruption)
 
-    def repair_clock(self, operation: Callable[[AnyTx, int, int], T]) -> T:
+    def repair_clock[T](self, operation: Callable[[AnyTx, int, int], T]) -> T:
         """Run a clock repair with both ledger time and host time, and reset the cached clock if time moved back."""
         old_time = 0
 
@@ -467,7 +465,7 @@ def _extend_operation(worker: int, leases: Sequence[tuple[int, ...]], lease_us: 
     return reservations.extend(tx, now, worker, leases, lease_us)
 
 
-def _write_operation(request: WriteRequest[R], rejected: Mapping[str, int]) -> AnyOperation[R]:
+def _write_operation[R](request: WriteRequest[R], rejected: Mapping[str, int]) -> AnyOperation[R]:
     """Wrap an enqueue or publish request as a write operation."""
 
     def operation(tx: Tx, now: int) -> Any:

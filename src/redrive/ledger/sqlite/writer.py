@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from redrive.errors import LedgerError
 from redrive.ledger.migrate import check_stored_environment
@@ -36,8 +36,7 @@ from redrive.process.fork import FORK_LOCK
 from redrive.process.greenlets import PatchSafeLock, halt_if_forked, is_patched
 from redrive.process.threads import start_thread
 
-T = TypeVar("T")
-Operation = Callable[[RawTx, int], T]
+type Operation[T] = Callable[[RawTx, int], T]
 """Receives the open transaction and its ledger time (microseconds UTC)."""
 
 _MAX_GROUP_SIZE: Final = 64
@@ -51,7 +50,7 @@ _POLLING: Final = frozenset({"reserve", "extend", "reap"})
 _log = logging.getLogger("redrive.ledger")
 
 
-class _QueuedWrite(Generic[T]):
+class _QueuedWrite[T]:
     __slots__ = ("deliver", "error", "loop", "operation", "point", "result")
 
     def __init__(
@@ -107,7 +106,7 @@ class SqliteWriter:
         self._conn = self._thread = None
         self._lock = PatchSafeLock()
 
-    def submit(self, operation: Operation[T], point: str) -> Future[T]:
+    def submit[T](self, operation: Operation[T], point: str) -> Future[T]:
         """Queue an operation; the future holds its result once it is durable."""
         future: Future[T] = Future()
 
@@ -122,11 +121,11 @@ class SqliteWriter:
         self._enqueue(_QueuedWrite(operation, point, deliver, None))
         return future
 
-    async def run(self, operation: Operation[T], point: str) -> T:
+    async def run[T](self, operation: Operation[T], point: str) -> T:
         """Queue an operation and await its commit. Cancelling the wait does not cancel the operation."""
         return await self.start(operation, point)
 
-    def start(self, operation: Operation[T], point: str) -> asyncio.Future[T]:
+    def start[T](self, operation: Operation[T], point: str) -> asyncio.Future[T]:
         """Queue an operation and return a future on the running event loop."""
         loop = asyncio.get_running_loop()
         future: asyncio.Future[T] = loop.create_future()

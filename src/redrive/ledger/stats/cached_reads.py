@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import wraps
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Params, Row, Tx
-
-Reader = TypeVar("Reader", bound=Callable[..., Any])
 
 
 def with_cached_reads(tx: Tx) -> Tx:
@@ -17,7 +15,7 @@ def with_cached_reads(tx: Tx) -> Tx:
     return tx if isinstance(tx, _CachedReads) else cast("Tx", _CachedReads(tx))
 
 
-def shared_result(read: Reader) -> Reader:
+def shared_result[Reader: Callable[..., Any]](read: Reader) -> Reader:
     """Make ``read(tx, *args)`` run once for the same arguments in a transaction with cached reads."""
 
     @wraps(read)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from redrive.domain.identity import to_text
 from redrive.domain.message_copy import ConfiguredQueue
@@ -17,36 +17,34 @@ from redrive.recovery.copy_plans import FindQueues
 from redrive.recovery.preview import PlanPreview, Selection
 from redrive.recovery.resend import Resend
 
-_SelectionT = TypeVar("_SelectionT", bound=Selection | Resend)
-_PreviewT = TypeVar("_PreviewT", bound=PlanPreview)
 ItemPage = tuple[list[dict[str, Any]], str | None]
 """The fields of each ``ReplayItem`` on a page, and the cursor of the next page, which is None on the last page."""
 DiffCounts = tuple[Mapping[str, int], Mapping[str, int], int]
 """The fields of a ``PlanDiff``: ``gone``, ``left_out`` and ``new``."""
 
 
-class PlanKind(ABC, Generic[_SelectionT, _PreviewT]):
+class PlanKind[SelectionT: Selection | Resend, PreviewT: PlanPreview](ABC):
     """Selects, stores and sends the items of one kind of plan. Approval, canary, rate and halt are common to all."""
 
     @abstractmethod
     def preview(
-        self, ledger: Ledger, selection: _SelectionT, queues: FindQueues, actor: str, *, unpaused: bool
-    ) -> _PreviewT:
+        self, ledger: Ledger, selection: SelectionT, queues: FindQueues, actor: str, *, unpaused: bool
+    ) -> PreviewT:
         """Find the eligible and excluded items, without changing anything. ``unpaused`` ignores pauses."""
 
     @abstractmethod
     def accepts(self, selection: Selection | Resend, preview: PlanPreview) -> bool:
         """Return whether a selection and a preview are both of this kind, and have the same options."""
 
-    def stored_selection(self, selection: _SelectionT) -> dict[str, Any]:
+    def stored_selection(self, selection: SelectionT) -> dict[str, Any]:
         """Return the stored form of a selection, whose keys identify the plan's kind."""
         return selection.as_dict()
 
     @abstractmethod
-    def store(self, tx: Tx, now: int, *, number: int, preview: _PreviewT, chunk: slice) -> None:
+    def store(self, tx: Tx, now: int, *, number: int, preview: PreviewT, chunk: slice) -> None:
         """Add a slice of a preview's items to the plan ``number``."""
 
-    def finish(self, tx: Tx, now: int, number: int, preview: _PreviewT, target: ConfiguredQueue | None) -> None:
+    def finish(self, tx: Tx, now: int, number: int, preview: PreviewT, target: ConfiguredQueue | None) -> None:  # noqa: B027 - optional
         """Complete a plan after all its items are stored. ``target`` is the queue that ``preview.to`` names."""
 
     @abstractmethod
@@ -67,7 +65,7 @@ class PlanKind(ABC, Generic[_SelectionT, _PreviewT]):
     ) -> int:
         """Queue a delivery for each item that is still eligible, skip the others, and return the number queued."""
 
-    def settle(self, tx: Tx, now: int, view: RedriveView, positions: Iterable[int]) -> None:
+    def settle(self, tx: Tx, now: int, view: RedriveView, positions: Iterable[int]) -> None:  # noqa: B027 - optional
         """React to the items at ``positions``, which have just been recorded as delivered or failed."""
 
 

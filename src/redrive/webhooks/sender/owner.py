@@ -1,12 +1,10 @@
 """The interface through which a connection notifies its pool."""
 
 import asyncio
-from typing import Protocol, TypeVar
-
-C = TypeVar("C", contravariant=True)
+from typing import Protocol
 
 
-class ConnectionOwner(Protocol[C]):
+class ConnectionOwner[C](Protocol):
     loop: asyncio.AbstractEventLoop
 
     def check_by(self, check_at: float) -> None: ...

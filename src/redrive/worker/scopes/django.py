@@ -19,16 +19,13 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Executor, Future
 from functools import partial
-from typing import Any, Final, ParamSpec, TypeVar
+from typing import Any, Final
 
 from redrive.process.threads import DaemonExecutor, LoopThreads
 from redrive.process.unix import IS_UNIX
 from redrive.worker.context import HANDLER
 from redrive.worker.scopes.django_limit import MAX_SESSIONS, SESSIONS, Permit, SessionLimit, WaitClock
 from redrive.worker.scopes.django_reuse import close_idle_connections, enable_reuse, keep_connection
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 MAX_QUERY_THREADS: Final = SESSIONS
 """The usual number of query threads that have connections at once."""
@@ -103,7 +100,7 @@ def forget_cache_clients() -> None:
 class FreshLoopThreads(LoopThreads):
     """The event loop's default executor. All jobs share its threads, so each call has its own session."""
 
-    def submit(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+    def submit[**P, T](self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         def call() -> T:
             with fresh_connections():
                 return function(*args, **kwargs)
@@ -264,7 +261,7 @@ class _JobExecutor(Executor):
         self._late_executors: dict[asyncio.Task[Any], _JobExecutor] | None = None
         """Once the job has ended, the executors of the tasks that have outlived it."""
 
-    def submit(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+    def submit[**P, T](self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         """Run a call in the job's session. A task that outlives the job continues in a session of its own."""
         if (late_executors := self._late_executors) is not None:
             task = asyncio.current_task()
