@@ -22,6 +22,8 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, get_type_hints
 
+from annotationlib import Format, get_annotations
+
 from redrive.access.transactions import require_no_transaction
 from redrive.domain.actor import Actor, Role, require_permission
 from redrive.domain.identity import KeyPart
@@ -29,7 +31,7 @@ from redrive.domain.internal import NO_OWNER
 from redrive.domain.selectors import refuse_missing
 from redrive.domain.values import tenant_name
 from redrive.errors import Forbidden
-from redrive.process.argument_types import read_signature, reports_wrong_types
+from redrive.process.argument_types import parameter_names, read_signature, reports_wrong_types
 
 
 class AccessPartition(enum.IntEnum):
@@ -149,7 +151,7 @@ def operation[**P, R](
     declaration = Operation(role, action, partition, endpoint, customers, read_only, link_issuers, changes, selectors)
 
     def decorate(method: Callable[P, R]) -> Callable[P, R]:
-        names = list(read_signature(method).parameters)
+        names = parameter_names(method)
         tenant_position = names.index("tenant") if "tenant" in names else None
 
         @functools.wraps(method)
@@ -198,10 +200,11 @@ def request_fields(method: Callable[..., Any], route: RouteDeclaration | None = 
     endpoint = route or declaration_of(method).endpoint
     assert endpoint is not None
     _, *parameters = read_signature(method).parameters.values()
+    annotations = get_annotations(method, format=Format.STRING)
     placeholders = re.findall(r"{(\w+)}", endpoint.path)
     names = [*placeholders, *(parameter.name.removesuffix("_us") for parameter in parameters[len(placeholders) :])]
     return {
         name: parameter
         for name, parameter in zip(names, parameters, strict=True)
-        if name != "actor" and not parameter.annotation.startswith("Callable")
+        if name != "actor" and not annotations[parameter.name].startswith("Callable")
     }

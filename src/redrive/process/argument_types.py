@@ -13,7 +13,7 @@ import inspect
 import re
 import sys
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
-from types import FunctionType, GeneratorType, UnionType
+from types import CodeType, FunctionType, GeneratorType, UnionType
 from typing import Any, Final, NamedTuple, Union, cast, get_args, get_origin
 
 from annotationlib import Format
@@ -31,6 +31,12 @@ def read_signature(function: Callable[..., Any], *, follow_wrapped: bool = True)
     An unquoted annotation can use a name that is defined later, or only for type checkers (PEP 649).
     """
     return inspect.signature(function, follow_wrapped=follow_wrapped, annotation_format=Format.FORWARDREF)  # noqa: TID251
+
+
+def parameter_names(function: Callable[..., Any]) -> tuple[str, ...]:
+    """Return the names of a function's positional parameters. Unlike a signature, this triggers no lazy import."""
+    code: CodeType = inspect.unwrap(function).__code__
+    return code.co_varnames[: code.co_argcount]
 
 
 class WrongArgumentType(InvalidInput, TypeError):
