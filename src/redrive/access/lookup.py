@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Collection, Sequence
 from dataclasses import replace
+from itertools import batched
 from typing import Final
 
 from redrive.domain.actor import (
@@ -121,10 +122,8 @@ def visible_seqs_in_scope(tx: Tx, actor: str, tenant: str | None, seqs: Sequence
     tenant_scope, patterns = resolve_tenants(actor, tenant), event_types_of(actor)
     return {
         seq
-        for start in range(0, len(seqs), _BATCH_SIZE)
-        for seq, row_tenant, row_type in tx.rows(
-            sql("delivery_owners"), (int_array(tx, seqs[start : start + _BATCH_SIZE]),)
-        )
+        for batch in batched(seqs, _BATCH_SIZE)
+        for seq, row_tenant, row_type in tx.rows(sql("delivery_owners"), (int_array(tx, batch),))
         if (tenant_scope is None or row_tenant in tenant_scope)
         and (patterns is None or can_access(actor, row_tenant, row_type))
     }

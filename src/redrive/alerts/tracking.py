@@ -11,7 +11,6 @@ import hashlib
 import json
 from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields, replace
-from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
 from redrive.alerts.conditions import Condition, Incidents
@@ -170,7 +169,7 @@ class AlertTracker:
         environment: str,
         now: int,
         read_outcomes: Callable[[Alert], list[str]],
-        lost: Mapping[str, int] = MappingProxyType({}),
+        lost: Mapping[str, int] = frozendict(),
     ) -> list[AlertNotice]:
         """Return the notices to send, given each alert's ``latest`` notice and the alerts whose latest is unsent.
 
@@ -201,9 +200,7 @@ class AlertTracker:
                 notices[alert_id] = muting_notice(notices[alert_id], next_news_at)
         return list(notices.values())
 
-    def review_times(
-        self, unsent: Container[str], now: int, lost: Mapping[str, int] = MappingProxyType({})
-    ) -> Iterator[int]:
+    def review_times(self, unsent: Container[str], now: int, lost: Mapping[str, int] = frozendict()) -> Iterator[int]:
         """Yield the times at which a survey with unchanged results could produce a notice."""
         yield from (plan.due_at for plan in self._plan(unsent, lost, now))
         for condition in self.conditions.values():

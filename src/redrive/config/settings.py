@@ -28,7 +28,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import KW_ONLY, dataclass, field, fields, replace
 from functools import reduce
 from pathlib import Path
-from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
 import redrive.config.parsers as types
@@ -423,7 +422,7 @@ class Settings:
     def only(self, names: Iterable[str]) -> Settings:
         """Return a copy in which only the named settings are set."""
         origins = {name: self.origins[name] for name in names}
-        return Settings(**{name: getattr(self, name) for name in origins}, origins=MappingProxyType(origins))
+        return Settings(**{name: getattr(self, name) for name in origins}, origins=frozendict(origins))
 
     def items(self) -> Iterator[tuple[str, Any, str]]:
         """Yield (name, display value, origin) for each setting, in documentation order."""
@@ -433,7 +432,7 @@ class Settings:
     def with_value(self, name: str, value: Any, origin: str) -> Settings:
         """Return a copy with one setting changed."""
         changes: dict[str, Any] = {name: value}
-        return replace(self, **changes, origins=MappingProxyType({**self.origins, name: origin}))
+        return replace(self, **changes, origins=frozendict({**self.origins, name: origin}))
 
     def worker(self) -> WorkerSettings:
         """Return the worker settings of a project without an application."""
@@ -530,7 +529,7 @@ def load(
             value = _parse_setting(key, raw, layer)
             if key not in values:
                 values[key], origins[key] = value, layer.where(key)
-    return reduce(resolve_reference, resolve, Settings(**values, origins=MappingProxyType(origins)))
+    return reduce(resolve_reference, resolve, Settings(**values, origins=frozendict(origins)))
 
 
 def resolve_reference(settings: Settings, name: str) -> Settings:

@@ -6,6 +6,7 @@ import time
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
+from itertools import batched
 from typing import Any, Final, Protocol
 
 from redrive.access import lookup
@@ -72,8 +73,8 @@ def _waiting_with_unknown_outcome(
     )
     before_seq, matching_seqs = None if after is None else timeline.resolve_seq(tx, after), list[int]()
     attempted_seqs = sorted((seq for seq in attempted_seqs if before_seq is None or seq < before_seq), reverse=True)
-    for start in range(0, len(attempted_seqs), _EFFECT_BATCH):
-        matching_seqs += unknown_outcomes.in_doubt(tx, attempted_seqs[start : start + _EFFECT_BATCH])
+    for batch in batched(attempted_seqs, _EFFECT_BATCH):
+        matching_seqs += unknown_outcomes.in_doubt(tx, batch)
         if len(matching_seqs) > limit:
             break
     if has_more and not matching_seqs:

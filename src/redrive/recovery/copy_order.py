@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Sequence
+from itertools import batched
 from typing import Final
 
 from redrive.domain.identity import from_text, to_text
@@ -17,9 +18,8 @@ def sort_originals(tx: Tx, seqs: Sequence[int]) -> list[int]:
     """Reorder the members of each sequence among themselves. They can have failed or been copied in another order."""
     sequence_of: dict[int, int] = {}
     members: defaultdict[int, list[tuple[int, int]]] = defaultdict(list)
-    for first in range(0, len(seqs), _PAGE_SIZE):
-        page = int_array(tx, seqs[first : first + _PAGE_SIZE])
-        for seq, key_id, place in tx.rows(sql("copy_sequence_places"), (page,)):
+    for page in batched(seqs, _PAGE_SIZE):
+        for seq, key_id, place in tx.rows(sql("copy_sequence_places"), (int_array(tx, page),)):
             sequence_of[seq] = key_id
             members[key_id].append((place, seq))
     in_order = {key_id: iter(sorted(places)) for key_id, places in members.items()}
@@ -29,7 +29,7 @@ def sort_originals(tx: Tx, seqs: Sequence[int]) -> list[int]:
 def sort_original_ids(tx: Tx, delivery_ids: Sequence[str]) -> list[str]:
     """Reorder existing deliveries like :func:`sort_originals`, given their IDs."""
     ids: dict[int, str] = {}
-    for first in range(0, len(delivery_ids), _PAGE_SIZE):
-        page = b"".join(from_text("dlv", delivery_id) for delivery_id in delivery_ids[first : first + _PAGE_SIZE])
+    for batch in batched(delivery_ids, _PAGE_SIZE):
+        page = b"".join(from_text("dlv", delivery_id) for delivery_id in batch)
         ids.update((seq, to_text("dlv", bytes(raw_id))) for seq, raw_id in tx.rows(sql("successor_seqs"), (page,)))
     return [ids[seq] for seq in sort_originals(tx, list(ids))]

@@ -6,6 +6,7 @@ import json
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, fields, replace
+from itertools import batched
 from typing import Any, Final, NamedTuple
 
 from redrive.access import lookup
@@ -116,7 +117,7 @@ def selects_messages(tx: Tx, selection: Resend, actor: str) -> bool:
     if not selection.deliveries or not queues:
         return False
     seqs = lookup.resolve_deliveries(tx, actor, selection.deliveries)
-    imported = sum(len(tx.rows(sql("foreign_find"), (int_array(tx, page),))) for page in _pages(seqs))
+    imported = sum(len(tx.rows(sql("foreign_find"), (int_array(tx, page),))) for page in batched(seqs, _PAGE_SIZE))
     if 0 < imported < len(seqs):
         raise InvalidInput(
             "imported messages cannot be resent together with other deliveries",
@@ -276,10 +277,6 @@ class _ResendBuilder(_CopyBuilder):
         return None
 
 
-def _pages(seqs: Sequence[int]) -> Iterator[Sequence[int]]:
-    return (seqs[first : first + _PAGE_SIZE] for first in range(0, len(seqs), _PAGE_SIZE))
-
-
 def store_items(tx: Tx, now: int, *, number: int, copies: Sequence[CopyItem], after: int) -> None:
     """Store a batch of a plan's items, following the first ``after`` items."""
     items = [(position, *copy) for position, copy in enumerate(copies, after + 1)]
@@ -289,7 +286,7 @@ def store_items(tx: Tx, now: int, *, number: int, copies: Sequence[CopyItem], af
 def finish_plan(tx: Tx, now: int, number: int, preview: CopyPlanPreview, target: ConfiguredQueue | None) -> None:
     """Check that no other plan has taken the messages since the preview, and have workers watch ``target``."""
     taken = not message_copies.claimed(tx, now, number).isdisjoint(copy.original for copy in preview.copies)
-    pages = _pages([seq for _, seq, _ in preview.letters])
+    pages = batched([seq for _, seq, _ in preview.letters], _PAGE_SIZE)
     if taken or any(redrives.other_replays(tx, now, number, page) for page in pages):
         raise Conflict(
             "some of the selected messages are now in another replay",

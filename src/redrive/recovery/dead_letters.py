@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from itertools import zip_longest
+from itertools import batched, zip_longest
 from typing import Any, Final
 
 from redrive.access import lookup
@@ -363,7 +363,7 @@ class DeadLetters:
                 append_audit(tx, now, actor, action, target, reason, None, after, tenant=tenant)
             return count
 
-        batches = (sorted_numbers[first : first + _BATCH_SIZE] for first in range(0, len(sorted_numbers), _BATCH_SIZE))
+        batches = batched(sorted_numbers, _BATCH_SIZE)
         return sum(self._ledger.transact_sync(partial(change_batch, part=part), "operator") for part in batches)
 
     @operation(Role.OPERATOR, "close dead letters", BY_EVENT_TYPE)

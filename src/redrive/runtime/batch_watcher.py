@@ -9,6 +9,7 @@ import threading
 import time
 from contextlib import suppress
 from functools import partial
+from itertools import batched
 from typing import Final
 
 from redrive.errors import LedgerBusy, LedgerVersion
@@ -88,10 +89,10 @@ def _review(ledger: Ledger, watches: list[UnarmedWatch], stop: threading.Event) 
     now = ledger.estimate()
     seqs = [watch.seq for watch in watches if watch.can_arm(now)]
     with suppress(LedgerBusy):  # the next poll tries again
-        for start in range(0, len(seqs), _ARM_CHUNK):
+        for chunk in batched(seqs, _ARM_CHUNK):
             if stop.is_set():
                 break
-            ledger.transact_sync(partial(arm, seqs[start : start + _ARM_CHUNK]), "batch")
+            ledger.transact_sync(partial(arm, chunk), "batch")
     return results
 
 

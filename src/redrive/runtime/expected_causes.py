@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from functools import partial
+from itertools import batched
 
 from redrive.alerts.conditions import Surge
 from redrive.alerts.store import find_surges
@@ -19,10 +20,9 @@ from redrive.ledger.tx import Tx
 def review_expected_causes(ledger: Ledger, stop: threading.Event) -> bool:
     """Acknowledge the dead letters that marks cover, store which causes surge, and return whether any does. Blocks."""
     numbers = ledger.read_sync(expected_causes.find_unacknowledged)
-    for first in range(0, len(numbers), BATCH_SIZE):
+    for batch in batched(numbers, BATCH_SIZE):
         if stop.is_set():
             return False
-        batch = numbers[first : first + BATCH_SIZE]
         ledger.transact_sync(partial(expected_causes.acknowledge, numbers=batch), "maintenance")
     surges = ledger.read_sync(lambda tx: _find_surges(tx, ledger_now(tx, ledger.estimate())))
     if surges:

@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
-from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
 from redrive.domain.actor import DEFAULT_TENANT, is_unrestricted_actor
@@ -39,7 +38,7 @@ async def _publish(context: object, payload: object) -> None:
 class QueueRegistry(HandlerRegistry):
     """A handler registry with a built-in ``queue.NAME`` handler for each configured queue."""
 
-    queues: Mapping[str, QueueSettings] = MappingProxyType({})
+    queues: Mapping[str, QueueSettings] = frozendict()
     """The configured queues, by name."""
 
     def add_queues(self, queues: Mapping[str, Any]) -> None:
@@ -59,7 +58,7 @@ class QueueRegistry(HandlerRegistry):
             self._handlers[settings.handler].admit = partial(admit_job, settings)
             versions = envelope_versions(settings) | copy_versions(settings)
             self._handlers[settings.handler].decoders = Decoders(dict.fromkeys(versions, decode_json))
-            self.queues = MappingProxyType({**self.queues, name: settings})
+            self.queues = frozendict({**self.queues, name: settings})
 
     @property
     def _declared_queues(self) -> Mapping[str, QueueSettings]:
@@ -69,7 +68,7 @@ class QueueRegistry(HandlerRegistry):
     def _declared_queues(self, queues: Mapping[str, QueueSettings]) -> None:
         for settings in self.queues.values():
             del self._handlers[settings.handler]
-        self.queues = MappingProxyType({})
+        self.queues = frozendict()
         self.add_queues(queues)
 
     def _describe_queues(self) -> Mapping[str, ConfiguredQueue]:

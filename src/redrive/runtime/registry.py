@@ -9,7 +9,6 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, timedelta, tzinfo
 from functools import partial
-from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Unpack
 
 from redrive.domain.envelope import CURRENT_VERSION, Decoder, Decoders
@@ -425,7 +424,7 @@ class HandlerRegistry(Producer):
     def known_schedules(self) -> Mapping[str, Schedule]:
         """All schedules, from decorators and configuration, by name."""
         schedules = {**self._schedules, **self.configured_schedules}
-        return MappingProxyType({name: entry.with_default_zone(self._time_zone) for name, entry in schedules.items()})
+        return frozendict({name: entry.with_default_zone(self._time_zone) for name, entry in schedules.items()})
 
     @property
     def _time_zone(self) -> tzinfo:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import functools
 from collections.abc import Callable, Mapping
 from datetime import timedelta
-from types import MappingProxyType
 from typing import Any, Final, TypedDict, cast
 
 from redrive.domain.job_options import RetryOn, check_priority, check_retry_on
@@ -68,7 +67,7 @@ def check_task_defaults(defaults: object) -> Mapping[str, Any]:
     ):
         if defaults.get(name) is not None:
             check(defaults[name])
-    return MappingProxyType(dict(defaults))
+    return frozendict(defaults)
 
 
 def policy_of_options(policy: Policy | None, max_attempts: int | None, unknown: OnUnknown | str | None) -> Policy:

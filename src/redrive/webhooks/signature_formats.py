@@ -7,7 +7,6 @@ from base64 import b64encode, urlsafe_b64encode
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from string import Formatter
-from types import MappingProxyType
 from typing import Any, Final
 
 from redrive.domain.options import boolean, errors_at, one_of, option, optional, options_of, read_table, string
@@ -171,7 +170,7 @@ def _check_template(template: str, param: str, required: str = "") -> None:
         raise InvalidInput(f"{param} must include {{{required}}}", param=param)
 
 
-PRESETS: Final[Mapping[str, SignatureFormat]] = MappingProxyType(
+PRESETS: Final[Mapping[str, SignatureFormat]] = frozendict(
     {
         # https://docs.github.com/en/webhooks/using-webhooks/validating-webhook-deliveries
         "github": SignatureFormat(

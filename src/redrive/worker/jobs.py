@@ -82,8 +82,8 @@ else:
 
 _log = logging.getLogger("redrive.jobs")
 _UNDECODABLE: Final = Outcome(OutcomeKind.PERMANENT, Category.UNDECODABLE)
-_LEASE_GONE: Final = object()
-_STOPPED: Final = object()
+_LEASE_GONE: Final = sentinel("_LEASE_GONE")
+_STOPPED: Final = sentinel("_STOPPED")
 RECHECK_AFTER_S: Final = 0.5
 """A job that waits this many seconds for a thread rechecks for pauses, so that a pause applies within a second."""
 

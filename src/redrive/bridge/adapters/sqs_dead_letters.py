@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Sequence
+from itertools import batched
 from typing import Any, Final
 
 from redrive.bridge.adapters.sqs import SqsAdapter
@@ -75,7 +76,7 @@ class SqsDeadLetterReader(SqsAdapter):
             self._failures.log(BrokerError(message, error.category, hint="allow sqs:ChangeMessageVisibility"))
 
     async def _apply_to(self, operation: str, batch: Sequence[ReceivedMessage], **fields: Any) -> None:
-        parts = [batch[first : first + _BATCH_SIZE] for first in range(0, len(batch), _BATCH_SIZE)]
+        parts = batched(batch, _BATCH_SIZE)
         requests = (self._apply_to_part(operation, part, fields) for part in parts)
         for result in await asyncio.gather(*requests, return_exceptions=True):
             if result is not None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import batched
 from typing import Final
 
 from redrive.bridge.broker import BrokerJob, BrokerJobState, BrokerJobStatus, JobBroker, ReceivedMessage
@@ -42,8 +43,8 @@ class JobResults:
         """Record the results of replayed jobs, and return why the others wait, by seq."""
         self._jobs = {message.seq: self._jobs[message.seq] for message in messages if message.seq in self._jobs}
         stalls: dict[int, StallReason | None] = {}
-        for first in range(0, len(messages), _PAGE_SIZE):
-            seqs = [message.seq for message in messages[first : first + _PAGE_SIZE]]
+        for page in batched(messages, _PAGE_SIZE):
+            seqs = [message.seq for message in page]
             if new_seqs := [seq for seq in seqs if seq not in self._jobs]:
                 self._jobs |= await self._ledger.read(partial(_read_jobs, seqs=new_seqs))
             statuses = await self._query({seq: self._jobs[seq] for seq in seqs if seq in self._jobs})

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import batched
 from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
@@ -64,7 +65,7 @@ def find_stalled_sweep(db: sa.Connection, ledger: Ledger, policy: RetentionPolic
         unpaused = [
             row.delivery for row in partitions if Gate(GateKind.TENANT, ledger_tenant(row.tenant)) not in paused
         ]
-        pages = (unpaused[first : first + _PAGE_SIZE] for first in range(0, len(unpaused), _PAGE_SIZE))
+        pages = batched(unpaused, _PAGE_SIZE)
         return not all(_all_may_wait(tx, now, page, paused) for page in pages)
 
     return sweep.sweep if ledger.read_sync(is_stalled) else None

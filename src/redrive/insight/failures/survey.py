@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from functools import cache, partial
-from itertools import chain, islice
+from itertools import batched, chain, islice
 from typing import Final, NamedTuple, Protocol
 
 from redrive.domain.handlers import WEBHOOK, is_http_job, is_reported_error
@@ -135,7 +135,7 @@ def survey_failures(
     """
     seqs, complete = read(lambda tx: failures.find_backlog(tx, now, tenant, limits.failed, limits.scanned))
     if visible is not None:
-        seqs = read(lambda tx: [seq for batch in _batches(seqs, _DELIVERY_BATCH) for seq in visible(tx, batch)])
+        seqs = read(lambda tx: [seq for batch in batched(seqs, _DELIVERY_BATCH) for seq in visible(tx, batch)])
     counts = count_in_batches(read, now, seqs)
     return assess_counts(
         read, now, limits, counts, tenant, complete=complete, with_stuck=visible is None, with_advice=with_advice
@@ -143,7 +143,7 @@ def survey_failures(
 
 
 def count_in_batches(read: Reader, now: int, seqs: Sequence[int]) -> list[FailureCount]:
-    batches = _batches(seqs, _DELIVERY_BATCH)
+    batches = batched(seqs, _DELIVERY_BATCH)
     return [count for batch in batches for count in read(partial(failures.count_failures, now=now, seqs=batch))]
 
 
@@ -168,7 +168,7 @@ def assess_counts(
     _dismiss_customers_choices(read, now, groups, tenant)
     suspects = read(lambda tx: stuck_tenants.find_suspects(tx, now, tenant, limits.suspects + 1)) if with_stuck else []
     stuck: list[StuckTenant] = []
-    for suspect_batch in _batches(suspects[: limits.suspects], _GROUP_BATCH):
+    for suspect_batch in batched(suspects[: limits.suspects], _GROUP_BATCH):
         stuck += read(partial(stuck_tenants.confirm_stuck, now=now, suspects=suspect_batch))
     complete &= len(groups) <= limits.groups and len(suspects) <= limits.suspects
     ranked = _rank([*groups, *stuck])
@@ -190,10 +190,6 @@ def _dismiss_customers_choices(read: Reader, now: int, groups: Sequence[Group], 
         row = unusable.get(group.key.subject)
         if group.key.category == Category.DESTINATION_DISABLED or (row is not None and row.is_disabled_by_customer):
             group.state = FailureState.INACTIVE
-
-
-def _batches[T](items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
-    return (items[start : start + size] for start in range(0, len(items), size))
 
 
 def _add_evidence(read: Reader, groups: Sequence[Group], tenant: str | None) -> None:
@@ -230,7 +226,7 @@ def _add_evidence(read: Reader, groups: Sequence[Group], tenant: str | None) -> 
             group.partial = succeeded_at >= group.own.first_at and _succeeded_meanwhile(tx, group, tenant)
         _add_main_tenants(tx, batch, recent)
 
-    for batch in _batches(groups, _GROUP_BATCH):
+    for batch in batched(groups, _GROUP_BATCH):
         read(partial(look_up, batch=batch))
 
 

@@ -13,6 +13,7 @@ import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import batched
 from typing import Final
 
 from redrive.domain import identity
@@ -137,7 +138,7 @@ def _cancel_members(ledger: Ledger, batch: int) -> bool:
     read_members = partial(_read, "batch_cancellable", (batch, *_ALL_POSITIONS))
     positions = {seq: position for position, seq in ledger.read_sync(read_members)}
     seqs = list(positions)
-    chunks = (seqs[first : first + _CANCEL_CHUNK] for first in range(0, len(seqs), _CANCEL_CHUNK))
+    chunks = batched(seqs, _CANCEL_CHUNK)
     for chunk in followers_first(ledger, chunks, _CANCEL_CHUNK):
         ledger.transact_sync(partial(_cancel_chunk, batch, {seq: positions[seq] for seq in chunk}))
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from functools import partial
+from itertools import batched
 from typing import Final
 
 from redrive.domain.units import DAY
@@ -38,9 +39,9 @@ def clean_up(ledger: Ledger, stop: threading.Event | None = None) -> bool:
 def _delete_idle_gates(ledger: Ledger, now: int, stop: threading.Event | None) -> bool:
     """Delete the permits and inherited gates of scopes that are now idle, and return whether there were any."""
     numbers = [number for (number,) in ledger.peek_sync(lambda tx: tx.rows(sql("gates_idle"), (now,)))]
-    for start in range(0, len(numbers), CHUNK_SIZE):
+    for chunk in batched(numbers, CHUNK_SIZE):
         if stop is None or not stop.is_set():
-            ledger.transact_sync(partial(gates.delete_idle, numbers=numbers[start : start + CHUNK_SIZE]))
+            ledger.transact_sync(partial(gates.delete_idle, numbers=chunk))
     return bool(numbers)
 
 

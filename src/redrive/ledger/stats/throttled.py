@@ -11,7 +11,6 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
-from types import MappingProxyType
 from typing import Final, NamedTuple
 
 from redrive.domain.actor import DEFAULT_TENANT
@@ -63,7 +62,7 @@ class DueScan(NamedTuple):
     groups: list[DueGroup]
     is_partial: bool
     """Whether some flows were not read at all."""
-    capacities: Mapping[Gate, int] = MappingProxyType({})
+    capacities: Mapping[Gate, int] = frozendict()
     """The number of attempts that each of the groups' scopes allows to start now."""
 
     def total(self, groups: Iterable[DueGroup]) -> Count:

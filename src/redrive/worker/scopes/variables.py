@@ -10,7 +10,7 @@ from functools import partial
 from types import BuiltinMethodType
 from typing import Any, Final
 
-_UNSET: Final = object()
+_UNSET: Final = sentinel("_UNSET")
 _POLL_S: Final = 0.02
 _EXECUTOR_FUNCTIONS: Final = {
     ("concurrent.futures.thread", "run"),
