@@ -233,21 +233,16 @@ def world(request, tmp_path, monkeypatch):
         yield instance
 
 
-REPORTED_CODES = [code for code in BlockerCode if code is not BlockerCode.SERVICES_DIFFER]
-
-
 def test_every_cause_has_a_case():
-    assert CASES.keys() == set(REPORTED_CODES)
+    assert CASES.keys() == set(BlockerCode)
 
 
 @pytest.mark.slow
 @pytest.mark.promise("blockers-everywhere")
-@pytest.mark.full_except(
-    *(f"sqlite-{code}" for code in REPORTED_CODES), "postgres-sequence_stopped", "postgres-hanging"
-)
+@pytest.mark.full_except(*(f"sqlite-{code}" for code in BlockerCode), "postgres-sequence_stopped", "postgres-hanging")
 @pytest.mark.parametrize(
     "code",
-    [pytest.param(code, marks=[pytest.mark.repairs] * (code == "unreachable")) for code in REPORTED_CODES],
+    [pytest.param(code, marks=[pytest.mark.repairs] * (code == "unreachable")) for code in BlockerCode],
     ids=str,
 )
 def test_cause_appears_on_every_surface_and_its_command_works(world: World, code):

@@ -31,7 +31,7 @@ from redrive.domain.policy import Jitter
 from redrive.domain.units import HOUR, SECOND
 from redrive.errors import InvalidInput, NotFound
 from redrive.insight import capacity
-from redrive.insight.reasons import format_relative_time
+from redrive.insight.health.wording import format_relative_time
 from redrive.insight.why import Insight, StatusExplanation
 from redrive.ledger.limits import gates
 from redrive.ledger.records import NONE, Count

@@ -16,7 +16,7 @@ from tests.support.waiting import DEADLINE_S
 
 from redrive import Context, Redrive
 from redrive.domain.ports import LaneDemand
-from redrive.runtime.runner import BurstResult
+from redrive.runtime.backlog import BurstResult
 from redrive.worker.settings import WorkerSettings
 
 POLICY = full_policy(max_attempts=3, base="1ms", cap="5ms")

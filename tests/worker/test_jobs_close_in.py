@@ -27,7 +27,7 @@ from tests.support.engine_support import (
 from tests.support.worker_time import LeaseClock
 
 from redrive import Context, InvalidInput, Redrive
-from redrive.worker.jobs import LeaseLost
+from redrive.worker.context import LeaseLost
 from redrive.worker.settings import WorkerSettings
 
 CONNECTION_KINDS = ["sqlite3", "sqlite3 BEGIN", "Connection", "Session", "AsyncConnection", "AsyncSession"]

@@ -13,10 +13,6 @@ from dataclasses import asdict, dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Self
 
-from redrive.domain.units import DAY as DAY
-from redrive.domain.units import HOUR as HOUR
-from redrive.domain.units import MINUTE as MINUTE
-from redrive.domain.units import SECOND as SECOND
 from redrive.domain.units import Microseconds, duration_text
 from redrive.domain.values import Duration, duration_us, duration_with_unit
 from redrive.errors import ConfigError, InvalidInput

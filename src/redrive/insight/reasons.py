@@ -18,8 +18,7 @@ from redrive.insight.blockers import describe_blocker, find_blocker
 from redrive.insight.health.causes import Cause, CauseFinder, gate_of
 from redrive.insight.health.halted_replays import find_stall
 from redrive.insight.health.records import BlockerCode, BlockerSeverity
-from redrive.insight.health.wording import format_relative_time as format_relative_time
-from redrive.insight.health.wording import format_time as format_time
+from redrive.insight.health.wording import format_time
 from redrive.ledger.limits.credentials import describe_rejected_credential
 from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView, gates_for_delivery
@@ -93,7 +92,7 @@ def explain_delivery(
     return view, []
 
 
-def explain_gate(tx: Tx, now: int, view: GateView, names: ScopeFormatter) -> list[StateReason]:
+def explain_gate(tx: Tx, now: int, view: GateView) -> list[StateReason]:
     """Return the reasons that a limit scope is blocked, or an empty list if attempts can start."""
     finder = CauseFinder(tx, now)
     finder.limits[view.gate] = view

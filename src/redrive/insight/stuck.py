@@ -3,20 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Final
 
 from redrive.domain.handlers import executor_of
-from redrive.insight.health.causes import OVERDUE_US
 from redrive.insight.health.records import BlockerCode, HealthReport, WorkBlocker
-from redrive.insight.reasons import StateReason, explain_delivery
-from redrive.ledger.limits.gate_names import ScopeFormatter
+from redrive.insight.reasons import StateReason
 from redrive.ledger.records import Record
-from redrive.ledger.stats import fleet, load
-from redrive.ledger.stats.load import WaitCondition
+from redrive.ledger.stats import fleet
 from redrive.ledger.tables import pools
 from redrive.ledger.tx import Tx
-
-STUCK_AFTER_US: Final = OVERDUE_US
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,26 +36,6 @@ def _as_reason(blocker: WorkBlocker) -> StateReason:
         return StateReason("in_line", blocker.summary, blocker.since_at)
     over = {"all": "everything", "destination": blocker.name}.get(blocker.scope, f"{blocker.scope} {blocker.name}")
     return StateReason(blocker.code.reason_code, blocker.summary, blocker.since_at, over=over)
-
-
-def find_stuck_delivery(
-    tx: Tx, now: int, tenant: str | None = None, after_us: int = STUCK_AFTER_US
-) -> StuckDelivery | None:
-    """Return the oldest due delivery if it has waited for at least ``after_us`` microseconds.
-
-    This includes deliveries that wait for an isolated process (``SOLO``). In a large backlog, only those expiring first
-    are scanned. Kept for released callers.
-    """
-    groups = load.group_unfinished(tx, now, tenant=tenant)
-    oldest = min(
-        (groups[kind] for kind in (WaitCondition.DUE, WaitCondition.SOLO) if kind in groups),
-        key=lambda group: group.at,
-        default=None,
-    )
-    if oldest is None or now - oldest.at < after_us:
-        return None
-    view, reasons = explain_delivery(tx, now, oldest.seq, ScopeFormatter(tx))
-    return StuckDelivery(view.id, oldest.at, reasons[0])
 
 
 def handlers_without_worker(tx: Tx, now: int) -> tuple[str, ...]:

@@ -22,15 +22,9 @@ from redrive.insight import capacity, explanation
 from redrive.insight.explanation import Explanation
 from redrive.insight.health.records import BlockerCode, HealthReport, WorkBlocker
 from redrive.insight.health.survey import MAX_BLOCKERS, survey_health
+from redrive.insight.health.wording import format_time
 from redrive.insight.overview import Overview
-from redrive.insight.reasons import (
-    StateReason,
-    describe_planned_replay,
-    explain_delivery,
-    explain_gate,
-    format_time,
-    parse,
-)
+from redrive.insight.reasons import StateReason, describe_planned_replay, explain_delivery, explain_gate, parse
 from redrive.insight.situation import FailingDestination
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gates
@@ -235,9 +229,8 @@ class Insight:
         """Describe the receiver rate limiting and circuit breaker state of each limit scope, as read at ``now``."""
 
         def query(tx: Tx) -> list[str]:
-            names = ScopeFormatter(tx)
             reason_texts = [
-                [reason.text for reason in explain_gate(tx, now, view, names) if reason.code in _BLOCKED_CODES]
+                [reason.text for reason in explain_gate(tx, now, view) if reason.code in _BLOCKED_CODES]
                 for view in found
             ]
             return ["; also: ".join(texts) for texts in reason_texts]
@@ -431,7 +424,7 @@ def _scope_name(gate: Gate, names: ScopeFormatter) -> str:
 def _scope_blockers(meter: LoadMeter, scopes: Sequence[Gate]) -> list[StateReason]:
     """List the pauses, receiver rate limiting and tripped circuit breakers of the limit scopes."""
     views = meter.limits(scopes)
-    reasons = [reason for view in views for reason in explain_gate(meter.tx, meter.now, view, meter.names)]
+    reasons = [reason for view in views for reason in explain_gate(meter.tx, meter.now, view)]
     return [reason for reason in reasons if reason.code in _ALWAYS_REPORTED]
 
 

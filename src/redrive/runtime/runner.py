@@ -31,8 +31,7 @@ from redrive.process.threads import to_daemon_thread
 from redrive.process.unix import require_unix
 from redrive.queues.url import DATABASE
 from redrive.runtime import isolation, open_files
-from redrive.runtime.backlog import BurstResult as BurstResult  # re-exported for compatibility with 0.3.0
-from redrive.runtime.backlog import build_burst_result, count_throttled, pool_routes
+from redrive.runtime.backlog import BurstResult, build_burst_result, count_throttled, pool_routes
 from redrive.runtime.children import WorkerChildren
 from redrive.runtime.consuming import Consumers
 from redrive.runtime.database_worker import DatabaseWorker
@@ -42,9 +41,7 @@ from redrive.runtime.hook_runner import HookRunner
 from redrive.runtime.job_process import inherited_channel, is_job_process, serve
 from redrive.runtime.main_thread import MainThread
 from redrive.runtime.parent_reports import ReportingMechanism, notify_parent
-from redrive.runtime.periodic import SCHEDULE_INTERVAL_S as SCHEDULE_INTERVAL_S
 from redrive.runtime.periodic import DutyHost, alert_standby, create_duties
-from redrive.runtime.periodic import create_scheduler as create_scheduler
 from redrive.runtime.probe_reports import ProbeReporter, longest_handler_s
 from redrive.runtime.recycling import create_recycler, without_start_delay
 from redrive.runtime.selection import select_handlers

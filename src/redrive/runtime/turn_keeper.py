@@ -14,6 +14,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import turns
 from redrive.ledger.maintenance.signals import WorkSignal
 from redrive.ledger.stats.duties import DutyKind
+from redrive.ledger.turn_reviews import AdvanceResult
 from redrive.worker.duties import Duty
 from redrive.worker.maintenance import DutyResult
 
@@ -78,14 +79,14 @@ class TurnKeeper(Duty):
             self._timer.cancel()
             self._timer = None
 
-    def _next_run_s(self, result: turns.AdvanceResult) -> float | None:
+    def _next_run_s(self, result: AdvanceResult) -> float | None:
         """Return the seconds until a key needs a review, or None if none will soon."""
         if result.is_contended:
             return _CONTENDED_S
         wait_us = math.inf if result.review_at is None else result.review_at - self._ledger.estimate()
         return max(self._gap_s, wait_us / SECOND) if wait_us <= turns.OFFER_US else None
 
-    async def _expedite(self, result: turns.AdvanceResult) -> bool:
+    async def _expedite(self, result: AdvanceResult) -> bool:
         """End the offers of locks whose holders this idle worker cannot start, and return whether it should stay."""
         offers = set(await self._ledger.read(turns.offered_locks)) - self._expedited
         if offers:

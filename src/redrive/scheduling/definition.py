@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Mapping
-from datetime import timedelta
 from typing import Any, Final
 
 from redrive.domain.handlers import WEBHOOK
@@ -18,7 +17,6 @@ from redrive.domain.values import check_event_type, check_event_version, check_l
 from redrive.errors import InvalidInput
 from redrive.ledger.tables.schedule_timing import time_zone
 
-Duration = float | timedelta | str  # a released name
 _log = logging.getLogger("redrive.worker")
 
 

@@ -28,8 +28,7 @@ from redrive.worker.blocks import Account
 from redrive.worker.burst import EXIT_POLL_INTERVAL_S, Burst
 from redrive.worker.claim_planner import PAUSE_S, SMALL_CLAIM, ClaimPlan, ClaimPlanner
 from redrive.worker.closer import OutcomeWriter
-from redrive.worker.drain import FINAL_FLUSH_TIMEOUT_S as FINAL_FLUSH_TIMEOUT_S
-from redrive.worker.drain import drain
+from redrive.worker.drain import FINAL_FLUSH_TIMEOUT_S, drain
 from redrive.worker.exclusive import ExclusiveAttempts
 from redrive.worker.exit_condition import ExitCondition
 from redrive.worker.failures import FailureStreak

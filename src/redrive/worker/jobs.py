@@ -48,7 +48,6 @@ from redrive.process.threads import to_daemon_thread
 from redrive.worker import children, scopes
 from redrive.worker.awaitables import JOB_LOOP, await_nested
 from redrive.worker.context import HANDLER, CloseIn, CloseInAsync, Context, JobControl
-from redrive.worker.context import LeaseLost as LeaseLost  # re-exported for compatibility with 0.3.0
 from redrive.worker.error_details import (
     MAX_MESSAGE,
     POOL_TIMEOUT_ADVICE,

@@ -162,10 +162,6 @@ class Slots:
             finally:
                 timer.cancel()
 
-    async def wait_until_empty(self, within_s: float) -> None:
-        """Wait up to ``within_s`` seconds for all running attempts to finish. Kept for released callers."""
-        await self.wait_until_at_most(0, within_s)
-
     def all_stuck_since(self, since: float) -> bool:
         """Return whether all running attempts, if any, were found stuck past their timeout by the time ``since``."""
         return sum(stuck_at <= since for stuck_at in self.stuck.entries.values()) == len(self.running)

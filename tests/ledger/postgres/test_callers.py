@@ -33,7 +33,7 @@ from tests.support.services.proxy import Proxy
 from redrive import Context, InvalidInput
 from redrive.app import JobSpec
 from redrive.webhooks.publish import Event
-from redrive.worker.jobs import LeaseLost
+from redrive.worker.context import LeaseLost
 
 
 @pytest.fixture

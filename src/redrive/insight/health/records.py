@@ -29,8 +29,6 @@ class BlockerCode(enum.StrEnum):
     """A schedule is overdue, cannot enqueue its run, or has dropped its latest one."""
     REPLAY_HALTED = "replay_halted"
     """A replay has halted itself, or runs but releases nothing. No other replay can send its remaining deliveries."""
-    SERVICES_DIFFER = "services_differ"
-    """Reported only by releases before 0.10.0, after a rollback of the declared services."""
     ROWS_REMAIN = "rows_remain"
     """A scheduled sweep has left expired rows that are stuck. Each cause and table is one blocker."""
     SWEEP_REFUSED = "sweep_refused"

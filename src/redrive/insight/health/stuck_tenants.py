@@ -112,13 +112,6 @@ def confirm_stuck(tx: Tx, now: int, suspects: Sequence[Suspect]) -> list[StuckTe
     return stuck
 
 
-def find_slot_holder(tx: Tx, now: int) -> StuckTenant | None:
-    """Return the tenant whose hanging attempts leave the workers without a free slot, if there is one."""
-    activity = CauseFinder(tx, now).activity
-    suspects = [suspect for suspect in find_suspects(tx, now, None, 0) if activity.is_filled_by(suspect.running)]
-    return next(iter(confirm_stuck(tx, now, suspects)), None) if suspects else None
-
-
 def _confirm_reason(finder: CauseFinder, suspect: Suspect, due: int) -> StuckReason | None:
     """Return the reason that a suspect is stuck, or None if it is only slow."""
     if suspect.reason is StuckReason.PAUSED:

@@ -43,8 +43,7 @@ from redrive.domain.outcome import (
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.ports import heartbeat_interval_s
 from redrive.domain.stack import stack_id
-from redrive.ledger.lifecycle import deadlines, holds
-from redrive.ledger.lifecycle import halt as halt
+from redrive.ledger.lifecycle import deadlines, halt, holds
 from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, notify_subscribers
 from redrive.ledger.lifecycle.dead_letter_log import DEAD_LETTER_LOGGER
 from redrive.ledger.lifecycle.reschedule import restore_place

@@ -39,21 +39,6 @@ def enrol_deliveries(tx: Tx, deliveries: Sequence[tuple[int, str, Ordering]]) ->
         _enrol(tx, [_NewMember(*delivery) for delivery in deliveries])
 
 
-def with_ordering_of[R](tx: Tx, seq: int, request: WriteRequest[R]) -> WriteRequest[R]:
-    """Give a request's work the lock of the delivery ``seq``, and its position in its sequence.
-
-    Only callers of earlier releases use this. See :mod:`redrive.ledger.lifecycle.successor`.
-    """
-    ordering = load_ordering(tx, seq)
-    if ordering is None:
-        return request
-    original: Any = request
-    field = "items" if isinstance(request, EnqueueRequest) else "events"
-    work = [item._replace(ordering=ordering) for item in getattr(request, field)]
-    ordered: WriteRequest[R] = replace(original, is_ordered=True, **{field: work})
-    return ordered
-
-
 def load_ordering(tx: Tx, seq: int) -> Ordering | None:
     """Return a delivery's lock and sequence, or None if it has neither."""
     rows = tx.rows(sql("order_of"), (seq,))

@@ -18,8 +18,7 @@ from redrive.domain.handlers import executor_of, runs_user_code
 from redrive.domain.outcome import DRAIN_EXCEEDED, WORKER_LOST, Category, Outcome
 from redrive.domain.ports import ReapResult, no_grace_period
 from redrive.errors import RedriveError
-from redrive.ledger.lifecycle import deadlines
-from redrive.ledger.lifecycle import halt as halt
+from redrive.ledger.lifecycle import deadlines, halt
 from redrive.ledger.lifecycle.cancel import cancel, lock_deliveries
 from redrive.ledger.lifecycle.close import (
     StateRow,

@@ -18,7 +18,7 @@ from redrive.domain.ordering import is_sequence
 from redrive.domain.units import SECOND
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tables.pools import served_route_ids
-from redrive.ledger.turn_reviews import AdvanceResult as AdvanceResult
+from redrive.ledger.turn_reviews import AdvanceResult
 from redrive.ledger.tx import Tx, int_array
 
 BATCH_SIZE: Final = 1000

@@ -210,30 +210,3 @@ def suggest_name(tx: Tx, gate: Gate, tenant: str | None = None) -> str | None:
     known_names = [name for name in known_names if not name.startswith("dst_")]
     full_names = (name for name in known_names if name.endswith(f".{gate.name}"))  # a task's name includes its module
     return next(full_names, None) or closest_name(gate.name, known_names)
-
-
-def destination(tx: Tx, name: str, tenant: str | None) -> list[Gate]:
-    """Return the scopes that a destination name or ID can refer to: the webhook destination, then the job destination.
-
-    Kept for released callers; ``Naming.resolve`` also applies the actor's scope. Raises :class:`InvalidInput` if
-    several tenants use the name, and :class:`NotFound` for an unknown ID or a name that ``tenant`` does not have.
-    """
-    rows = [row for row in destinations.list_destinations(tx, tenant) if name in (row.destination_id, row.name)]
-    if len(rows) > 1:
-        raise InvalidInput(
-            f"tenants {', '.join(row.tenant for row in rows)} each have a destination {name!r}",
-            param="destination",
-            hint="add --tenant or use the destination's ID; for a job destination with this name, add --as-is",
-        )
-    gates = [Gate(GateKind.DESTINATION, row.destination_id) for row in rows]
-    if tenant is None and not name.startswith("dst_"):
-        gates.append(Gate(GateKind.DESTINATION, name))
-    if not gates:
-        suggestion = suggest_name(tx, Gate(GateKind.DESTINATION, name), tenant)
-        raise NotFound(
-            f"there is no destination {name!r}" if tenant is None else f"tenant {tenant!r} has no destination {name!r}",
-            param="destination",
-            hint=(f"did you mean {suggestion}? " if suggestion else "")
-            + "to see all destinations, run: redrive destination list",
-        )
-    return gates

@@ -23,16 +23,13 @@ from redrive.ledger.limits.gate_names import ScopeFormatter, display_name
 from redrive.ledger.limits.stored_gates import ADAPTIVE as ADAPTIVE
 from redrive.ledger.limits.stored_gates import CONFIGURATION as CONFIGURATION
 from redrive.ledger.limits.stored_gates import OPERATOR as OPERATOR
-from redrive.ledger.limits.stored_gates import StoredGate as StoredGate
-from redrive.ledger.limits.stored_gates import limit_params, list_rows, load_rows
+from redrive.ledger.limits.stored_gates import StoredGate, limit_params, list_rows, load_rows
 from redrive.ledger.records import Record, format_iso
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.audit_tenants import NO_TENANT
 from redrive.ledger.tx import Tx, int_array
 
-MAX_LISTED: Final = 10_000
-"""A released name without effect: listings are complete."""
 _MIN_EXTENSION_US: Final = 1_000_000
 """Minimum extension of a block that gets its own history entry."""
 

@@ -131,12 +131,6 @@ class Load(Record):
     """Whether ``slots`` counts the workers' separate webhook slots, because the waiting deliveries are webhooks."""
 
 
-def is_gate_closed(view: GateView, now: int) -> bool:
-    """Return whether a scope currently prevents new attempts from starting."""
-    breaker_open = view.breaker_until_at is not None and view.breaker_until_at > now
-    return view.paused or view.blocked_until_at is not None or breaker_open or view.tokens == 0 or view.full
-
-
 # --- backlog -----------------------------------------------------------------------------------------
 
 

@@ -17,8 +17,6 @@ from redrive.ledger.tx import Tx
 
 _KINDS: Final = (GateKind.HANDLER, GateKind.DESTINATION, GateKind.TENANT)
 """The scopes whose names ``due_isolated`` returns, in column order."""
-MAX_COUNT_QUERIES: Final = 100
-"""A released name without effect: the number of queries does not depend on the number of limits."""
 _MAX_ISOLATED: Final = 2000
 
 
@@ -31,7 +29,7 @@ def count_startable(tx: Tx, now: int, routes: Iterable[tuple[str, int]], cap: in
     now, route_ids = ledger_now(tx, now), {compute_route_id(*route) for route in routes}
     tx = with_cached_reads(tx)
     # A full scan that is not examined further has at least half of its deliveries free to start.
-    startable_count, oldest = _admit(tx, now, scan_due(tx, now, route_ids.__contains__, 2 * cap), cap)
+    startable_count, oldest = _admit(scan_due(tx, now, route_ids.__contains__, 2 * cap), cap)
     return startable_count.count, oldest
 
 
@@ -39,7 +37,7 @@ def count_within_shared_limits(tx: Tx, now: int, due: Count) -> Count:
     """Return how many of the ``due`` deliveries, which no scope blocks, fit within concurrency and rate limits."""
     if not due.count or all(capacity >= due.count for capacity in free_capacities(tx, now).values()):
         return due
-    startable_count, _ = _admit(tx, now, scan_due(tx, now, None), due.count)
+    startable_count, _ = _admit(scan_due(tx, now, None), due.count)
     return due if startable_count.count == due.count else startable_count
 
 
@@ -59,7 +57,7 @@ def is_isolated_work_paused(tx: Tx, now: int, handlers: Collection[str]) -> bool
     return all(scopes & paused for scopes in flows)
 
 
-def _admit(tx: Tx, now: int, scan: DueScan, cap: int) -> tuple[Count, int | None]:
+def _admit(scan: DueScan, cap: int) -> tuple[Count, int | None]:
     """Count up to ``cap`` deliveries that fit the free capacity of all their scopes, and return the oldest due time."""
     capacities = dict(scan.capacities)
     total, oldest, more = 0, None, scan.is_partial

@@ -24,11 +24,9 @@ from typing import Any, Final
 from redrive.process.threads import DaemonExecutor, LoopThreads
 from redrive.process.unix import IS_UNIX
 from redrive.worker.context import HANDLER
-from redrive.worker.scopes.django_limit import MAX_SESSIONS, SESSIONS, Permit, SessionLimit, WaitClock
+from redrive.worker.scopes.django_limit import MAX_SESSIONS, Permit, SessionLimit, WaitClock
 from redrive.worker.scopes.django_reuse import close_idle_connections, enable_reuse, keep_connection
 
-MAX_QUERY_THREADS: Final = SESSIONS
-"""The usual number of query threads that have connections at once."""
 _DEFAULT_POOL_SIZE: Final = 4
 """The size of a psycopg pool that sets neither ``min_size`` nor ``max_size``."""
 _VERSION_PROPERTIES: Final = ("pg_version", "mysql_server_data", "oracle_version")
