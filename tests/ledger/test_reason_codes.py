@@ -7,15 +7,8 @@ from tests.support.reads_support import LEDGERS, ledger_location
 from tests.support.replay_rig import replay_rig
 
 from redrive import AddressPolicy, JobSpec, RedriveError
-from redrive.domain.pending import MergeMode
-from redrive.endpoints import redelivery
-from redrive.ledger.lifecycle import outage_retries, slowing
-from redrive.ledger.limits import destination_state
-from redrive.ledger.maintenance import failing_types
 from redrive.ledger.statements import reason_expressions, sql
-from redrive.ledger.tables import foreign_tasks
 from redrive.recovery.resend import Resend
-from redrive.webhooks import switching
 
 pytestmark = pytest.mark.slow
 BY_CUSTOMER = "disabled through the endpoints API"
@@ -61,14 +54,7 @@ def test_old_text_is_recognized_only_in_a_row_without_a_code(rig):
         assert transition_code(rig, kind, reason, "'other'") == "other"
 
 
-def test_new_rows_have_the_texts_that_0_9_0_matches(rig):
-    """Rewording one of these changes no decision of this release, but misleads 0.9.0 during a rolling upgrade."""
-    assert (slowing.SLOWING_REASON, failing_types.POSTPONEMENT_REASON) == (SLOWED, TYPE_FAILING)
-    assert (switching.GONE, destination_state.DISABLED_MANUALLY) == ("410 Gone", BY_CUSTOMER)
-    assert (foreign_tasks.CHORD_NOTE, MergeMode.DEBOUNCE) == (CHORD, "debounce")
-    assert transition_code(rig, "rescheduled", outage_retries._REASON) == "service_returned"
-    assert transition_code(rig, "rescheduled", redelivery._RECOVERED) == "recovered"
-
+def test_system_reasons_are_stored_with_their_codes(rig):
     app, customer = rig.app, rig.app.endpoints("acme")
     app.publish("order.paid", {}, event_id=1, tenant="acme")
     endpoint = customer.create("https://127.0.0.1/hooks")
@@ -79,9 +65,8 @@ def test_new_rows_have_the_texts_that_0_9_0_matches(rig):
     customer.update(endpoint.id, event_types=["user.*"])
     for payload, debounce in ((1, "1s"), (2, "1s"), (2, "9s")):
         rig.enqueue(payload, key="k", debounce=debounce)
-    rows = execute(app.url, "SELECT kind, reason, reason_code FROM {s}transition WHERE reason_code <> 'other'")
-    assert {code.partition(":")[0] for *_, code in rows} == {"replay_stopped", "unsubscribed", "replaced", "debounced"}
-    assert [transition_code(rig, kind, reason) for kind, reason, _ in rows] == [code for *_, code in rows]
+    rows = execute(app.url, "SELECT reason_code FROM {s}transition WHERE reason_code <> 'other'")
+    assert {code.partition(":")[0] for (code,) in rows} == {"replay_stopped", "unsubscribed", "replaced", "debounced"}
 
 
 def test_users_reason_does_not_name_a_successor(rig):

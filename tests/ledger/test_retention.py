@@ -834,24 +834,7 @@ def test_retention_works_on_a_ledger_from_release_0_1_0(tmp_path: Path) -> None:
     try:
         assert purge(ledger, ALL).deliveries == finished > 0
         assert verify(ledger).problems == ()
-        # What 0.1.0 writes when it finds the identity of a delivery that is gone.
-        seq, name = ledger.read_sync(
-            lambda tx: tx.rows("SELECT seq, delivery_id FROM identity WHERE purged_at IS NOT NULL LIMIT 1")[0]
-        )
-
-        def legacy_record_duplicate(tx: Any, now: int) -> int:
-            text = (
-                "INSERT INTO repeat_count (seq, duplicates, conflicts) VALUES (?, 1, 0)"
-                " ON CONFLICT (seq) DO UPDATE SET duplicates = duplicates + 1 RETURNING duplicates + conflicts"
-            )
-            total: int = tx.rows(text, (seq,))[0][0]
-            tx.run("INSERT INTO repeat VALUES (?, ?, ?, 'duplicate', 'library', 'old')", (seq, total, now))
-            return total
-
-        assert [ledger.transact_sync(legacy_record_duplicate) for _ in range(2)] == [1, 1]
-        assert verify(ledger).problems == ()
         assert ledger.read_sync(lambda tx: tx.rows("SELECT count(*) FROM identity")) == [(identities,)]
-        assert len(name) == 16
     finally:
         ledger.close()
 

@@ -399,13 +399,11 @@ def test_aborted_deploy_does_not_make_the_remaining_workers_skip_a_run(harness: 
 
 @pytest.mark.promise("schedule-definitions")
 @pytest.mark.parametrize("handler", ["job", "other"])
-def test_newer_worker_of_an_earlier_release_is_compared_by_its_handler(harness: ScheduleHarness, handler: str) -> None:
+def test_newer_owner_without_a_declaration_is_compared_by_its_handler(harness: ScheduleHarness, handler: str) -> None:
     workers = Deployment(harness)
     workers.start(build("cleanup", **CLEANUP))
     harness.change("UPDATE @job_schedule SET worker = ?, handler = ?", harness.register("0.10.0"), handler)
     assert len(workers.run_for(60)) == (6 if handler == "job" else 0)
-    health = harness.ledger.read_sync(lambda tx: survey_health(tx, harness.now))
-    assert any("conflicting" in blocker.summary for blocker in health.blockers) == (handler == "other")
 
 
 @pytest.mark.promise("schedule-catch-up")

@@ -11,9 +11,9 @@ from redrive.errors import Conflict, PayloadInvalid
 
 JSON: Final = "application/json"
 CAPTURED_VERSION: Final = 4
-"""Envelope version of a captured task. Workers of 0.6.0 would rebuild its message, but never claim this version."""
+"""Envelope version of a captured task."""
 ORIGINAL_KEY: Final = "celery_message"
-"""The entry of ``origin`` that holds the route of a task stored as it arrived. 0.6.0 refuses to send such a task."""
+"""The entry of ``origin`` that holds the route of a task stored as it arrived."""
 CONVERTED_KEY: Final = "celery"
 """The entry of ``origin`` that holds the route and serializer of a task that 0.6.0 converted to JSON."""
 _STANDARD_TYPES: Final = ("application/x-python-serialize", "application/x-msgpack", "application/x-yaml")

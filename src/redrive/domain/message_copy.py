@@ -11,7 +11,7 @@ from redrive.domain.message import ORIGIN_HEADER, QueueMessage
 from redrive.errors import InvalidInput
 
 COPY_VERSION: Final = 3
-"""Envelope version of a copy. Older workers would send it to the original queue, but never claim this version."""
+"""Envelope version of a copy."""
 MAX_CORRECTED_BODY: Final = 16 * 2**20
 """Size limit of a corrected body, in bytes. It equals the limit for importing the message again."""
 _ORIGIN_HEADERS: Final = frozenset(

@@ -7,15 +7,12 @@ import json
 import logging
 import socket
 import subprocess
-from typing import Final
 
 from redrive.domain.delivery import LeaseKey
 from redrive.domain.ports import Unregistered, heartbeat_interval_s
 from redrive.errors import RedriveError
 from redrive.worker.registration import SyncExtend
 
-REPORT_VARIABLE: Final = "_REDRIVE_REPORT_LEASES"
-"""Asks a child to report its leases. An older worker, which would not read the reports, does not set it."""
 _log = logging.getLogger("redrive.worker")
 
 

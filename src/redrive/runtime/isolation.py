@@ -28,7 +28,7 @@ from redrive.errors import ConfigError
 from redrive.ledger import opening
 from redrive.process.threads import start_thread
 from redrive.runtime import main_guard
-from redrive.runtime.child_leases import REPORT_VARIABLE, keep_child_leases
+from redrive.runtime.child_leases import keep_child_leases
 from redrive.runtime.parent_check import child_environment
 from redrive.runtime.probe_reports import longest_handler_s
 from redrive.worker.loop_watchdog import DEFAULT_BLOCK_LIMIT_S
@@ -332,9 +332,13 @@ def create_pool(
         lease_s=app.worker_settings.lease_s,
         limit_s=max(longest_handler_s(app), DEFAULT_BLOCK_LIMIT_S),
     )
-    environment = {**launch.environment, REPORT_VARIABLE: "1"}
     return IsolatedProcessPool(
-        launch.command, max_children, environment=environment, hello=launch.hello, told=told, keep_leases=keep_leases
+        launch.command,
+        max_children,
+        environment=launch.environment,
+        hello=launch.hello,
+        told=told,
+        keep_leases=keep_leases,
     )
 
 

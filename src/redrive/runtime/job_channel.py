@@ -58,21 +58,17 @@ class JobChannel:
 
     async def send_outcome(self, outcome: Outcome, memory_bytes: int = 0) -> None:
         """Report an attempt's outcome to the worker, with the child's resident memory if it has a limit."""
-        # During an upgrade in place, the worker may be an older release, which rejects unknown fields.
-        fields = asdict(outcome)
-        if outcome.exception_text is None:
-            del fields["exception_text"]
-        await self.send(fields | ({"memory_bytes": memory_bytes} if memory_bytes else {}))
+        await self.send(asdict(outcome) | {"memory_bytes": memory_bytes})
 
     async def receive_outcome(self) -> Outcome:
         """Wait for the running attempt's outcome."""
         fields = await self.receive()
-        self.memory_bytes = fields.pop("memory_bytes", 0)
+        self.memory_bytes = fields.pop("memory_bytes")
         fields.update(
             kind=OutcomeKind(fields["kind"]),
             category=Category(fields["category"]),
             flags=Flag(fields["flags"]),
             result=fields["result"] and EncodedResult(**fields["result"]),
-            exception_text=ExceptionText(*fields["exception_text"]) if "exception_text" in fields else None,
+            exception_text=fields["exception_text"] and ExceptionText(*fields["exception_text"]),
         )
         return Outcome(**fields)

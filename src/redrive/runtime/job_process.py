@@ -194,10 +194,9 @@ async def serve(
         job.has_text_log = lambda: worker_has_text_log
         if main_thread is not None:
             job._threads = lambda: main_thread
-    if samples is None and (fd := os.environ.pop(_SAMPLES_FD, None)):  # an older worker passes none
-        samples = socket.socket(fileno=int(fd))
-    if samples is not None:
-        start_thread(partial(serve_samples, samples, running, stopping), "redrive-samples")
+    if samples is None:  # only a forked child is given the socket itself
+        samples = socket.socket(fileno=int(os.environ.pop(_SAMPLES_FD)))
+    start_thread(partial(serve_samples, samples, running, stopping), "redrive-samples")
 
     def sample(task: asyncio.Task[None], job: JobHandler, guard: _ChildLeaseGuard) -> StackSample:
         return sample_attempt(task, calls_by_guard().get(guard, ()), loop_thread, job.package, guard.progress_reports)

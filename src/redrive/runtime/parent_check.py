@@ -37,7 +37,7 @@ def check_parent(app: Application, *, adopts_ledger: bool = False) -> None:
 
     Set ``adopts_ledger`` if the child is about to replace its ledger URL with the parent's.
     """
-    if (variable := os.environ.pop(_VARIABLE, None)) is None:  # an older release, or a reloader without an application
+    if (variable := os.environ.pop(_VARIABLE, None)) is None:  # a reloader without an application
         return
     parent_locations, locations = json.loads(variable), _locations(app)
     has_same_ledger = locations[_LEDGER] == parent_locations[_LEDGER]

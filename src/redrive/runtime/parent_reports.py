@@ -12,7 +12,6 @@ from typing import Any
 from redrive.domain.delivery import LeaseKey, lease_key
 from redrive.domain.ports import ClaimResult, Mechanism, RenewalResult
 from redrive.runtime import isolation
-from redrive.runtime.child_leases import REPORT_VARIABLE
 from redrive.worker.registration import SyncExtend
 
 
@@ -25,7 +24,6 @@ class ReportingMechanism:
         self.hint, self.wait = inner.hint, inner.wait
         self._parent_fd = solo
         self._reported = False
-        self._reports_leases = os.environ.pop(REPORT_VARIABLE, None) is not None
         self._lock = threading.Lock()
         self._claimed: list[LeaseKey] = []
         """The leases of the latest claim, which a heartbeat in progress may not know yet."""
@@ -54,7 +52,7 @@ class ReportingMechanism:
         poll = select.poll()
         poll.register(self._parent_fd, select.POLLOUT)
         with self._lock:
-            if self._reports_leases and poll.poll(0):
+            if poll.poll(0):
                 newest_keys = {key[0]: key for key in (*self._extended, *self._claimed)}
                 notify_parent(self._parent_fd, json.dumps([worker, list(newest_keys.values())]).encode() + b"\n")
 

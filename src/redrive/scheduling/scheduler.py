@@ -176,9 +176,6 @@ class Scheduler:
         schedule_definitions.declare(tx, now, name, own, worker, is_burst=self._is_burst)
         if owns and state.timing == timing:  # otherwise, _switch_timing takes over
             schedules.save_progress(tx, state._replace(handler=schedule.handler, worker=worker))
-        if is_overruled and state.live and all(entry.owner != state.worker for entry in declared):
-            other = Declaration("", f"{state.handler} ({state.timing})")  # releases up to 0.10.0 declare nothing
-            schedule_definitions.declare(tx, now, name, other, state.worker)
 
     def _process_prepared(
         self, schedule: Schedule, runs: list[ScheduledRun], insert: InsertRuns, tx: Tx, now: int
@@ -227,7 +224,7 @@ class Scheduler:
 
     def _is_overruled(self, schedule: Schedule, state: ScheduleState, declared: Sequence[Declaration]) -> bool:
         """Return whether a newer, recently seen (``counts``) worker has another definition of the schedule."""
-        digests = {entry.digest for entry in declared if entry.owner == state.worker}  # none up to release 0.10.0
+        digests = {entry.digest for entry in declared if entry.owner == state.worker}
         is_same = self._digests[schedule.name] in digests if digests else state.handler == schedule.handler
         is_newer = state.counts and state.worker > self._worker_number()
         return is_newer and not (is_same and state.timing == str(schedule.timing))

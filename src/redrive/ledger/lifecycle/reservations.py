@@ -1,7 +1,7 @@
 """Keep the places of dead letters that are about to return to their sequences.
 
-A reservation is an open dead letter's row in its sequence's queue, like that of ``on_dead="block"``, so workers of
-every release keep later deliveries waiting. A replay has reservations for as long as it can still send its items.
+A reservation is an open dead letter's row in its sequence's queue, like that of ``on_dead="block"``, so later
+deliveries keep waiting. A replay has reservations for as long as it can still send its items.
 Triggers release the reservation of an item that is skipped or discarded, and restore it when a halt withdraws the item.
 """
 

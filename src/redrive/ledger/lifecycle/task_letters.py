@@ -77,7 +77,7 @@ def close_superseded(tx: Tx, now: int, letters: Iterable[TaskLetter]) -> None:
 def close_duplicates(tx: Tx, now: int, seqs: Sequence[int]) -> set[int]:
     """Choose at most one of each task's open dead letters in ``seqs`` to run, and close the task's others.
 
-    Return the seqs that must not run. Only earlier releases store several open dead letters for one task.
+    Return the seqs that must not run. Only earlier releases stored several open dead letters for one task.
     """
     selected, duplicates, superseded = set(seqs), set[int](), list[TaskLetter]()
     for task in {task.key: task for task in foreign_tasks.shared_histories(tx, seqs).values()}.values():

@@ -1,8 +1,7 @@
 """The cleanup policies that owe a complete sweep, so that health reports need no swept database.
 
 An entry is a maintenance job. Its name contains the outcome, and its time is that of the latest review. Each problem of
-a scheduled sweep is a further job, which releases up to 0.9.0 ignore. No job names a tenant, so a tenant's erasure need
-not visit them.
+a scheduled sweep is a further job. No job names a tenant, so a tenant's erasure need not visit them.
 """
 
 from __future__ import annotations
@@ -76,7 +75,7 @@ def read_outcomes(tx: Tx) -> dict[str, SweepOutcome]:
     for _, fields, reviewed_at in _entries(rows, _PREFIX):
         outcome = SweepOutcome(*fields)._replace(reviewed_at=reviewed_at)
         if outcome.problem is not None:
-            # An earlier release stores only the summary, and leaves the problems of an outcome that it ends.
+            # Releases up to 0.9.0 stored only the summary, and left the problems of an outcome that they ended.
             own = [
                 SweepProblem(*entry[2:]) for entry in problems if entry[:2] == [outcome.policy, outcome.first_due_at]
             ]

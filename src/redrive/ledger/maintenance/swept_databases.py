@@ -1,8 +1,8 @@
 """The databases of each cleanup policy that stores archives or jobs, so that these outlive the policy.
 
 An entry is a maintenance job, whose name contains the policy and its ``database`` setting without credentials. One kind
-of entry has the current database, and is shared with earlier releases. The other has every database that the policy has
-used, with an address of the ledger at the time, by which a copy of the ledger is recognised.
+of entry has the current database. The other has every database that the policy has used, with an address of the ledger
+at the time, by which a copy of the ledger is recognised.
 """
 
 from __future__ import annotations

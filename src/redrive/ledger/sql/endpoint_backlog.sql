@@ -102,7 +102,7 @@ WHERE d.enabled = 1 AND d.destination_id IN (
                    WHERE x.dead_letter = e.notified_blocker AND x.state || '' = 'open') = 0 END)
 
 -- name: endpoint_blocker_notified
--- Record a new blocker's notice. last_notice stays, or an older worker would report a recovery. $1 destination $2 dead letter
+-- Record a new blocker's notice. $1 destination $2 dead letter
 UPDATE {schema}.managed_endpoint SET notified_blocker = $2::bigint
 WHERE destination_id = $1::text AND coalesce(notified_blocker, 0) <> $2::bigint
 

@@ -1,7 +1,6 @@
 -- Plans whose items publish copies of imported messages: replays to another queue, and resends.
 --
--- The items are stored like those of resend.sql, with the tenant in the event column. The trigger redrive_item_legal
--- therefore rejects every attempt by an older release to advance such a plan.
+-- The items are stored like those of resend.sql, with the tenant in the event column.
 
 -- name: copy_next
 -- The next items to release, as obstacles.ReleaseCandidate. $1 redrive $2 after this position $3 limit

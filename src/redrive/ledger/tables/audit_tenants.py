@@ -1,6 +1,6 @@
 """Attribution of audit entries to tenants, so that an erasure finds its entries through an index.
 
-``audit.tenant`` is a tenant's name or one of the constants below, which are not valid names. Earlier releases leave it
+``audit.tenant`` is a tenant's name or one of the constants below, which are not valid names. Earlier releases left it
 null, and the next erasure fills it in.
 """
 

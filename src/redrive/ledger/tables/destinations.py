@@ -118,7 +118,7 @@ def removed_name(row: DestinationRow, is_taken: Callable[[str], bool]) -> str:
 def remove_many(tx: Tx, now: int, renamed: Sequence[DestinationRow], reason: str) -> None:
     """Disable and unsubscribe destinations, delete their stored secrets, and store each ``name`` and ``updated_at``.
 
-    Having no subscription means all events, so each gets one that matches none. Older producers honour that too.
+    Having no subscription means all events, so each gets one that matches none.
     """
     keys = [(row.destination_id,) for row in renamed]
     tx.many(sql("destination_remove"), [(row.destination_id, row.name, reason, now, row.updated_at) for row in renamed])

@@ -91,7 +91,7 @@ class ForeignTask:
         return [letter for letter in self.letters if letter.open_number is not None]
 
     def has_succeeded_since(self, at: int) -> bool:
-        """Return whether the task succeeded at or after ``at``. Earlier releases record that only in the timeline."""
+        """Return whether the task succeeded at or after ``at``. Earlier releases recorded that only in the timeline."""
         return (self.succeeded_at or max((letter.succeeded_at for letter in self.letters), default=0)) >= max(at, 1)
 
     def is_settled(self, letter: TaskLetter) -> bool:

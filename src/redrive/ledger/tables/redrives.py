@@ -357,7 +357,7 @@ def finished_items(tx: Tx, redrive: RedriveView, limit: int) -> list[tuple[int, 
         ]
     if len(results) < limit:
         task_rows = tx.rows(sql("foreign_tasks_succeeded"), (redrive.number, limit - len(results)))
-        listed = {dead_letter for dead_letter, _, _ in results}  # an older worker may have ended a job's watch too
+        listed = {dead_letter for dead_letter, _, _ in results}  # an earlier release may have ended the watch too
         results += [(number, at, ("delivered", None)) for number, at in task_rows if number not in listed]
     return results
 

@@ -116,7 +116,7 @@ class RetentionRules(Record):
         return cls(**periods)
 
     def items(self) -> Iterator[tuple[str, int | None]]:
-        """Return each rule as a (name, microseconds) pair, except an unset one that 0.6.0 could not parse."""
+        """Return each rule as a (name, microseconds) pair, except ``removed_endpoints`` if it is unset."""
         rules = ((field.name, getattr(self, field.name)) for field in fields(self))
         return (rule for rule in rules if rule != ("removed_endpoints", None))
 

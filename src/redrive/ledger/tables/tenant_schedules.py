@@ -48,7 +48,7 @@ class TenantScheduleRow(NamedTuple):
     """Whether the history has a due time from ``next_at`` onwards. Only :func:`claim` computes this."""
 
     def event_fields(self) -> dict[str, Any]:
-        """Return the event's options, or nothing for a job. An older release leaves them set when it sets a handler."""
+        """Return the event's options, or nothing for a job. Earlier releases left them set on a change to a job."""
         if self.handler != WEBHOOK:
             return {}
         return {"event_type": self.event_type, "destination": self.destination, "version": self.version}

@@ -1,7 +1,7 @@
 -- The expressions that read a row's ReasonCode. A named statement includes one by writing its name in braces.
 --
--- Releases up to 0.9.0 store no code, so their rows are recognized by the text that they wrote. Never reword the texts in
--- this file. Those releases also match the same texts in new rows, as tests/ledger/test_reason_codes.py checks.
+-- Releases up to 0.9.0 stored no code, so their rows are recognized by the text that they wrote. Never reword the texts in
+-- this file.
 
 -- name: transition_code
 coalesce(reason_code, CASE
@@ -19,7 +19,7 @@ coalesce(reason_code, CASE
     THEN 'chord_member' END, 'other')
 
 -- name: destination_code
--- An older release changes disabled_why without the code, so the code counts only with the text that it was stored for.
+-- Those releases changed disabled_why without the code, so the code counts only with the text that it was stored for.
 CASE
   WHEN disabled_why = coded_why THEN disabled_code
   WHEN disabled_why = 'disabled through the endpoints API' THEN 'customer'
