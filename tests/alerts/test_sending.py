@@ -25,7 +25,6 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.domain.hints import HintBuilder
 from redrive.errors import LedgerError
 from redrive.hints import use_hints
-from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.recovery.preview import Selection
 from redrive.testing import Clock
 
@@ -235,17 +234,6 @@ def test_workers_share_surveys_and_rest_after_slow_ones(app, clock, monkeypatch,
     monkeypatch.setattr(duty, "survey_for_alerts", survey)
     asyncio.run(main())
     assert len(times) == surveys
-
-
-@sqlite_only
-@pytest.mark.parametrize("earlier_turn", ["alerts", "alert survey"])
-def test_workers_of_earlier_releases_survey_only_after_the_newer_ones_have_stopped(app, clock, earlier_turn):
-    survey_after(app, clock, 0)
-    turns = []
-    for _ in range(2):
-        clock.advance(45)
-        turns.append(try_acquire_turn(app.ledger, earlier_turn, 25))
-    assert turns == [False, True]
 
 
 def expire_notices(app, clock):

@@ -217,7 +217,7 @@ def test_one_tenants_cluster_is_no_surge_but_its_outage_is(mailer):
     assert (codes, mailer.notices[-1]["blockers"][0]["tenant"]) == (["surge"], "tenant7")
     assert "--tenant tenant7" in mailer.notices[-1]["command"]
     rows = mailer.app.ledger.read_sync(lambda tx: tx.rows(sql("alert_groups")))
-    assert "tenant7" not in "".join(row[3] or "" for row in rows)
+    assert "tenant7" not in "".join(row[2] or "" for row in rows)
 
 
 @sqlite_only

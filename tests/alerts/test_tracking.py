@@ -244,7 +244,8 @@ def test_surge_of_0_10_0_continues_without_a_notice_until_it_triples(timeline, v
     key = "surge handler/surge_blk_failing_mail"
     stored = {"key": key, "alert_id": "old", "first_seen_at": DAY, "since_at": SECOND, "resolve_after_us": SECOND}
     alerts = {"old": {"opened_at": DAY, "notified_at": DAY}}
-    timeline.state = json.dumps({"conditions": {key: stored | {"victim": victim}}, "alerts": alerts})
+    ended = {f"share {key}": (0, 0.1)}
+    timeline.state = json.dumps({"conditions": {key: stored | {"victim": victim}}, "alerts": alerts, "ended": ended})
     assert [len(timeline.run(600, surges=mail_surge(share, tenant))) for share in (0.1, 0.4)] == [0, 1]
 
 
@@ -275,18 +276,6 @@ def test_surge_opens_its_own_alert_beside_one_of_0_9_0(timeline, subject):
     )
     [notice] = timeline.run(60, current, surges=surges)
     assert (notice["id"] == "old", notice["update"], notice["count"]) == (False, 0, 1 if subject == "handler" else 8)
-
-
-def test_stored_state_has_only_the_fields_that_0_9_0_can_read(timeline):
-    timeline.run(60, [blocker("mail")])
-    state = json.loads(timeline.state)
-    [condition], [alert] = state["conditions"].values(), state["alerts"].values()
-    assert state.keys() == {"conditions", "ended", "alerts", "sent"}
-    assert alert.keys() == {"opened_at", "notified_at", "is_confirmed", "death_times", "dead_examples"}
-    assert condition.keys() == {
-        *("key", "first_seen_at", "resolve_after_us", "since_at", "missing_since", "harm_found_at", "alert_id"),
-        *("has_returned", "victim", "scopes", "examples", "example_scopes", "last_died_at"),
-    }
 
 
 def test_incomplete_reports_resolve_only_after_a_long_absence(timeline):

@@ -14,6 +14,7 @@ import pytest
 import typer
 from tests.support.cleanup_rig import AT, POLICY, SWEEP, Shop
 from tests.support.cli_rig import LOCAL, SECRET, CliResult, Receiver, ok, receiver, run
+from tests.support.hangs import stage_stuck_job
 from tests.support.raw_sql import dump
 
 from redrive import AddressPolicy, Redrive
@@ -22,8 +23,6 @@ from redrive.cli.main import app as commands
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.policy import JOBS
-from redrive.domain.units import HOUR
-from redrive.ledger.tables import stuck
 
 READ_ONLY: Final = {
     *("check", "config", "config version", "doctor", "show", "why", "failures", "policy simulate", "policy tune"),
@@ -189,7 +188,7 @@ def check_deliveries(cli: Operator) -> None:
     cli.work()
     cli("delivery retry --destination hooks --reason fixed", yes=True)
     cli.fails("delivery retry --destination hooks --reason fixed --rate fast", yes=True)
-    cli.app.ledger.transact_sync(lambda tx, now: stuck.record(tx, now + HOUR, 0, [("hung", 1)]))
+    stage_stuck_job(cli.app, "hung")
     cli("worker interrupt --handler hung --pause --reason hung")
 
 

@@ -11,7 +11,6 @@ from tests.support.source_rig import running_worker
 from tests.support.waiting import until
 
 from redrive import Redrive, WorkerSettings
-from redrive.ledger.maintenance.election import try_acquire_turn
 
 pytestmark = pytest.mark.slow
 
@@ -55,14 +54,6 @@ def test_open_items_are_warnings_that_end_when_the_checklist_is_followed():
         with running_worker(app):
             until(lambda: not open_items())
             assert set(items()) == {"workers", "app version", "retention", "tenant limit", "alerts", "approvals"}
-
-
-def test_alerts_sent_by_workers_of_the_previous_release_count():
-    Path("redrive.toml").write_text('environment = "production"')
-    ok("init")
-    with Redrive("sqlite:///redrive.db", environment="production") as app:
-        assert try_acquire_turn(app.ledger, "alerts", 25)  # as a worker of 0.9.0 does before each survey
-    assert items()["alerts"] == "ok"
 
 
 def test_advice_for_the_tenant_limit_gives_the_limits_of_the_checklist():

@@ -13,14 +13,13 @@ import pytest
 from tests.support.cleanup_rig import Shop
 from tests.support.cli_rig import ok
 from tests.support.exposition import Page, read
+from tests.support.hangs import stage_stuck_job
 from tests.support.services.needs import required
 
 from redrive import Policy, Redrive
 from redrive.domain.outcome import Category, OutcomeKind
-from redrive.domain.units import HOUR
 from redrive.insight.failures.records import FailureKind, FailureState
 from redrive.insight.health.records import BlockerCode, BlockerSeverity
-from redrive.ledger.tables import stuck
 
 pytestmark = pytest.mark.real_migrations
 
@@ -55,8 +54,7 @@ def page(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Page]:
             app.enqueue("bill", 1, key=1, destination="bank")
             app.run(until_idle=True)
             app.enqueue("mail", 2, key=2)
-            # Dated ahead so that the count cannot expire before the scrape.
-            app.ledger.transact_sync(lambda tx, now: stuck.record(tx, now + HOUR, 1, [("mail", 1)]))
+            stage_stuck_job(app, "export")
         ok("pause", "--destination", "acme", "--reason", "they asked")
         ok("sweep", "install")
         text = ok("status", "metrics").out

@@ -32,7 +32,7 @@ def hangs(rig: ConsoleRig, tenant: str | None = None) -> list[Hang]:
     return rig.app.ledger.read_sync(lambda tx: find_hangs(tx, rig.desk.now, tenant))
 
 
-def test_hang_covers_the_stalled_attempts_of_old_and_new_workers(rig: ConsoleRig) -> None:
+def test_hang_covers_the_stalled_attempts_that_still_hold_their_leases(rig: ConsoleRig) -> None:
     enqueue(rig, 3)
     stalled, finished, active = rig.desk.reserve(3)
     report_hang(rig.app, [stalled, finished], "stalled")
@@ -41,10 +41,12 @@ def test_hang_covers_the_stalled_attempts_of_old_and_new_workers(rig: ConsoleRig
     (hang,) = hangs(rig)
     assert (hang.seqs, hang.location, hang.tenants, hang.is_certain) == ((stalled.seq,), LOCATION, {"acme"}, False)
 
-    rig.app.ledger.transact_sync(lambda tx, now: stuck.record(tx, now, 3, [("job", 2)]))
-    assert hangs(rig) == [hang._replace(attempts=3, past_timeout=True, is_certain=True)]
     assert (hangs(rig, "acme"), hangs(rig, "zoe")) == ([hang], [])
-    assert rig.app.operations.status().stuck_handlers == {"job": 2}
+
+    report_hang(rig.app, [active], "past_timeout", worker=2)
+    seqs = (stalled.seq, active.seq)
+    assert hangs(rig) == [hang._replace(attempts=2, seqs=seqs, past_timeout=True, is_certain=True)]
+    assert rig.app.operations.status().stuck_handlers == {"job": 1}
 
     rig.desk.pass_time(stuck.EXPIRY_US + 1)
     assert hangs(rig) == []

@@ -295,7 +295,7 @@ def test_busy_loop_is_an_incident_only_while_it_keeps_other_work_waiting(
             pass
 
     def is_reported() -> bool:
-        attempts = app.ledger.read_sync(lambda tx: read_reports(tx, app.ledger.estimate())).attempts
+        attempts = app.ledger.read_sync(lambda tx: read_reports(tx, app.ledger.estimate()))
         return [attempt.activity for attempt in attempts] == ["looping"]
 
     def scenario() -> None:

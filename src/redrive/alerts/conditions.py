@@ -75,7 +75,7 @@ class PartialSurge(Surge):
 
 @dataclass(slots=True, kw_only=True)
 class Condition:
-    """The stored state of one condition. Workers of 0.9.0 read it too, and fail on a field that they do not know."""
+    """The stored state of one condition."""
 
     key: str
     first_seen_at: int
@@ -96,8 +96,8 @@ class Condition:
     example_scopes: list[str] = field(default_factory=list)
     """The scopes of the latest examples, followed by the :attr:`Example.cause` of one."""
     last_died_at: int = 0
-    share: float = field(init=False, default=0)
-    """The :attr:`Surge.share` that the last notice gave, or a far lower one since. It is stored separately."""
+    share: float = 0
+    """The :attr:`Surge.share` that the last notice gave, or a far lower one since."""
     code: str = field(init=False)
     """The kind of condition. It is the first word of the key, and is not stored."""
 

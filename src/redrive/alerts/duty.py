@@ -18,7 +18,7 @@ from redrive.insight.health.survey import survey_health
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.election import set_turn_time, try_acquire_turn
 from redrive.ledger.statements import sql
-from redrive.ledger.stats.duties import ALERT_REVIEW, ALERT_SURVEY, EARLIER_ALERT_SURVEY, DutyKind
+from redrive.ledger.stats.duties import ALERT_REVIEW, ALERT_SURVEY, DutyKind
 from redrive.ledger.tx import Tx
 from redrive.worker.duties import IDLE, Duty
 from redrive.worker.failures import FailureStreak
@@ -26,8 +26,7 @@ from redrive.worker.jobs import JobHandler
 from redrive.worker.maintenance import DutyResult, in_thread
 
 _TURN: Final = "alert survey 2"
-"""Each completed survey postpones the turns of earlier releases, so that two sets of rules never alternate."""
-_EARLIER_WAIT_US: Final = 60 * SECOND
+_OVERDUE_AFTER_US: Final = 60 * SECOND
 _POLL_S: Final = 2.5
 _SURVEY_INTERVAL_S: Final = 5
 _TAKEOVER_S: Final = 20
@@ -93,8 +92,7 @@ class AlertDuty(Duty):
             self._failures.record_success()
         now = self._ledger.estimate()
         rest_us = _REST_FACTOR * min(now - started_at, _TAKEOVER_S * SECOND)  # the process may have been suspended
-        turns = [(job, now + rest_us + _EARLIER_WAIT_US) for job in (ALERT_SURVEY, EARLIER_ALERT_SURVEY)]
-        turns.append((_TURN, now + rest_us - _TAKEOVER_S * SECOND))
+        turns = [(ALERT_SURVEY, now + rest_us + _OVERDUE_AFTER_US), (_TURN, now + rest_us - _TAKEOVER_S * SECOND)]
         self._ledger.transact_sync(lambda tx, _: tx.many(sql("maintenance_set"), turns), "maintenance")
 
     async def _send(self) -> bool:

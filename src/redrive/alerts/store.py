@@ -1,18 +1,16 @@
 """Alerts in the ledger. All functions block.
 
 A notice can name any tenant, so it is stored in its alert's row and not in its job, where a tenant's users could read
-it. One more row has the tracker. Releases up to 0.8.0 parse every row's ``state``, so that is always an empty group.
-Release 0.9.0 deletes rows that it does not know, so the times of the digest and of the search for surges are kept with
-those of the maintenance jobs.
+it. One more row has the tracker. The times of the digest and of the search for surges are kept with those of the
+maintenance jobs.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping, Sequence
-from datetime import datetime
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from redrive.alerts import harm
 from redrive.alerts.conditions import MAX_EXAMPLES, Condition, Incidents, Surge, find_conditions, surge_conditions
@@ -25,7 +23,7 @@ from redrive.alerts.tracking import Alert, AlertTracker
 from redrive.domain.delivery import Lease
 from redrive.domain.handlers import ALERT, ALERT_TENANT
 from redrive.domain.policy import JOBS, Policy
-from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
+from redrive.domain.units import DAY, HOUR, MINUTE
 from redrive.insight.health.records import BlockerCode, HealthReport
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import alert_leases
@@ -49,7 +47,6 @@ _RESEND_INTERVAL_US: Final = HOUR
 
 class _StoredAlert(NamedTuple):
     name: str
-    state: str
     notice: str | None
     tracker: str | None
     unsent_due_at: int | None
@@ -70,7 +67,6 @@ class _StoredAlerts:
         """When each alert's unsent notice is next due."""
         self.lost: dict[str, int] = {}
         """When each alert's notice that expired or was refused can be enqueued again."""
-        self._adopted: list[AlertNotice] = []
         self.digest_at, self.searched_at, self.failed_at, self.last_died_at = (
             at or 0 for at in tx.rows(sql("alert_times"), (_DIGEST_JOB, _SURGE_JOB, FAILED_SURVEY))[0]
         )
@@ -81,23 +77,11 @@ class _StoredAlerts:
                 self.lost[row.name] = row.undelivered_since + _RESEND_INTERVAL_US
             if row.notice and row.name in self.tracker.alerts:
                 self.latest[row.name] = json.loads(row.notice)
-            self._adopt_group(row.name, json.loads(row.state))
 
     @property
-    def is_from_earlier_release(self) -> bool:
-        return bool(self._adopted) or '"reminders": ' in self.tracker_json
-
-    def _adopt_group(self, name: str, group: Mapping[str, Any]) -> None:
-        """Take over the unresolved alerts of release 0.8.0 or earlier."""
-        for condition_name, stored in group["conditions"].items():
-            if stored["alert_id"]:
-                key = f"{name}/{condition_name}"
-                self.tracker.conditions.setdefault(key, Condition(key=key, since_at=stored["first_seen_at"], **stored))
-        for alert_id, notice in group["alerts"].items():
-            opened_at = int(datetime.fromisoformat(notice["at"]).timestamp()) * SECOND
-            self.tracker.alerts[alert_id] = Alert(opened_at=opened_at, notified_at=opened_at)
-            self.latest[alert_id] = notice | {"update": 0}
-            self._adopted.append(self.latest[alert_id])
+    def has_keys_with_lines(self) -> bool:
+        """Whether the tracker was last stored by 0.9.0, whose keys of dead letters included a line number."""
+        return '"reminders"' in self.tracker_json
 
     def save(
         self,
@@ -110,35 +94,22 @@ class _StoredAlerts:
         searched_at: int,
     ) -> None:
         """Store the tracker and enqueue notices, unless another worker or an erasure has changed the rows."""
-        if set(map(tuple, tx.rows(sql("erase_alerts_lock")))) != {row[:3] for row in self.rows}:
+        if set(map(tuple, tx.rows(sql("erase_alerts_lock")))) != {row[:2] for row in self.rows}:
             return
-        params = (_TRACKER_ROW, _empty_group(_TRACKER_ROW), self.tracker.to_json(), self.tracker_json)
-        if not tx.run(sql("alert_tracker_save"), params):
+        if not tx.run(sql("alert_tracker_save"), (_TRACKER_ROW, self.tracker.to_json(), self.tracker_json)):
             return
         for row in self.rows:
             if row.name not in (_TRACKER_ROW, *self.tracker.alerts) and row.unsent_due_at is None:
                 tx.run(sql("alert_group_delete"), (row.name,))
-            elif row.state != _empty_group(row.name):
-                tx.run(sql("erase_alert_save"), (row.name, _empty_group(row.name), row.notice))
         if searched_at != self.searched_at:
             tx.run(sql("maintenance_set"), (_SURGE_JOB, searched_at))
             tx.run(sql("maintenance_forget"), (FAILED_SURVEY,))
         if digest is not None and tx.run(sql("maintenance_turn"), (_DIGEST_JOB, now, now - DAY)):
             notices = [*notices, digest]
-        for notice in self._adopted:
-            _save_notice(tx, notice, None)
         for notice in notices:
             payload = {"alert": notice["id"], "status": notice["status"]}
             seq = enqueue_notice(ledger, tx, now, handler=ALERT, tenant=TENANT, payload=payload, policy=_POLICY)
-            _save_notice(tx, notice, seq)
-
-
-def _empty_group(name: str) -> str:
-    return json.dumps({"name": name, "conditions": {}, "ended": {}, "alerts": {}, "bucket_full_at": 0})
-
-
-def _save_notice(tx: Tx, notice: AlertNotice, seq: int | None) -> None:
-    tx.run(sql("alert_notice_save"), (notice["id"], _empty_group(notice["id"]), json.dumps(notice), seq))
+            tx.run(sql("alert_notice_save"), (notice["id"], json.dumps(notice), seq))
 
 
 class _SurveyResult(NamedTuple):
@@ -174,7 +145,7 @@ def _observe(tx: Tx, stored: _StoredAlerts, report: HealthReport, environment: s
     named = {blocker.delivery for blockers in incidents.values() for blocker in blockers[:MAX_EXAMPLES]}
     examples = harm.read_examples(tx, list(filter(None, named)))
     tracker.observe(incidents, examples, now, complete=report.complete, with_surges=with_surges)
-    if stored.is_from_earlier_release:
+    if stored.has_keys_with_lines:
         tracker.join_alerts(Condition.renames)
     if ending := tracker.ending(now, complete=report.complete):
         examples = harm.read_examples(tx, {delivery for condition in ending for delivery in condition.examples})

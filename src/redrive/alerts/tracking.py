@@ -46,8 +46,6 @@ _STORM_INTERVAL_US: Final = 4 * MINUTE
 class Alert:
     """An unresolved alert."""
 
-    opened_at: int
-    """Only workers of 0.9.0 read this, and they require it."""
     notified_at: int
     is_confirmed: bool = True
     death_times: list[int] = field(default_factory=list)
@@ -85,8 +83,6 @@ class AlertTracker:
         """Restore the result of :meth:`to_json`."""
         values = json.loads(text)
         values["conditions"] = {key: Condition(**_known(Condition, row)) for key, row in values["conditions"].items()}
-        for key, condition in values["conditions"].items():
-            _, condition.share = values.get("ended", {}).pop(f"share {key}", (0, 0))
         values["alerts"] = {alert_id: Alert(**_known(Alert, row)) for alert_id, row in values["alerts"].items()}
         return cls(**values)
 
@@ -94,8 +90,6 @@ class AlertTracker:
         """Serialize the state. The text stays the same while the same incidents continue."""
         values = asdict(self)
         values["conditions"] = {key: _known(Condition, row) for key, row in values["conditions"].items()}
-        # Release 0.9.0 fails on a new field, but discards an entry that has expired.
-        values["ended"] |= {f"share {key}": (0, row.share) for key, row in self.conditions.items() if row.share}
         return json.dumps(values)
 
     def observe(
@@ -233,7 +227,7 @@ class AlertTracker:
         for condition in unreported:
             if condition.group in groups or len(self.sent) >= _STORM_NOTICES:
                 condition.alert_id, condition.has_returned = alert_id, True
-        self.alerts.setdefault(alert_id, Alert(opened_at=now, notified_at=now)).notified_at = now
+        self.alerts.setdefault(alert_id, Alert(notified_at=now)).notified_at = now
         members = [condition for condition in current if condition.alert_id == alert_id]
         members.sort(key=lambda condition: (not condition.has_returned, condition.rank))
         count = max(MAX_LISTED, sum(condition.has_returned for condition in members[:_MAX_NAMED]))
@@ -277,7 +271,7 @@ class AlertTracker:
 
 
 def _known(record: type[Condition | Alert], stored: Mapping[str, Any]) -> dict[str, Any]:
-    """Leave out the fields that are derived, or that only another release uses."""
+    """Leave out the fields that are derived, or that another release stored."""
     return {known.name: stored[known.name] for known in fields(record) if known.init and known.name in stored}
 
 

@@ -92,10 +92,6 @@ def interrupt(
         session.out.note(
             f"left {plural(result.left_active, 'active attempt')} running; --include-active ends those too"
         )
-    if result.on_old_workers:
-        session.out.note(
-            f"restart the workers of older releases to end {plural(result.on_old_workers, 'more attempt')}"
-        )
     if result.paused_name is not None:
         resume = shlex.join(["redrive", "resume", f"--{result.paused_kind}", result.paused_name, "--reason", "fixed"])
         session.out.note(f"{result.paused_kind} {result.paused_name} is paused. After the fix, resume with: {resume}")

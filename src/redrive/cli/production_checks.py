@@ -15,7 +15,7 @@ from redrive.domain.units import MINUTE
 from redrive.ledger.checks import CheckResult, ok, warning
 from redrive.ledger.limits.stored_gates import load_rows
 from redrive.ledger.statements import sql
-from redrive.ledger.stats.duties import ALERT_SURVEY, EARLIER_ALERT_SURVEY
+from redrive.ledger.stats.duties import ALERT_SURVEY
 from redrive.ledger.tables.retention import RetentionRules
 
 CHECKLIST: Final = "docs/operate/production.md"
@@ -70,7 +70,7 @@ def _check_tenant_limit(session: CliSession) -> CheckResult:
 def _check_alerts(session: CliSession) -> CheckResult:
     """Judge by the workers' completed surveys, because this process may have other settings than the workers."""
     app, ran = session.app(), sql("maintenance_ran")
-    surveys = app.ledger.read_sync(lambda tx: tx.rows(ran, (ALERT_SURVEY,)) or tx.rows(ran, (EARLIER_ALERT_SURVEY,)))
+    surveys = app.ledger.read_sync(lambda tx: tx.rows(ran, (ALERT_SURVEY,)))
     failures = app.ledger.read_sync(lambda tx: tx.rows(ran, (FAILED_SURVEY,)))
     if any(at > app.ledger.estimate() - 10 * MINUTE for (at,) in failures):
         advice = "fix the error that the workers log as: looking for incidents failed"

@@ -142,8 +142,6 @@ class WorkerReport(NamedTuple):
     busy_us: int = 0
     ends: Sequence[EndTally] = ()
     succeeded: Sequence[AgesLeft] = ()
-    stuck: Sequence[tuple[str, int]] | None = None
-    """Attempts that are running past their timeout, by handler. None leaves the stored counts unchanged."""
     handlers: Sequence[HandlerTally] = ()
     jobs: Mapping[str, Sequence[JobAttempts]] = {}
     """The attempts of tenants' jobs, by destination. Jobs without one are under the empty name."""

@@ -18,11 +18,9 @@ def erase_monitoring(tx: Tx, now: int, erasure: ErasureState) -> bool:
     tx.post(sql("erase_unused_counters"))
     tx.post(sql("erase_stalls"), (json.dumps(erasure.tenant),))
     tx.post(sql("failure_snapshot_delete"))
-    for name, stored_group, stored_notice in tx.rows(sql("erase_alerts_lock")):
-        group, latest = json.loads(stored_group), json.loads(stored_notice or "null")
-        changes = [_redact_notice(notice, erasure.tenant) for notice in (*group["alerts"].values(), latest) if notice]
-        if any(changes):
-            tx.post(sql("erase_alert_save"), (name, json.dumps(group), latest and json.dumps(latest)))
+    for name, stored_notice in tx.rows(sql("erase_alerts_lock")):
+        if stored_notice and _redact_notice(notice := json.loads(stored_notice), erasure.tenant):
+            tx.post(sql("erase_alert_save"), (name, json.dumps(notice)))
     return False
 
 

@@ -46,7 +46,6 @@ class Interruption(Record):
 
     deliveries: tuple[str, ...]
     left_active: int
-    on_old_workers: int
     paused_kind: str | None
     paused_name: str | None
 
@@ -75,7 +74,7 @@ class Hangs:
         groups: dict[tuple[str, bool, str | None], list[ReportedAttempt]] = defaultdict(list)
 
         def query(tx: Tx) -> list[ReportedAttempt]:
-            attempts = read_reports(tx, ledger_now(tx, estimate)).attempts
+            attempts = read_reports(tx, ledger_now(tx, estimate))
             return [attempt for attempt in attempts if handler is None or _has_handler(tx, attempt, handler)]
 
         for attempt in self._ledger.read_sync(query):
@@ -125,17 +124,14 @@ class Hangs:
 
         def write(tx: Tx, now: int) -> Interruption:
             reports = read_reports(tx, now)
-            running = [
-                item for item in reports.attempts if owner in (None, item.tenant) and _has_handler(tx, item, handler)
-            ]
+            running = [item for item in reports if owner in (None, item.tenant) and _has_handler(tx, item, handler)]
             selected = [item for item in running if include_active or item.activity.is_stalled]
-            on_old_workers = reports.undescribed[handler] if owner is None else 0
             ended = [
                 to_text("dlv", attempt.delivery_id)
                 for index, attempt in enumerate(sorted(selected, key=lambda item: item.seq))
                 if interrupt_attempt(tx, now, attempt, jitter=(index + 0.5) / len(selected))
             ]
-            if is_paused := pause and bool(ended or on_old_workers):
+            if is_paused := pause and bool(ended):
                 with contextlib.suppress(Conflict):  # already paused
                     gate = lookup.resolve_gate(tx, actor, scope)
                     pauses.create_pause(tx, now, gate, actor=actor, reason=reason)
@@ -145,7 +141,6 @@ class Hangs:
             return Interruption(
                 deliveries=tuple(ended),
                 left_active=len(running) - len(selected),
-                on_old_workers=on_old_workers,
                 paused_kind=scope.kind.label if is_paused else None,
                 paused_name=scope.name if is_paused else None,
             )

@@ -34,7 +34,7 @@ ENVIRONMENT = "development"
 ALL = migrate.migrations()
 NEXT = ALL[-1].version + 1
 FIRST_RELEASED_VERSION = 7
-SMALL_TABLES = {"ledger", "schema_migration", "operator_token"}
+SMALL_TABLES = {"ledger", "schema_migration", "operator_token", "alert_group", "maintenance", "work_counter"}
 """Tables that a migration may read in full while it holds locks."""
 TWO_TABLES = SchemaMigration(
     NEXT,

@@ -128,8 +128,6 @@ def hanging(hang: Hang, tenant: str | None) -> Wording:
     owner = of_tenant(min(hang.tenants)) if len(hang.tenants) == 1 else ""
     location = f" at {hang.location}" if hang.location else ""
     summary = f"handler {hang.handler} has {plural(hang.attempts, 'attempt')}{owner} {state}{location}"
-    if not hang.seqs:
-        return Wording(summary, "pause the handler and restart its workers")
     paused = "handler" if tenant is None else "tenant"
     remedy = f"unless that is expected, end the hang and pause the {paused}, which you must resume after the fix"
     return Wording(summary, remedy, end_command(hang.handler, tenant, include_active=hang.is_looping))

@@ -25,7 +25,7 @@ from redrive.ledger.limits import adaptive_rate, gates
 from redrive.ledger.limits.credentials import describe_rejected_credential
 from redrive.ledger.limits.probe_search import search_probe
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import counters, destinations, failure_streaks, handler_periods, stuck
+from redrive.ledger.tables import counters, destinations, failure_streaks, handler_periods
 from redrive.ledger.tx import Tx
 
 RETENTION_US: Final = 6 * 60 * MINUTE
@@ -66,8 +66,6 @@ def store_report(tx: Tx, now: int, worker: int, report: WorkerReport, rules: Bre
         tx.post(sql("breaker_windows_prune"), (now - max(rules.window_us, SLOWEST_US),))
         counters.delete_idle(tx, now)
     counters.add(tx, now, worker, report)
-    if report.stuck is not None:
-        stuck.record(tx, now, worker, report.stuck)
     handler_periods.add(tx, now, worker, report.handlers)
     return open_breakers
 

@@ -3,7 +3,7 @@
 -- name: alert_groups
 -- Each row, with the time at which its notice's job is due or loses its lease, unless that job has finished,
 -- and the time at which the job was enqueued, unless it has succeeded.
-SELECT g.name, g.state, g.notice, g.tracker,
+SELECT g.name, g.notice, g.tracker,
        (SELECT coalesce(s.leased_until, s.available_at) FROM {schema}.delivery_state s
         WHERE s.seq = g.notice_seq AND s.disposition + 0 <= 1 AND s.hold + 0 = 0),
        (SELECT d.first_due_at FROM {schema}.delivery d JOIN {schema}.delivery_state s ON s.seq = d.seq
@@ -18,13 +18,13 @@ SELECT (SELECT ran_at FROM {schema}.maintenance WHERE job = $1::text),
        (SELECT died_at FROM {schema}.dead_letter ORDER BY dead_letter DESC LIMIT 1)
 
 -- name: alert_tracker_save
--- Store the tracker, unless another worker has changed it. $1 name $2 state $3 tracker $4 previous tracker
-INSERT INTO {schema}.alert_group AS g (name, state, tracker) VALUES ($1::text, $2::text, $3::text)
-ON CONFLICT (name) DO UPDATE SET tracker = excluded.tracker WHERE g.tracker = $4::text
+-- Store the tracker, unless another worker has changed it. $1 name $2 tracker $3 previous tracker
+INSERT INTO {schema}.alert_group AS g (name, tracker) VALUES ($1::text, $2::text)
+ON CONFLICT (name) DO UPDATE SET tracker = excluded.tracker WHERE g.tracker = $3::text
 
 -- name: alert_notice_save
--- $1 name $2 state $3 notice $4 seq
-INSERT INTO {schema}.alert_group (name, state, notice, notice_seq) VALUES ($1::text, $2::text, $3::text, $4::bigint)
+-- $1 name $2 notice $3 seq
+INSERT INTO {schema}.alert_group (name, notice, notice_seq) VALUES ($1::text, $2::text, $3::bigint)
 ON CONFLICT (name) DO UPDATE SET notice = excluded.notice, notice_seq = excluded.notice_seq
 
 -- name: alert_group_delete

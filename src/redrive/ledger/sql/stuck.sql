@@ -3,12 +3,12 @@
 -- name: stuck_clear
 -- Delete a worker's report, and expired reports. $1 worker $2 expired before
 DELETE FROM {schema}.work_counter
-WHERE counter IN ('stuck', 'long_running', 'hogging') AND (detail = $1::text OR counted_at < $2::bigint)
+WHERE counter = 'long_running' AND (detail = $1::text OR counted_at < $2::bigint)
 
 -- name: stuck_reports
 -- $1 reported since
-SELECT handler, destination, total FROM {schema}.work_counter
-WHERE counter IN ('stuck', 'long_running', 'hogging') AND counted_at >= $1::bigint
+SELECT handler, destination FROM {schema}.work_counter
+WHERE counter = 'long_running' AND counted_at >= $1::bigint
 
 -- name: stuck_leases (postgres)
 -- The current lease and the stack of each reported attempt's delivery. $1 JSON [[seq, stack digest], ...]

@@ -167,11 +167,11 @@ UPDATE {schema}.redrive_item SET state = 'skipped', why = 'purged' WHERE redrive
 UPDATE {schema}.redrive SET shown = $2::text WHERE redrive = $1::bigint
 
 -- name: erase_alerts_lock
-SELECT name, state, notice FROM {schema}.alert_group ORDER BY name FOR UPDATE
+SELECT name, notice FROM {schema}.alert_group ORDER BY name FOR UPDATE
 
 -- name: erase_alert_save
--- $1 name $2 state $3 notice
-UPDATE {schema}.alert_group SET state = $2::text, notice = $3::text WHERE name = $1::text
+-- $1 name $2 notice
+UPDATE {schema}.alert_group SET notice = $2::text WHERE name = $1::text
 
 -- name: erase_quotas
 DELETE FROM {schema}.endpoint_quota WHERE tenant = $1::text

@@ -20,9 +20,7 @@ from redrive.ledger.tables import destinations, schedules, tenant_schedules
 from redrive.ledger.tx import Tx
 
 ALERT_SURVEY: Final = "alert survey"
-"""The turn of the worker that surveys the ledger for alerts."""
-EARLIER_ALERT_SURVEY: Final = "alerts"
-"""That turn in releases up to 0.9.0. Each survey postpones it, so that two sets of rules never alternate."""
+"""The ``maintenance`` row whose time is when the next survey for alerts is overdue. Each completed survey sets it."""
 ALERT_REVIEW: Final = "alert review"
 """The ``maintenance`` row whose time is when an alert may next open, resolve or be sent again."""
 _ALERT_REVIEW_EXPIRY_US: Final = 600_000_000

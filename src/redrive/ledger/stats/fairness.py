@@ -126,7 +126,7 @@ def read_statistics(tx: Tx, now: int, window_us: int = WINDOW_US) -> FleetStatis
     claims, empty_claims, lock_wait, attempts, busy_us = tx.rows(sql("figures_work"), (since,))[0]
     worker_slots = [slots for _, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS))]
     capacity_us = tx.rows(sql("figures_slots"), (since, now, now - LIVE_US))[0][0]
-    running_us = sum(now - max(since, attempt.started_at) for attempt in read_reports(tx, now).attempts)
+    running_us = sum(now - max(since, attempt.started_at) for attempt in read_reports(tx, now))
     return FleetStatistics(
         now_at=now,
         since_at=since,

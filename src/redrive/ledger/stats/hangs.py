@@ -12,12 +12,12 @@ from redrive.ledger.tx import Tx
 
 
 class Hang(NamedTuple):
-    """One handler's stalled attempts. Workers of 0.6.0 report only the number that are past their timeout."""
+    """One handler's stalled attempts."""
 
     handler: str
     attempts: int
     since_at: int
-    """When the oldest attempt stalled, or the current time if no worker reports it."""
+    """When the oldest attempt stalled."""
     location: str | None
     """The commonest line, such as ``shop/jobs.py:42 in export``."""
     seqs: tuple[int, ...]
@@ -37,10 +37,8 @@ def find_hangs(tx: Tx, now: int, tenant: str | None = None, *, with_loops: bool 
 
     ``with_loops`` adds the busy loops of handlers that have no stalled attempt.
     """
-    reports = read_reports(tx, now)
-    undescribed = reports.undescribed if tenant is None else Counter()
-    by_handler: dict[str, list[ReportedAttempt]] = {handler: [] for handler in undescribed}
-    for attempt in reports.attempts:
+    by_handler: dict[str, list[ReportedAttempt]] = {}
+    for attempt in read_reports(tx, now):
         is_looping = with_loops and attempt.activity is AttemptActivity.LOOPING
         if (attempt.activity.is_stalled or is_looping) and tenant in (None, attempt.tenant):
             by_handler.setdefault(attempt.handler, []).append(attempt)
@@ -48,21 +46,21 @@ def find_hangs(tx: Tx, now: int, tenant: str | None = None, *, with_loops: bool 
     for handler, reported in by_handler.items():
         attempts = [attempt for attempt in reported if attempt.activity.is_stalled] or reported
         activities = {attempt.activity for attempt in attempts}
-        past_timeout = handler in undescribed or AttemptActivity.PAST_TIMEOUT in activities
+        past_timeout = AttemptActivity.PAST_TIMEOUT in activities
         blocking = [attempt for attempt in attempts if attempt.activity is AttemptActivity.BLOCKING]
         locations = Counter(location for attempt in blocking or attempts if (location := attempt.location))
         hangs.append(
             Hang(
                 handler=handler,
-                attempts=len(attempts) + undescribed[handler],
-                since_at=attempts[0].since_at if attempts else now,
+                attempts=len(attempts),
+                since_at=attempts[0].since_at,
                 location=locations.most_common(1)[0][0] if locations else None,
                 seqs=tuple(attempt.seq for attempt in attempts),
                 tenants=frozenset(attempt.tenant for attempt in attempts),
                 past_timeout=past_timeout,
                 is_certain=past_timeout or bool(blocking) or AttemptActivity.HUNG in activities,
                 blocks_loop=bool(blocking),
-                is_looping=not past_timeout and activities == {AttemptActivity.LOOPING},
+                is_looping=activities == {AttemptActivity.LOOPING},
             )
         )
     return sorted(hangs, key=lambda hang: (hang.since_at, hang.handler))

@@ -1,8 +1,6 @@
 """Each worker's report of its long-running attempts, stored beside the work counters.
 
-A row's ``detail`` is the worker, and its ``destination`` describes one attempt. Attempts past their timeout use the
-counter ``stuck``, which 0.6.0 reads too. Workers of 0.6.0 store only a count per handler, with no description.
-Activities that 0.7.0 does not know use the counter ``hogging``, which it does not read.
+A row's ``detail`` is the worker, and its ``destination`` describes one attempt.
 """
 
 from __future__ import annotations
@@ -18,15 +16,10 @@ from redrive.domain.stack import live_location, stack_id
 from redrive.domain.units import SECOND
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.stacks import store_stack
-from redrive.ledger.tx import Row, Tx
+from redrive.ledger.tx import Tx
 
 EXPIRY_US: Final = 15 * SECOND
 """Workers repeat their reports every few seconds, so older ones belong to a worker that has stopped."""
-_COUNTERS: Final = {
-    AttemptActivity.PAST_TIMEOUT: "stuck",
-    AttemptActivity.BLOCKING: "hogging",
-    AttemptActivity.LOOPING: "hogging",
-}
 
 
 class ReportedAttempt(NamedTuple):
@@ -49,58 +42,36 @@ class ReportedAttempt(NamedTuple):
         return live_location(self.stack)
 
 
-class AttemptReports(NamedTuple):
-    """The reports of all running workers."""
-
-    attempts: list[ReportedAttempt]
-    """Oldest first."""
-    undescribed: Counter[str]
-    """The number of attempts past their timeout on 0.6.0 workers, by handler."""
-
-
 def record_samples(tx: Tx, now: int, worker: int, samples: Sequence[AttemptSample]) -> None:
     """Replace a worker's report."""
     for stack, seq in sorted({sample.stack: sample.key[0] for sample in samples if sample.stack}.items()):
         store_stack(tx, now, seq, stack)
     rows = []
     for sample in samples:
-        counter = _COUNTERS.get(sample.activity, "long_running")
         description = json.dumps([*sample.key, sample.activity, sample.active_us, stack_id(sample.stack)])
-        rows.append((counter, sample.handler, description, str(worker), 1))
-    _replace(tx, now, worker, rows)
-
-
-def record(tx: Tx, now: int, worker: int, counts: Sequence[tuple[str, int]]) -> None:
-    """Replace a worker's report with (handler, count) pairs of attempts past their timeout, as 0.6.0 does."""
-    _replace(tx, now, worker, [("stuck", handler, "", str(worker), count) for handler, count in counts])
-
-
-def _replace(tx: Tx, now: int, worker: int, rows: Sequence[Row]) -> None:
+        rows.append(("long_running", sample.handler, description, str(worker), 1))
     tx.post(sql("stuck_clear"), (str(worker), now - EXPIRY_US))
     tx.post(sql("work_counter_add"), (json.dumps(rows), 0, now))
 
 
-def read_reports(tx: Tx, now: int) -> AttemptReports:
-    """Read the current reports, with one query if there are none and otherwise two."""
-    reports = AttemptReports(attempts=[], undescribed=Counter())
+def read_reports(tx: Tx, now: int) -> list[ReportedAttempt]:
+    """Return the attempts that running workers report, oldest first. Makes one query if there are none, or else two."""
     described: dict[LeaseKey, tuple[str, str, int]] = {}
     lookups = []
-    for handler, description, count in tx.rows(sql("stuck_reports"), (now - EXPIRY_US,)):
-        if description:
-            seq, fence, started_at, activity, active_us, digest = json.loads(description)
-            described[seq, fence, started_at] = handler, activity, active_us
-            lookups.append((fence, seq, digest))
-        else:
-            reports.undescribed[handler] += count
+    for handler, description in tx.rows(sql("stuck_reports"), (now - EXPIRY_US,)):
+        seq, fence, started_at, activity, active_us, digest = json.loads(description)
+        described[seq, fence, started_at] = handler, activity, active_us
+        lookups.append((fence, seq, digest))
     if not lookups:
-        return reports
+        return []
+    attempts = []
     newest_stacks = json.dumps(
         list({seq: digest for _, seq, digest in sorted(lookups, key=lambda row: row[0])}.items())
     )
     for seq, fence, started_at, delivery_id, tenant, stack in tx.rows(sql("stuck_leases"), (newest_stacks,)):
         if (seq, fence, started_at) in described:
             handler, activity, active_us = described[seq, fence, started_at]
-            reports.attempts.append(
+            attempts.append(
                 ReportedAttempt(
                     seq=seq,
                     fence=fence,
@@ -113,12 +84,11 @@ def read_reports(tx: Tx, now: int) -> AttemptReports:
                     stack=stack,
                 )
             )
-    reports.attempts.sort(key=lambda attempt: (attempt.since_at, attempt.seq))
-    return reports
+    return sorted(attempts, key=lambda attempt: (attempt.since_at, attempt.seq))
 
 
 def by_handler(tx: Tx, now: int) -> dict[str, int]:
     """Return the number of attempts past their timeout per handler, summed over all running workers."""
-    attempts, counts = read_reports(tx, now)
-    counts.update(attempt.handler for attempt in attempts if attempt.activity is AttemptActivity.PAST_TIMEOUT)
+    attempts = read_reports(tx, now)
+    counts = Counter(attempt.handler for attempt in attempts if attempt.activity is AttemptActivity.PAST_TIMEOUT)
     return dict(sorted(counts.items()))
