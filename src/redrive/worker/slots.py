@@ -182,10 +182,6 @@ class Slots:
         """Discard the unstarted leases of a failed claim."""
         self._granted.clear()
 
-    def start(self, lease: Lease) -> None:
-        """Start a granted lease, unless it is already running."""
-        self.start_all([lease])
-
     def start_all(self, leases: Sequence[Lease]) -> None:
         """Start the granted leases that are not already running."""
         loop = asyncio.get_running_loop()

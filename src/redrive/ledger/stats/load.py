@@ -9,7 +9,7 @@ from __future__ import annotations
 import enum
 import json
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
@@ -250,11 +250,6 @@ class LoadMeter:
         self.names = ScopeFormatter(tx)
         self._arrivals: dict[tuple[Gate, int], float] = {}
 
-    @cached_property
-    def gates(self) -> Mapping[Gate, GateView]:
-        """The limits and state of every restricted scope. :meth:`limits` is cheaper for known scopes."""
-        return {view.gate: view for view in gates.list_gates(self.tx, self.now)}
-
     def limits(self, scopes: Sequence[Gate]) -> list[GateView]:
         """Return the state of those scopes that have restrictions, and read the new ones in one query."""
         unread = [scope for scope in scopes if scope not in self._limits]
@@ -316,7 +311,7 @@ class LoadMeter:
         separate_slots = webhook_slots(self.tx, self.now) if self._is_webhook_backlog(gate, handler, waiting) else []
         worker_slots = separate_slots or self._regular_slots(handler)
         slots, attempt_us = sum(worker_slots), self.attempt_us
-        if worker_slots and not slots:  # older releases do not report their slots
+        if worker_slots and not slots:  # registered without a number of slots
             slots, attempt_us = len(worker_slots), None
         views = self.limits(scopes)
         rate_gate, rate = _tightest_rate(views)
