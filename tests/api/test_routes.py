@@ -207,11 +207,11 @@ def test_request_errors_share_one_response_format(api_rig: ApiRig) -> None:
 
 
 @pytest.mark.promise("files-as-people-save-them")
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_body_with_a_byte_order_mark_is_accepted(api_rig: ApiRig, encoding: str) -> None:
+@pytest.mark.parametrize(("encoding", "status"), [("utf-8-sig", 200), ("utf-16", 400), ("cp1252", 400)])
+def test_body_must_be_utf8_and_may_have_a_byte_order_mark(api_rig: ApiRig, encoding: str, status: int) -> None:
     body = json.dumps({"events": [{**EVENT, "payload": {"order": "Ä"}}]}, ensure_ascii=False).encode(encoding)
     response = api_rig.person().ask("POST", "/events", content=body, headers={"content-type": "application/json"})
-    assert response.status_code == 200, response.text
+    assert (response.status_code, "not UTF-8" in response.text) == (status, status == 400), response.text
 
 
 @pytest.mark.promise("api-limits")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import codecs
 import json
 import logging.config
 import signal
@@ -30,20 +29,17 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def windows_bytes(text: str, encoding: str) -> bytes:
-    marks = {"utf-8": codecs.BOM_UTF8, "utf-16-le": codecs.BOM_UTF16_LE}
-    return marks[encoding] + text.replace("\n", "\r\n").encode(encoding)
+def windows_bytes(text: str) -> bytes:
+    return text.replace("\n", "\r\n").encode("utf-8-sig")
 
 
 @pytest.mark.slow
 @pytest.mark.promise("files-as-people-save-them")
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le"])
-@pytest.mark.full_except("utf-16-le")
-def test_files_saved_on_windows_are_read(folder: Path, encoding: str) -> None:
-    (folder / "redrive.toml").write_bytes(windows_bytes('environment = "prod"\ntenant = "acme"\n', encoding))
-    (folder / "order.json").write_bytes(windows_bytes('{"order": "Ä-1"}\n', encoding))
-    (folder / "schema.json").write_bytes(windows_bytes('{"type": "object"}', encoding))
-    (folder / "key.secret").write_bytes(windows_bytes("whsec_" + "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n \n", encoding))
+def test_files_saved_on_windows_are_read(folder: Path) -> None:
+    (folder / "redrive.toml").write_bytes(windows_bytes('environment = "prod"\ntenant = "acme"\n'))
+    (folder / "order.json").write_bytes(windows_bytes('{"order": "Ä-1"}\n'))
+    (folder / "schema.json").write_bytes(windows_bytes('{"type": "object"}'))
+    (folder / "key.secret").write_bytes(windows_bytes("whsec_" + "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n \n"))
     ok("init")
     ok("destination", "schema", "set", "order.paid", "@schema.json")
     secret = f"file:{folder}/key.secret"
@@ -78,7 +74,7 @@ def test_files_saved_on_windows_are_read(folder: Path, encoding: str) -> None:
 )
 def test_file_errors_report_their_location(folder: Path, arguments: list[str], expected: str) -> None:
     ok("init")
-    (folder / "blank.json").write_bytes(windows_bytes("\n", "utf-8"))
+    (folder / "blank.json").write_bytes(windows_bytes("\n"))
     (folder / "comma.json").write_text('{\n  "type": "object"\n  "title": "no comma"\n}\n')
     (folder / "large.json").write_text('{"description": "' + 300_000 * "x" + '"}')
     result = run(*arguments, stdin="")

@@ -31,9 +31,15 @@ A, B, C = (to_text("dlv", delivery_id("job", "acme", key)) for key in "abc")
         "DELIVERY  GEN  ERROR\n{a}  0  KeyError, twice\n{b}  0  -",
     ],
 )
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_ids_are_read_from_lists_and_tables(text: str, encoding: str) -> None:
     assert parse_ids(text.format(a=A, b=B, c=C).encode(encoding), "ids.csv") == [A, B]
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "cp1252"])
+def test_other_encodings_are_refused_by_name(encoding: str) -> None:
+    with pytest.raises(InvalidInput, match=r"ids\.csv: .*not UTF-8"):
+        parse_ids(f"delivery,note\n{A},März".encode(encoding), "ids.csv")
 
 
 def test_only_the_delivery_column_of_a_replay_export_is_read() -> None:

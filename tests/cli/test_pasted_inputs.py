@@ -51,7 +51,7 @@ def test_schema_follows_its_declared_draft(draft, keywords, valid, invalid):
 def test_worker_log_is_read_as_text_and_in_dockers_json(line):
     records = (json.dumps({"log": part, "stream": "stderr", "time": AT}) for part in (line[:40], line[40:] + "\r\n"))
     for text in (f"Booting\n{line}\n", "\n".join(records)):
-        (row,) = rows.read(text.encode(), (), [])
+        (row,) = rows.read(text, (), [])
         assert (row.get("jid", "uuid"), row.get("class", "name")) == ("abc", "Mail::Job")
 
 

@@ -51,7 +51,7 @@ def test_doctor_reports_only_the_looping_tasks_in_logs_of_a_real_celery_run(
 def test_prefixes_of_log_collectors_are_ignored(sample: str, prefix: str) -> None:
     text = (SAMPLES / sample).read_text()
     collected = "".join(f"{prefix}{line}\r\n" for line in text.splitlines())
-    assert LogReader().entries(collected.encode("utf-16")) == LogReader().entries(text.encode())
+    assert LogReader().entries(collected.encode("utf-8-sig")) == LogReader().entries(text.encode())
 
 
 @pytest.mark.parametrize("prefetched", [1, 2, 4])

@@ -48,11 +48,7 @@ SWAPPED = "\n".join(",".join(f'"{cell}"' for cell in reversed(row)) for row in C
     [
         CSV.encode(),
         CSV.encode("utf-8-sig"),
-        CSV.encode("utf-16"),
-        CSV.replace(",", "\t").replace('"Timeout\t', "Timeout,").replace('s"', "s").encode("utf-16"),
-        CSV.encode("utf-16-le"),
-        CSV.encode("utf-16-be"),
-        CSV.encode("cp1252"),
+        CSV.replace(",", "\t").replace('"Timeout\t', "Timeout,").replace('s"', "s").encode(),
         CSV.replace("\n", "\r\n").encode(),
         CSV.replace("\n", "\r").encode(),
         CSV.replace("\n", "\n\n,,,,,,\n").encode(),
@@ -67,7 +63,7 @@ SWAPPED = "\n".join(",".join(f'"{cell}"' for cell in reversed(row)) for row in C
         (CSV + CSV).encode(),
         (CSV + "Total,,,3,,,\n").encode(),
         json.dumps([dict(zip(CELLS[0], row, strict=True)) for row in CELLS[1:]], indent=2).encode(),
-        lines(*(dict(zip(CELLS[0], row, strict=True)) for row in CELLS[1:])).encode("utf-16"),
+        lines(*(dict(zip(CELLS[0], row, strict=True)) for row in CELLS[1:])).encode("utf-8-sig"),
         b"```json\n"
         + json.dumps([dict(zip(CELLS[0], row, strict=True)) for row in CELLS[1:]], indent=2).encode()
         + b"\n```\n",
@@ -76,13 +72,20 @@ SWAPPED = "\n".join(",".join(f'"{cell}"' for cell in reversed(row)) for row in C
         + b'{"ti',
     ],
     ids=[
-        *["plain", "mark", "UTF-16", "Excel's Unicode text", "UTF-16 LE", "UTF-16 BE", "ANSI", "CRLF", "CR", "blank"],
+        *["plain", "mark", "tabs", "CRLF", "CR", "blank"],
         *["semicolons", "sep=", "title", "other order", "other names", "blank in time", "German dates", "US dates"],
-        *["twice", "sum", "JSON", "JSON Lines in UTF-16", "JSON from a page", "JSON Lines with others between"],
+        *["twice", "sum", "JSON", "JSON Lines with a mark", "JSON from a page", "JSON Lines with others between"],
     ],
 )
 def test_same_log_parses_equally_in_every_file_format(data: bytes) -> None:
     assert list(dict.fromkeys(read(data))) == EXPECTED
+
+
+@pytest.mark.promise("doctor-reads-what-people-save")
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "cp1252"])
+def test_log_in_another_encoding_is_refused_by_name(encoding: str) -> None:
+    with pytest.raises(InvalidInput, match="not UTF-8"):
+        read(CSV.encode(encoding))
 
 
 SEPARATORS = ",;|\t" * 4

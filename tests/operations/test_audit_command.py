@@ -70,7 +70,7 @@ def test_audit_verify_detects_a_truncated_log_only_when_given_a_checkpoint(folde
     assert "intact: 3 entries" in intact.out
     assert "redrive ledger audit checkpoint" in intact.err
     line = ok("ledger", "audit", "checkpoint").out
-    (folder / "kept").write_text(line, "utf-16")  # as Windows saves it
+    (folder / "kept").write_text(line, "utf-8-sig")  # as Windows saves it
     (folder / "redrive-audit-checkpoint.txt").write_text(line)
     for filename in ("kept", "redrive-audit-checkpoint.txt"):
         assert "checkpoint" in ok("ledger", "audit", "verify", "--checkpoint", filename).out

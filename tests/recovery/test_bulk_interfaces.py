@@ -59,7 +59,7 @@ def test_bulk_commands_read_delivery_ids_from_a_file_or_stdin(testbed: ConsoleRi
     dead = testbed.publish(3)
     testbed.work(INVALID)
     waiting = testbed.publish(3)
-    Path("ids.txt").write_text("\r\n".join(waiting[:2]), encoding="utf-16")
+    Path("ids.txt").write_text("\r\n".join(waiting[:2]), encoding="utf-8-sig")
     ok("cancel", "@ids.txt", *CONFIRM)
     assert states(testbed, waiting) == ["cancelled", "cancelled", "waiting"]
     assert ok("replay", "-", "-o", "json", stdin="\n".join(dead)).json["selected"] == 3

@@ -118,7 +118,7 @@ def test_non_json_file_is_sent_byte_for_byte_when_published_and_corrected(endpoi
         "application/xml": (xml.encode("utf-16"), xml.encode("utf-16")),
         "text/csv": ("order\nÄ\n".encode("utf-8-sig"), "order\nÄ\n".encode("utf-8-sig")),
         "application/json; charset=utf-8": ('{"order": "Ä"}'.encode("utf-8-sig"), '{"order": "Ä"}'.encode()),
-        "application/cloudevents+json": ('{"id": "Ä"}'.encode("utf-16"), '{"id": "Ä"}'.encode()),
+        "application/cloudevents+json": ('{"id": "Ä"}'.encode("utf-8-sig"), '{"id": "Ä"}'.encode()),
     }
     endpoint.answers["/strict"] = 400
     ok("destination", "add", "strict", endpoint.url("/strict"), *QUICK)

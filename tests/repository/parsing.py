@@ -20,7 +20,7 @@ from redrive.domain.gates import Rate
 from redrive.domain.identity import delivery_id, from_text
 from redrive.domain.payload import parse_json_bytes
 from redrive.domain.retry_after import parse_retry_after
-from redrive.domain.text import as_utf8
+from redrive.domain.text import strip_bom
 from redrive.domain.values import duration_us
 from redrive.errors import RedriveError
 from redrive.webhooks.signing import verify
@@ -62,7 +62,7 @@ TARGETS: Final[dict[str, Callable[[bytes], object]]] = {
     "delivery-id": _text(lambda text: from_text("dlv", text)),
     "duration": _text(duration_us),
     "event-filter": _text(EventFilter.parse),
-    "json": lambda data: parse_json_bytes(as_utf8(data), unique_keys=True),
+    "json": lambda data: parse_json_bytes(strip_bom(data), unique_keys=True),
     "key": _text(lambda text: delivery_id("handler", "tenant", text)),
     "rate": _text(Rate.parse),
     "response": _response,

@@ -69,10 +69,9 @@ def test_simulation_scenario_with_an_out_of_range_delivery_count_is_rejected(tex
     assert raised.value.param == "arrivals"
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_files_saved_on_windows_are_read(encoding: str, tmp_path: Path) -> None:
+def test_files_saved_on_windows_are_read(tmp_path: Path) -> None:
     path = tmp_path / "sweep.toml"
-    path.write_text(built_in()["sweep"], encoding=encoding, newline="\r\n")
+    path.write_text(built_in()["sweep"], encoding="utf-8-sig", newline="\r\n")
     assert load(str(path)).deliveries == 240
 
 

@@ -149,6 +149,15 @@ def test_file_secret_is_read_from_disk(tmp_path: Path, content: bytes, expected:
     assert resolve(SecretRef("file", str(path))).reveal() == expected
 
 
+@pytest.mark.promise("files-as-people-save-them")
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
+def test_file_secret_in_utf16_or_utf32_is_never_used_as_a_binary_key(tmp_path: Path, encoding: str) -> None:
+    path = tmp_path / "secret"
+    path.write_text("\ufeffsecret", encoding)
+    with pytest.raises(SecretUnavailable, match="UTF-16"):
+        resolve(SecretRef("file", str(path)))
+
+
 @pytest.mark.parametrize("content", [b"", b"\n", b"\r\n", b"y" * (MAX_SECRET_BYTES + 1), b"y" * 200_000])
 def test_unusable_secret_file_raises_without_leaking_its_content(tmp_path: Path, content: bytes) -> None:
     path = tmp_path / "secret"

@@ -349,7 +349,7 @@ def test_valid_json_bytes_are_accepted(body: bytes) -> None:
         (b'"\xed\xa0\x80"', "not UTF-8 at byte 1"),
         (b'"\xc0\x80"', "not UTF-8"),
         ('"ü"'.encode("latin-1"), "not UTF-8"),
-        ('"a"'.encode("utf-16"), "not JSON: it begins with a byte-order mark"),
+        ('"a"'.encode("utf-16"), "not JSON: it looks like UTF-16"),
         (b"NaN", "$: a number that is not finite"),
         (b'{"a":[0,NaN]}', "$.a[1]: a number that is not finite"),
         (b'{"a":Infinity}', "$.a: a number that is not finite"),

@@ -32,7 +32,7 @@ from redrive.auth.resolver import ResolveActor, is_same_origin, resolve_actor
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Rate
 from redrive.domain.payload import parse_json_bytes
-from redrive.domain.text import as_utf8
+from redrive.domain.text import strip_bom
 from redrive.errors import (
     Forbidden,
     LedgerUnavailable,
@@ -251,7 +251,7 @@ class Api:
                 "the body must be JSON, with Content-Type: application/json", param="content-type"
             )
         try:
-            parsed_body = parse_json_bytes(as_utf8(bytes(body)), unique_keys=True)
+            parsed_body = parse_json_bytes(strip_bom(bytes(body)), unique_keys=True)
         except PayloadInvalid as exc:
             raise errors.BadRequest(exc.message.replace("the payload", "the body", 1)) from None
         if not isinstance(parsed_body, dict):

@@ -10,7 +10,8 @@ from redrive.cli.session import CliSession
 from redrive.config.editing import add_settings
 from redrive.config.settings import FILE, Settings, load
 from redrive.domain.hints import without_credentials
-from redrive.domain.toml import decode_toml, parse_toml
+from redrive.domain.text import decode_text
+from redrive.domain.toml import parse_toml
 from redrive.errors import ConfigError
 from redrive.ledger import opening
 
@@ -86,4 +87,4 @@ def _given_values(session: CliSession) -> dict[str, str]:
 
 
 def _read_toml(name: str) -> dict[str, Any]:
-    return parse_toml(decode_toml(Path(name).read_bytes(), name), name) if Path(name).exists() else {}
+    return parse_toml(decode_text(Path(name).read_bytes(), name), name) if Path(name).exists() else {}

@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Final
 
-from redrive.domain.text import as_utf8
+from redrive.domain.text import strip_bom
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, PayloadTooLarge
 from redrive.ledger import times
@@ -65,12 +65,12 @@ def read_payload(text: str, limit: int, param: str = "payload", hint: str | None
 def read_event(text: str, limit: int, content_type: str) -> bytes:
     """Read an event's payload like :func:`read_payload`.
 
-    JSON is converted to UTF-8 without a byte-order mark (RFC 8259, 8.1). Other content types are left unchanged.
+    JSON loses its UTF-8 byte-order mark (RFC 8259, 8.1). Other content types are left unchanged.
     """
     from redrive.webhooks.publish import is_json_type  # slow to load, and few commands need it
 
     body = read_payload(text, limit)
-    return as_utf8(body) if is_json_type(content_type) else body
+    return strip_bom(body) if is_json_type(content_type) else body
 
 
 def looks_like_json(body: bytes) -> bool:

@@ -37,6 +37,7 @@ from redrive.domain.gates import Gate, Limit
 from redrive.domain.options import errors_at
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.spelling import closest_name, did_you_mean
+from redrive.domain.text import decode_text
 from redrive.domain.values import check_label
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.tables.retention import RetentionRules
@@ -631,7 +632,7 @@ def _load_toml(path: Path, file_name: str) -> dict[str, Any]:
             if len(content) > MAX_FILE_BYTES:
                 hint = "check that this is the right file, and remove unused profiles and tables"
                 raise InvalidInput(f"{file_name} is larger than {MAX_FILE_BYTES // MIB} MiB", hint=hint)
-            return toml.parse_toml(toml.decode_toml(content, file_name), file_name)
+            return toml.parse_toml(decode_text(content, file_name), file_name)
     except FileNotFoundError:
         if path.is_symlink():
             raise ConfigError(f"{file_name} is a link to a file that does not exist", param="config") from None

@@ -1,4 +1,4 @@
-"""Reads CSV, JSON Lines, a JSON document or a worker's text log, detecting the separator and encoding."""
+"""Reads CSV, JSON Lines, a JSON document or a worker's text log, detecting the format and the separator."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from redrive.doctor import celery_text, large_json, text_logs
 from redrive.doctor.cells import is_time, parse_json
-from redrive.domain.text import as_utf8
+from redrive.domain.text import decode_text
 from redrive.errors import InvalidInput
 
 MAX_BYTES: Final = 100 * 1024 * 1024
@@ -88,12 +88,12 @@ def normalize_keys(document: Mapping[Any, Any]) -> dict[str, Any]:
     return {normalize_name(name): value for name, value in document.items()}
 
 
-def read(data: bytes | str, known: Collection[str], notes: list[str]) -> Iterator[LogRow]:
+def read(text: str, known: Collection[str], notes: list[str]) -> Iterator[LogRow]:
     """Read a file's rows. ``known`` holds the normalized column names that identify a CSV header.
 
     Skipped input is reported in ``notes``. Raises :class:`InvalidInput` if the file has no supported format.
     """
-    text = text_logs.unwrap(decode_file(data) if isinstance(data, bytes) else data, notes)
+    text = text_logs.unwrap(text, notes)
     first_char = _VISIBLE.search(text)
     if not first_char:
         raise _input_error("the file is empty", None)
@@ -113,21 +113,11 @@ def read(data: bytes | str, known: Collection[str], notes: list[str]) -> Iterato
 
 
 def decode_file(data: bytes) -> str:
-    """Decode a file and normalize its line endings. Raises :class:`InvalidInput` for a binary format."""
+    """Decode a file and normalize its line endings. Raises :class:`InvalidInput` unless it is UTF-8 text."""
     for signature, kind in _BINARY_SIGNATURES.items():
         if data.startswith(signature):
             raise _input_error(f"the file is {kind}", "unpack it, or save it as CSV")
-    data = as_utf8(data)
-    head = data[:1000]
-    for encoding, zeros in (("utf-16-le", head[1::2]), ("utf-16-be", head[::2])):  # no byte order mark
-        if 2 * zeros.count(0) > len(zeros):
-            data = data.decode(encoding, "replace").encode()
-            break
-    data = data.replace(b"\r\n", b"\n").replace(b"\r", b"\n")
-    try:
-        return data.decode()
-    except UnicodeDecodeError:
-        return data.decode("cp1252", "replace")  # Excel's default CSV encoding
+    return decode_text(data, "the file", "from").replace("\r\n", "\n").replace("\r", "\n")
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable
 from itertools import accumulate
 from typing import Self
 
-from redrive.domain.text import as_utf8
+from redrive.domain.text import is_wide_text, strip_bom
 from redrive.errors import PayloadInvalid
 
 MAX_DEPTH = 64
@@ -162,7 +162,9 @@ def parse_json_bytes(body: bytes, *, unique_keys: bool = False) -> object:
             raise PayloadInvalid(f"the payload is nested deeper than {MAX_DEPTH} levels", param="payload")
         value, reason = _parse(text, validate_values=_may_have_invalid_values(body), unique_keys=unique_keys)
     if reason is not None:
-        if as_utf8(body) != body:
+        if is_wide_text(body):
+            reason = "the payload is not JSON: it looks like UTF-16 or UTF-32; encode it as UTF-8"
+        elif strip_bom(body) != body:
             reason = "the payload is not JSON: it begins with a byte-order mark"
         raise PayloadInvalid(reason, param="payload")
     return value
@@ -172,7 +174,7 @@ def _decode(body: bytes) -> tuple[str, str | None]:
     try:
         return body.decode("utf-8"), None
     except UnicodeDecodeError as error:
-        return "", f"the payload is not UTF-8 at byte {error.start}"
+        return "", f"the payload is not UTF-8 at byte {error.start}; encode JSON as UTF-8"
 
 
 def _parse(text: str, *, validate_values: bool, unique_keys: bool) -> tuple[object, str | None]:

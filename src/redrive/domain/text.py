@@ -1,4 +1,4 @@
-"""Decoding of text files that have a byte-order mark, such as UTF-16 files saved on Windows."""
+"""Decodes text files, and formats text for people."""
 
 from __future__ import annotations
 
@@ -8,28 +8,34 @@ from collections.abc import Collection
 from itertools import islice
 from typing import Final
 
-_MARKS: Final = (
-    (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF32_LE, "utf-32-le"),  # check first: this mark starts with the UTF-16 mark
-    (codecs.BOM_UTF32_BE, "utf-32-be"),
-    (codecs.BOM_UTF16_LE, "utf-16-le"),
-    (codecs.BOM_UTF16_BE, "utf-16-be"),
-)
+from redrive.errors import InvalidInput
 
+WIDE_MARKS: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE, codecs.BOM_UTF32_BE)
+"""The byte-order marks of UTF-16 and UTF-32. That of UTF-32-LE starts with that of UTF-16-LE."""
 _UNPRINTABLE: Final = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
 _MAX_NAMES: Final = 10
 
 
-def as_utf8(data: bytes) -> bytes:
-    """Convert text with a byte-order mark to plain UTF-8. Return it unchanged if it has no mark or fails to decode."""
-    for mark, encoding in _MARKS:
-        if data.startswith(mark):
-            body = data[len(mark) :]
-            try:
-                return body if encoding == "utf-8" else body.decode(encoding).encode()
-            except UnicodeError:
-                return data
-    return data
+def decode_text(data: bytes, name: str, param: str | None = None) -> str:
+    """Decode UTF-8, with or without a byte-order mark. Raises :class:`InvalidInput` with ``name`` and the line."""
+    try:
+        if not is_wide_text(data):
+            return data.decode("utf-8-sig")
+        problem = "it looks like UTF-16 or UTF-32"
+    except UnicodeDecodeError as error:
+        line = error.object.count(b"\n", 0, error.start) + 1
+        problem = f"line {line} has the byte 0x{error.object[error.start]:02X}"
+    raise InvalidInput(f"{name} is not UTF-8: {problem}", param=param, hint="save it again as UTF-8")
+
+
+def is_wide_text(data: bytes) -> bool:
+    """Return whether text starts like UTF-16 or UTF-32. Without a byte-order mark, it can also be valid UTF-8."""
+    return data.startswith(WIDE_MARKS) or (len(data) > 1 and data[:2].count(0) == 1)
+
+
+def strip_bom(data: bytes) -> bytes:
+    """Remove the UTF-8 byte-order mark that Windows programs write."""
+    return data.removeprefix(codecs.BOM_UTF8)
 
 
 def escape_controls(text: object) -> str:

@@ -1,4 +1,4 @@
-"""Decoding and parsing of TOML files."""
+"""Parsing of TOML files."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import re
 from tomllib import loads
 from typing import Any, Final
 
-from redrive.domain.text import as_utf8
 from redrive.errors import InvalidInput
 
 MAX_DEPTH: Final = 64
@@ -24,15 +23,6 @@ _UNQUOTED_STAR: Final = re.compile(r"^[ \t]*+\[limits\.[\w. -]*+\*", re.MULTILIN
 _BRACKET_OR_DOTTED_KEY: Final = re.compile(r"[\[\]{}]|(?:\.[ \t]*+[\w-]++[ \t]*+){2,}+")
 
 
-def decode_toml(content: bytes, filename: str) -> str:
-    """Decode UTF-8, or UTF-16 or UTF-32 with a byte-order mark. Raises :class:`InvalidInput` with the line number."""
-    try:
-        return as_utf8(content).decode()
-    except UnicodeDecodeError as error:
-        line = error.object.count(b"\n", 0, error.start) + 1
-        raise InvalidInput(f"{filename} is not UTF-8 (at line {line})", hint="save it again as UTF-8") from None
-
-
 def parse_toml(text: str, filename: str, example: str = 'lease = "30s"') -> dict[str, Any]:
     """Parse a document. Raises :class:`InvalidInput` with the line number, and ``example`` of a valid line."""
     _check_depth(text, filename)
@@ -46,7 +36,10 @@ def parse_toml(text: str, filename: str, example: str = 'lease = "30s"') -> dict
 
 
 def _check_depth(text: str, filename: str) -> None:
-    """Refuse deep nesting before parsing, because the parser's cost grows with the square of a key's length."""
+    """Refuse deep nesting before parsing, because the parser's cost grows with the square of a key's length.
+
+    tomllib's own limit of 1,000 parts is too high: 80 KB of such keys take over 150 MB of memory.
+    """
     structure, depth = _STRING_OR_COMMENT.sub(lambda match: "x" + "\n" * match[0].count("\n"), text), 0
     for match in _BRACKET_OR_DOTTED_KEY.finditer(structure):
         symbol = match[0]

@@ -18,7 +18,8 @@ from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import MAX_CONCURRENCY, MAX_TOKENS, Limit, Rate
 from redrive.domain.options import errors_at
 from redrive.domain.policy import DURATION_FIELDS, JOBS, MAX_ATTEMPTS, WEBHOOKS, Jitter, OnUnknown, ResolvedPolicy
-from redrive.domain.toml import decode_toml, parse_toml
+from redrive.domain.text import decode_text
+from redrive.domain.toml import parse_toml
 from redrive.domain.units import DAY, HOUR, SECOND
 from redrive.errors import InvalidInput
 from redrive.simulation.toml_table import TomlTable
@@ -156,7 +157,7 @@ def load(name_or_path: str) -> Scenario:
             f"{name_or_path} is larger than {MAX_BYTES // 1024} KiB", param="scenario", hint="merge or remove entries"
         )
     with errors_at(param="scenario"):
-        text = decode_toml(data, name_or_path)
+        text = decode_text(data, name_or_path)
     return parse(text, name_or_path)
 
 

@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Literal, NoReturn
 
-from redrive.domain.text import as_utf8
+from redrive.domain.text import WIDE_MARKS, strip_bom
 from redrive.errors import ConfigError, InvalidInput, RedriveError
 from redrive.process.unix import IS_UNIX
 
@@ -162,7 +162,9 @@ def read_value(ref: SecretRef, environ: Mapping[str, str] | None = None) -> byte
             raise _unavailable_error(ref, "is not set")
         value = text.encode("utf-8", "surrogateescape")
     else:
-        value = as_utf8(_read_file(ref))
+        value = strip_bom(_read_file(ref))
+        if value.startswith(WIDE_MARKS):  # a key may be binary, so these bytes would otherwise sign requests
+            raise _unavailable_error(ref, "is saved as UTF-16 or UTF-32; save it again as UTF-8")
     return value.strip(b" \t\r\n")
 
 

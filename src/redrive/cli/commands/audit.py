@@ -15,7 +15,7 @@ from redrive.cli.filters import After, All, Limit, filter_option, iter_pages, pr
 from redrive.cli.output import escape_controls, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_file, read_past
-from redrive.domain.text import as_utf8
+from redrive.domain.text import decode_text
 from redrive.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -176,10 +176,7 @@ def _read_checkpoints(source: str) -> str:
             param="checkpoint",
             hint="check that this is the right file, or pass only its latest lines",
         )
-    try:
-        return as_utf8(content).decode()
-    except UnicodeDecodeError:
-        raise InvalidInput(f"the checkpoint file {source} is not text", param="checkpoint") from None
+    return decode_text(content, f"the checkpoint file {source}", "checkpoint")
 
 
 def checkpoint(session: CliSession) -> int | None:

@@ -32,7 +32,7 @@ from redrive.domain.ordering import OnDead
 from redrive.domain.payload import canonical_json, parse_json_bytes
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import JOBS, Policy
-from redrive.domain.text import as_utf8
+from redrive.domain.text import strip_bom
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, PayloadInvalid, RedriveError, UnknownHandler
 from redrive.process.dry_run import stop_if_dry_run
@@ -183,7 +183,7 @@ def enqueue(
     app = session.backend(handlers=not allow_unknown)
     max_bytes = app.max_payload_bytes
     body = app.rejections.count_error(
-        lambda: parse_json_bytes(as_utf8(read_payload(payload, max_bytes)), unique_keys=True)
+        lambda: parse_json_bytes(strip_bom(read_payload(payload, max_bytes)), unique_keys=True)
     )
     policy = with_options(_default_policy(app, handler, allow_unknown) if default_policy else Policy(), options)
     try:

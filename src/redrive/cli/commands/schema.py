@@ -13,8 +13,8 @@ from redrive.cli.command import WhyNot, command
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_payload
 from redrive.domain.spelling import did_you_mean
-from redrive.domain.text import as_utf8
-from redrive.errors import InvalidInput, NotFound
+from redrive.domain.text import decode_text
+from redrive.errors import NotFound
 from redrive.webhooks.schemas import MAX_SCHEMA_BYTES, schema_name
 
 group = typer.Typer(help="Manage the JSON Schemas that validate event payloads.", no_args_is_help=True)
@@ -42,11 +42,7 @@ def set_(
 
     Example: redrive destination schema set order.paid @order-paid.schema.json
     """
-    body = as_utf8(read_payload(schema, MAX_SCHEMA_BYTES, "schema", None))
-    try:
-        text = body.decode("utf-8")
-    except UnicodeDecodeError:
-        raise InvalidInput("the schema is not UTF-8", param="schema") from None
+    text = decode_text(read_payload(schema, MAX_SCHEMA_BYTES, "schema", None), "the schema", "schema")
     session.backend().destinations.set_schema(event_type, text, actor=session.actor, reason=reason, version=version)
     if session.out.is_table:
         session.out.line(f"payloads of {schema_name(event_type, version)} must satisfy the schema from now on")
