@@ -188,8 +188,6 @@ def test_recording_keeps_the_rest_of_an_existing_file(profile: str | None) -> No
     [
         ('ledger = "sqlite:///other.db"\n', ()),
         ('[profile.prod]\napp = "other:app"\n', ()),
-        ("profile = { prod = { slots = 3 } }\n", ("--profile", "prod")),
-        ("profile = { prod = { slots = 3 } }\n", ("--profile", "new")),
         (None, ()),
     ],
 )

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-import json
 import os
-import re
 import shutil
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Mapping, MutableMapping
 from pathlib import Path
+from typing import Any
 
+import tomlkit
+from tomlkit.exceptions import TOMLKitError
+
+from redrive.domain.text import decode_text
 from redrive.domain.toml import parse_toml
 from redrive.errors import InvalidInput
 
@@ -20,29 +23,26 @@ def add_settings(path: Path, values: Mapping[str, str], profile: str | None = No
     Return False, and leave the file as it is, if it cannot be written or the edit would change any other value.
     """
     try:
-        old_text = path.read_bytes().decode() if path.exists() else ""
-        expected = parse_toml(old_text, str(path))
-        table = expected if profile is None else expected.setdefault("profile", {}).setdefault(profile, {})
-        table.update(values)
-        new_text = _insert(old_text, values, profile)
-        if parse_toml(new_text, str(path)) != expected:
+        old_text = decode_text(path.read_bytes(), str(path)) if path.exists() else ""
+        expected, document = parse_toml(old_text, str(path)), tomlkit.parse(old_text)
+        _update(expected, values, profile)
+        _update(document, values, profile)
+        new_text = document.as_string()
+        if parse_toml(new_text, str(path)) != expected:  # tomlkit can misplace values among dotted keys
             return False
         _write(path.resolve(), new_text.encode())
-    except (OSError, UnicodeError, InvalidInput):
+    except (OSError, ValueError, TOMLKitError, InvalidInput):
         return False
     return True
 
 
-def _insert(text: str, values: Mapping[str, str], profile: str | None) -> str:
-    newline = "\r\n" if "\r\n" in text else "\n"
-    lines = "".join(f"{name} = {json.dumps(value, ensure_ascii=False)}{newline}" for name, value in values.items())
-    separator = newline if text else ""
+def _update(document: MutableMapping[str, Any], values: Mapping[str, str], profile: str | None) -> None:
     if profile is None:
-        return f"{lines}{separator}{text}"
-    key = profile if re.fullmatch(r"[\w-]+", profile, re.ASCII) else json.dumps(profile, ensure_ascii=False)
-    if header := re.search(rf"^\[profile\.{re.escape(key)}].*\n", text, re.MULTILINE):
-        return f"{text[: header.end()]}{lines}{text[header.end() :]}"
-    return f"{text}{separator}[profile.{key}]{newline}{lines}"
+        document.update(values)
+    elif profile in document.setdefault("profile", {}):
+        document["profile"][profile].update(values)
+    else:
+        document["profile"][profile] = values
 
 
 def _write(path: Path, content: bytes) -> None:
