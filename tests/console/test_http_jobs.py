@@ -6,6 +6,7 @@ import pytest
 from starlette.testclient import TestClient
 from tests.support.cli_rig import run
 from tests.support.endpoints_rig import add_internal
+from tests.support.exposition import read
 from tests.support.policies import full_policy
 
 from redrive.console import Console
@@ -66,4 +67,4 @@ def test_commands_take_its_name_and_suggest_no_tenant(saas, failing):
         result = run(*command.split(), "--ledger", saas.url)
         assert (expected in result.out, "error:" in result.err) == (True, False), (command, result)
         assert not EMPTY_TENANT.findall(result.out + result.err), command
-    assert 'handler="http/jobs.digest",tenant="",destination="jobs"' in saas.app.metrics()
+    assert read(saas.app.metrics())("redrive_attempts_total", handler="http/jobs.digest", tenant="", destination="jobs")

@@ -2,19 +2,20 @@
 
 One exporter covers all workers. Counters are stored in the ledger, where workers update them once a second, so they
 survive restarts.
-
-Format: https://prometheus.io/docs/instrumenting/exposition_formats/#text-based-format
 """
 
 from __future__ import annotations
 
-import json
 import math
-import re
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import accumulate
 from typing import Any, Final, Protocol
+
+from prometheus_client import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
+from prometheus_client.parser import text_string_to_metric_families
 
 from redrive import __version__
 from redrive.domain.metrics import (
@@ -46,14 +47,12 @@ from redrive.ledger.tables.counters import CounterRow
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.tx import Tx
 
-CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
+CONTENT_TYPE: Final = CONTENT_TYPE_PLAIN_0_0_4
 Labels = Mapping[str, str]
-Samples = Iterable[tuple[Labels, float]]
-_ESCAPES: Final = str.maketrans({"\\": r"\\", "\n": r"\n", '"': r"\""})
+Samples = Sequence[tuple[Labels, float]]
 _NO_LABELS: Final[Labels] = {}
 _MAX_FAILURE_SERIES: Final = 100
 """Maximum number of series for the failures of destinations, of handlers and of tenants."""
-_LABEL: Final = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)"')
 
 
 class QueueGauges(Protocol):
@@ -80,8 +79,8 @@ def render_metrics(
     """Render all metrics. Blocks for a few ledger queries, whose cost does not grow with the ledger."""
     started_at = time.perf_counter()
 
-    def query(tx: Tx) -> _ExpositionBuilder:
-        snapshot, page = gauges.read(tx, ledger.estimate()), _ExpositionBuilder()
+    def query(tx: Tx) -> _ScrapeCollector:
+        snapshot, page = gauges.read(tx, ledger.estimate()), _ScrapeCollector()
         failures = CurrentFailures(tx, snapshot.now_at, with_advice=False)
         _add_delivery_metrics(page, snapshot)
         _add_blocker_metrics(page, survey_health(tx, snapshot.now_at, limit=0, failures=failures))
@@ -99,70 +98,68 @@ def render_metrics(
     page.gauge(
         "redrive_scrape_duration_seconds", "Time taken to collect these metrics", time.perf_counter() - started_at
     )
-    return page.text()
+    return generate_latest(page).decode()
 
 
 def parse_metrics(text: str) -> list[dict[str, Any]]:
     """Convert the result of :func:`render_metrics` to one JSON object per metric. ``+Inf`` stays a string."""
-    metrics: list[dict[str, Any]] = []
-    for line in filter(None, text.split("\n")):
-        if line.startswith("# HELP "):
-            name, help_text = line.split(" ", 3)[2:]
-            metrics.append({"name": name, "help": help_text, "type": "", "samples": []})
-        elif line.startswith("# TYPE "):
-            metrics[-1]["type"] = line.rpartition(" ")[2]
-        else:
-            series, _, value = line.rpartition(" ")
-            name, _, label_text = series.partition("{")
-            labels = {label: json.loads(f'"{quoted}"', strict=False) for label, quoted in _LABEL.findall(label_text)}
-            number = value if value == "+Inf" else json.loads(value)
-            metrics[-1]["samples"].append({"name": name, "labels": labels, "value": number})
-    return metrics
+    return [
+        {
+            "name": f"{metric.name}_total" if metric.type == "counter" else metric.name,
+            "help": metric.documentation,
+            "type": metric.type,
+            "samples": [
+                {"name": sample.name, "labels": sample.labels, "value": _json_number(sample.value)}
+                for sample in metric.samples
+            ],
+        }
+        for metric in text_string_to_metric_families(text)
+    ]
 
 
-class _ExpositionBuilder:
-    """A builder for the Prometheus text format."""
+def _json_number(value: float) -> float | str:
+    if value == math.inf:
+        return "+Inf"
+    return int(value) if value.is_integer() else value
+
+
+class _ScrapeCollector:
+    """A Prometheus collector that holds the metrics of one scrape."""
 
     def __init__(self) -> None:
-        self._lines: list[str] = []
+        self._metrics: list[Metric] = []
 
-    def text(self) -> str:
-        return "\n".join([*self._lines, ""])
+    def collect(self) -> list[Metric]:
+        return self._metrics
 
     def gauge(self, name: str, about: str, value: float | Samples) -> None:
-        self._add_family(name, "gauge", about, value)
+        self._add(GaugeMetricFamily, name, about, value)
 
     def counter(self, name: str, about: str, value: float | Samples) -> None:
-        self._add_family(name, "counter", about, value)
+        self._add(CounterMetricFamily, name, about, value)
 
     def histogram(
-        self, name: str, about: str, bounds_s: Sequence[float], series: Iterable[tuple[Labels, Mapping[str, int]]]
+        self, name: str, about: str, bounds_s: Sequence[float], series: Sequence[tuple[Labels, Mapping[str, int]]]
     ) -> None:
         """Add a histogram. ``series`` has non-cumulative bucket counts, and the sum in microseconds at ``SUM``."""
-        self._add_header(name, "histogram", about)
+        metric = HistogramMetricFamily(name, about, labels=list(series[0][0]) if series else [])
+        buckets = bucket_names(bounds_s)
         for labels, counts in series:
-            total = 0
-            for bucket in bucket_names(bounds_s):
-                total += counts.get(bucket, 0)
-                self._add_sample(f"{name}_bucket", {**labels, "le": bucket}, total)
-            self._add_sample(f"{name}_sum", labels, counts.get(SUM, 0) / 1e6)
-            self._add_sample(f"{name}_count", labels, total)
+            totals = accumulate(counts.get(bucket, 0) for bucket in buckets)
+            metric.add_metric(list(labels.values()), list(zip(buckets, totals, strict=True)), counts.get(SUM, 0) / 1e6)
+        self._metrics.append(metric)
 
-    def _add_family(self, name: str, kind: str, help_text: str, value: float | Samples) -> None:
-        self._add_header(name, kind, help_text)
-        for labels, sample in [(_NO_LABELS, value)] if isinstance(value, int | float) else value:
-            self._add_sample(name, labels, sample)
-
-    def _add_header(self, name: str, kind: str, help_text: str) -> None:
-        self._lines += [f"# HELP {name} {help_text}", f"# TYPE {name} {kind}"]
-
-    def _add_sample(self, name: str, labels: Labels, value: float) -> None:
-        label_text = ",".join(f'{label}="{text.translate(_ESCAPES)}"' for label, text in labels.items())
-        number = "+Inf" if value == math.inf else repr(value)
-        self._lines.append(f"{name}{{{label_text}}} {number}" if label_text else f"{name} {number}")
+    def _add(
+        self, kind: type[GaugeMetricFamily | CounterMetricFamily], name: str, about: str, value: float | Samples
+    ) -> None:
+        samples = [(_NO_LABELS, value)] if isinstance(value, int | float) else value
+        metric = kind(name, about, labels=list(samples[0][0]) if samples else [])
+        for labels, sample in samples:
+            metric.add_metric(list(labels.values()), sample)
+        self._metrics.append(metric)
 
 
-def _add_delivery_metrics(page: _ExpositionBuilder, snapshot: Gauges) -> None:
+def _add_delivery_metrics(page: _ScrapeCollector, snapshot: Gauges) -> None:
     due = snapshot.due
     build = {"version": __version__, "environment": snapshot.environment, "schema": str(snapshot.schema_version)}
     page.gauge("redrive_build_info", "Exporter version, ledger environment and schema version", [(build, 1)])
@@ -211,7 +208,7 @@ def _add_delivery_metrics(page: _ExpositionBuilder, snapshot: Gauges) -> None:
     )
 
 
-def _add_blocker_metrics(page: _ExpositionBuilder, report: HealthReport) -> None:
+def _add_blocker_metrics(page: _ScrapeCollector, report: HealthReport) -> None:
     series = [
         ({"code": total.code, "severity": total.severity, "scope": total.scope}, total) for total in report.totals
     ]
@@ -232,7 +229,7 @@ def _add_blocker_metrics(page: _ExpositionBuilder, report: HealthReport) -> None
     )
 
 
-def _add_failure_metrics(page: _ExpositionBuilder, report: FailureReport, marks: list[ExpectedCause]) -> None:
+def _add_failure_metrics(page: _ScrapeCollector, report: FailureReport, marks: list[ExpectedCause]) -> None:
     def age_us(group: FailureGroup) -> int:
         return max(report.as_of_at, group.last_seen_at) - group.first_seen_at  # a snapshot does not age by itself
 
@@ -281,7 +278,7 @@ def _add_failure_metrics(page: _ExpositionBuilder, report: FailureReport, marks:
 
 
 def _add_dead_letter_metrics(
-    page: _ExpositionBuilder, now: int, totals: Sequence[DeadLetterTotal], omitted: Mapping[str, int]
+    page: _ScrapeCollector, now: int, totals: Sequence[DeadLetterTotal], omitted: Mapping[str, int]
 ) -> None:
     series = [(dict(zip(total._fields[:4], total[:4], strict=True)), total) for total in totals]
     page.gauge(
@@ -301,7 +298,7 @@ def _add_dead_letter_metrics(
     )
 
 
-def _add_pause_metrics(page: _ExpositionBuilder, snapshot: Gauges) -> None:
+def _add_pause_metrics(page: _ScrapeCollector, snapshot: Gauges) -> None:
     page.gauge(
         "redrive_destination_paused",
         "Destinations that an operator paused, or that are disabled",
@@ -314,7 +311,7 @@ def _add_pause_metrics(page: _ExpositionBuilder, snapshot: Gauges) -> None:
     )
 
 
-def _add_replay_metrics(page: _ExpositionBuilder, snapshot: Gauges) -> None:
+def _add_replay_metrics(page: _ScrapeCollector, snapshot: Gauges) -> None:
     items = Counter({"to_go": 0, "under_way": 0, "delivered": 0, "failed": 0, "skipped": 0})
     states = Counter({"releasing": 0, "halted": 0})
     for replay in snapshot.releases:
@@ -338,7 +335,7 @@ def _add_replay_metrics(page: _ExpositionBuilder, snapshot: Gauges) -> None:
     page.gauge("redrive_release_rate_limit", "Combined rate limit of running replays, in deliveries per second", rate)
 
 
-def _add_storage_metrics(page: _ExpositionBuilder, storage: LedgerStorage) -> None:
+def _add_storage_metrics(page: _ScrapeCollector, storage: LedgerStorage) -> None:
     page.gauge("redrive_ledger_size_bytes", "Size of the ledger on disk", storage.size)
     page.gauge("redrive_ledger_daily_growth_bytes", "Estimated size of a day's new deliveries", storage.daily_growth)
     page.gauge(
@@ -358,7 +355,7 @@ def _add_storage_metrics(page: _ExpositionBuilder, storage: LedgerStorage) -> No
     )
 
 
-def _add_sweep_metrics(page: _ExpositionBuilder, backlogs: Mapping[str, SweepBacklog | None]) -> None:
+def _add_sweep_metrics(page: _ScrapeCollector, backlogs: Mapping[str, SweepBacklog | None]) -> None:
     measured_backlogs = [({"policy": policy}, backlog) for policy, backlog in backlogs.items() if backlog is not None]
     page.gauge(
         "redrive_sweep_metrics_up",
@@ -377,7 +374,7 @@ def _add_sweep_metrics(page: _ExpositionBuilder, backlogs: Mapping[str, SweepBac
     )
 
 
-def _add_queue_metrics(page: _ExpositionBuilder, queues: Sequence[QueueGauges]) -> None:
+def _add_queue_metrics(page: _ScrapeCollector, queues: Sequence[QueueGauges]) -> None:
     if not queues:
         return
     page.gauge(
@@ -402,7 +399,7 @@ def _add_queue_metrics(page: _ExpositionBuilder, queues: Sequence[QueueGauges]) 
     )
 
 
-def _add_counters(page: _ExpositionBuilder, snapshot: Gauges, totals: Iterable[CounterRow]) -> None:
+def _add_counters(page: _ScrapeCollector, snapshot: Gauges, totals: Iterable[CounterRow]) -> None:
     totals_by_kind: dict[str, list[CounterRow]] = {kind: [] for kind in WorkerCounter}
     for total in totals:
         totals_by_kind.setdefault(total.counted, []).append(total)

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from redrive.domain.handlers import WEBHOOK
-from redrive.insight.metrics import render_metrics
+from redrive.insight.metrics import parse_metrics, render_metrics
 from redrive.ledger.tables.counters import MAX_DESTINATIONS, OTHER
 from redrive.rehearsal.names import TENANTS
 from redrive.rehearsal.receiver import WORKING
@@ -38,13 +38,13 @@ def metrics(rig: RehearsalHarness) -> Iterator[str]:
 
 def _deliveries_counted(rig: RehearsalHarness) -> Counter[str]:
     """Scrape the metrics, and return the successful attempts by destination label."""
-    labels = {name: f'handler="{WEBHOOK}",tenant="{name}",destination="{name}"' for name in TENANTS}
-    labels[OTHER] = f'tenant="",destination="{OTHER}"'
+    expected = {name: {"handler": WEBHOOK, "tenant": name} for name in TENANTS} | {OTHER: {"tenant": ""}}
+    scraped = {metric["name"]: metric["samples"] for metric in parse_metrics(render_metrics(rig.app.ledger))}
     counts: Counter[str] = Counter()
-    for line in render_metrics(rig.app.ledger).splitlines():
-        for name, text in labels.items():
-            if line.startswith("redrive_attempts_total{") and f'{text},outcome="delivered"' in line:
-                counts[name] += int(line.rpartition(" ")[2])
+    for sample in scraped["redrive_attempts_total"]:
+        for name, labels in expected.items():
+            if {**labels, "destination": name, "outcome": "delivered"}.items() <= sample["labels"].items():
+                counts[name] += sample["value"]
     return counts
 
 
