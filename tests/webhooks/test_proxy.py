@@ -3,6 +3,7 @@
 import asyncio
 import os
 import socket
+import ssl
 from base64 import b64encode
 from ipaddress import ip_address
 from pathlib import Path
@@ -11,6 +12,7 @@ import pytest
 from tests.support.cli_rig import ok, run
 from tests.support.endpoints_rig import add_internal
 from tests.support.scripted_server import ReadRequest, ScriptedServer, Send, Tunnel
+from tests.support.services.nginx import _write_certificate
 
 from redrive import AddressPolicy, DestinationSettings
 from redrive.client import Client
@@ -36,6 +38,17 @@ def proxy():
 def public_loopback(monkeypatch):
     """Route requests to the test's servers as if their address were public."""
     monkeypatch.setattr(dial, "_PUBLIC_ONLY", AddressPolicy.build(["127.0.0.1/32"]))
+
+
+@pytest.fixture
+def trusted_tls(tmp_path, monkeypatch):
+    """A server's TLS context, with a certificate that the API client trusts."""
+    certificate, key = tmp_path / "certificate.pem", tmp_path / "key.pem"
+    _write_certificate(certificate, key)
+    monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certificate, key)
+    return context
 
 
 @pytest.fixture(autouse=True)
@@ -132,12 +145,12 @@ def test_check_reports_an_ignored_proxy_variable(saas, proxy, monkeypatch, varia
 
 
 @pytest.mark.parametrize("is_public", [True, False])
-def test_client_uses_the_proxy_only_for_a_public_address(proxy, request, is_public):
+def test_client_uses_the_proxy_only_for_a_public_address(proxy, trusted_tls, request, is_public):
     if is_public:
         request.getfixturevalue("public_loopback")
     with (
-        ScriptedServer(UNAUTHORIZED) as api,
-        Client(f"http://127.0.0.1:{api.port}", "token", proxy=url_of(proxy)) as client,
+        ScriptedServer(UNAUTHORIZED, tls=trusted_tls) as api,
+        Client(f"https://127.0.0.1:{api.port}", "token", proxy=url_of(proxy)) as client,
         pytest.raises(Unauthenticated),
     ):
         client.operations.dead_letter_counts()
@@ -146,12 +159,53 @@ def test_client_uses_the_proxy_only_for_a_public_address(proxy, request, is_publ
 
 
 @pytest.mark.usefixtures("public_loopback")
-def test_client_reports_a_refusing_proxy_or_an_ignored_variable(monkeypatch):
-    with ScriptedServer([ReadRequest(), Send(b"HTTP/1.1 407 No\r\n\r\n")]) as proxy, socket.socket() as closed:
+def test_client_lets_the_proxy_forward_plain_http():
+    with (
+        ScriptedServer(UNAUTHORIZED) as proxy,
+        ScriptedServer(UNAUTHORIZED) as api,
+        Client(f"http://127.0.0.1:{api.port}", "token", proxy=url_of(proxy)) as client,
+        pytest.raises(Unauthenticated),
+    ):
+        client.operations.dead_letter_counts()
+    (forwarded,) = proxy.requests
+    assert forwarded.startswith(f"GET http://127.0.0.1:{api.port}/api/v1/".encode())
+    assert (TOKEN in forwarded, api.connections) == (True, 0)
+
+
+@pytest.mark.usefixtures("public_loopback")
+def test_client_does_not_retry_an_untrusted_certificate_behind_the_proxy(proxy, trusted_tls, monkeypatch):
+    monkeypatch.delenv("SSL_CERT_FILE")
+    with (
+        ScriptedServer(UNAUTHORIZED, tls=trusted_tls) as api,
+        Client(f"https://127.0.0.1:{api.port}", "token", proxy=url_of(proxy)) as client,
+        pytest.raises(LedgerUnavailable, match="certificate"),
+    ):
+        client.operations.dead_letter_counts()
+    assert (proxy.connections, api.requests) == (1, [])
+
+
+@pytest.mark.usefixtures("public_loopback")
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_client_names_an_unreachable_proxy(scheme):
+    with socket.socket() as closed, ScriptedServer(UNAUTHORIZED) as api:
         closed.bind(("127.0.0.1", 0))
-        url = f"http://127.0.0.1:{closed.getsockname()[1]}"
+        address = f"127.0.0.1:{closed.getsockname()[1]}"
+        with (
+            Client(f"{scheme}://127.0.0.1:{api.port}", "token", patience_s=0, proxy=address) as client,
+            pytest.raises(LedgerUnavailable, match=f"proxy http://{address}: Connection refused"),
+        ):
+            client.operations.dead_letter_counts()
+
+
+@pytest.mark.usefixtures("public_loopback")
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_client_reports_a_refusing_proxy_or_an_ignored_variable(monkeypatch, scheme):
+    refusal = Send(b"HTTP/1.1 407 No\r\nContent-Length: 0\r\n\r\n")
+    with ScriptedServer([ReadRequest(), refusal]) as proxy, socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        url = f"{scheme}://127.0.0.1:{closed.getsockname()[1]}"
         monkeypatch.setenv("HTTPS_PROXY", url_of(proxy))
-        for setting, cause in ((None, "HTTPS_PROXY"), ("env:HTTPS_PROXY", "407 No")):
+        for setting, cause in ((None, "HTTPS_PROXY"), ("env:HTTPS_PROXY", " 407 ")):
             with Client(url, "token", patience_s=0, proxy=setting) as client, pytest.raises(LedgerUnavailable) as error:
                 client.operations.dead_letter_counts()
             text = f"{error.value.message} {error.value.hint}"
@@ -161,11 +215,13 @@ def test_client_reports_a_refusing_proxy_or_an_ignored_variable(monkeypatch):
 
 @pytest.mark.usefixtures("public_loopback")
 @pytest.mark.parametrize(("in_file", "tunnels"), [((), 1), (("ledger",), 1), (("ledger", "proxy"), 1), (("proxy",), 0)])
-def test_remote_command_uses_the_proxy_unless_it_is_for_another_ledger(proxy, tmp_path, monkeypatch, in_file, tunnels):
+def test_remote_command_uses_the_proxy_unless_it_is_for_another_ledger(
+    proxy, trusted_tls, tmp_path, monkeypatch, in_file, tunnels
+):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("REDRIVE_TOKEN", "token")
-    with ScriptedServer(UNAUTHORIZED) as api:
-        settings = {"ledger": f"http://127.0.0.1:{api.port}", "proxy": url_of(proxy)}
+    with ScriptedServer(UNAUTHORIZED, tls=trusted_tls) as api:
+        settings = {"ledger": f"https://127.0.0.1:{api.port}", "proxy": url_of(proxy)}
         Path("redrive.toml").write_text("\n".join(f'{name} = "{settings.pop(name)}"' for name in in_file))
         for name, value in settings.items():
             monkeypatch.setenv(f"REDRIVE_{name.upper()}", value)

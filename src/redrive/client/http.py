@@ -12,7 +12,7 @@ from typing import Any, Final
 from urllib.parse import quote, urlencode, urlsplit
 
 from urllib3 import BaseHTTPResponse
-from urllib3.exceptions import HTTPError
+from urllib3.exceptions import HTTPError, ProxyError
 
 from redrive import errors
 from redrive.client.pool import ClientConnectionPool
@@ -29,6 +29,7 @@ _TRANSIENT_STATUSES: Final = frozenset({408, 429, 502, 503, 504, *range(520, 525
 _PROXY_HINTS: Final[Mapping[int, str]] = {
     401: "configure the proxy to forward the Authorization header without requiring its own credentials",
     403: "check the proxy's access rules",
+    407: "check the user name and password in the egress proxy's URL",
     413: "send a smaller request, or raise the proxy's body size limit (client_max_body_size in nginx)",
     429: "send fewer requests, or raise the proxy's rate limit",
 }
@@ -36,6 +37,7 @@ _ERROR_BY_STATUS: Final[Mapping[int, type[RedriveError]]] = {
     401: errors.Unauthenticated,
     403: errors.Forbidden,
     404: errors.NotFound,
+    407: errors.LedgerUnavailable,
     409: errors.Conflict,
     412: errors.Conflict,
     413: errors.PayloadTooLarge,
@@ -60,12 +62,12 @@ class Http:
             raise ConfigError("the API token contains a non-ASCII or control character", param="token")
         self.where = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
         """The server's scheme, host and port, without credentials, so that errors can quote it."""
-        self._tunnel = None
+        self._proxy = None
         if proxy is not None:
-            from redrive.client.tunnel import ClientTunnel  # slow to load
+            from redrive.client.proxy import ClientProxy  # slow to load
 
-            self._tunnel = ClientTunnel(proxy)
-        self._pool = ClientConnectionPool(self.where, timeout_s, self._tunnel)
+            self._proxy = ClientProxy(proxy)
+        self._pool = ClientConnectionPool(self.where, timeout_s, self._proxy)
         self._base_path = parts.path.rstrip("/") + API_PREFIX
         self._headers = {"authorization": f"Bearer {token}", "content-type": "application/json"}
         self._retry_timeout_s = patience_s
@@ -138,11 +140,13 @@ class Http:
             try:
                 response = self._pool.request(method, self._base_path + path, body, self._headers)
             except HTTPError as exc:
-                cause = exc.__cause__ or next((arg for arg in exc.args if isinstance(arg, Exception)), exc)
+                failure = exc.original_error if isinstance(exc, ProxyError) else exc
+                cause = failure.__cause__ or next((arg for arg in failure.args if isinstance(arg, Exception)), failure)
                 if not idempotent or isinstance(cause, ssl.SSLCertVerificationError) or time.monotonic() >= deadline:
                     reason = cause.strerror or str(cause) if isinstance(cause, OSError) else type(cause).__name__
-                    hint = None if self._tunnel else _ignored_proxy_hint()
-                    raise LedgerUnavailable(f"{self.where} cannot be reached: {reason}", hint=hint) from exc
+                    hint = None if self._proxy else _ignored_proxy_hint()
+                    route = f" through the proxy {self._proxy.url}" if self._proxy and failure is not exc else ""
+                    raise LedgerUnavailable(f"{self.where} cannot be reached{route}: {reason}", hint=hint) from exc
                 time.sleep(min(1.0, max(0.0, deadline - time.monotonic())))
                 continue
             status, document, delay = response.status, _parse_body(response), _retry_after(response)

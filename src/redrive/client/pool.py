@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import socket
 import time
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Final
+from urllib.parse import urlsplit
 
-from urllib3 import BaseHTTPResponse, HTTPConnectionPool, HTTPResponse, connection_from_url
+from urllib3 import BaseHTTPResponse, HTTPResponse, PoolManager, ProxyManager
 from urllib3.connection import HTTPConnection, HTTPSConnection
 from urllib3.exceptions import LocationValueError
 
@@ -15,7 +15,7 @@ from redrive.errors import ConfigError
 from redrive.process import fork
 
 if TYPE_CHECKING:
-    from redrive.client.tunnel import ClientTunnel
+    from redrive.client.proxy import ClientProxy
 
 _MAX_IDLE: Final = 256
 _IDLE_S: Final = 2.0
@@ -24,14 +24,6 @@ _IDLE_S: Final = 2.0
 
 class _Connection(HTTPConnection):
     _expires_at = 0.0
-
-    def __init__(self, *args: Any, tunnel: ClientTunnel | None, **kwargs: Any) -> None:
-        super().__init__(*args, **kwargs)
-        self._proxy_tunnel = tunnel
-
-    def _new_conn(self) -> socket.socket:
-        tunnel = self._proxy_tunnel
-        return (tunnel and tunnel.open(self.host, self.port, cast("float", self.timeout))) or super()._new_conn()
 
     def connect(self) -> None:
         """Connect, and make forked children drop their copy of the socket so that they cannot share the connection."""
@@ -57,33 +49,52 @@ class _TlsConnection(_Connection, HTTPSConnection):
 class ClientConnectionPool:
     """Keep-alive connections to one origin. Thread-safe."""
 
-    def __init__(self, origin: str, timeout_s: float, tunnel: ClientTunnel | None = None) -> None:
+    def __init__(self, origin: str, timeout_s: float, proxy: ClientProxy | None = None) -> None:
         self._origin = origin
-        self._tunnel = tunnel
+        self._proxy = proxy
         self._timeout_s = timeout_s
-        self._pool = self._create_pool()
+        self._managers = self._create_managers()
+        """The connections by route: None for the direct one, and the proxy if there is one."""
+        self._last_route: tuple[ClientProxy | None, float] = (None, 0.0)
+        """The route of the last successful request, and when to stop reusing it."""
         fork.register_after_fork(self, ClientConnectionPool._after_fork)
 
     def request(self, method: str, path: str, body: bytes | None, headers: Mapping[str, str]) -> BaseHTTPResponse:
         """Send one request and read its response, without retries or redirects."""
         fork.check()
-        return self._pool.urlopen(method, path, body, headers, retries=False, redirect=False)
+        route, expires_at = self._last_route
+        if self._proxy and time.monotonic() >= expires_at:  # saves a DNS lookup per request
+            route = self._proxy if self._proxy.applies_to(urlsplit(self._origin).hostname or "") else None
+        response = self._managers[route].urlopen(
+            method, self._origin + path, body=body, headers=headers, retries=False, redirect=False
+        )
+        if response.status == 200:
+            self._last_route = (route, time.monotonic() + _IDLE_S)
+        return response
 
     def close(self) -> None:
         """Close the idle connections. The pool remains usable."""
         fork.check()
-        previous, self._pool = self._pool, self._create_pool()
-        previous.close()
+        previous, self._managers = self._managers, self._create_managers()
+        for manager in previous.values():
+            manager.connection_from_url(self._origin).close()
 
-    def _create_pool(self) -> HTTPConnectionPool:
-        try:
-            pool = connection_from_url(self._origin, timeout=self._timeout_s, maxsize=_MAX_IDLE)
-        except LocationValueError:
-            raise ConfigError("the API's URL has an invalid host or port", param="url") from None
-        pool.ConnectionCls = _TlsConnection if pool.scheme == "https" else _Connection
-        pool.conn_kw["tunnel"] = self._tunnel
-        return pool
+    def _create_managers(self) -> dict[ClientProxy | None, PoolManager]:
+        managers: dict[ClientProxy | None, PoolManager] = {
+            None: PoolManager(timeout=self._timeout_s, maxsize=_MAX_IDLE)
+        }
+        if proxy := self._proxy:
+            managers[proxy] = ProxyManager(
+                proxy.url, proxy_headers=proxy.headers, timeout=self._timeout_s, maxsize=_MAX_IDLE
+            )
+        for manager in managers.values():
+            try:
+                pool = manager.connection_from_url(self._origin)
+            except LocationValueError:
+                raise ConfigError("the API's URL has an invalid host or port", param="url") from None
+            pool.ConnectionCls = _TlsConnection if pool.scheme == "https" else _Connection
+        return managers
 
     def _after_fork(self) -> None:
-        fork.keep_inherited(self._pool)  # closing it needs a lock that another thread may have held during the fork
-        self._pool = self._create_pool()
+        fork.keep_inherited(self._managers)  # closing them needs locks that other threads may have held during the fork
+        self._managers = self._create_managers()
