@@ -38,7 +38,6 @@ from redrive.console import Console
 from redrive.domain.actor import Role
 from redrive.errors import LedgerUnavailable
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.ledger.statements import sql
 from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.recovery.preview import Selection
@@ -216,14 +215,12 @@ def test_an_oversized_message_stays_in_the_broker_and_stops_the_import(
     assert app.ledger.read_sync(foreign_letters.queues)["orders"].stopped is None
 
 
-def test_dead_letter_import_reads_no_messages_in_a_dry_run_or_while_an_older_version_worker_is_running(
+def test_dead_letter_import_reads_no_messages_in_a_dry_run_or_for_an_unsuitable_queue(
     rabbit: Rabbit, app: Redrive
 ) -> None:
     rabbit.fail([b"one"])
     configure(orders=rabbit.table(), plain={"kind": "rabbitmq", "url": rabbit.url})
-    app.ledger.transact_sync(lambda tx, now: tx.rows(sql("worker_insert"), ("w", "h", 1, "0.4.0", "[]", now, 1, None)))
     assert import_letters("--dry-run")["depth"] == 1
-    assert run("dead", "import", "orders", "-o", "json").error["code"] == "conflict"
     for name in ("plain", "missing"):
         assert run("dead", "import", name, "-o", "json").error["param"] == "queue"
     assert [message.delivery_info["redelivered"] for message in rabbit.consume(rabbit.dead)] == [False]

@@ -13,6 +13,7 @@ from tests.support.broker_rig import connect, new_queue
 from redrive import DestinationSettings, JobSpec, Redrive
 from redrive.domain.gates import Gate, GateKind
 from redrive.erasure.engine import TenantEraser
+from redrive.errors import Conflict
 from redrive.ledger.maintenance.gate_cleaner import clean_up
 
 pytestmark = [pytest.mark.promise("deploy-earlier-ledger"), pytest.mark.real_migrations, pytest.mark.full]
@@ -131,7 +132,7 @@ def test_producer_cannot_block_a_delivery_of_another_transaction(urls: dict[str,
         owner.enqueue("job", "during", key=2)
         seqs = [seq for (seq,) in conn.execute("SELECT seq FROM redrive.delivery")]
         rows = [[seq, 1, seq, 1, "stuck"] for seq in seqs], [[seq, 1, seq] for seq in seqs]
-        conn.execute("SELECT redrive.enrol_1(%s::jsonb, %s::jsonb)", [json.dumps(part) for part in rows])
+        conn.execute("SELECT redrive.enrol(%s::jsonb, %s::jsonb)", [json.dumps(part) for part in rows])
         conn.commit()
         assert conn.execute("SELECT hold, blocked_us FROM redrive.delivery_state").fetchall() == [(0, None)] * 2
         assert owner.ledger.read_sync(lambda tx: tx.rows("SELECT * FROM {schema}.order_member")) == []
@@ -145,7 +146,7 @@ def test_merging_producer_passes_on_batch_membership_and_pause_credit(urls: dict
         job = app.enqueue("job", "new", key=1, if_pending="replace")
         assert owner.operations.show(job.delivery_id).deadline_at > deadline_at
         assert (batch.cancel(reason="wrong file").waiting, next(batch.members()).delivery) == (1, job.delivery_id)
-    for call in ("share_member_1(1)", "pass_batch_roles_1(1, 2, '')", "paused_spans_1('job', 'default')"):
+    for call in ("share_member(1)", "pass_batch_roles(1, 2, '')", "paused_spans('job', 'default')"):
         with psycopg.connect(urls["producer"]) as conn, pytest.raises(psycopg.errors.InsufficientPrivilege):
             conn.execute(f"SELECT redrive.{call}")
 
@@ -164,7 +165,7 @@ def test_worker_role_erases_a_tenant(urls: dict[str, str]) -> None:
         assert conn.execute("SELECT tenant FROM redrive.tenant_erasure FOR UPDATE").fetchall() == [("acme",)]
 
 
-def test_sql_publish_keeps_its_grants_and_dependents(database: str) -> None:
+def test_sql_publish_keeps_its_grants_and_a_dependent_view_is_never_dropped(database: str) -> None:
     stored.load("0.6.0", database, "empty")
     role = f"shop_{database.rpartition('/')[2]}"
     privileges = "SELECT unnest(proacl)::text FROM pg_proc WHERE oid = 'redrive.publish'::regproc ORDER BY 1"
@@ -179,11 +180,43 @@ def test_sql_publish_keeps_its_grants_and_dependents(database: str) -> None:
         try:
             old_privileges = conn.execute(privileges).fetchall()
             assert conn.execute(publish, prepare=True).fetchone() == ("created",)
+            with pytest.raises(Conflict, match=r"view public\.published depends on function redrive\.publish"):
+                app.init()
+            assert conn.execute("TABLE published").fetchone() == ("duplicate",)
+            conn.execute("DROP VIEW published")
             app.init()
             assert conn.execute(privileges).fetchall() == old_privileges
-            assert conn.execute("TABLE published").fetchone() == ("duplicate",)
             conn.execute(f'SET ROLE "{role}"')
             assert conn.execute(publish, prepare=True).fetchone() == ("duplicate",)
             assert conn.execute(publish.replace("'1'", "'2', delay => '1h', version => 2")).fetchone() == ("created",)
         finally:
             conn.execute(f'RESET ROLE; DROP OWNED BY "{role}"; DROP ROLE "{role}"')
+
+
+@pytest.mark.parametrize("version", ["0.6.0", "1.0.0rc2.dev0+244cc2f"])
+def test_renamed_functions_keep_their_grants_where_public_may_not_execute(database: str, version: str) -> None:
+    stored.load(version, database, "empty" if version == "0.6.0" else "split-sequences")
+    role = f"worker_{database.rpartition('/')[2]}"
+    ran: list = []
+    with psycopg.connect(database, autocommit=True) as conn, Redrive(database) as owner:
+        conn.execute(f"""
+            CREATE ROLE "{role}" LOGIN; {GRANTS["worker"].format(role=f'"{role}"')}
+            REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA redrive FROM PUBLIC;
+            ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC;
+            GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA redrive TO "{role}";
+            UPDATE redrive.worker SET stopped_at = seen_at;
+            UPDATE redrive.ledger SET environment = 'development'""")
+        try:
+            owner.init()
+            url = database.replace("postgres@", f"{role}@")
+            with application(url, ran) as app, psycopg.connect(url, autocommit=True) as producer:
+                app.enqueue("job", "library", key=1)
+                app.run(burst=True)
+                producer.execute("""SELECT redrive.enqueue('job', '"sql"', '2')""")
+                app.run(burst=True)
+            assert sorted(ran) == [("library", {}), ("sql", {})]
+            public = "SELECT has_function_privilege('public', %s::regproc, 'EXECUTE')"
+            for name in ("enqueue", "publish", "accept", "publish_events", "reserve"):
+                assert conn.execute(public, [f"redrive.{name}"]).fetchone() == (False,)
+        finally:
+            conn.execute(f'DROP OWNED BY "{role}"; DROP ROLE "{role}"')

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
+import sqlite3
 from collections.abc import Iterator
+from contextlib import closing
 
 import psycopg
 import pytest
@@ -15,6 +17,8 @@ from tests.support.services.postgres import PostgresServer
 
 from redrive import Redrive
 from redrive.ledger import opening
+from redrive.ledger.sqlite import migrate as sqlite_migrate
+from redrive.ledger.statements import strip_comments
 
 pytestmark = [
     pytest.mark.slow,
@@ -79,6 +83,30 @@ def fresh_catalogue(postgres: PostgresServer) -> Iterator[set[tuple[str, str]]]:
     postgres.drop_database(name)
 
 
+def sqlite_schema(url: str) -> dict[str, list[str]]:
+    """Return the words of each object's definition, without its comments."""
+    with closing(sqlite3.connect(url.removeprefix("sqlite:///"))) as conn:
+        rows = conn.execute("SELECT name, sql FROM sqlite_schema WHERE sql IS NOT NULL AND name NOT GLOB 'sqlite_*'")
+        return {name: strip_comments(text).split() for name, text in rows}
+
+
+@pytest.fixture(scope="module")
+def fresh_sqlite_schema(tmp_path_factory: pytest.TempPathFactory) -> dict[str, list[str]]:
+    """The schema of a SQLite ledger that this release has made."""
+    url = f"sqlite:///{tmp_path_factory.mktemp('fresh')}/ledger.db"
+    opening.create(url, "development")
+    return sqlite_schema(url)
+
+
+def application_objects(url: str) -> set[str]:
+    """Return the names of the objects that belong to tables which no migration has ever created."""
+    scripts = "".join(migration.text for migration in sqlite_migrate.migrations())
+    with closing(sqlite3.connect(url.removeprefix("sqlite:///"))) as conn:
+        rows = conn.execute("SELECT name, tbl_name FROM sqlite_schema").fetchall()
+    ledger_tables = {"schema_migration", *re.findall(r"(?:TABLE|VIEW) (?:IF EXISTS )?(\w+)", scripts)}
+    return {name for name, table in rows if table not in ledger_tables}
+
+
 def ledgers(versions: list[str]) -> list[tuple[str, str]]:
     """Pair each version with the databases that it supports."""
     on_postgres = stored.versions("postgresql.sql")
@@ -118,6 +146,10 @@ def test_ledger_migrates_unchanged_and_still_deduplicates(
         assert app.audit.verify().ok
     if opening.is_postgres(url):
         assert catalogue(url) == request.getfixturevalue("fresh_catalogue")
+    else:
+        others = application_objects(url)
+        upgraded = {name: words for name, words in sqlite_schema(url).items() if name not in others}
+        assert upgraded == request.getfixturevalue("fresh_sqlite_schema")
 
 
 @pytest.mark.parametrize(("url", "version"), ledgers(EARLY_VERSIONS), indirect=["url"])

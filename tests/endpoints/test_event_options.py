@@ -1,7 +1,6 @@
 """Delayed events and payload versions."""
 
 import json
-import sqlite3
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
 
@@ -10,14 +9,13 @@ import pytest
 from tests.support.cli_rig import ok
 from tests.support.endpoints_rig import CUSTOMER
 
-from redrive import Conflict, Event, InvalidInput, Redrive
+from redrive import Conflict, InvalidInput, Redrive
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.units import HOUR
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
-from redrive.ledger.statements import sql
 from redrive.receiver import verify
 from redrive.recovery.resend import Resend
 
@@ -98,7 +96,7 @@ def test_replay_correction_and_resend_keep_the_version(saas):
 @on_postgres
 def test_claim_that_is_repeated_after_a_lost_response_has_the_version(saas, endpoint):
     saas.publish(version=2)
-    claim = """SELECT info::json ->> 'event_version' FROM redrive.reserve_3(1, ARRAY[redrive.route_of('webhook', 1)],
+    claim = """SELECT info::json ->> 'event_version' FROM redrive.reserve(1, ARRAY[redrive.route_of('webhook', 1)],
         1, 0, 0, 60000000, 0, %s, false, '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', NULL, NULL)
         WHERE seq > 0"""
     with closing(psycopg.connect(saas.url)) as conn:
@@ -216,19 +214,6 @@ def test_event_id_filter_takes_the_id_that_publish_returns(saas):
         deliveries = operations.search(DeliveryFilter(event_key=event_id, tenant=tenant)).items
         dead_letters = operations.dead_letters(DeadLetterFilter(event_key=event_id, tenant=tenant)).items
         assert tuple(view.id for view in deliveries) == tuple(view.delivery for view in dead_letters) == expected
-
-
-@on_sqlite
-def test_version_refused_for_an_older_worker_leaves_no_event_in_the_transaction(saas, endpoint):
-    saas.app.ledger.transact_sync(
-        lambda tx, now: tx.rows(sql("worker_insert"), ("old", "host", 1, "0.7.0.dev0", "[]", now, 1, None))
-    )
-    events = [Event("a", {}, 1, "acme"), Event("a", {}, 2, "acme", version=2)]
-    with closing(sqlite3.connect(saas.app.ledger.path)) as conn:
-        conn.execute("BEGIN")
-        with pytest.raises(Conflict):
-            saas.app.publish_many(events, connection=conn)
-        assert conn.execute("SELECT count(*) FROM event").fetchone() == (0,)
 
 
 @on_sqlite

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -363,7 +362,7 @@ def test_depth_is_not_counted_when_no_limit_is_set(harness: LedgerHarness, monke
     if harness.dialect == "sqlite":
         monkeypatch.setattr("redrive.ledger.sqlite.admit._waiting", counting)
     else:
-        harness.change("DROP FUNCTION @admit_1")
+        harness.change("DROP FUNCTION @admit")
     assert harness.enqueue("a").decided is AcceptResult.CREATED
     assert len(harness.publish("e", ["d1"])) == 1
     set_depth_limit(harness, ACME, 5)
@@ -410,34 +409,6 @@ def test_of_enqueues_batched_together_only_those_over_the_depth_limit_are_reject
     assert rejection_counts(harness) == {"too_much_waiting": 3}
     assert harness.ask("SELECT count(*) FROM @policy WHERE version = ?", strict.version) == [(0,)]
     assert harness.ask("SELECT count(*) FROM @delivery WHERE tenant = 'acme'") == [(3,)]
-
-
-@only_postgres
-def test_sql_calls_from_release_0_2_0_still_enqueue_and_store_the_tenant_hash(harness: LedgerHarness) -> None:
-    from redrive.ledger.postgres import accept
-
-    set_depth_limit(harness, ACME, 1)
-    items = [harness.item(f"k{n}", delay_us=n) for n in range(2)]
-    params = accept._accept_params("test", items, [1, 2], "library", "old", 0, {POLICY.version: POLICY.spec()})
-    kinds = [{key: value for key, value in kind.items() if key != "share"} for kind in json.loads(params[1])]
-    casts = "?::text, ?::text, ?::text::int[], ?::text::int[], ?::text, ?::bytea, ?::bytea, ?::bytea"
-    call = harness.text(f"SELECT * FROM @accept_1({casts}, ?::text::int[], ?::text, ?::text, ?::text, ?::int)")
-    accepted_rows = harness.ledger.transact_sync(
-        lambda tx, now: tx.rows(call, (params[0], json.dumps(kinds), *params[2:]))
-    )
-    assert [(ord_, decided) for ord_, _, decided in accepted_rows] == [(1, "created"), (2, "created")]
-    share = identity.compute_share_id("acme")
-    assert harness.ask("SELECT share, stage FROM @delivery_state ORDER BY seq") == [(share, 0), (share, 1)]
-    event = identity.event_id("acme", "e")
-    harness.publish("first", ["d1", "d2"], tenant="other")
-    harness.change("UPDATE @destination SET tenant = 'acme'")
-    head = {"key": "e", "type": "order.paid", "tenant": "acme", "content_type": "application/json"}
-    heads = json.dumps([{**head, "scope": None, "envelope_version": 1, "occurred_at": None}])
-    casts = "?::text, ?::text, ?::bytea, ?::bytea, ?::bytea, ?::text::int[], ?::text::int[], ?::text, ?::text, ?::int"
-    call = harness.text(f"SELECT decided, cardinality(seqs) FROM @publish_1({casts})")
-    values = ("test", heads, event, event * 2, b"{}", "{2}", "{1}", "library", "old", 0)
-    assert harness.ledger.transact_sync(lambda tx, now: tx.rows(call, values)) == [("created", 2)]
-    assert harness.ask("SELECT count(*) FROM @delivery_state WHERE share = ?", share) == [(4,)]
 
 
 @pytest.mark.slow

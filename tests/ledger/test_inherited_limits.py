@@ -6,18 +6,17 @@ import pytest
 from tests.support.fair_support import JOB, LEASE, QueueHarness
 from tests.support.reads_support import LEDGERS, POLICY, ledger_location, opened
 
-from redrive.cli.limit_checks import check_earlier_templates
 from redrive.domain.gates import Gate, GateKind, Limit, Rate
 from redrive.domain.selectors import without_none
 from redrive.domain.units import HOUR, MINUTE, SECOND
-from redrive.errors import Conflict, InvalidInput
+from redrive.errors import InvalidInput
 from redrive.insight.health.records import BlockerCode, BlockerSeverity
 from redrive.insight.why import Insight
 from redrive.ledger.limits import adaptive_rate, gates
 from redrive.ledger.maintenance.gate_cleaner import clean_up
 from redrive.ledger.records import Count
 from redrive.ledger.stats import fleet
-from redrive.operations.limits import Limits, activate_stored_templates
+from redrive.operations.limits import Limits
 from redrive.operations.pausing import Pausing
 
 pytestmark = pytest.mark.promise("limits-inherited")
@@ -297,26 +296,6 @@ def test_remedy_for_a_named_rate_does_not_restore_the_lower_inherited_one(harnes
     assert blocker.command.endswith("--rate 2/h")
 
 
-def test_first_ceiling_is_refused_beside_an_older_worker(harness, limits):
-    harness.change("UPDATE @worker SET version = '0.9.0'")
-    for gate in (EACH_TENANT, EACH_DESTINATION, Gate.for_tenant("acme", handler="job")):
-        with pytest.raises(Conflict):
-            limits.set(gate, concurrency=2)
-        with pytest.raises(Conflict):
-            Limits(harness.ledger, {gate: Limit(concurrency=2)}).apply()
-    assert limits.list() == []
-
-
-def test_template_that_an_earlier_release_stored_becomes_active_with_a_warning(harness, queue, caplog):
-    harness.change("UPDATE @worker SET version = '0.9.0'")
-    add(queue, 5, "acme")
-    assert len(queue.claim(1).leases) == 1
-    queue.gate(GateKind.TENANT, "*", concurrency=2, origin="operator")
-    activate_stored_templates(harness.ledger)
-    assert [record.levelname for record in caplog.records if "tenant *" in record.getMessage()] == ["WARNING"]
-    assert len(claim_all(queue)) == 1
-
-
 @pytest.mark.parametrize(
     ("gate", "limit", "param"),
     [
@@ -332,26 +311,6 @@ def test_limit_that_would_not_be_enforced_is_refused(gate, limit, param):
     with pytest.raises(InvalidInput) as error:
         gates.validate_limit(gate, limit)
     assert error.value.param == param
-
-
-def test_stored_template_can_be_raised_but_not_tightened_beside_an_older_worker(harness, queue, limits):
-    harness.change("UPDATE @worker SET version = '0.9.0'")
-    queue.gate(GateKind.TENANT, "*", concurrency=2, origin="operator")
-    assert limits.set(EACH_TENANT, concurrency=5).concurrency == 5
-    for change in ({"concurrency": 4}, {"rate": "9/s"}, {"max_waiting": 9}):
-        with pytest.raises(Conflict):
-            limits.set(EACH_TENANT, **change)
-    assert harness.ask("SELECT feature FROM @ledger_feature") == []
-
-
-def test_earlier_template_is_reported_even_before_the_migration_until_it_ends_rollback(harness, queue):
-    queue.gate(GateKind.TENANT, "*", concurrency=2, origin="operator")
-    harness.change("ALTER TABLE @gate RENAME COLUMN exempt TO absent")
-    (finding,) = check_earlier_templates(harness.url)
-    assert finding.advice.endswith("redrive limit clear --tenant '*'")
-    harness.change("ALTER TABLE @gate RENAME COLUMN absent TO exempt")
-    activate_stored_templates(harness.ledger)
-    assert list(check_earlier_templates(harness.url)) == []
 
 
 @pytest.mark.parametrize("rate", [None, "50/s"])

@@ -119,7 +119,7 @@ def test_tenant_that_is_named_like_the_template_can_be_paused_with_a_warning(rig
     ok("resume", "--tenant", "*", "--reason", "x")
 
 
-def test_check_warns_of_a_ceiling_that_covers_no_work_or_that_older_workers_ignore(rig):
+def test_check_warns_of_a_ceiling_that_covers_no_work(rig):
     def warnings():
         checks = run("check", "-o", "json").json["checks"]
         return [check["check"] for check in checks if "limit" in check["check"] and check["state"] == "warning"]
@@ -129,8 +129,7 @@ def test_check_warns_of_a_ceiling_that_covers_no_work_or_that_older_workers_igno
     assert "default" in ok("limit", "set", "--tenant", "*", "--concurrency", "2").err
     assert warnings() == ["tenant limits"]
     enqueue(rig, "acme")
-    rig.desk.change("UPDATE @worker SET version = '0.9.0', seen_at = ?", 2**62)
-    assert warnings() == ["limit enforcement"]
+    assert warnings() == []
 
 
 def test_api_pages_and_versions_each_scope_and_refuses_restricted_users(rig):
@@ -234,18 +233,6 @@ def test_confined_user_sees_only_the_limits_of_its_tenant_and_their_use(rig):
 
 def advice_of(check):
     return [row["advice"] for row in run("check", "-o", "json").json["checks"] if row["check"] == check]
-
-
-@pytest.mark.critical
-def test_check_and_migrate_name_an_earlier_limit_and_check_tells_how_to_restore_rollback(rig):
-    rig.app.limits.set(EACH_TENANT, concurrency=2)
-    assert advice_of("earlier limit") == advice_of("unused feature") == []
-    rig.app.limits.clear(EACH_TENANT)
-    (advice,) = advice_of("unused feature")
-    rig.app.limits.set(EACH_TENANT, concurrency=2)
-    assert rig.desk.change(advice[advice.index("DELETE") :]) == 1
-    (advice,) = advice_of("earlier limit")
-    assert advice in " ".join(ok("ledger", "migrate").err.split())
 
 
 def test_check_gives_the_command_that_restores_an_overridden_limit(rig, tmp_path):

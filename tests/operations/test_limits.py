@@ -386,8 +386,9 @@ def test_concurrency_limit_set_during_an_uncommitted_claim_counts_the_jobs_of_th
     def claim(tx: Any, now: int) -> int:
         if tx.dialect == "sqlite":  # whose ledger has one writer at a time: what counts is what it finds
             return len(tx.rows("SELECT 1"))
-        legacy_claim_sql = "SELECT seq FROM {schema}.reserve_1($1, ARRAY[$2::bigint], '{0}', 2, $3, 0, false)"
-        return len(tx.rows(legacy_claim_sql, (harness.worker, identity.compute_route_id(*JOB), LEASE)))
+        arguments = "$1, ARRAY[$2::bigint], 2, 0, 0, $3, 0, false, false" + ", '{}'" * 9 + ", NULL, NULL"
+        claim_sql = f"SELECT seq FROM {{schema}}.reserve({arguments}) WHERE seq IS NOT NULL"
+        return len(tx.rows(claim_sql, (harness.worker, identity.compute_route_id(*JOB), LEASE)))
 
     claimed_count, _ = race.during(claim, lambda: limits.set(ACME, concurrency=3))
     expected_in_use = claimed_count if harness.dialect == "postgresql" else 0
@@ -629,11 +630,11 @@ def test_tenant_without_waiting_jobs_is_allocated_no_share_of_a_claimed_batch(
 
     def states_and_quotas() -> tuple[list[int], list[int]]:
         (states,) = harness.ask(
-            "SELECT states FROM @gates_over_1(?, 0, ARRAY[?::bigint, 7], ARRAY[?::bigint, 7], ?, false)",
+            "SELECT states FROM @gates_over(?, 0, ARRAY[?::bigint, 7], ARRAY[?::bigint, 7], ?, false)",
             *(route, share, flow, harness.now),
         )[0]
         (quota,) = harness.ask(
-            "SELECT f_quota FROM @deal_1(ARRAY[?::bigint, 7], '{1,1}', ?::text::int[], -1, 0, 10, 1, true, false)",
+            "SELECT f_quota FROM @deal(ARRAY[?::bigint, 7], '{1,1}', ?::text::int[], -1, 0, 10, 1, true, false)",
             *(share, "{" + ",".join(map(str, states)) + "}"),
         )[0]
         return states, quota

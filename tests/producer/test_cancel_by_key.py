@@ -190,7 +190,7 @@ def test_documented_grants_suffice_to_close_a_dead_letter_and_other_roles_cannot
     saas.work()
     with psycopg.connect(saas.url) as conn, conn.transaction(force_rollback=True):
         role, own_grants = create_producer_role(conn)
-        query = "SELECT redrive.close_dead_letter_1(seq, 'shop', 'test') FROM redrive.delivery"
+        query = "SELECT redrive.close_dead_letter(seq, 'shop', 'test') FROM redrive.delivery"
         with pytest.raises(psycopg.errors.InsufficientPrivilege), conn.transaction():
             conn.execute(f"SET LOCAL ROLE {role}; {query}")
         conn.execute(f"{own_grants} SET LOCAL ROLE {role}")

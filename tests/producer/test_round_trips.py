@@ -157,7 +157,7 @@ def test_calls_outside_a_transaction(url: str, wire: Proxy) -> None:
     assert trips == expected
 
 
-@pytest.mark.parametrize(("name", "function"), [("sequence", "submit_jobs_1"), ("ordered event", "submit_events_1")])
+@pytest.mark.parametrize(("name", "function"), [("sequence", "submit_jobs"), ("ordered event", "submit_events")])
 def test_ordered_call_is_stored_once_after_a_lost_response(url: str, wire: Proxy, name: str, function: str) -> None:
     (method, arguments), member_count = CASES[name], count(url, "redrive.order_member")
     with quiet_application(url) as app:

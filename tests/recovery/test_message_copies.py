@@ -153,17 +153,6 @@ def test_replay_to_another_queue_respects_that_queues_limits(queues: Queues) -> 
     assert app.plans.preview(TO_SPARE).left_out == {"paused": 2}
 
 
-def test_older_workers_neither_start_nor_claim_a_replay_to_another_queue(queues: Queues) -> None:
-    queues.fail(b"1")
-    queues.harness.change("UPDATE @worker SET version = ?", "0.6.0.dev0")
-    with pytest.raises(Conflict):
-        queues.start(TO_SPARE)
-    queues.harness.change("UPDATE @worker SET version = ?", "0.6.0")
-    queues.app.releases.step(queues.start(TO_SPARE))
-    assert queues.harness.reserve(100, routes=(("queue.orders", 1), ("queue.spare", 1))) == []
-    assert len(queues.publish()) == 1
-
-
 def test_imported_message_can_be_resent_before_and_after_it_counts_as_delivered(queues: Queues) -> None:
     app = queues.app
     delivered = queues.fail(b"delivered")

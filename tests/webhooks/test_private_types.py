@@ -10,9 +10,6 @@ from tests.support.endpoints_rig import CUSTOMER, add_internal
 
 from redrive import Conflict, Event, Forbidden, InvalidInput, Redrive
 from redrive.domain.actor import Actor, Role
-from redrive.errors import LedgerVersion
-from redrive.ledger.lifecycle import event_copies
-from redrive.ledger.tables import destinations, resends
 from redrive.recovery.resend import Resend
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("private-types")]
@@ -183,18 +180,6 @@ def test_transaction_that_cannot_see_the_first_job_does_not_release_its_type(saa
     assert unsent(saas) == ["http/mail.reset"]
     saas.app.erase_tenant("acme", reason="request")
     assert saas.app.destinations.release_type("mail.reset", reason="now public").was_private
-
-
-def test_ledger_refuses_a_backfill_that_skips_the_check_as_older_workers_do(saas, endpoint, jobs):
-    saas.publish("mail.reset", destination="jobs")
-    item = resends.ResendItem(saas.publish("mail.reset").event_id, endpoint.id, None)
-
-    def backfill(tx, now):
-        cause = resends.ResendCause(id="backfill", author="ada", reason="testing", attempts=1)
-        event_copies.insert(tx, now, cause, resends.find_event(tx, item), destinations.find(tx, endpoint.id), None)
-
-    with pytest.raises(LedgerVersion):
-        saas.app.ledger.transact_sync(backfill)
 
 
 @pytest.mark.critical

@@ -288,7 +288,7 @@ def test_lost_response_neither_exceeds_the_slots_nor_costs_an_attempt(
         app.init()
         backlog = Backlog(app)
         backlog.release.set()
-        fault = proxy.cut_after("FROM redrive.reserve_prefetch_1", nth=3, times=lost_responses)
+        fault = proxy.cut_after("FROM redrive.reserve_prefetch", nth=3, times=lost_responses)
         run(app, lambda stop: backlog.finish())
         assert fault.done
 

@@ -142,7 +142,8 @@ class EnvironmentChanger:
         """Open the ledger for writing. The caller cannot have migrated it, because that needs its environment."""
         stop_if_dry_run()
         if migrations:
-            opening.create(self.url, self.previous_environment, self.clock, progress=self.progress)
+            # The caller has seen the heartbeats stop, which a migration would wait longer for.
+            opening.create(self.url, self.previous_environment, self.clock, force=True, progress=self.progress)
         return self._open()
 
     def _record_start(self, tx: Tx, now: int, report: EnvironmentChange) -> None:

@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-import contextlib
 import math
 import shlex
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.gates import EACH, Gate, GateKind, Limit
 from redrive.domain.handlers import ALERT_TENANT, WEBHOOK
-from redrive.errors import RedriveError
 from redrive.ledger.checks import CheckResult, warning
 
 _SAMPLE_SIZE: Final = 200
@@ -22,60 +19,15 @@ _NEARLY_ALL: Final = 0.95
 
 
 def check_templates(session: CliSession) -> Iterator[CheckResult]:
-    """Warn if a limit named ``*`` covers hardly any work, or if a running worker cannot enforce it."""
-    from redrive.ledger.features import FIRST_USE_HINT, TENANT_CEILINGS
+    """Warn if a limit named ``*`` covers hardly any work."""
     from redrive.ledger.limits.inheritance import list_templates
     from redrive.ledger.limits.stored_gates import load_rows
-    from redrive.ledger.stats.rollback import count_older_workers
 
     app = session.app()
     rows = app.ledger.read_sync(lambda tx: load_rows(tx, list_templates(tx)))
     templates = sorted(gate for gate, row in rows.items() if not row.limit.empty)
     if Gate.for_tenant(EACH) in (*templates, *(app.configured_limits or session.settings.limits or ())):
         yield from check_tenant_use(session)
-    now, release = app.ledger.estimate(), TENANT_CEILINGS.release
-    if templates and (count := app.ledger.read_sync(lambda tx: count_older_workers(tx, now, release))):
-        names = ", ".join(map(str, templates))
-        yield warning("limit enforcement", f"{plural(count, 'older worker')} can exceed {names}", FIRST_USE_HINT)
-
-
-def check_earlier_templates(url: str) -> Iterator[CheckResult]:
-    """Warn of each limit named ``*`` that an earlier release stored, until it ends rollback. Needs no migration."""
-    from redrive.ledger.features import TENANT_CEILINGS
-    from redrive.ledger.opening import unchecked_reader
-    from redrive.ledger.statements import sql
-
-    kinds = []
-    with contextlib.suppress(RedriveError), unchecked_reader(url) as tx:  # an old ledger may lack either table
-        kinds = [GateKind(kind).label for (kind,) in tx.rows(sql("gate_earlier_templates"))]
-        if any(name == TENANT_CEILINGS.name for name, *_ in tx.rows(sql("features_used"))):
-            return
-    for kind in kinds:
-        command = "redrive limit clear --tenant '*'" if kind == "tenant" else "redrive limit clear --destination '*'"
-        yield warning(
-            "earlier limit",
-            f"the limit on {kind} * had no effect before 0.10.0, and the migration makes it active for each {kind}. "
-            "Once a new worker has started, older workers cannot start",
-            "to prevent this, remove the limit from your configuration, or run this before any new worker starts "
-            f"(until you migrate, with the old release): {command}",
-        )
-
-
-def check_cleared_ceilings(session: CliSession) -> Iterator[CheckResult]:
-    """Explain how to admit older workers again, once no limit remains that they would ignore."""
-    from redrive.ledger.features import TENANT_CEILINGS
-    from redrive.ledger.limits.stored_gates import list_rows
-    from redrive.ledger.stats.rollback import read_limit
-
-    ledger, feature = session.app().ledger, TENANT_CEILINGS.name
-    if feature not in ledger.read_sync(lambda tx: read_limit(tx, ledger.estimate())).features:
-        return
-    if not any(row.origin and (row.gate.is_template or row.gate.handler) for row in ledger.read_sync(list_rows)):
-        advice = (
-            "to let older workers start again, check that no configuration has such a limit, and run this in the "
-            "ledger's schema: DELETE FROM ledger_feature WHERE feature = 'tenant_ceilings'"
-        )
-        yield CheckResult("unused feature", f"no limit needs {feature} any more", "ok", advice)
 
 
 def check_overrides(session: CliSession) -> Iterator[CheckResult]:

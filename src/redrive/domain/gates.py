@@ -148,7 +148,7 @@ class Gate(NamedTuple):
 
 
 def inheriting_scopes(handler: str, destination: str, tenant: str) -> dict[Gate, Gate]:
-    """Map the scopes of a delivery that can inherit limits to their templates, as ``inheriting_scopes_1`` does."""
+    """Map the scopes of a delivery that can inherit limits to their templates, as ``inheriting_scopes`` does."""
     scopes = [Gate.for_tenant(tenant), Gate.for_tenant(tenant, handler=handler)]
     if handler == WEBHOOK:
         scopes.append(Gate(GateKind.DESTINATION, destination))

@@ -2,12 +2,14 @@
 
 redrive has its own small runner so that it does not interfere with the application's migration tool. It follows the
 expand/contract pattern. A migration marked ``-- breaking`` belongs to the second (contract) phase and locks out
-releases that predate it. All other migrations are additive, so older releases keep working until the ledger uses a
-feature that they lack (:mod:`redrive.ledger.features`).
+releases that predate it. All other migrations only add, so the previous release keeps working.
 
 To deploy without downtime, run ``redrive ledger migrate``, which stops before the first pending breaking migration.
-Then replace the workers one by one and run ``redrive ledger migrate --finish``. A release can use a ledger on which
+Then replace the processes one by one and run ``redrive ledger migrate --finish``. A release can use a ledger on which
 only breaking migrations are pending.
+
+The breaking migration named ``cutover`` is the exception. No release runs both before and after it, so it needs every
+worker stopped instead of ``--finish``.
 """
 
 from __future__ import annotations
@@ -21,16 +23,16 @@ from functools import cache
 from importlib.resources import files
 from typing import Any, Final, NamedTuple
 
+from redrive.domain.ports import LIVE_US
 from redrive.errors import RUN_INIT_HINT, Conflict, EnvironmentMismatch, LedgerCorrupt, LedgerVersion
-from redrive.ledger import features
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
 FINISH_COMMAND: Final = "redrive ledger migrate --finish"
+_CUTOVER: Final = "cutover"
 _MAX_NAMED_WORKERS: Final = 5
 _RELEASE: Final = re.compile(r"v?(\d+(?:\.\d+)*)(?:[.\-_]?(a|b|rc|dev|post)(\d*)(\.dev\d+)?)?(?:\+.*)?")
 _PHASES: Final = ("dev", "a", "b", "rc", None, "post")
-_RELEASED: Final = re.compile(r"^-- released with functions: sha256 ([0-9a-f]{64})$", re.MULTILINE)
 
 Progress = Callable[[str], None]
 """Receives one line for each step of a migration, and while a step waits."""
@@ -43,23 +45,21 @@ class SchemaMigration:
     version: int
     name: str
     text: str
-    source: str = ""
-    """The file, if ``text`` differs from it because :func:`redrive.ledger.features.expand` has added SQL."""
 
     @property
     def digest(self) -> str:
-        """SHA-256 of the file, used to detect edited migrations.
-
-        Migrations up to 0.3.0 contained functions that have since moved. Their first line gives the digest of the
-        released file, which is used instead because older releases refuse to migrate a ledger with different digests.
-        """
-        match = _RELEASED.match(self.text)
-        return match[1] if match else hashlib.sha256((self.source or self.text).encode()).hexdigest()
+        """SHA-256 of the file, used to detect edited migrations."""
+        return hashlib.sha256(self.text.encode()).hexdigest()
 
     @property
     def breaking(self) -> bool:
-        """Whether this migration locks out older releases, and so waits for ``redrive ledger migrate --finish``."""
+        """Whether this migration locks out older releases."""
         return any(line.strip() == "-- breaking" for line in self.text.splitlines())
+
+    @property
+    def needs_finish(self) -> bool:
+        """Whether this migration waits for ``redrive ledger migrate --finish``."""
+        return self.breaking and self.name != _CUTOVER
 
     @property
     def label(self) -> str:
@@ -84,18 +84,21 @@ class RunningWorker(NamedTuple):
 
 @cache
 def load(package: str) -> tuple[SchemaMigration, ...]:
-    """Load a dialect's migrations in order. Migrations that contained only functions left gaps in the numbering."""
+    """Load a dialect's migrations in order. The numbers have gaps."""
     migrations = []
     for entry in files(package).joinpath("migrations").iterdir():
         if entry.name.endswith(".sql"):
             number, _, name = entry.name[:-4].partition("_")
-            source = entry.read_text(encoding="utf-8")
-            text = features.expand(source, "postgres" if package.endswith("postgres") else "sqlite")
-            migrations.append(SchemaMigration(int(number), name, text, "" if text == source else source))
+            migrations.append(SchemaMigration(int(number), name, entry.read_text(encoding="utf-8")))
     migrations.sort(key=lambda migration: migration.version)
     if len({migration.version for migration in migrations}) < len(migrations):
         raise LedgerCorrupt("two of the package's migrations have the same number")
     return tuple(migrations)
+
+
+def cutover_version(migrations: Iterable[SchemaMigration]) -> int:
+    """Return the number of the cutover, or 0 if it is not among ``migrations``."""
+    return next((migration.version for migration in migrations if migration.name == _CUTOVER), 0)
 
 
 def pending_migrations(known: Sequence[SchemaMigration], version: int, *, finish: bool = False) -> PendingMigrations:
@@ -106,8 +109,8 @@ def pending_migrations(known: Sequence[SchemaMigration], version: int, *, finish
     pending = tuple(migration for migration in known if migration.version > version)
     if finish or version == 0:
         return PendingMigrations(pending, ())
-    first_breaking = next((index for index, migration in enumerate(pending) if migration.breaking), len(pending))
-    return PendingMigrations(pending[:first_breaking], pending[first_breaking:])
+    first_held = next((index for index, migration in enumerate(pending) if migration.needs_finish), len(pending))
+    return PendingMigrations(pending[:first_held], pending[first_held:])
 
 
 def check_usable(known: Sequence[SchemaMigration], version: int, where: str) -> None:
@@ -116,10 +119,12 @@ def check_usable(known: Sequence[SchemaMigration], version: int, where: str) -> 
     Breaking migrations lock out older releases and wait for ``ledger migrate --finish``. They are required only if a
     compatible migration follows them.
     """
-    required_version = max(migration.version for migration in known if not migration.breaking or migration.version == 1)
+    required_version = max(migration.version for migration in known if not migration.needs_finish)
     if version >= required_version:
         return
     hint = "run: redrive ledger migrate" if version else RUN_INIT_HINT
+    if 0 < version < cutover_version(known):
+        hint = "stop every process of the earlier release, then run: redrive ledger migrate"
     if any(migration.version <= required_version for migration in pending_migrations(known, version).held):
         hint = f"run: {FINISH_COMMAND} (an earlier release's second phase was never finished)"
     raise LedgerVersion(
@@ -150,8 +155,12 @@ def check_running(tx: Tx, where: str, environment: str | None = None) -> None:
 
 
 def check_record(known: Sequence[SchemaMigration], recorded: Iterable[Sequence[Any]], where: str) -> None:
-    """Raise :class:`LedgerCorrupt` if a recorded (version, name, digest) differs from this release's migration."""
-    by_version = {migration.version: migration for migration in known}
+    """Raise :class:`LedgerCorrupt` if a recorded (version, name, digest) differs from this release's migration.
+
+    The migrations before the cutover are exempt, because earlier releases had other versions of those files.
+    """
+    cutover = cutover_version(known)
+    by_version = {migration.version: migration for migration in known if migration.version >= cutover}
     for version, name, digest in recorded:
         migration = by_version.get(abs(version))  # a provisional record has a negated number
         if migration is not None and migration.digest != digest:
@@ -189,23 +198,33 @@ def environment_mismatch(stored: str, configured: str, where: str) -> Environmen
     )
 
 
-def refuse_older(workers: Iterable[RunningWorker], release: str, where: str) -> None:
-    """Raise :class:`Conflict`, naming the workers, if any live worker is older than ``release``."""
-    old_workers = [worker for worker in workers if is_older(worker.version, release)]
-    if not old_workers:
-        return
-    worker_list = ", ".join(
-        f"{worker.host} (pid {worker.pid}, redrive {worker.version})" for worker in old_workers[:_MAX_NAMED_WORKERS]
-    )
-    overflow_text = (
-        f" and {len(old_workers) - _MAX_NAMED_WORKERS} more" if len(old_workers) > _MAX_NAMED_WORKERS else ""
-    )
-    raise Conflict(
-        f"ledger {where}: cannot finish migrating while workers older than {release} are running: "
-        f"{worker_list}{overflow_text}",
-        param="finish",
-        hint="stop or upgrade these workers and try again; --force migrates anyway, which stops them",
-    )
+def refuse_older(workers: Iterable[RunningWorker], todo: Sequence[SchemaMigration], where: str) -> None:
+    """Raise :class:`Conflict`, naming the workers, if the ``todo`` migrations would lock out any of these workers."""
+    from redrive import __version__
+
+    if cutover_version(todo):
+        # No worker of this release starts before the cutover, so each one is older, whatever version it reports.
+        if old_workers := list(workers):
+            raise Conflict(
+                f"ledger {where}: cannot migrate while workers of an earlier release are running: "
+                f"{_name_workers(old_workers)}",
+                param="ledger",
+                hint="stop every process that uses this ledger, run this command again, then start the new release; "
+                f"a killed worker counts as running for {LIVE_US // 1_000_000} s after its last heartbeat",
+            )
+    elif old_workers := [worker for worker in workers if is_older(worker.version, __version__)]:
+        raise Conflict(
+            f"ledger {where}: cannot finish migrating while workers older than {__version__} are running: "
+            f"{_name_workers(old_workers)}",
+            param="finish",
+            hint="stop or upgrade these workers and try again; --force migrates anyway, which stops them",
+        )
+
+
+def _name_workers(workers: Sequence[RunningWorker]) -> str:
+    named, others = workers[:_MAX_NAMED_WORKERS], workers[_MAX_NAMED_WORKERS:]
+    text = ", ".join(f"{worker.host} (pid {worker.pid}, redrive {worker.version})" for worker in named)
+    return f"{text} and {len(others)} more" if others else text
 
 
 def is_older(version: str, release: str) -> bool:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import math
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import replace
 from typing import Any
@@ -16,12 +15,10 @@ from redrive.domain.identity import is_id
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.base import Ledger
-from redrive.ledger.features import FIRST_USE_HINT, TENANT_CEILINGS
-from redrive.ledger.limits import destination_state, gate_names, gates, inheritance, service_limits
+from redrive.ledger.limits import destination_state, gate_names, gates, service_limits
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.limits.stored_gates import list_rows, load_rows
 from redrive.ledger.statements import sql
-from redrive.ledger.stats.rollback import count_older_workers, start_using
 from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 
@@ -76,7 +73,7 @@ class Limits:
                 Removing the last field is the same as :meth:`clear`.
 
         Raises:
-            Conflict: The current limit differs from ``seen``, or a running worker is too old to enforce the limit.
+            Conflict: The current limit differs from ``seen``.
             InvalidInput: No field was given, the limit is not valid for this scope, or the name is a pattern.
             NotFound: ``gate`` names a customer's webhook destination. Use the destination's ID.
         """
@@ -106,7 +103,8 @@ class Limits:
                 return gates.clear_limit(
                     tx, now, scope, actor=actor, reason=reason, configured=self._configured_by_id(tx)
                 )
-            _require_enforcement(tx, now, scope, before, new_limit)
+            if error := gate_names.pattern_error(tx, scope):
+                raise error
             return gates.set_limit(tx, now, scope, new_limit, actor=actor, reason=reason)
 
         return self._ledger.transact_sync(write)
@@ -172,9 +170,6 @@ class Limits:
 
         def write(tx: Tx, now: int) -> Sequence[InvalidInput]:
             limits = self._configured_by_id(tx)
-            ceilings = [gate for gate, limit in limits.items() if _needs_current_workers(gate, limit)]
-            if len(load_rows(tx, ceilings)) < len(ceilings):
-                start_using(tx, now, TENANT_CEILINGS)
             gates.apply_configured(tx, now, limits, actor=actor)
             return [error for gate in limits if (error := gate_names.pattern_error(tx, gate))]
 
@@ -216,27 +211,6 @@ class Limits:
         }
 
 
-def activate_stored_templates(ledger: Ledger) -> None:
-    """Take over the limits named ``*`` that an earlier release stored without enforcing them. Blocks."""
-
-    def find_templates(tx: Tx) -> list[Gate]:
-        is_recorded = any(name == TENANT_CEILINGS.name for name, *_ in tx.rows(sql("features_used")))
-        return [] if is_recorded else [gate for gate in inheritance.list_templates(tx) if _has_limit(tx, gate)]
-
-    def count_running_attempts(tx: Tx, now: int) -> None:
-        tx.rows(sql("gates_lock"))
-        for template in templates:
-            inheritance.refresh(tx, template)
-
-    if templates := ledger.read_sync(find_templates):
-        ledger.transact_sync(count_running_attempts)
-        try:
-            ledger.transact_sync(lambda tx, now: start_using(tx, now, TENANT_CEILINGS))
-        except Conflict:
-            names = ", ".join(map(str, templates))
-            _log.warning("the limits of %s can be exceeded until all workers run 0.10.0 or later", names)
-
-
 def list_overridden(tx: Tx, limits: Limits) -> list[Gate]:
     """Return the scopes whose configured limit an operator has overridden."""
     rows = load_rows(tx, limits._resolve_names(tx))
@@ -250,36 +224,6 @@ def read_limits(tx: Tx, limits: Limits) -> tuple[dict[Gate, Limit], Set[Gate]]:
     overrides = {row.gate: row.limit for row in rows if row.origin == gates.OPERATOR}
     configured = limits._resolve_names(tx)
     return stored | configured | overrides, configured.keys() - overrides.keys()
-
-
-def _require_enforcement(tx: Tx, now: int, gate: Gate, old: Limit, new: Limit) -> None:
-    """Raise :class:`InvalidInput` for a pattern, or :class:`Conflict` for a restriction that a worker would ignore."""
-    if error := gate_names.pattern_error(tx, gate):
-        raise error
-    if not _needs_current_workers(gate, new):
-        return
-    if old.empty or not count_older_workers(tx, now, TENANT_CEILINGS.release):
-        start_using(tx, now, TENANT_CEILINGS)
-    elif _is_tighter(new, old):
-        message = f"the limit on {gate} can only be raised or removed while workers older than 0.10.0 are running"
-        raise Conflict(message, hint=FIRST_USE_HINT)
-
-
-def _is_tighter(new: Limit, old: Limit) -> bool:
-    """Return whether any part of a limit allows less than before."""
-
-    def allowances(limit: Limit) -> list[float]:
-        rate = limit.rate
-        bucket = (rate.per_second, limit.burst or rate.default_burst) if rate else (None, None)
-        accepted = limit.max_waiting if limit.when_full is WhenFull.REFUSE else None
-        bounds = (*bucket, limit.concurrency, limit.max_waiting, accepted)
-        return [limit.exempt, *(bound or math.inf for bound in bounds)]
-
-    return any(after < before for after, before in zip(allowances(new), allowances(old), strict=True))
-
-
-def _needs_current_workers(gate: Gate, limit: Limit) -> bool:
-    return not limit.empty and (gate.is_template or gate.handler is not None)
 
 
 def _has_limit(tx: Tx, gate: Gate) -> bool:

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
 from redrive.domain.delivery import Lease, lease_key
-from redrive.errors import LedgerError
-from redrive.ledger.features import CHECKPOINTS
-from redrive.ledger.statements import ledger_now, sql
-from redrive.ledger.stats.rollback import count_older_workers
+from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 from redrive.producer.producer import Producer
 from redrive.worker.commit_hooks import run_after_commit_hooks
@@ -26,16 +22,6 @@ class LedgerCheckpoints:
         self._app = app
         self.interrupts = False
         self.handlers: set[str] = set()
-        self._is_available = False
-
-    def awaits_upgrade(self) -> bool:
-        """Return whether an older worker is known to be running. Once none is, this makes no more queries."""
-        if not self._is_available:
-            with suppress(LedgerError):
-                ledger = self._app.ledger
-                self._is_available = not ledger.lookup_sync(partial(_count_older_workers, ledger.estimate()))
-                return not self._is_available
-        return False
 
     def stop_after_commit_hooks(self) -> bool:
         """If Django is running ``on_commit`` callbacks, end the attempt after the last. Return whether it will end."""
@@ -68,10 +54,6 @@ def _stop_attempt() -> None:
     if (context := current_context()) is not None:
         context._stop()
     raise StoppedAtCheckpoint
-
-
-def _count_older_workers(estimate: int, tx: Tx) -> int:
-    return count_older_workers(tx, ledger_now(tx, estimate), CHECKPOINTS.release)
 
 
 def _load(lease: Lease, tx: Tx) -> str:

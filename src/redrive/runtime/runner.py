@@ -23,7 +23,6 @@ from redrive.ledger.migrate import check_running
 from redrive.ledger.opening import open_ledger
 from redrive.ledger.stats.duties import DutyRole
 from redrive.ledger.tables.retention import record_explicit_rules, update_default_rules
-from redrive.operations.limits import activate_stored_templates
 from redrive.process.deferred_import import import_deferred_modules
 from redrive.process.event_loops import isolate_event_loops, loop_factory
 from redrive.process.ownership import sharing_running_threads
@@ -370,8 +369,6 @@ async def prepare_ledger(app: Application, stopping: asyncio.Event) -> None:
         await run_unless_stopped(stopping, to_daemon_thread(_apply_services, services))
     if app.configured_limits is not None:
         await run_unless_stopped(stopping, to_daemon_thread(app.limits.apply))
-    with contextlib.suppress(LedgerBusy):  # the next worker to start does it
-        await run_unless_stopped(stopping, to_daemon_thread(activate_stored_templates, app.ledger))
     with contextlib.suppress(LedgerBusy):  # the next worker to start records it
         await run_unless_stopped(stopping, to_daemon_thread(_record_retention, app))
     if app.endpoint_template is not None:

@@ -16,10 +16,8 @@ from redrive.domain.internal import NO_OWNER
 from redrive.domain.values import check_event_type, check_event_version, check_label, check_reason, check_slug
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.base import Ledger
-from redrive.ledger.features import SCHEMA_DRAFTS
 from redrive.ledger.limits import destination_state
 from redrive.ledger.statements import sql
-from redrive.ledger.stats.rollback import start_using
 from redrive.ledger.tables import destinations as destinations_table
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.destinations import DestinationRow
@@ -578,11 +576,11 @@ class Destinations:
             InvalidInput: The event type, version or schema is invalid.
         """
         name = schema_name(check_event_type(event_type), None if version is None else check_event_version(version))
-        text, has_default_dialect = None, True
+        text = None
         if schema is not None:
             from redrive.webhooks.schema import CompiledSchema
 
-            has_default_dialect = CompiledSchema(schema).has_default_dialect  # type: ignore[arg-type]
+            CompiledSchema(schema)  # type: ignore[arg-type]  # raises if the schema is invalid
             text = schema if isinstance(schema, str) else json.dumps(schema)
 
         def write(tx: Tx, now: int) -> None:
@@ -590,8 +588,6 @@ class Destinations:
             before = destinations_table.schemas(tx).get((event_type, version))
             if current is not ... and (None if before is None else json.loads(before)) != current:
                 raise Conflict(f"the schema of {name} has changed since you loaded it", param="schema")
-            if not has_default_dialect:
-                start_using(tx, now, SCHEMA_DRAFTS)
             destinations_table.set_schema(tx, event_type, text, now, version)
             append_audit(tx, now, actor, "event_type.schema", name, reason, before, text)
 

@@ -7,7 +7,6 @@ import secrets
 from redrive.domain.identity import to_text
 from redrive.domain.services import ServiceRules, with_service
 from redrive.errors import Conflict, InvalidInput
-from redrive.ledger import features
 from redrive.ledger.tables import destinations, failure_streaks
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.destinations import DestinationRow
@@ -36,7 +35,7 @@ def insert_destination(
     """Store a new destination. Raises :class:`Conflict` if the tenant already uses the name."""
     stored = with_service(settings.to_json(), service)
     row = DestinationRow(destination_id, tenant, name, settings.scope, settings.url, 1, stored, None, None, now, now)
-    _allow_reported_outcomes(tx, row, settings)
+    _check_reported_outcomes(row, settings)
     if not destinations.insert(tx, row, settings.event_types, settings.policy):
         raise Conflict(
             f"there is already an internal destination {name!r}"
@@ -63,7 +62,7 @@ def update_destination(
     service: ServiceRules | None = None,
 ) -> DestinationRow:
     """Replace the settings of a locked destination. ``previous`` is None if this version cannot read them."""
-    _allow_reported_outcomes(tx, row, settings)
+    _check_reported_outcomes(row, settings)
     before, after = (None, describe_new_destination(settings)) if previous is None else differences(previous, settings)
     if service != row.service:
         before, after = before and with_service(before, row.service), with_service(after, service)
@@ -77,14 +76,11 @@ def update_destination(
     return updated_row
 
 
-def _allow_reported_outcomes(tx: Tx, row: DestinationRow, settings: DestinationSettings) -> None:
-    """Record a use of ``reports_outcomes``, which limits rollback, or refuse it for a tenant's destination."""
-    if not settings.reports_outcomes:
-        return
-    if not row.is_internal:
+def _check_reported_outcomes(row: DestinationRow, settings: DestinationSettings) -> None:
+    """Refuse ``reports_outcomes`` for a tenant's destination."""
+    if settings.reports_outcomes and not row.is_internal:
         raise InvalidInput(
             "reports_outcomes applies only to an internal destination",
             param="reports_outcomes",
             hint="omit it, or add your own service as an internal destination",
         )
-    features.record(tx, features.REPORTED_OUTCOMES)

@@ -47,13 +47,12 @@ _DRAFTS: Mapping[str, Any] = {
 class CompiledSchema:
     """A compiled JSON Schema. See :meth:`Schemas.check` for the format of its errors."""
 
-    __slots__ = ("_declared_properties", "_validator", "has_default_dialect")
+    __slots__ = ("_declared_properties", "_validator")
 
     def __init__(self, given: Mapping[str, Any] | bool | str | bytes) -> None:
         schema = _load(given)
         # With $schema left in place, a reference to the root would switch to jsonschema's own multipleOf.
         dialect = str(schema.pop("$schema", DIALECT) if isinstance(schema, dict) else DIALECT).rstrip("#")
-        self.has_default_dialect = dialect == DIALECT
         draft = _draft_name(dialect)
         validator_class = _DRAFTS[draft]
         try:

@@ -21,7 +21,6 @@ from redrive.domain.options import errors_at
 from redrive.domain.services import ServiceRules
 from redrive.domain.units import SECOND
 from redrive.errors import ConfigError, Conflict, InvalidInput
-from redrive.ledger import features
 from redrive.ledger.base import Ledger
 from redrive.ledger.checks import CheckResult, check_from_error, ok, warning
 from redrive.ledger.limits import gates, service_limits
@@ -246,7 +245,6 @@ def _save(tx: Tx, now: int, change: ServiceChange, actor: str, reason: str | Non
     except Conflict as exc:
         hint = f"use a prefix that only jobs have, or if these events are jobs, run: {_FORCE_COMMAND}"
         raise ConfigError(f"services.{name}.job_types: {exc.message}", param="services", hint=hint) from None
-    features.record(tx, features.DECLARED_SERVICES)
     tx.many(sql("policy_insert"), [(rule.policy.version, rule.policy.spec()) for rule in rules.types])
     if row is None:
         insert_destination(

@@ -2,21 +2,13 @@
 
 from __future__ import annotations
 
-import logging
 from dataclasses import replace
 from typing import Final
 
-from redrive.domain.outcome import DRAIN_EXCEEDED, SUSPENDED, Category, Outcome
+from redrive.domain.outcome import DRAIN_EXCEEDED, SUSPENDED, Outcome
 from redrive.worker.context import CheckpointStore, Context, StoppedAtCheckpoint
 
 _NO_PROGRESS: Final = replace(DRAIN_EXCEEDED, message="the job stopped at a checkpoint whose value had not changed")
-_AWAITS_UPGRADE: Final = replace(
-    SUSPENDED,
-    category=Category.RETRY_REQUESTED,
-    retry_after_us=30_000_000,
-    message="the job uses checkpoints, and waits until no worker older than 0.10.0 is running",
-)
-_log = logging.getLogger("redrive.jobs")
 
 
 def is_checkpoint_stop(exc: BaseException) -> bool:
@@ -28,7 +20,4 @@ def is_checkpoint_stop(exc: BaseException) -> bool:
 
 async def outcome_of_stop(store: CheckpointStore, context: Context) -> Outcome:
     """Return the outcome of an attempt that a checkpoint ended. It is free only if a changed value was committed."""
-    if context._awaits_upgrade:
-        _log.warning("%s: %s", context.delivery_id, _AWAITS_UPGRADE.message)
-        return _AWAITS_UPGRADE
     return _NO_PROGRESS if await store.load_async(context._lease) == context._initial_checkpoint() else SUSPENDED

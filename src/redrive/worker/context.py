@@ -53,7 +53,6 @@ class CheckpointStore(Protocol):
     handlers: set[str]
     """The handlers that have used checkpoints in this process. Their values are loaded before an attempt starts."""
 
-    def awaits_upgrade(self) -> bool: ...
     def stop_after_commit_hooks(self) -> bool: ...
     def load(self, lease: Lease) -> str: ...
     async def load_async(self, lease: Lease) -> str: ...
@@ -92,7 +91,6 @@ class Context:
 
     __slots__ = (
         "__weakref__",
-        "_awaits_upgrade",
         "_cancelled",
         "_check_at",
         "_close_in",
@@ -132,8 +130,6 @@ class Context:
         self._check_at = 0.0
         """The earliest monotonic time of the next query for a cancellation request."""
         self._saved: str | None = None
-        self._awaits_upgrade = False
-        """Whether the attempt was ended because the ledger would refuse its checkpoints."""
         self._stops_next = False
         """Whether the next checkpoint ends the attempt even inside a transaction."""
         self._uses_checkpoints = False
@@ -223,9 +219,6 @@ class Context:
         """The last value that an earlier attempt passed to :meth:`checkpoint`, or None."""
         if is_direct_call():
             return None
-        if self._control is not None and self._control.checkpoints.awaits_upgrade():
-            self._awaits_upgrade = True
-            self._stop()  # before the first step, which could not be saved
         return json.loads(self._initial_checkpoint())
 
     def checkpoint(self, value: object, connection: Any = None) -> None:

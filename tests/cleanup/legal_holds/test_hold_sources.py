@@ -13,7 +13,6 @@ from tests.support.swept_support import HOLDS, POLICY, SPARE_FLAGS, Swept
 
 from redrive import Redrive
 from redrive.errors import ConfigError
-from redrive.ledger.stats.rollback import read_limit
 from redrive.process.dry_run import dry_run
 
 pytestmark = pytest.mark.promise("holds-outlive-policies")
@@ -111,7 +110,7 @@ def sweep(app: Redrive, policy: str = "swept") -> None:
     app.run(burst=True)
 
 
-def assert_refused_until_retired(swept: Swept, policies: Policies, *, ends_rollback: bool = True) -> None:
+def assert_refused_until_retired(swept: Swept, policies: Policies) -> None:
     table = policies["swept"]["table"]
     with application(swept, policies) as app:
         with pytest.raises(ConfigError, match="legal holds"):
@@ -119,8 +118,6 @@ def assert_refused_until_retired(swept: Swept, policies: Policies, *, ends_rollb
         for preview in (app.sweeps.impact, lambda name: list(app.sweeps.plan(name))):
             with pytest.raises(ConfigError, match="legal holds"):
                 preview("swept")
-        if ends_rollback:
-            assert "undeclared_holds" in app.ledger.transact_sync(read_limit).features, "earlier releases would sweep"
         app.sweeps.install()
         assert app.sweeps.install_sql() == ""
         (finding,) = (finding for finding in app.sweeps.check("swept") if finding.stops)
@@ -141,7 +138,7 @@ def test_sweep_is_refused_until_a_removed_hold_source_is_retired(swept: Swept, c
     create_tables(swept)
     before, after = CHANGES[change]
     with swept.app(**before):  # a child with a foreign key and no condition is recorded as that key
-        assert_refused_until_retired(swept, after, ends_rollback=change != "reset_child_narrowed")
+        assert_refused_until_retired(swept, after)
 
 
 @pytest.mark.slow
@@ -250,7 +247,7 @@ def test_an_upgrade_keeps_the_condition_of_a_child_with_a_foreign_key(swept: Swe
     before, after = CHANGES["reset_child_condition"]
     with application(swept, before | {"logs": LOGS}) as app:
         assert not [finding for finding in app.sweeps.check() if finding.stops or "unrecorded" in finding.what]
-    assert_refused_until_retired(swept, after, ends_rollback=False)
+    assert_refused_until_retired(swept, after)
 
 
 @pytest.mark.slow

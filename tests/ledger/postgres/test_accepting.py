@@ -184,7 +184,7 @@ def test_open_transaction_does_not_block_other_work_of_the_same_tenant(url: str)
         drain(app)
         assert query(url, "SELECT disposition, count(*) FROM redrive.delivery_state GROUP BY 1") == [(2, 1000)]
         # As many claims as the slots ask for, and a few that find nothing: none was spent on what is not committed.
-        assert proxy.executions("reserve_3") <= 3 * 1000 / slots.slots
+        assert proxy.executions(".reserve(") <= 3 * 1000 / slots.slots
         holder.rollback()
         assert count(url, "redrive.delivery") == 1000
         assert query(url, "SELECT sum(duplicates) FROM redrive.repeat_count") == [(None,)]
@@ -259,7 +259,7 @@ def test_concurrent_enqueues_are_batched_into_few_queries_and_each_gets_its_own_
         assert [(publication.created, len(publication.deliveries)) for publication in results[1504:]] == [
             (True, 1)
         ] * 500
-        assert proxy.executions("accept_2") + proxy.executions("publish_2") < 100
+        assert proxy.executions(".accept(") + proxy.executions("publish_events") < 100
         assert count(url, "redrive.delivery") == 1500
         # In the order in which one task handed them in.
         order = query(
@@ -313,7 +313,7 @@ def test_enqueues_from_many_threads_are_batched_into_fewer_queries(url: str) -> 
         jobs = list(threads.map(lambda n: app.enqueue("job", n % 500, key=n % 500), range(1000)))
         assert sum(job.created for job in jobs) == 500
         assert len({job.delivery_id for job in jobs}) == 500
-        assert proxy.executions("accept_2") < 500
+        assert proxy.executions(".accept(") < 500
         assert query(url, "SELECT sum(duplicates) FROM redrive.repeat_count") == [(500,)]
 
 
@@ -351,7 +351,7 @@ def test_enqueue_or_publish_is_retried_after_a_lost_response(url: str, method: s
     with Proxy.start(url) as proxy, application(proxy.url_of(url)) as app:
         add_destination(app)
         accept(app, method, "warm")
-        fault = getattr(proxy, cut_method)("accept_2" if method == "enqueue" else "publish_2")
+        fault = getattr(proxy, cut_method)(".accept(" if method == "enqueue" else "publish_events")
         result = accept(app, method, key)
         assert fault.done
         assert result.created
@@ -372,7 +372,7 @@ def test_retry_after_a_lost_response_does_not_report_a_duplicate_as_created(url:
             conn.execute("SET session_replication_role = replica")
             conn.execute("UPDATE redrive.identity SET first_seen = first_seen - 10000000")
             conn.execute("UPDATE redrive.event SET accepted_at = accepted_at - 10000000")
-        fault = proxy.cut_after("accept_2" if method == "enqueue" else "publish_2")
+        fault = proxy.cut_after(".accept(" if method == "enqueue" else "publish_events")
         assert not accept(app, method, "theirs").created
         assert fault.done
 

@@ -144,7 +144,7 @@ def test_concurrent_and_interrupted_claims_spend_exactly_the_burst(
 ) -> None:
     """The call is that of a 0.8.0 worker. Every third transaction is lost, as in a crash."""
     claim = (
-        "SELECT count(seq) FROM redrive.reserve_3(%s, %s, 4, 0, 0, %s, 0, false, false" + ", '{}'" * 9 + ", NULL, NULL)"
+        "SELECT count(seq) FROM redrive.reserve(%s, %s, 4, 0, 0, %s, 0, false, false" + ", '{}'" * 9 + ", NULL, NULL)"
     )
 
     def work(worker: int) -> int:

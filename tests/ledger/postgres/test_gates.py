@@ -8,12 +8,10 @@ from contextlib import closing
 
 import psycopg
 import pytest
-from tests.support.fair_support import JOB, LEASE, QueueHarness
+from tests.support.fair_support import LEASE, QueueHarness
 from tests.support.reads_support import SECOND, LedgerHarness
 from tests.support.waiting import DEADLINE_S, until
 
-from redrive.domain import identity
-from redrive.domain.delivery import QueueStage
 from redrive.domain.gates import GateKind
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical]
@@ -66,27 +64,3 @@ def wait_for_a_lock(database: str) -> None:
             " WHERE NOT l.granted AND d.datname = current_database()"
         )
         until(lambda: watcher.execute(blocked_count_query).fetchone()[0])
-
-
-@pytest.mark.promise("suspects-survive-a-rollback")
-@pytest.mark.parametrize(
-    "worker_change", ["slots = 0", 'routes = \'[["other", 1], ["job", 9]]\'', "stopped_at = 1", "seen_at = 1"]
-)
-def test_old_version_workers_claim_jobs_that_crashed_a_worker_only_if_no_new_version_worker_is_alive(
-    queue: QueueHarness, worker_change: str
-) -> None:
-    """Nobody else: no live worker of a later release that has the handler."""
-    harness = queue.desk
-    solo_seqs = queue.add(2)
-    queue.change_state(solo_seqs, stage=QueueStage.SOLO)
-    (regular_seq,) = queue.add(1)
-    call = "SELECT seq FROM {schema}.reserve_1($1, ARRAY[$2::bigint], '{0}', 10, $3, 0, false)"
-
-    def claim() -> list[int]:
-        params = (harness.worker, identity.compute_route_id(*JOB), LEASE)
-        return [seq for (seq,) in harness.ledger.transact_sync(lambda tx, now: tx.rows(call, params))]
-
-    harness.change("UPDATE @worker SET slots = 5, seen_at = ?", harness.now)
-    assert (claim(), claim()) == ([regular_seq], [])
-    harness.change(f"UPDATE @worker SET {worker_change}")
-    assert (claim(), claim(), claim()) == ([solo_seqs[0]], [solo_seqs[1]], [])

@@ -151,7 +151,7 @@ def test_lease_from_a_claim_whose_database_response_was_lost_is_found_again_and_
 
             async def main() -> None:
                 worker = await app.ledger.register_worker("wrk_test", JOB)
-                cut = proxy.cut_after("reserve_3")
+                cut = proxy.cut_after(".reserve(")
                 before = await app.ledger.now()
                 (lease,) = (await app.ledger.claim(worker, JOB, LaneDemand(5), LEASE_US)).leases
                 cut.wait()

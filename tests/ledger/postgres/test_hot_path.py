@@ -36,7 +36,7 @@ from redrive.ledger.tx import Tx
 
 pytestmark = pytest.mark.slow
 
-FUNCTIONS = ("accept_2", "publish_2", "reserve_3", "close_2", "extend_3", "look_2")
+FUNCTIONS = ("accept", "publish_events", "reserve", "close_attempts", "extend_leases", "look")
 
 
 @pytest.mark.critical
@@ -68,7 +68,11 @@ def test_claim_takes_the_row_behind_a_locked_queue_head(database: str) -> None:
 @pytest.mark.critical
 @pytest.mark.promise("postgres-ambiguous-commit")
 def test_retried_claim_returns_only_the_leases_from_the_lost_response(database: str) -> None:
-    claim = "SELECT seq, fence, started_at FROM redrive.reserve_1(1, ARRAY[%s::bigint], '{0}', 1, 30000000, %s, %s)"
+    no_positions = ", '{}'" * 9
+    claim = (
+        "SELECT seq, fence, started_at FROM redrive.reserve(1, ARRAY[%s::bigint], 1, 0, 0, 30000000, %s, %s, false"
+        f"{no_positions}, NULL, NULL) WHERE seq IS NOT NULL"
+    )
     with (
         closing(LedgerHarness(f"{database}?notify=off")) as harness,
         psycopg.connect(database, autocommit=True) as conn,
@@ -213,7 +217,7 @@ def test_sessions_set_timeouts_and_synchronous_commit(database: str, pooled: str
     settings = {name: dict(entry.split("=") for entry in config) for name, config in rows}
     assert settings.keys() == set(FUNCTIONS)
     for name in FUNCTIONS[2:]:
-        lock_timeout = "100ms" if name == "close_2" else "5s"
+        lock_timeout = "100ms" if name == "close_attempts" else "5s"
         assert settings[name]["lock_timeout"] == lock_timeout, (
             f"{name}: a claim or a close stands behind nobody for long"
         )

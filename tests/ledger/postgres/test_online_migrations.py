@@ -141,8 +141,10 @@ def run_script_step_by_step(url: str, migrations: tuple[SchemaMigration, ...]) -
 
 def test_no_migration_scans_or_rewrites_a_table_or_takes_an_unplanned_lock(database: str) -> None:
     create_at(database, FIRST_RELEASED_VERSION)
-    # This one must read every sequence's members. It locks no table, and only the rows of the sequences that it merges.
-    assert list(run_script_step_by_step(database, ALL)) == ["applying 0097_job_sequences"]
+    problems = run_script_step_by_step(database, ALL)
+    # The cutover runs while every process is stopped. The first step checks that no worker is running.
+    assert problems.pop(f"applying {ALL[3].label}") == {"worker"}
+    assert ["_cutover" in title for title in problems] == [True]
     assert opening.pending_migrations(database) == ((), ())
 
 
@@ -151,7 +153,7 @@ def test_migrations_that_would_block_the_application_are_detected(database: str,
         "ALTER TABLE {schema}.worker ALTER COLUMN pid TYPE numeric;",
         "ALTER TABLE {schema}.event ADD CHECK (destination <> '');",
         "UPDATE {schema}.attempt SET stack = NULL;",
-        "DROP INDEX {schema}.delivery_state_due;",
+        "DROP INDEX {schema}.delivery_state_claimable;",
     )
     migrations = tuple(SchemaMigration(NEXT + number, "offline", text) for number, text in enumerate(scripts))
     upgrade(*migrations)

@@ -520,8 +520,8 @@ def test_sql_functions_avoid_table_scans_whatever_the_planner_statistics(
         conn.execute("SELECT set_config('redrive.now', $1, true)", [str(START + HOUR)])
         rows = conn.execute(
             "SELECT seq, fence, generation, attempt, started_at"
-            " FROM redrive.reserve_2(1, '{7,8,9}', 2, 1, 0, 30000000, 0, false, false, '{}', '{}', '{}', '{}',"
-            " '{}', '{}', '{}', '{}', '{}') WHERE seq IS NOT NULL"
+            " FROM redrive.reserve(1, '{7,8,9}', 2, 1, 0, 30000000, 0, false, false"
+            f"{NO_POSITIONS}, NULL, NULL) WHERE seq IS NOT NULL"
         ).fetchall()
         seqs, fences, generations, numbers, starts = ([row[n] for row in rows] for n in range(5))
         zeros = [0] * len(seqs)
@@ -531,19 +531,18 @@ def test_sql_functions_avoid_table_scans_whatever_the_planner_statistics(
         conn.execute("DELETE FROM redrive.attempt WHERE seq = ANY ($1::bigint[])", [seqs])
         conn.execute("SET LOCAL session_replication_role = origin")
         del plans[mark:]
-        conn.execute("SELECT redrive.extend_2(1, $1::bigint[], $2::bigint[], 30000000)", [seqs, fences])
+        conn.execute("SELECT redrive.extend_leases(1, $1::bigint[], $2::bigint[], NULL, 30000000)", [seqs, fences])
         conn.execute(
-            "SELECT redrive.close_1(1, $1::bigint[], $2::bigint[], $3::int[], $4::int[], $5::bigint[], $6::int[],"
-            " $7::bigint[], 'delivered', 'ok', NULL, 0, 2)",
+            "SELECT redrive.close_attempts(1, $1::bigint[], $2::bigint[], $3::int[], $4::int[], $5::bigint[],"
+            " $6::int[], $7::bigint[], 'delivered', 'ok', NULL, 0, 2)",
             [seqs, fences, generations, numbers, starts, zeros, zeros],
         )
         conn.execute(
-            "SELECT * FROM redrive.reserve_2(1, '{7}', 3, 0, 0, 30000000, 0, true, false, '{}', '{}', '{}', '{}',"
-            " '{}', '{}', '{}', '{}', '{}')"
+            f"SELECT * FROM redrive.reserve(1, '{{7}}', 3, 0, 0, 30000000, 0, true, false{NO_POSITIONS}, NULL, NULL)"
         )
         for due_from in (START + HOUR, 0):
             conn.execute(
-                "SELECT * FROM redrive.reserve_3(1, '{5,6,7,8,9}', 50, 0, 0, 30000000, 0, false, false"
+                "SELECT * FROM redrive.reserve(1, '{5,6,7,8,9}', 50, 0, 0, 30000000, 0, false, false"
                 f"{NO_POSITIONS}, {due_from}, NULL)"
             )
     plan_node_lists = [list(nodes(plan["Plan"])) for plan in plans]
@@ -561,7 +560,7 @@ def test_sql_functions_avoid_table_scans_whatever_the_planner_statistics(
 
 NO_POSITIONS = ", '{}'" * 9
 ONE_FLOW_ARGUMENTS = f"1, '{{6}}', 5, 0, 0, 30000000, 0, false, false{NO_POSITIONS}, NULL, NULL"
-ONE_FLOW = f"SELECT count(seq) FROM redrive.reserve_3({ONE_FLOW_ARGUMENTS})"
+ONE_FLOW = f"SELECT count(seq) FROM redrive.reserve({ONE_FLOW_ARGUMENTS})"
 
 
 def add_to_one_flow(conn: psycopg.Connection[Any], first: int, last: int) -> None:
@@ -610,7 +609,7 @@ def test_queue_depth_count_uses_the_waiting_indexes(
     with capture_plans(conn) as plans:
         for shares, flows in (("NULL", "NULL"), ("'{0,5}'", "NULL"), ("'{0}'", "'{3,4}'")):
             for routes in ("NULL", "'{7,8}'"):
-                conn.execute(f"SELECT redrive.waiting_1({routes}, {shares}, {flows}, 100)")
+                conn.execute(f"SELECT redrive.waiting({routes}, {shares}, {flows}, 100)")
     index_plans = [plan for plan in (list(nodes(plan["Plan"])) for plan in plans) if indexes_used(plan)]
     assert len(index_plans) >= 9, "three looks for routes, and six counts"
     for plan in index_plans:
@@ -628,7 +627,7 @@ def test_idle_poll_reads_only_the_first_entries_of_two_indexes(
     state, conn = shape
     with capture_plans(conn) as plans:
         for _ in range(7):  # the last with plans for any values
-            conn.execute("SELECT * FROM redrive.look_2('{7,8}', -1, 0)")
+            conn.execute("SELECT * FROM redrive.look('{7,8}', -1, 0)")
     index_plans = [plan for plan in (list(nodes(plan["Plan"])) for plan in plans) if indexes_used(plan)]
     assert len(index_plans) == 14
     for plan in index_plans:

@@ -16,7 +16,6 @@ from tests.support.services.pgbouncer import PgBouncer
 from tests.support.services.postgres import PostgresServer
 from tests.support.waiting import DEADLINE_S
 
-from redrive.domain import identity
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus
 from redrive.domain.gates import GateKind
 from redrive.domain.ports import ClaimResult, LaneDemand
@@ -250,16 +249,6 @@ def test_expired_lease_is_noticed_under_an_old_snapshot(traffic: Traffic) -> Non
     for pause_us in (2 * LEASE, LEASE):
         traffic.harness.pass_time(pause_us)
         assert asyncio.run(traffic.harness.ledger.overdue())
-
-
-def test_sql_poll_and_claim_functions_of_the_previous_version_still_work(traffic: Traffic) -> None:
-    traffic.enqueue(destination="slow")
-    seq = traffic.enqueue(destination="fast")
-    routes = f"ARRAY[{identity.compute_route_id(*JOB)}]"
-    arguments = f"{traffic.harness.worker}, {routes}, 5, 0, 0, {LEASE}, 0, false, false" + ", '{}'" * 9
-    claim = traffic.harness.text(f"SELECT seq FROM @reserve_without_1({arguments}, ?) WHERE seq IS NOT NULL")
-    assert traffic.harness.ask(f"SELECT due_at FROM @look_1({routes}, -1)") == [(traffic.harness.now,)]
-    assert traffic.harness.ledger.transact_sync(lambda tx, now: tx.rows(claim, ('[["job", "slow"]]',))) == [(seq,)]
 
 
 def listen(traffic: Traffic) -> None:

@@ -121,6 +121,7 @@ def test_ledger_with_a_newer_additive_migration_still_works(tmp_path: Path, monk
 @pytest.mark.slow
 @pytest.mark.promise("migrations")
 def test_migration_edited_after_it_was_applied_is_detected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    patch_migrations(monkeypatch, FIRST)
     create(url(tmp_path), ENVIRONMENT)
     patch_migrations(
         monkeypatch, SchemaMigration(FIRST.version, FIRST.name, FIRST.text + "\n-- one more word\n"), ADDING

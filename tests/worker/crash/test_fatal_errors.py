@@ -25,7 +25,7 @@ CLASSES = (
 INTERPRETED = ("08P01", "22023", "23505", "25006", "42P01", "53300", "55P03", "57014", "57P01", "RD002", "XX001")
 """Codes that redrive treats differently from the rest of their class."""
 SQLSTATES = [*(f"{name}000" for name in CLASSES.split()), *INTERPRETED]
-CUTS = {"reserve_3": 2, "extend_3": 2, "close_2": 4}
+CUTS = {".reserve(": 2, "extend_leases": 2, "close_attempts": 4}
 """The functions of claims, heartbeats and outcomes, with enough cuts to outlast each one's immediate retries."""
 RECORDED_ONCE = [("delivered", "ok")]
 
@@ -65,13 +65,13 @@ def test_no_job_runs_again_when_claims_heartbeats_and_outcomes_lose_their_connec
         @app.handler("job")
         async def job(context, sqlstate):
             runs[sqlstate] += 1
-            heartbeat_fault = cut("extend_3", sqlstate)
+            heartbeat_fault = cut("extend_leases", sqlstate)
             await until_async(lambda: heartbeat_fault.done)
             assert context.holds_lease()
-            cut("close_2", sqlstate)
+            cut("close_attempts", sqlstate)
 
         async def run_job(sqlstate):
-            cut("reserve_3", sqlstate)
+            cut(".reserve(", sqlstate)
             delivery_id = app.enqueue("job", sqlstate).delivery_id
             await until_async(lambda: all(fault.done for fault in faults) and attempt_outcomes(observer, delivery_id))
             return attempt_outcomes(observer, delivery_id)
@@ -89,7 +89,7 @@ def test_no_job_runs_again_when_claims_heartbeats_and_outcomes_lose_their_connec
 def test_every_code_is_reported_as_an_outage(url, proxy, severity):
     with application(proxy.url_of(url)) as app:
         for sqlstate in SQLSTATES:
-            proxy.cut_before("extend_3", times=2, error=error_response(severity, sqlstate))
+            proxy.cut_before("extend_leases", times=2, error=error_response(severity, sqlstate))
             with pytest.raises(LedgerUnavailable):
                 app.ledger.extend_sync(1, [], 1)
 

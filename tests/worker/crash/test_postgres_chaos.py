@@ -236,7 +236,7 @@ def test_lost_database_responses_cause_no_expired_leases_or_duplicates(
 ) -> None:
     """With leases that nothing outlasts: what was reserved is found again, not left to expire."""
     rig = make_load_rig(make_rig, lease=60.0)
-    statements = ("reserve_3", "close_2", "accept_2", "publish_2", "COMMIT")
+    statements = (".reserve(", "close_attempts", ".accept(", "publish_events", "COMMIT")
     with Proxy.start(server.url()) as proxy:
         proxy_url = proxy.url_of(rig.server)
         workers = start_workers(rig, ledger=proxy_url)

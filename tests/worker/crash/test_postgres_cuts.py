@@ -141,7 +141,7 @@ def test_consistency_check_reports_jobs_marked_delivered_without_running_and_job
 def test_claim_is_applied_once_when_the_connection_drops(cut: CutRig, when: When) -> None:
     """What was reserved without the worker's knowing is handed to it by re-reading: charged once, under one fence."""
     worker = cut.register()
-    fault = cut.at(when, "reserve_3")
+    fault = cut.at(when, ".reserve(")
     leases = cut.reserve(worker)
     assert fault.done
     assert [(lease.attempt, lease.fence) for lease in leases] == [(1, 1)] * JOBS
@@ -154,7 +154,7 @@ def test_claim_is_applied_once_when_the_connection_drops(cut: CutRig, when: When
 @pytest.mark.full
 def test_worker_recovers_its_leases_after_the_connection_drops_twice_during_a_claim(cut: CutRig) -> None:
     worker = cut.register()
-    fault = cut.at("after", "reserve_3", times=2)
+    fault = cut.at("after", ".reserve(", times=2)
     with pytest.raises(LedgerUnavailable):
         cut.reserve(worker)
     assert fault.done
@@ -167,7 +167,7 @@ def test_worker_recovers_its_leases_after_the_connection_drops_twice_during_a_cl
 @pytest.mark.full
 def test_leases_from_a_lost_claim_reply_are_not_given_to_another_worker(cut: CutRig) -> None:
     first, second = cut.register(), cut.register("wrk_other")
-    cut.at("after", "reserve_3", times=2)
+    cut.at("after", ".reserve(", times=2)
     with pytest.raises(LedgerUnavailable):
         cut.reserve(first)
     assert cut.reserve(second) == []
@@ -193,8 +193,8 @@ def test_reconnected_worker_waits_for_its_claim_still_running_on_the_server(cut:
 
 @pytest.mark.promise("postgres-ambiguous-commit")
 @before_and_after
-@pytest.mark.parametrize(("outcome", "statement"), [(DELIVERED, "close_2"), (RETRYABLE, "COMMIT")])
-@pytest.mark.full_except("outcome0-close_2-before")
+@pytest.mark.parametrize(("outcome", "statement"), [(DELIVERED, "close_attempts"), (RETRYABLE, "COMMIT")])
+@pytest.mark.full_except("outcome0-close_attempts-before")
 def test_outcome_is_recorded_once_when_the_connection_drops(
     cut: CutRig, when: When, outcome: Outcome, statement: str
 ) -> None:
@@ -217,7 +217,7 @@ def test_outcome_is_recorded_once_when_the_connection_drops(
 def test_leases_are_extended_when_the_connection_drops(cut: CutRig, when: When) -> None:
     worker = cut.register()
     leases = cut.reserve(worker)
-    fault = cut.at(when, "extend_3")
+    fault = cut.at(when, "extend_leases")
     held = [(lease.seq, lease.fence) for lease in leases]
     assert cut.ledger.extend_sync(worker, held, 4 * LEASE_US).lost == set()
     assert fault.done
@@ -285,7 +285,7 @@ def test_destination_is_added_once_when_the_connection_drops(cut: CutRig, when: 
 @before_and_after
 @pytest.mark.full_except("after")
 def test_job_is_enqueued_once_when_the_connection_drops(cut: CutRig, when: When) -> None:
-    fault = cut.at(when, "accept_2")
+    fault = cut.at(when, ".accept(")
     job = cut.app.enqueue("plain", {"n": 1}, key="mine")
     assert fault.done
     assert job.created
@@ -302,7 +302,7 @@ def test_enqueue_that_loses_its_reply_is_retryable_only_with_an_idempotency_key(
     monkeypatch.setattr("redrive.ledger.postgres.batch_writer.RETRY_TIMEOUT_S", 0.0)
     ada = ApiUser(Api(cut.app), cut.app.tokens.create("ada", Role.OPERATOR)[0])
     for identity, code in (({"unique": True}, "maybe_done"), ({"key": "mine"}, "ledger_unavailable")):
-        fault = cut.at("after", "accept_2")
+        fault = cut.at("after", ".accept(")
         response = ada.ask("POST", "/jobs", json={"jobs": [{"handler": "plain", "payload": {"n": 1}, **identity}]})
         assert fault.done
         assert (response.status_code, response.json()["error"]["code"]) == (503, code)
@@ -335,7 +335,7 @@ def test_starting_a_sweep_is_safe_to_retry_after_a_lost_connection_only_if_given
 @before_and_after
 @pytest.mark.full_except("before")
 def test_event_is_published_once_when_the_connection_drops(cut: CutRig, when: When) -> None:
-    fault = cut.at(when, "publish_2")
+    fault = cut.at(when, "publish_events")
     publication = cut.app.publish("ok.happened", {"n": 1}, event_id="mine")
     assert fault.done
     assert publication.created

@@ -179,7 +179,7 @@ def import_stopped_error(name: str, reason: str) -> Conflict:
 
 
 async def register(ledger: Ledger, source: DeadLetterSource) -> None:
-    """Record the settings and depth of a source's queues. Raises :class:`Conflict` while older workers run."""
+    """Record the settings and depth of a source's queues."""
     topology = await _query_topology(source)
     rows = [
         (queue.name, source.key, queue.queue, int(queue.idempotent), *await _inspect_queue(queue))

@@ -13,7 +13,6 @@ from redrive.bridge.letters.source import DeadLetterSource
 from redrive.bridge.settings import QueueSettings
 from redrive.errors import Conflict, LedgerBusy, LedgerFull, LedgerReadOnly, LedgerUnavailable, LedgerVersion
 from redrive.ledger.base import Ledger
-from redrive.ledger.features import FIRST_USE_HINT
 from redrive.ledger.tables.foreign_letters import CAPTURED
 from redrive.ledger.tx import Tx
 
@@ -101,8 +100,6 @@ class ReportImporter(Importer):
         except (LedgerUnavailable, LedgerBusy, LedgerFull, LedgerReadOnly, LedgerVersion, OSError):
             raise
         except Exception as error:
-            if isinstance(error, Conflict) and error.hint == FIRST_USE_HINT:  # older workers are still running
-                raise
             if middle := len(batch) // 2:
                 await self._store_or_set_aside(batch[:middle], finished)
                 await self._store_or_set_aside(batch[middle:], finished)

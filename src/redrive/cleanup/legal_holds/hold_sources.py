@@ -53,12 +53,6 @@ def check_migrated_links(catalog: SchemaCatalog, graph: Graph) -> None:
     refuse_lost_links(graph.policy.name, {link: lost[link] for link in lost if not live.is_withdrawn(link)})
 
 
-def has_undeclared_holds(db: Connection, policy: RetentionPolicy) -> bool:
-    """Return whether the policy is refused because a hold source or a child is no longer declared."""
-    catalog = SchemaCatalog(db)
-    return any(link.declared_by for link in lost_links(catalog, build_graph(catalog, policy)))
-
-
 def lost_links(catalog: SchemaCatalog, graph: Graph) -> dict[HoldLink, str]:
     """Return the broken links to a policy's rows, each with the policy name that retires it, preferably this one's."""
     name, lost = graph.policy.name, dict[HoldLink, str]()

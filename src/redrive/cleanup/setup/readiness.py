@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
 
 from redrive.cleanup.checks.check import PolicyFinding, by_severity, check_policy
-from redrive.cleanup.legal_holds.hold_sources import RECORD_LINKS_HINT, has_undeclared_holds
+from redrive.cleanup.legal_holds.hold_sources import RECORD_LINKS_HINT
 from redrive.cleanup.policies.policy import RetentionPolicy
-from redrive.cleanup.selection.target import LONG_LOCK_TIMEOUT_MS, SweptDatabases, translate_errors
+from redrive.cleanup.selection.target import LONG_LOCK_TIMEOUT_MS, SweptDatabases
 from redrive.cleanup.setup.archive_check import check_archive
 from redrive.cleanup.setup.installation import extend_record
-from redrive.errors import ConfigError, RedriveError
-from redrive.ledger import features
+from redrive.errors import ConfigError
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.sweep_outcomes import record_check
-from redrive.ledger.stats.rollback import start_using
 from redrive.process.dry_run import current_dry_run
 
 
@@ -49,7 +46,6 @@ class Readiness:
         """
         for finding in self.review(policy):
             if finding.stops:
-                self._protect_undeclared_holds(policy)
                 raise ConfigError(finding.what, param="cleanup", hint=finding.hint)
             if finding.hint == RECORD_LINKS_HINT and current_dry_run() is None:
                 with self._targets.for_policy(policy).write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS) as db:
@@ -57,13 +53,3 @@ class Readiness:
                 if not is_recorded:
                     record_check(self._ledger(), policy.name, finding.what)
                     raise ConfigError(finding.what, param="cleanup", hint=finding.hint)
-        if policy.sweeps_without_tenant and policy.archive_us is not None and current_dry_run() is None:
-            self._ledger().transact_sync(lambda tx, now: start_using(tx, now, features.ARCHIVES_WITHOUT_TENANT))
-
-    def _protect_undeclared_holds(self, policy: RetentionPolicy) -> None:
-        """End rollback if the policy is refused for a removed hold source, because earlier releases would sweep."""
-        with suppress(RedriveError), translate_errors():  # the caller reports the policy's own problem
-            with self._targets.for_policy(policy).read_transaction() as db:
-                is_at_risk = has_undeclared_holds(db, policy)
-            if is_at_risk and current_dry_run() is None:
-                self._ledger().transact_sync(lambda tx, now: features.record(tx, features.UNDECLARED_HOLDS))

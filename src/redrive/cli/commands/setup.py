@@ -201,13 +201,13 @@ def migrate(
 ) -> int | None:
     """Upgrade the ledger's schema to this version of redrive.
 
-    Idempotent, and safe while workers and the application run. If it is interrupted, run it again. Migrations that are
-    incompatible with older versions are postponed: once every worker is upgraded, run the command again with
-    --finish.
+    Idempotent, and safe while workers and the application run. If it is interrupted, run it again. Migrations that
+    remove something are postponed: once every process is upgraded, run the command again with --finish.
+
+    To upgrade from 1.0.0rc1 or earlier, first stop every process that uses the ledger. That upgrade needs no --finish.
 
     Example: redrive ledger migrate --sql
     """
-    from redrive.cli.limit_checks import check_earlier_templates
     from redrive.ledger import opening
 
     if force and not finish:
@@ -215,8 +215,6 @@ def migrate(
     if for_subscriber and not sql:
         raise InvalidInput("--for-subscriber requires --sql", param="for_subscriber")
     app = session.app()
-    for finding in check_earlier_templates(app.url):
-        session.out.warn(f"{finding.value}; {finding.advice}")
     if sql:
         text = opening.migration_script(
             app.url, app.environment, finish, force, allow_published=allow_published, for_subscriber=for_subscriber
@@ -314,19 +312,12 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
     Example: redrive check --environment production
     """
     from redrive.cli.alert_checks import check_alerts, send_test_alert
-    from redrive.cli.limit_checks import (
-        check_cleared_ceilings,
-        check_earlier_templates,
-        check_limits,
-        check_overrides,
-        check_templates,
-    )
+    from redrive.cli.limit_checks import check_limits, check_overrides, check_templates
     from redrive.cli.production_checks import CHECKLIST, NOT_PRODUCTION, check_production
     from redrive.insight.missing_handlers import check_handlers
     from redrive.insight.pools import check_pools
     from redrive.insight.storage import check_storage, read_retention
     from redrive.ledger.maintenance.shared_retention import check_periods, read_periods
-    from redrive.ledger.stats import rollback
     from redrive.webhooks.secret_checks import check_expiry
     from redrive.webhooks.stored_secrets import check_keys
 
@@ -356,20 +347,16 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
         findings += [*check_expiry(app.ledger), *check_keys(app.ledger, app.signing.keys)]
     else:
         session.out.note("size and secrets were not checked; fix the failures and run redrive check again")
-    rollback_limit = None
     if has_schema:
         with contextlib.suppress(RedriveError):  # the failed checks above explain why the ledger cannot be read
-            rollback_limit = app.ledger.read_sync(lambda tx: rollback.read_limit(tx, app.ledger.estimate()))
-            findings.append(rollback_limit.check_result())
             if services := _declared_services(app):
                 findings += services.check()
     if has_schema and session.selected_tenant is None:
         with contextlib.suppress(RedriveError):  # the failed checks above explain why the ledger cannot be read
             findings += check_periods(retention, read_periods(app.ledger))
-            findings += [*check_cleared_ceilings(session), *check_templates(session), *check_overrides(session)]
+            findings += [*check_templates(session), *check_overrides(session)]
             findings += check_limits(session)
             findings += check_handlers(app.ledger, lambda: _handler_names(session))
-    findings += check_earlier_templates(app.url)
     findings += check_alerts(session, has_schema=has_schema)
     if app.mechanism != DATABASE:
         findings.append(asyncio.run(broker.check(app.mechanism, app.environment)))
@@ -386,8 +373,7 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
     is_healthy = all(check_result.state != "failed" for check_result in findings)
     if not session.out.is_table:
         results = [check_result._asdict() for check_result in findings]
-        limit = None if rollback_limit is None else rollback_limit._asdict()
-        session.out.document({"ok": is_healthy, "checks": results, "rollback": limit})
+        session.out.document({"ok": is_healthy, "checks": results})
         return 0 if is_healthy else 1
     _print_findings(session, findings)
     if is_healthy and is_development:

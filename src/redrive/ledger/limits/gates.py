@@ -1,6 +1,6 @@
 """Read and change the limits and blocks on limit scopes (gates), in the caller's transaction.
 
-A scope has a ``gate`` row only while a restriction applies to it. Claims read these rows; see ``reserve_3``
+A scope has a ``gate`` row only while a restriction applies to it. Claims read these rows; see ``reserve``
 (PostgreSQL) and :mod:`redrive.ledger.sqlite.fair`. Changes to limits and pauses acquire ``gates_lock`` first, so that
 no attempt starts in violation of a change after it has returned.
 """

@@ -92,7 +92,7 @@ def close_group(
 
 
 def _encode_results(closings: Sequence[AttemptCompletion]) -> str | None:
-    """Encode the attempts' return values for ``store_results_1``, or return None if there are none."""
+    """Encode the attempts' return values for ``store_results``, or return None if there are none."""
     if not any(map(_RESULT, closings)):
         return None
     rows = [(c.seq, result.json, result.omitted) for c in closings if (result := c.outcome.result)]

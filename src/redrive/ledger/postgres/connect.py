@@ -16,7 +16,6 @@ from weakref import WeakSet
 from redrive.domain.ports import RowRejected
 from redrive.errors import (
     ConfigError,
-    Conflict,
     InvalidInput,
     LedgerBusy,
     LedgerCorrupt,
@@ -29,7 +28,6 @@ from redrive.errors import (
     RedriveError,
     TransactionTooLong,
 )
-from redrive.ledger.features import FIRST_USE_HINT
 from redrive.ledger.migrate import environment_mismatch
 from redrive.ledger.postgres.statements import get_statement
 from redrive.ledger.postgres.url_parameters import read_listen_address, read_parameters, with_system_authorities
@@ -498,8 +496,6 @@ _BY_STATE: Final[Sequence[tuple[str, type[RedriveError], str, str | None]]] = (
         "does not match this connection",
         "connect to the ledger's database, or enqueue without a connection",
     ),
-    ("RD004", Conflict, "refused the change", FIRST_USE_HINT),
-    ("RD005", LedgerVersion, "requires a newer release", "to list the features in use, run: redrive check"),
     (
         "RD011",
         TransactionTooLong,

@@ -94,7 +94,7 @@ def created_function(statement: str) -> str | None:
 def find_missing(names: Iterable[str]) -> list[str]:
     """Return the functions that this release requires and that are not in ``names``.
 
-    If none are missing, an earlier release's definitions are compatible, because a function is renamed whenever its
-    parameters or meaning change.
+    If none are missing, an earlier release's definitions are compatible, because a change of parameters or meaning
+    needs a new function.
     """
     return sorted({*_CREATED.findall("\n".join(functions()))}.difference(names))

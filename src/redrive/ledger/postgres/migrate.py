@@ -182,6 +182,7 @@ def _plan(
         plan,
         migrations=migrations_due,
         version=version,
+        force=force,
         reached=max((abs(row[0]) for row in recorded), default=0),
         installs_functions=install.may_install(installed_functions),
         functions=[name for (name,) in _rows(conn, url, "functions_there")],
@@ -400,12 +401,10 @@ def _refuse_newer_schema(conn: psycopg.Connection[Any], url: PostgresUrl, versio
 
 
 def _refuse_older_workers(conn: psycopg.Connection[Any], url: PostgresUrl, todo: tuple[SchemaMigration, ...]) -> None:
-    from redrive import __version__
-
     if any(migration.breaking for migration in todo):
         now: int = _rows(conn, url, "clock_read")[0][0]
         rows = _rows(conn, url, "migration_workers", now - LIVE_US)
-        migration_rules.refuse_older([RunningWorker(*row) for row in rows], __version__, url.where)
+        migration_rules.refuse_older([RunningWorker(*row) for row in rows], todo, url.where)
 
 
 def _rows(conn: psycopg.Connection[Any], url: PostgresUrl, name: str, *params: object) -> list[tuple[Any, ...]]:

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 _TOKEN: Final = re.compile(r"--[^\n]*|'[^']*'|(\$\w*\$).*?\1|;|[^-'$;]+|.", re.DOTALL)
 _NEW_TABLE: Final = re.compile(r"^CREATE\s+TABLE\s+\{schema\}\.(\w+)", re.MULTILINE)
 _LOCKED_TABLE: Final = re.compile(
-    r"(?:^(?:ALTER|DROP)\s+TABLE|^(?:CREATE|DROP)\s+TRIGGER\s.*?\sON|\sREFERENCES)\s+\{schema\}\.(\w+)", re.DOTALL
+    r"(?:^(?:ALTER|DROP|LOCK)\s+TABLE|^(?:CREATE|DROP)\s+TRIGGER\s.*?\sON|\sREFERENCES)\s+\{schema\}\.(\w+)", re.DOTALL
 )
 _INDEX: Final = re.compile(
     r"(?P<command>CREATE\s+(?:UNIQUE\s+)?INDEX)\s+(?:IF\s+NOT\s+EXISTS\s+)?"

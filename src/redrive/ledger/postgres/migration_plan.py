@@ -9,6 +9,8 @@ A new ledger is created in one transaction. An upgrade runs beside the applicati
 
 Until the last step commits, every release sees the old schema version and the old functions. An interrupted upgrade
 therefore leaves a working ledger, and the next plan continues after the last provisional record.
+
+An upgrade across the cutover has the same steps, but needs every worker stopped.
 """
 
 from __future__ import annotations
@@ -18,7 +20,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from redrive.ledger.migrate import SchemaMigration, sql_literal
+from redrive.domain.ports import LIVE_US
+from redrive.ledger.migrate import SchemaMigration, cutover_version, sql_literal
 from redrive.ledger.postgres import install
 from redrive.ledger.postgres.backups import keeping_backup_roles
 from redrive.ledger.postgres.connect import PostgresUrl
@@ -28,8 +31,8 @@ from redrive.ledger.postgres.statements import get_statement
 BEGIN: Final = "BEGIN ISOLATION LEVEL READ COMMITTED"
 _UNPLANNED_LOCK_WAIT_MS: Final = 50
 """The wait for any lock that a step did not take in advance. The application may be waiting for the step by then."""
-_CLAIMS_WAIT_MS: Final = 2000
-"""The wait for running claims. Only other claims and changes to limits queue behind it."""
+_FIRST_INCOMPATIBLE_VERSION: Final = 97
+"""The migrations from this one to the cutover change what earlier releases read, so they run in the last step."""
 _PARKING_VERSION: Final = 72
 _UNGRANTED_TABLES: Final = ("alert_group", "foreign_task")
 _UNGRANTED_VERSION: Final = 75
@@ -62,6 +65,8 @@ class MigrationPlan:
     version: int = 0
     reached: int = 0
     """The last migration whose transaction has committed. It exceeds ``version`` after an interruption."""
+    force: bool = False
+    """Whether to migrate although older workers are running."""
     installs_functions: bool = True
     functions: Sequence[str] = ()
     """The names of the installed functions."""
@@ -89,6 +94,7 @@ class MigrationPlan:
             *([] if self.version else [self._named("migration_schema"), self._named("migration_table")]),
             self._named("migration_assume_owner"),
             *([base_script, *changes, function_script] if self.installs_functions else changes),
+            *self._replace_old_functions(),
         ]
         with_grants = self._copying_grants if self.version else keeping_backup_roles
         return self._transaction("changing the subscriber's schema", with_grants(statements))
@@ -115,10 +121,15 @@ class MigrationPlan:
     def _upgrade_steps(self) -> Iterator[Step]:
         if self.dumped:
             yield self._completion_step()
-        guard = self._guard(self.reached)
+        guard = [*self._guard(self.reached), *self._require_stopped_workers()]
         new_functions = self._missing_base_functions()
         function_changes: list[str] = []
+        incompatible = range(max(_FIRST_INCOMPATIBLE_VERSION, self.reached + 1), cutover_version(self.migrations) + 1)
+        last_migrations: list[SchemaMigration] = []
         for migration in self._numbered_migrations():
+            if last_migrations or migration.version in incompatible:
+                last_migrations.append(migration)
+                continue
             parts = divide(migration.text)
             function_changes += parts.function_changes
             if migration.version > self.reached:
@@ -136,22 +147,45 @@ class MigrationPlan:
             if migration.version >= self.reached:
                 yield from self._index_steps(parts.indexes)
                 guard = self._guard(migration.version, parts.indexes)
-        yield self._functions_step(guard, function_changes)
+        yield self._last_step(guard, function_changes, last_migrations)
 
-    def _functions_step(self, guard: Sequence[str], function_changes: Sequence[str]) -> Step:
-        # The functions of 0.7.0 used another key for parked_flow, and so left some parked deliveries without a row.
-        rebuilds_parking = self.version >= _PARKING_VERSION and "unpark_quotas_2" not in self.functions
-        statements = [*guard, self._named("migration_assume_owner")]
-        if rebuilds_parking:  # no claim may park a flow with the old functions after the rebuild
-            statements += [self._named("migration_settings", _CLAIMS_WAIT_MS), self._named("gates_lock")]
-        statements += [*self._lock(()), *function_changes]
+    def _last_step(
+        self, guard: Sequence[str], function_changes: Sequence[str], migrations: Sequence[SchemaMigration]
+    ) -> Step:
+        """Return the transaction that applies ``migrations`` whole, replaces the functions and confirms the upgrade."""
+        tables = divide("".join(migration.text for migration in migrations)).tables
+        statements = [*guard, self._named("migration_assume_owner"), *self._lock(tables)]
+        statements += [*self._require_stopped_workers(), *function_changes]
+        for migration in migrations:
+            statements += [self._record(migration, -migration.version), *self._copying_grants([migration.text])]
         if self.installs_functions:
             statements += [*install.functions(), self._record_functions()]
-        if rebuilds_parking:
-            statements.append(self._named("migration_forget_parked_flows"))
-            statements.append(self._named("migration_record_parked_flows", self.now))
+        statements += [*self._replace_old_functions(), *self._rebuild_parking()]
         statements += [self._named("migration_confirm", self.migrations[-1].version), self._named("migration_label")]
-        return self._transaction("installing the functions", statements)
+        applying = f"applying {', '.join(migration.label for migration in migrations)} and " if migrations else ""
+        return self._transaction(f"{applying}installing the functions", statements)
+
+    def _crosses_cutover(self) -> bool:
+        return 0 < self.version < cutover_version(self.migrations)
+
+    def _require_stopped_workers(self) -> list[str]:
+        """Return the statement that notices a worker which started after the plan was made or printed."""
+        is_required = self._crosses_cutover() and not self.force
+        return [self._named("migration_require_stopped_workers", self.now, LIVE_US)] if is_required else []
+
+    def _replace_old_functions(self) -> list[str]:
+        """Return the statements that move the grants of an earlier release's functions to ours, and drop the former."""
+        if not self._crosses_cutover():
+            return []
+        statements = split_statements("\n".join(install.functions()))
+        grants = [statement for statement in statements if statement.startswith("GRANT")]
+        return [self._named("migration_replace_old_functions"), *grants]
+
+    def _rebuild_parking(self) -> list[str]:
+        """Return the statements that repair ``parked_flow`` after 0.7.0, whose functions used another key for it."""
+        if not self._crosses_cutover() or self.version < _PARKING_VERSION or "unpark_quotas_2" in self.functions:
+            return []
+        return [self._named("migration_forget_parked_flows"), self._named("migration_record_parked_flows", self.now)]
 
     def _index_steps(self, builds: Mapping[str, str]) -> Iterator[Step]:
         for name, build in builds.items():

@@ -25,6 +25,7 @@ _TABLE_BUSY: Final = "RD020"
 _OTHER_MIGRATION: Final = "55006"
 _CANCELLED: Final = ("57014", "25P04")
 """A statement timeout and a transaction timeout."""
+_HAS_DEPENDENTS: Final = "2BP01"
 _INTERNAL_ERROR: Final = "XX000"
 _RETRYABLE: Final = (_LOCK_NOT_AVAILABLE, "40001", "40P01")
 """A lock timeout, a step that another process has run, and a deadlock."""
@@ -84,6 +85,11 @@ def _try_step(
             raise LedgerBusy(
                 f"ledger {plan.url.where}: the server cancelled the migration while {step.title}",
                 hint=f"if statement_timeout or transaction_timeout is the cause, connect without a pooler; {_RESUME}",
+            ) from exc
+        if state == _HAS_DEPENDENTS:
+            raise Conflict(
+                f"ledger {plan.url.where}: {' '.join(str(exc).partition('HINT:')[0].split())}",
+                hint=f"drop the dependent objects, run this again, then create them again; {_RESUME}",
             ) from exc
         if problem := backups.refusal(exc):
             raise Conflict(f"ledger {plan.url.where}: {problem.message}", hint=problem.hint) from exc

@@ -126,7 +126,7 @@ class PostgresRotation:
     def restart(self, routes: Iterable[int]) -> None:
         """Forget the tenant served last for routes that have no due deliveries left, so that no tenant loses a turn.
 
-        All workers end a backlog at the same tenant. They start the next one apart: see ``starting_share_1``.
+        All workers end a backlog at the same tenant. They start the next one apart: see ``starting_share``.
         """
         drained = set(routes)
         self._at = {(route, lane): cursor for (route, lane), cursor in self._at.items() if route not in drained}

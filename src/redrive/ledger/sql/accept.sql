@@ -5,40 +5,40 @@
 UPDATE clock SET now = max(now, ?1) RETURNING now
 
 -- name: accept (postgres)
--- See accept_2. Adds the state of each existing delivery.
-SELECT ord, seq, decided, info, CASE WHEN decided = 'duplicate' THEN {schema}.disposition_1(seq) END
-FROM {schema}.accept_2($1::text, $2::text, $3::text::int[], $4::text::int[], $5::text, $6::bytea, $7::bytea, $8::bytea,
-                       $9::text::int[], {schema}.unstored_policies_1($10::text), $11::text, $12::text, $13::int,
-                       $14::boolean)
+-- See accept. Adds the state of each existing delivery.
+SELECT ord, seq, decided, info, CASE WHEN decided = 'duplicate' THEN {schema}.disposition(seq) END
+FROM {schema}.accept($1::text, $2::text, $3::text::int[], $4::text::int[], $5::text, $6::bytea, $7::bytea, $8::bytea,
+                     $9::text::int[], {schema}.unstored_policies($10::text), $11::text, $12::text, $13::int,
+                     $14::boolean)
 
 -- name: accept_part (postgres)
 -- As accept, but omits the new deliveries from the result.
-SELECT ord, seq, decided, info, CASE WHEN decided = 'duplicate' THEN {schema}.disposition_1(seq) END
-FROM {schema}.accept_2($1::text, $2::text, $3::text::int[], $4::text::int[], $5::text, $6::bytea, $7::bytea, $8::bytea,
-                       $9::text::int[], $10::text, $11::text, $12::text, $13::int, $14::boolean)
+SELECT ord, seq, decided, info, CASE WHEN decided = 'duplicate' THEN {schema}.disposition(seq) END
+FROM {schema}.accept($1::text, $2::text, $3::text::int[], $4::text::int[], $5::text, $6::bytea, $7::bytea, $8::bytea,
+                     $9::text::int[], $10::text, $11::text, $12::text, $13::int, $14::boolean)
 WHERE decided <> 'created'
 
 -- name: publish (postgres)
--- See publish_2. Returns the seqs comma-separated and the delivery IDs concatenated, because array results cost some
+-- See publish_events. Returns the seqs comma-separated and the delivery IDs concatenated, because array results cost some
 -- drivers a catalog query.
 SELECT ord, event_seq, decided, array_to_string(seqs, ','),
        array_to_string(array(SELECT encode(d, 'hex') FROM unnest(delivery_ids) d), ''), info
-FROM {schema}.publish_2($1::text, $2::text, $3::bytea, $4::bytea, $5::bytea, $6::text::int[], $7::text::int[], $8::text,
-                        $9::text, $10::int, $11::boolean)
+FROM {schema}.publish_events($1::text, $2::text, $3::bytea, $4::bytea, $5::bytea, $6::text::int[], $7::text::int[], $8::text,
+                             $9::text, $10::int, $11::boolean)
 
 -- name: submit_jobs (postgres)
-SELECT error_state, outcome FROM {schema}.submit_jobs_1($1::text::json, $2::bytea)
+SELECT error_state, outcome FROM {schema}.submit_jobs($1::text::json, $2::bytea)
 
 -- name: submit_events (postgres)
 SELECT error_state, outcome
-FROM {schema}.submit_events_1($1::text, $2::text::jsonb, $3::bytea, $4::bytea, $5::bytea, $6::text, $7::text, $8::text,
-                              $9::text, $10::int, $11::boolean)
+FROM {schema}.submit_events($1::text, $2::text::jsonb, $3::bytea, $4::bytea, $5::bytea, $6::text, $7::text, $8::text,
+                            $9::text, $10::int, $11::boolean)
 
 -- name: submit_batch (postgres)
-SELECT error_state, outcome FROM {schema}.submit_batch_1($1::text::jsonb, $2::text::json, $3::bytea)
+SELECT error_state, outcome FROM {schema}.submit_batch($1::text::jsonb, $2::text::json, $3::bytea)
 
 -- name: no_statement_timeout (postgres)
-SELECT {schema}.set_local_1('statement_timeout', '0')
+SELECT {schema}.set_local('statement_timeout', '0')
 
 -- name: policies_insert (postgres)
 -- $1 JSON object of specs by version

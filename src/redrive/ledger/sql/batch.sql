@@ -101,14 +101,14 @@ ON CONFLICT (seq, batch) DO NOTHING
 
 -- name: batch_member_share (postgres)
 -- Record that a job was also requested outside its batches. $1 seq
-SELECT 1 FROM {schema}.share_member_1($1::bigint)
+SELECT 1 FROM {schema}.share_member($1::bigint)
 
 -- name: batch_member_share (sqlite)
 UPDATE batch_member SET is_shared = 1 WHERE seq = ?1 AND is_shared IS NULL
 
 -- name: batch_roles_pass (postgres)
 -- Make a successor the member or callback that its predecessor was. $1 old seq $2 new seq $3 new delivery ID
-SELECT 1 FROM {schema}.pass_batch_roles_1($1::bigint, $2::bigint, $3::bytea)
+SELECT 1 FROM {schema}.pass_batch_roles($1::bigint, $2::bigint, $3::bytea)
 
 -- name: batch_member_pass (sqlite)
 UPDATE batch_member SET seq = ?2, delivery_id = ?3 WHERE seq = ?1

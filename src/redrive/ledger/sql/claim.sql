@@ -4,21 +4,21 @@
 -- Lanes: 0 first attempts, 1 retries, 2 replays. Stages: 0 ready queue, 1 scheduled for later, 2 isolated process.
 
 -- name: reserve (postgres)
--- See reserve_3. Columns are in Lease order, with available_at before the options (info). The last row is no delivery.
+-- See reserve. Columns are in Lease order, with available_at before the options (info). The last row is no delivery.
 -- The condition is evaluated first: unless $21 is the worker's name, nothing is claimed and there are no rows.
 SELECT seq, delivery_id, handler, tenant, scope, destination, generation, attempt, max_attempts, deadline_at, fence,
        started_at, leased_until, deferrals, ambiguous, envelope_version, content_type, payload, payload_hash,
        policy_version, event_id, event_type, occurred_at, available_at, info
-FROM {schema}.reserve_3($1::int, $2::text::bigint[], $3::int, $4::int, $5::int, $6::bigint, $7::bigint, $8::boolean,
-                        $9::boolean, $10::text::bigint[], $11::text::int[], $12::text::bigint[], $13::text::int[],
-                        $14::text::bigint[], $15::text::bigint[], $16::text::bigint[], $17::text::bigint[],
-                        $18::text::bigint[], $19::bigint, $20::text)
-WHERE {schema}.is_registered_1($1::int, $21::text)
+FROM {schema}.reserve($1::int, $2::text::bigint[], $3::int, $4::int, $5::int, $6::bigint, $7::bigint, $8::boolean,
+                      $9::boolean, $10::text::bigint[], $11::text::int[], $12::text::bigint[], $13::text::int[],
+                      $14::text::bigint[], $15::text::bigint[], $16::text::bigint[], $17::text::bigint[],
+                      $18::text::bigint[], $19::bigint, $20::text)
+WHERE {schema}.is_registered($1::int, $21::text)
 
 -- name: check_claim (postgres)
 -- A claim for `redrive check`. Real routes are never negative, so it leases nothing.
-SELECT info FROM {schema}.reserve_3(0, ARRAY[-1]::bigint[], 1, 0, 0, 1000000, 0, false, false,
-                                    '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', NULL, NULL)
+SELECT info FROM {schema}.reserve(0, ARRAY[-1]::bigint[], 1, 0, 0, 1000000, 0, false, false,
+                                  '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', NULL, NULL)
 
 -- name: fair_without (sqlite)
 -- The given deliveries whose (handler, destination) or (handler/tenant, tenant) pair is excluded from this claim.
@@ -30,10 +30,10 @@ WHERE (d.handler, d.destination) IN (SELECT json_extract(value, '$[0]'), json_ex
       IN (SELECT json_extract(value, '$[0]'), json_extract(value, '$[1]') FROM json_each(?2))
 
 -- name: extend_leases (postgres)
--- See extend_3. Unless $6 is the worker's name, nothing changes and there is no row.
+-- See extend_leases. Unless $6 is the worker's name, nothing changes and there is no row.
 SELECT lost, untouched
-FROM {schema}.extend_3($1::int, $2::text::bigint[], $3::text::bigint[], $4::text::bigint[], $5::bigint)
-WHERE {schema}.is_registered_1($1::int, $6::text)
+FROM {schema}.extend_leases($1::int, $2::text::bigint[], $3::text::bigint[], $4::text::bigint[], $5::bigint)
+WHERE {schema}.is_registered($1::int, $6::text)
 
 -- name: claim_running (postgres)
 -- Whether the backend of a lost connection is still running any version of the claim function. $1 pid
@@ -229,9 +229,9 @@ SELECT min(at) FROM (
 )
 
 -- name: look (postgres)
--- See look_2. $1 routes $2 after $3 ends from
-SELECT now_us, due_at, ends_at, dead_entries, {schema}.next_turn_review_1()
-FROM {schema}.look_2($1::text::bigint[], $2::bigint, $3::bigint)
+-- See look. $1 routes $2 after $3 ends from
+SELECT now_us, due_at, ends_at, dead_entries, {schema}.next_turn_review()
+FROM {schema}.look($1::text::bigint[], $2::bigint, $3::bigint)
 
 -- name: outstanding (postgres)
 -- Whether a route has deliveries that are leased, or waiting and not held. Leases last at most an hour, so the index

@@ -85,17 +85,17 @@ LIMIT 1
 SELECT 1 FROM transition WHERE seq = ?1 AND kind = ?2 AND fence = ?3 AND category IS ?4 LIMIT 1
 
 -- name: close_successes (postgres)
--- See close_2 and hand_over_1. $16 null, or the return values as JSON [[seq, value, omitted], ...]
-SELECT CASE WHEN $16::text IS NULL THEN done ELSE {schema}.store_results_1(done, $16::text) END,
-       {schema}.hand_over_1($14::int, $15::bigint)
-FROM {schema}.close_2($1::int, $2::text::bigint[], $3::text::bigint[], $4::text::int[], $5::text::int[],
-                      $6::text::bigint[], $7::text::int[], $8::text::bigint[], $9::text, $10::text, $11::int,
-                      $12::int, $13::int) AS done
+-- See close_attempts and hand_over. $16 null, or the return values as JSON [[seq, value, omitted], ...]
+SELECT CASE WHEN $16::text IS NULL THEN done ELSE {schema}.store_results(done, $16::text) END,
+       {schema}.hand_over($14::int, $15::bigint)
+FROM {schema}.close_attempts($1::int, $2::text::bigint[], $3::text::bigint[], $4::text::int[], $5::text::int[],
+                             $6::text::bigint[], $7::text::int[], $8::text::bigint[], $9::text, $10::text, $11::int,
+                             $12::int, $13::int) AS done
 
 -- name: complete_in_handler (postgres)
--- See complete_1.
-SELECT {schema}.complete_1($1::bigint, $2::bigint, $3::bigint, $4::bigint, $5::text, $6::text, $7::int, $8::int, $9::int,
-                           $10::bigint)
+-- See complete.
+SELECT {schema}.complete($1::bigint, $2::bigint, $3::bigint, $4::bigint, $5::text, $6::text, $7::int, $8::int, $9::int,
+                         $10::bigint)
 
 -- name: success_attempts (sqlite)
 -- Insert attempt rows for successes whose leases are current and unexpired. Must run before success_states.

@@ -295,11 +295,6 @@ SELECT kind, name FROM {schema}.gate WHERE name = '*' OR right(name, 2) = chr(31
 -- name: gate_templates (sqlite)
 SELECT kind, name FROM gate INDEXED BY gate_template WHERE name = '*' OR substr(name, -2) = char(31, 42)
 
--- name: gate_earlier_templates
--- The kinds of the scopes named * that have limits. Also runs before the ledger is migrated.
-SELECT kind FROM {schema}.gate WHERE kind IN (2, 3) AND name = '*' AND origin IN ('operator', 'configuration')
-ORDER BY kind
-
 -- name: gates_of_handlers (postgres)
 -- The stored names of a tenant's scopes for single handlers. $1 tenant
 SELECT name FROM {schema}.gate WHERE kind = 3 AND strpos(name, chr(31)) > 0 AND split_part(name, chr(31), 2) = $1::text

@@ -124,8 +124,6 @@ SELECT name FROM pragma_table_info('schema_migration')
 -- name: schema_drop (sqlite)
 DROP TABLE IF EXISTS schema_migration;
 DROP TABLE IF EXISTS ledger;
-DROP TABLE IF EXISTS ledger_feature;
-DROP VIEW IF EXISTS ledger_worker_release;
 DROP TABLE IF EXISTS clock;
 DROP TABLE IF EXISTS identity;
 DROP TABLE IF EXISTS policy;

@@ -30,6 +30,60 @@ EXCEPTION WHEN lock_not_available THEN
 END
 $$
 
+-- name: migration_require_stopped_workers (postgres)
+-- $1 now, or null $2 the microseconds for which a heartbeat counts as live
+DO $$
+DECLARE
+  workers constant text := (
+    SELECT string_agg(format('%s (pid %s, redrive %s)', host, pid, version), ', ') FROM {schema}.worker
+    WHERE stopped_at IS NULL AND seen_at >= coalesce($1::bigint, {schema}.clock_us()) - $2);
+BEGIN
+  IF workers IS NOT NULL THEN
+    RAISE serialization_failure USING MESSAGE = 'cannot migrate while workers of an earlier release are running: ' || workers,
+      HINT = 'Stop every process that uses this ledger, then print the script again.';
+  END IF;
+END
+$$
+
+-- name: migration_replace_old_functions (postgres)
+-- Before the cutover, function names ended in a version number, and publish() had fewer parameters. Give each current
+-- function the grants of its newest predecessor, and drop the predecessors.
+DO $$
+DECLARE
+  space constant oid := '{schema}'::regnamespace;
+  renamed constant jsonb := '{
+    "close_1": "close_attempts", "close_2": "close_attempts", "gates_of_1": "named_gates_of", "wake_1": "wake_due",
+    "extend_1": "extend_leases", "extend_2": "extend_leases", "extend_3": "extend_leases",
+    "publish_1": "publish_events", "publish_2": "publish_events", "ceilings_1": "has_ceilings"}';
+  pair record;
+  command text;
+BEGIN
+  FOR pair IN
+    SELECT p.oid::regprocedure AS predecessor, s.oid::regprocedure AS successor, s.proowner AS new_owner,
+           coalesce(p.proacl, acldefault('f', p.proowner)) AS old_acl,
+           coalesce(s.proacl, acldefault('f', s.proowner)) AS new_acl,
+           p.proname = max(p.proname::text) OVER (PARTITION BY s.oid) AS is_newest
+    FROM pg_proc p JOIN pg_proc s
+      ON s.proname = coalesce(renamed ->> p.proname::text, regexp_replace(p.proname, '_[1-4]$', ''))
+    WHERE p.pronamespace = space AND s.pronamespace = space
+      AND (p.proname <> s.proname OR (p.proname = 'publish' AND p.pronargs IN (9, 13, 16) AND s.pronargs > 16))
+  LOOP
+    FOR command IN
+      SELECT format(change.template, pair.successor, coalesce(nullif(a.grantee, 0)::regrole::text, 'PUBLIC'),
+                    CASE WHEN a.is_grantable THEN 'WITH GRANT OPTION' END)
+      FROM (VALUES (1, 'REVOKE ALL ON FUNCTION %s FROM %s', pair.new_acl, pair.old_acl),
+                   (2, 'GRANT EXECUTE ON FUNCTION %s TO %s %s', pair.old_acl, pair.new_acl)) change (step, template, acl, other),
+           unnest(change.acl) entry (item), aclexplode(ARRAY[entry.item]) a
+      WHERE pair.is_newest AND NOT entry.item = ANY (change.other) AND a.grantee <> pair.new_owner
+      ORDER BY change.step
+    LOOP
+      EXECUTE command;
+    END LOOP;
+    EXECUTE format('DROP FUNCTION %s', pair.predecessor);
+  END LOOP;
+END
+$$
+
 -- name: migration_assume_owner (postgres)
 -- Create objects as the ledger's owner, so that they belong to that role and get its default privileges when an
 -- administrator migrates. Keep the current role if the owner could not migrate, or if the application's roles depend on
@@ -230,4 +284,4 @@ DELETE FROM {schema}.parked_flow
 -- Record every flow that has parked deliveries, so that the next claims check its limits. $1 now, or null
 INSERT INTO {schema}.parked_flow (flow, lane, route, share, awaits, check_at)
 SELECT h.flow # h.route # h.share, h.lane, h.route, h.share, 1, coalesce($1::bigint, {schema}.clock_us())
-FROM {schema}.parked_heads_1(-1, 0, 0, 0, NULL) h
+FROM {schema}.parked_heads(-1, 0, 0, 0, NULL) h

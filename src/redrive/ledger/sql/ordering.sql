@@ -9,7 +9,7 @@ WHERE s.seq IN (SELECT value FROM json_each(?1)) AND s.disposition + 0 = 0
 
 -- name: order_enrol (postgres)
 -- $1 seqs $2 JSON array of their orderings
-SELECT 1 FROM {schema}.enrol_new_1($1::text::bigint[], ARRAY(SELECT jsonb_array_elements($2::text::jsonb)))
+SELECT 1 FROM {schema}.enrol_new($1::text::bigint[], ARRAY(SELECT jsonb_array_elements($2::text::jsonb)))
 
 -- name: order_block_new (sqlite)
 -- $1 seqs $2 now
@@ -48,7 +48,7 @@ WHERE seq = $1::bigint AND blocked_at < $2::bigint AND available_at + 0 < $2::bi
 -- name: order_pause (postgres)
 -- Wait for the transaction that is changing turns, and keep the next one from starting.
 SELECT 1 FROM pg_advisory_xact_lock_shared('{schema}.order_turn'::regclass::oid::int, 0),
-              {schema}.set_local_1('idle_in_transaction_session_timeout', '10s')
+              {schema}.set_local('idle_in_transaction_session_timeout', '10s')
 
 -- name: order_pause (sqlite)
 SELECT 1

@@ -33,7 +33,7 @@ WHERE s.seq = $1::bigint AND s.disposition + 0 <= 1 AND s.generation = 0
 -- name: pending_clock (postgres)
 -- Ledger time, and the pauses that may still extend the deadlines of jobs, as JSON [[destination, start, end], ...].
 -- The destination is null unless the pause applies to only one. $1 handler $2 tenant
-SELECT {schema}.clock_us(), {schema}.paused_spans_1($1::text, $2::text)
+SELECT {schema}.clock_us(), {schema}.paused_spans($1::text, $2::text)
 
 -- name: pending_clock (sqlite)
 SELECT (SELECT now FROM clock),

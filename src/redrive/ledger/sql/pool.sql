@@ -5,9 +5,9 @@
 -- $15 a JSON array with [pool, options] or null for each delivery
 WITH accepted AS MATERIALIZED (
   SELECT ord, seq, decided, info
-  FROM {schema}.accept_2($1::text, $2::text, $3::text::int[], $4::text::int[], $5::text, $6::bytea, $7::bytea,
-                         $8::bytea, $9::text::int[], {schema}.unstored_policies_1($10::text), $11::text, $12::text,
-                         $13::int, $14::boolean)
+  FROM {schema}.accept($1::text, $2::text, $3::text::int[], $4::text::int[], $5::text, $6::bytea, $7::bytea,
+                       $8::bytea, $9::text::int[], {schema}.unstored_policies($10::text), $11::text, $12::text,
+                       $13::int, $14::boolean)
 ), stored AS (
   INSERT INTO {schema}.job_options (seq, pool, options)
   SELECT a.seq, a.given ->> 0, a.given ->> 1
@@ -16,7 +16,7 @@ WITH accepted AS MATERIALIZED (
   WHERE a.given <> 'null'
   ON CONFLICT (seq) DO NOTHING
 )
-SELECT ord, seq, decided, info, CASE WHEN decided = 'duplicate' THEN {schema}.disposition_1(seq) END
+SELECT ord, seq, decided, info, CASE WHEN decided = 'duplicate' THEN {schema}.disposition(seq) END
 FROM accepted ORDER BY ord
 
 -- name: job_options_insert (sqlite)
@@ -92,7 +92,7 @@ CROSS JOIN delivery d ON d.seq = head.seq
 
 -- name: pool_handler_routes (postgres)
 -- $1 handler
-SELECT unnest({schema}.pool_routes_1($1::text))
+SELECT unnest({schema}.pool_routes($1::text))
 
 -- name: pool_route_handler (sqlite)
 -- The handler and pool of a route with waiting or held deliveries. There is no row for the default pool. ?1 route

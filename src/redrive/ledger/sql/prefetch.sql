@@ -35,12 +35,12 @@ WHERE s.attempt + 1 < s.max_attempts AND json_extract(p.spec, '$.on_unknown') = 
   AND s.generation = 0 AND d.handler NOT IN ('sweep', 'cleanup') AND s.deferrals = 0
 
 -- name: reserve_prefetch (postgres)
--- The statement reserve, for a prefetching claim: see reserve_prefetch_1. $22 the room for webhooks, or null
+-- The statement reserve, for a prefetching claim: see reserve_prefetch. $22 the room for webhooks, or null
 SELECT seq, delivery_id, handler, tenant, scope, destination, generation, attempt, max_attempts, deadline_at, fence,
        started_at, leased_until, deferrals, ambiguous, envelope_version, content_type, payload, payload_hash,
        policy_version, event_id, event_type, occurred_at, available_at, info
-FROM {schema}.reserve_prefetch_1($1::int, $2::text::bigint[], $3::int, $4::int, $5::int, $6::bigint, $7::bigint,
-                                 $8::boolean, $9::boolean, $10::text::bigint[], $11::text::int[], $12::text::bigint[],
-                                 $13::text::int[], $14::text::bigint[], $15::text::bigint[], $16::text::bigint[],
-                                 $17::text::bigint[], $18::text::bigint[], $19::bigint, $20::text, $22::int)
-WHERE {schema}.is_registered_1($1::int, $21::text)
+FROM {schema}.reserve_prefetch($1::int, $2::text::bigint[], $3::int, $4::int, $5::int, $6::bigint, $7::bigint,
+                               $8::boolean, $9::boolean, $10::text::bigint[], $11::text::int[], $12::text::bigint[],
+                               $13::text::int[], $14::text::bigint[], $15::text::bigint[], $16::text::bigint[],
+                               $17::text::bigint[], $18::text::bigint[], $19::bigint, $20::text, $22::int)
+WHERE {schema}.is_registered($1::int, $21::text)

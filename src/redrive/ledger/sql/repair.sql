@@ -4,7 +4,7 @@
 
 -- name: repair_has_candidates (postgres)
 -- A boolean for each WakeupKind, in order.
-SELECT EXISTS (SELECT FROM {schema}.parked_heads_1(-1, 0, 0, 0, 1)),
+SELECT EXISTS (SELECT FROM {schema}.parked_heads(-1, 0, 0, 0, 1)),
        (SELECT min(seq) FROM {schema}.order_queue) IS NOT NULL,
        (SELECT min(batch) FROM {schema}.batch WHERE closed_at IS NULL) IS NOT NULL
 
@@ -15,7 +15,7 @@ SELECT 0, (SELECT min(seq) FROM order_queue) IS NOT NULL,
 -- name: repair_next_flows (postgres)
 -- The first delivery and the position of the next parked flows. $1 to $4 a position $5 limit
 SELECT seq, route, lane, share, flow
-FROM {schema}.parked_heads_1($1::bigint, $2::int, $3::bigint, $4::bigint, $5::int)
+FROM {schema}.parked_heads($1::bigint, $2::int, $3::bigint, $4::bigint, $5::int)
 
 -- name: repair_next_keys
 -- The next locks and sequences that have a queue, with one index probe each. $1 after $2 limit
@@ -41,14 +41,14 @@ WHERE q.seq = ANY (ARRAY(SELECT k.value FROM unnest($1::text::bigint[]) AS k (va
 -- requires. Claims check a draining flow every minute anyway. $1 seqs $2 now $3 the wait that is not worth reporting
 SELECT s.seq FROM {schema}.delivery_state s
 LEFT JOIN {schema}.parked_flow f ON f.flow = s.flow # s.route # s.share AND f.lane = s.lane
-WHERE EXISTS (SELECT FROM {schema}.parked_heads_1(-1, 0, 0, 0, 1))   -- evaluated once, and usually false
+WHERE EXISTS (SELECT FROM {schema}.parked_heads(-1, 0, 0, 0, 1))   -- evaluated once, and usually false
   AND s.seq = ANY ($1::text::bigint[]) AND s.disposition + 0 = 0 AND s.parked
   AND CASE WHEN f.flow IS NULL THEN true
            WHEN f.awaits = 0 OR f.check_at <= $2::bigint + $3::bigint THEN false
            WHEN EXISTS (
              SELECT FROM {schema}.delivery d
-             CROSS JOIN LATERAL {schema}.gates_of_2(d.seq, d.handler, d.destination, d.tenant) g
-             CROSS JOIN LATERAL {schema}.gate_wait_1(g, $2::bigint, 0) wait
+             CROSS JOIN LATERAL {schema}.gates_of(d.seq, d.handler, d.destination, d.tenant) g
+             CROSS JOIN LATERAL {schema}.gate_wait(g, $2::bigint, 0) wait
              WHERE d.seq = s.seq AND wait.check_at >= CASE f.awaits WHEN 1 THEN f.check_at ELSE 0 END) THEN false
            ELSE NOT EXISTS (SELECT FROM {schema}.parking_wakeup w WHERE w.target IN (f.flow, f.scope)) END
 

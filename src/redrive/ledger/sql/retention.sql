@@ -136,14 +136,14 @@ RETURNING event_seq
 
 -- name: purge_begin (postgres)
 -- Allow this transaction to delete ledger rows.
-SELECT {schema}.set_local_1('redrive.purging', 'on')
+SELECT {schema}.set_local('redrive.purging', 'on')
 
 -- name: purge_begin (sqlite)
 -- Allow deletes until purge_end. The transaction holds the write lock, so no other connection sees this row.
 INSERT INTO purging (one) VALUES (1) ON CONFLICT (one) DO NOTHING
 
 -- name: purge_end (postgres)
-SELECT {schema}.set_local_1('redrive.purging', 'off')
+SELECT {schema}.set_local('redrive.purging', 'off')
 
 -- name: purge_end (sqlite)
 DELETE FROM purging

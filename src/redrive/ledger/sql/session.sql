@@ -30,14 +30,14 @@ FROM (SELECT set_config('synchronous_commit', CASE current_setting('synchronous_
 
 -- name: transaction_settings (postgres)
 -- Apply the session settings to one transaction, for use behind a pooler. $1 clock override for tests, or ''
-SELECT {schema}.set_local_1('synchronous_commit', CASE current_setting('synchronous_commit') WHEN 'off' THEN 'on'
+SELECT {schema}.set_local('synchronous_commit', CASE current_setting('synchronous_commit') WHEN 'off' THEN 'on'
                                                   ELSE current_setting('synchronous_commit') END),
-       {schema}.set_local_1('statement_timeout', '60s'), {schema}.set_local_1('lock_timeout', '10s'),
-       {schema}.set_local_1('idle_in_transaction_session_timeout', '60s'), {schema}.set_local_1('jit', 'off'),
-       {schema}.set_local_1('plan_cache_mode', 'force_custom_plan'), {schema}.set_local_1('redrive.now', $1::text)
+       {schema}.set_local('statement_timeout', '60s'), {schema}.set_local('lock_timeout', '10s'),
+       {schema}.set_local('idle_in_transaction_session_timeout', '60s'), {schema}.set_local('jit', 'off'),
+       {schema}.set_local('plan_cache_mode', 'force_custom_plan'), {schema}.set_local('redrive.now', $1::text)
 
 -- name: default_lock_timeout (postgres)
-SELECT {schema}.set_local_1('lock_timeout', '10s')
+SELECT {schema}.set_local('lock_timeout', '10s')
 
 -- name: transaction_id (postgres)
 -- The transaction's ID, if it has written, with the server's start time and the current time in Unix seconds.
@@ -59,10 +59,10 @@ FROM pg_xact_status($1::text::xid8) AS status
 -- Prefer index scans for the rest of the transaction, regardless of statistics. A table without a suitable index is
 -- still scanned sequentially.
 -- $1 enable_sort, on or off
-SELECT {schema}.set_local_1('enable_seqscan', 'off'), {schema}.set_local_1('enable_bitmapscan', 'off'),
-       {schema}.set_local_1('enable_hashjoin', 'off'), {schema}.set_local_1('enable_mergejoin', 'off'),
-       {schema}.set_local_1('enable_hashagg', 'off'), {schema}.set_local_1('jit', 'off'),
-       {schema}.set_local_1('enable_sort', $1::text)
+SELECT {schema}.set_local('enable_seqscan', 'off'), {schema}.set_local('enable_bitmapscan', 'off'),
+       {schema}.set_local('enable_hashjoin', 'off'), {schema}.set_local('enable_mergejoin', 'off'),
+       {schema}.set_local('enable_hashagg', 'off'), {schema}.set_local('jit', 'off'),
+       {schema}.set_local('enable_sort', $1::text)
 
 -- name: plan_mode (postgres)
 -- Cache generic plans only once the tables have 16 pages. On a smaller table, all indexes and a full scan cost about

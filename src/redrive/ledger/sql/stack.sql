@@ -1,7 +1,7 @@
 -- The stacks of failed attempts, and their retention.
 
 -- name: stack_store
--- Insert a stack, or renew its used_at once an hour. In between, this takes no lock. close_failures_3 does the same.
+-- Insert a stack, or renew its used_at once an hour. In between, this takes no lock. close_failures does the same.
 -- $1 digest $2 encoded stack $3 seq $4 now
 INSERT INTO {schema}.error_stack (stack, frames, seq, used_at)
 SELECT $1::bigint, $2::text, $3::bigint, $4::bigint

@@ -7,15 +7,6 @@ VALUES ($1::text, $2::text, $3::integer, $4::text, $5::text, $6::bigint, $6::big
 ON CONFLICT (name) DO UPDATE SET seen_at = excluded.seen_at
 RETURNING worker
 
--- name: features_used
--- The recorded features, those that require the newest release first.
-SELECT DISTINCT feature, release, release_rank FROM {schema}.ledger_feature ORDER BY release_rank DESC, feature
-
--- name: feature_insert
--- $1 the feature $2 the oldest release that can handle it $3 that release's rank
-INSERT INTO {schema}.ledger_feature (feature, writer, release, release_rank) VALUES ($1::text, 0, $2::text, $3::bigint)
-ON CONFLICT DO NOTHING
-
 -- name: worker_webhook_slots
 UPDATE {schema}.worker SET webhook_slots = $2::integer WHERE worker = $1::integer
 

@@ -27,7 +27,6 @@ from redrive.errors import (
     NotALedger,
     NotFound,
 )
-from redrive.ledger import features
 from redrive.ledger.sqlite.inherited import check_inherited
 from redrive.ledger.sqlite.statements import sql
 from redrive.process.unix import require_unix
@@ -112,10 +111,6 @@ def translate(exc: sqlite3.Error, path: Path) -> LedgerError | NotFound | Confli
             hint="use the PostgreSQL URL; if redrive ledger copy did not finish, run it again; "
             "to abandon the copy, run: redrive ledger reopen --reason TEXT",
         )
-    if code == sqlite3.SQLITE_CONSTRAINT and str(exc).startswith(features.FIRST_USE_REFUSED):
-        return Conflict(f"{where} refused the change: {exc}", hint=features.FIRST_USE_HINT)
-    if code == sqlite3.SQLITE_CONSTRAINT and str(exc).startswith(features.WORKER_REFUSED):
-        return LedgerVersion(f"{where} requires a newer release: {exc}")
     if code == sqlite3.SQLITE_CONSTRAINT:
         return RowRejected(f"{where} rejected a change that violates an integrity constraint: {exc}")
     if code == sqlite3.SQLITE_IOERR:

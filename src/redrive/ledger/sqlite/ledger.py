@@ -34,7 +34,6 @@ from redrive.domain.ports import (
 from redrive.domain.worker_report import WorkerReport
 from redrive.errors import LedgerError, LedgerReadOnly
 from redrive.ledger.base import EnqueueRequest, MergingEnqueueRequest, PublishRequest, WriteRequest
-from redrive.ledger.features import may_be_refused
 from redrive.ledger.lifecycle import reap as reaper
 from redrive.ledger.lifecycle import turns, worker_report
 from redrive.ledger.lifecycle.cancelled_claims import AbandonedClaims
@@ -475,12 +474,9 @@ def _write_operation[R](request: WriteRequest[R], rejected: Mapping[str, int]) -
         if request.is_ordered:
             return accept_ordered(tx, request, lambda plain: _write_operation(plain, {})(tx, now))
         if isinstance(request, EnqueueRequest):
-            # A trigger's refusal undoes only one statement, and the application may commit the others.
-            with tx.savepoint() if any(map(may_be_refused, request.items)) else nullcontext():
-                return enqueue.accept_all(tx, now, request.items, path=request.path, producer=request.producer)
+            return enqueue.accept_all(tx, now, request.items, path=request.path, producer=request.producer)
         assert isinstance(request, PublishRequest)
         events = resolve_destinations(tx, request.events) if request.is_unresolved else request.events
-        with tx.savepoint() if any(event.version for event in events) else nullcontext():
-            return enqueue.publish_all(tx, now, events, request.fan_out, path=request.path, producer=request.producer)
+        return enqueue.publish_all(tx, now, events, request.fan_out, path=request.path, producer=request.producer)
 
     return operation

@@ -158,7 +158,7 @@ def _require_ledger(conn: sqlite3.Connection, path: Path, version: int) -> None:
 
 
 def _marker_pragmas(conn: sqlite3.Connection, version: int, todo: Sequence[SchemaMigration]) -> list[str]:
-    """Return the PRAGMAs by which earlier releases recognize a ledger, or none if an application owns the file."""
+    """Return the PRAGMAs that mark the file as a ledger of its version, or none if an application owns the file."""
     (application_id,) = conn.execute("PRAGMA application_id").fetchone()
     (user_version,) = conn.execute("PRAGMA user_version").fetchone()
     is_new = application_id == 0 and user_version == 0 and not conn.execute(sql("schema_names")).fetchall()
@@ -181,6 +181,8 @@ def _check_names(conn: sqlite3.Connection, path: Path, todo: Sequence[SchemaMigr
     if not existing or not todo:
         return
     needed_names = names(todo[-1].version) - names(todo[0].version - 1)
+    if any(migration.name == "features" for migration in todo):
+        needed_names.add("ledger_feature")  # until the cutover drops it
     conflicts = [f"{kind} {name!r}" for kind, name in existing if name.lower() in needed_names]
     if conflicts:
         raise Conflict(
@@ -220,11 +222,9 @@ def _refuse_newer(conn: sqlite3.Connection, path: Path, version: int) -> None:
 
 def _refuse_older(conn: sqlite3.Connection, path: Path, todo: tuple[SchemaMigration, ...], now: int) -> None:
     """Raise if a pending migration is breaking and workers of an older release are still running."""
-    from redrive import __version__
-
     if any(migration.breaking for migration in todo):
         rows = conn.execute(sql("migration_workers"), (now - LIVE_US,))
-        migration_rules.refuse_older([RunningWorker(*row) for row in rows], __version__, str(path))
+        migration_rules.refuse_older([RunningWorker(*row) for row in rows], todo, str(path))
 
 
 def _literal_statement(name: str, *values: object) -> str:

@@ -1,4 +1,4 @@
-"""The rules that decide which destinations get an event. ``publish_2`` applies the same rules on PostgreSQL.
+"""The rules that decide which destinations get an event. ``publish_events`` applies the same rules on PostgreSQL.
 
 - A tenant's destination gets the event types that it subscribes to, or all of them if it has no subscription.
 - An internal destination gets the types that it subscribes to, and every event that is addressed to it.

@@ -1,4 +1,4 @@
--- Inserting deliveries. Every new delivery, from Python or SQL, goes through accept_2 or publish_2 (publish.sql).
+-- Inserting deliveries. Every new delivery, from Python or SQL, goes through accept or publish_events (publish.sql).
 
 -- Insert a batch of deliveries and return one row per item.
 --
@@ -13,15 +13,15 @@
 --
 -- decided is created, duplicate, conflict or refused, and none of these raises an error. A call with a conflict or a
 -- refusal inserts nothing. For a refusal, info describes the queue depth limit in JSON.
-CREATE OR REPLACE FUNCTION {schema}.accept_2(env text, kinds text, kind int[], calls int[], keys text, ids bytea,
-                                             hashes bytea, payloads bytea, ends int[], policies text, path text,
-                                             producer text, mode int, ceilings boolean DEFAULT true)
+CREATE OR REPLACE FUNCTION {schema}.accept(env text, kinds text, kind int[], calls int[], keys text, ids bytea,
+                                           hashes bytea, payloads bytea, ends int[], policies text, path text,
+                                           producer text, mode int, ceilings boolean DEFAULT true)
 RETURNS TABLE (ord int, seq bigint, decided text, info text) LANGUAGE plpgsql
 SET enable_seqscan = off SET plan_cache_mode = force_generic_plan SET jit = off AS $$
 #variable_conflict use_column
 DECLARE
   now_us   bigint := {schema}.clock_us();
-  limited  boolean := ceilings AND {schema}.ceilings_1();
+  limited  boolean := ceilings AND {schema}.has_ceilings();
 BEGIN
   PERFORM {schema}.check_environment(env);
   IF mode & 12 > 0 THEN
@@ -33,8 +33,8 @@ BEGIN
     INSERT INTO {schema}.identity (seq, first_seen, delivery_id, payload_hash) VALUES (seq, now_us, ids, hashes)
     ON CONFLICT (delivery_id) DO NOTHING;
     IF FOUND THEN
-      PERFORM {schema}.insert_alike_1(kinds::json -> (kind[1] - 1), ARRAY[seq], keys::json, ids, hashes, payloads, ends,
-                                      now_us);
+      PERFORM {schema}.insert_alike(kinds::json -> (kind[1] - 1), ARRAY[seq], keys::json, ids, hashes, payloads, ends,
+                                    now_us);
       IF mode & 2 = 2 THEN
         PERFORM pg_notify('{schema}', '');
       END IF;
@@ -44,15 +44,15 @@ BEGIN
       RETURN;
     END IF;
   END IF;
-  RETURN QUERY SELECT * FROM {schema}.accept_calls_1(kinds, kind, calls, keys, ids, hashes, payloads, ends, policies, path,
-                                                     producer, mode, limited, now_us);
+  RETURN QUERY SELECT * FROM {schema}.accept_calls(kinds, kind, calls, keys, ids, hashes, payloads, ends, policies, path,
+                                                   producer, mode, limited, now_us);
 END
 $$;
 
--- The general case of accept_2. It is a separate function so that a connection that enqueues one job does not compile it.
-CREATE OR REPLACE FUNCTION {schema}.accept_calls_1(kinds text, kind int[], calls int[], keys text, ids bytea, hashes bytea,
-                                                   payloads bytea, ends int[], policies text, path text, producer text,
-                                                   mode int, limited boolean, now_us bigint)
+-- The general case of accept. It is a separate function so that a connection that enqueues one job does not compile it.
+CREATE OR REPLACE FUNCTION {schema}.accept_calls(kinds text, kind int[], calls int[], keys text, ids bytea, hashes bytea,
+                                                 payloads bytea, ends int[], policies text, path text, producer text,
+                                                 mode int, limited boolean, now_us bigint)
 RETURNS TABLE (ord int, seq bigint, decided text, info text) LANGUAGE plpgsql AS $$
 #variable_conflict use_column
 DECLARE
@@ -102,11 +102,11 @@ BEGIN
         SELECT coalesce(array_agg(new.seq), '{}') INTO fresh FROM new;
       END IF;
       IF cardinality(fresh) = n AND n > 0 AND kind[1] = ALL (kind) THEN
-        PERFORM {schema}.insert_alike_1(kinds::json -> (kind[1] - 1), dealt, keys::json, ids, hashes, payloads, ends,
-                                        now_us);
+        PERFORM {schema}.insert_alike(kinds::json -> (kind[1] - 1), dealt, keys::json, ids, hashes, payloads, ends,
+                                      now_us);
       ELSIF fresh <> '{}' THEN
-        PERFORM {schema}.insert_deliveries_1(kinds::json, kind, dealt, fresh, keys::json, ids, hashes, payloads, ends,
-                                             now_us);
+        PERFORM {schema}.insert_deliveries(kinds::json, kind, dealt, fresh, keys::json, ids, hashes, payloads, ends,
+                                           now_us);
       END IF;
       IF cardinality(fresh) < n THEN
         -- Some IDs already exist. A new statement sees the rows that were committed while the insert waited.
@@ -119,7 +119,7 @@ BEGIN
                               ELSE 'duplicate' END ORDER BY i.o)
         INTO known, verdicts
         FROM unnest(dealt) WITH ORDINALITY i (seq, o)
-        LEFT JOIN {schema}.known_identities_1(ids) x ON x.o = i.o;
+        LEFT JOIN {schema}.known_identities(ids) x ON x.o = i.o;
         -- gone: ledger retention has since deleted the existing row, so retry the insert.
         IF EXISTS (SELECT 1 FROM unnest(verdicts, calls) v (decided, call)
                    WHERE v.decided = 'gone' OR (v.decided = 'conflict' AND v.call <> ALL (refused))) THEN
@@ -131,19 +131,19 @@ BEGIN
       END IF;
       IF limited THEN
         SELECT array_agg(a.call ORDER BY a.call) FILTER (WHERE a.call IS NOT NULL) AS calls,
-               array_agg({schema}.refusal_1(a.kind, a.name, a.ceiling, a.waiting, a.needed, a.room_us, a.called,
+               array_agg({schema}.refusal(a.kind, a.name, a.ceiling, a.waiting, a.needed, a.room_us, a.called,
                                              a.opens_at, a.measured)
                          ORDER BY a.call) FILTER (WHERE a.call IS NOT NULL) AS whys,
                array_agg(a.seq ORDER BY a.seq, a.kind) FILTER (WHERE a.call IS NULL) AS seqs,
-               array_agg({schema}.flag_reason_1(a.kind, a.called, a.ceiling, a.waiting)
+               array_agg({schema}.flag_reason(a.kind, a.called, a.ceiling, a.waiting)
                          ORDER BY a.seq, a.kind) FILTER (WHERE a.call IS NULL) AS texts
         INTO over
-        FROM {schema}.admit_1(dealt, calls, now_us) a;
+        FROM {schema}.admit(dealt, calls, now_us) a;
         IF over.calls IS NOT NULL THEN
           turned := turned || over.calls;
           whys := whys || over.whys;
           -- Also reject later calls with the same IDs: after the rollback they would be new and exceed the same limit.
-          FOR over IN SELECT * FROM {schema}.alike_1(ids, dealt, fresh, calls, turned) LOOP
+          FOR over IN SELECT * FROM {schema}.alike(ids, dealt, fresh, calls, turned) LOOP
             turned := turned || over.call;
             whys := whys || whys[over.like_at];
           END LOOP;
@@ -171,17 +171,17 @@ BEGIN
   END IF;
   -- The application's transaction may roll back, so the Python library counts its rejections instead.
   IF turned <> '{}' AND path <> 'connection' THEN
-    PERFORM {schema}.count_rejections_1('too_much_waiting', cardinality(turned));
+    PERFORM {schema}.count_rejections('too_much_waiting', cardinality(turned));
   END IF;
   IF flagged > 0 THEN
-    PERFORM {schema}.count_rejections_1('over_ceiling', flagged);
+    PERFORM {schema}.count_rejections('over_ceiling', flagged);
   END IF;
   IF verdicts IS NULL THEN
     RETURN QUERY SELECT u.o::int, u.seq, 'created', NULL::text FROM unnest(dealt) WITH ORDINALITY u (seq, o);
     RETURN;
   END IF;
-  PERFORM {schema}.note_repeats_1(array_agg(u.seq ORDER BY u.o), array_agg(u.decided ORDER BY u.o), now_us,
-                                  accept_calls_1.path, accept_calls_1.producer)
+  PERFORM {schema}.note_repeats(array_agg(u.seq ORDER BY u.o), array_agg(u.decided ORDER BY u.o), now_us,
+                                accept_calls.path, accept_calls.producer)
   FROM unnest(known, verdicts, calls) WITH ORDINALITY u (seq, decided, call, o)
   WHERE u.seq IS NOT NULL AND (u.decided = 'conflict' OR (u.decided = 'duplicate' AND u.call <> ALL (refused)))
   HAVING count(*) > 0;
@@ -191,15 +191,15 @@ BEGIN
                 WHEN u.decided = 'again' THEN 'created' ELSE u.decided END,
          whys[array_position(turned, u.call)]
   FROM unnest(verdicts, calls) WITH ORDINALITY u (decided, call, o)
-  LEFT JOIN {schema}.known_identities_1(ids) x ON x.o = u.o
+  LEFT JOIN {schema}.known_identities(ids) x ON x.o = u.o
   ORDER BY u.o;
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.accept_calls_1 TO PUBLIC;   -- see submit.sql
+GRANT EXECUTE ON FUNCTION {schema}.accept_calls TO PUBLIC;   -- see submit.sql
 
--- Insert deliveries that are all new and of one kind, which needs no join. See insert_deliveries_1.
-CREATE OR REPLACE FUNCTION {schema}.insert_alike_1(kind json, dealt bigint[], keys json, ids bytea, hashes bytea,
-                                                   payloads bytea, ends int[], now_us bigint)
+-- Insert deliveries that are all new and of one kind, which needs no join. See insert_deliveries.
+CREATE OR REPLACE FUNCTION {schema}.insert_alike(kind json, dealt bigint[], keys json, ids bytea, hashes bytea,
+                                                 payloads bytea, ends int[], now_us bigint)
 RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
   k        constant {schema}.delivery_kind := json_populate_record(NULL::{schema}.delivery_kind, kind);
@@ -227,10 +227,10 @@ BEGIN
 END
 $$;
 
--- Insert the deliveries whose seqs are in fresh. The parameters are those of accept_2, and dealt has each item's seq.
-CREATE OR REPLACE FUNCTION {schema}.insert_deliveries_1(kinds json, kind int[], dealt bigint[], fresh bigint[],
-                                                        keys json, ids bytea, hashes bytea, payloads bytea, ends int[],
-                                                        now_us bigint)
+-- Insert the deliveries whose seqs are in fresh. The parameters are those of accept, and dealt has each item's seq.
+CREATE OR REPLACE FUNCTION {schema}.insert_deliveries(kinds json, kind int[], dealt bigint[], fresh bigint[],
+                                                      keys json, ids bytea, hashes bytea, payloads bytea, ends int[],
+                                                      now_us bigint)
 RETURNS void LANGUAGE plpgsql SET enable_nestloop = off SET enable_mergejoin = off AS $$
 #variable_conflict use_column
 DECLARE
@@ -265,7 +265,7 @@ $$;
 
 -- Look up existing delivery IDs. This is off the hot path and is replanned on each call, because a plan cached while
 -- the table was small would later scan all of it.
-CREATE OR REPLACE FUNCTION {schema}.known_identities_1(ids bytea)
+CREATE OR REPLACE FUNCTION {schema}.known_identities(ids bytea)
 RETURNS TABLE (o int, seq bigint, first_seen bigint, purged_at bigint, payload_hash bytea) LANGUAGE plpgsql
 SET enable_seqscan = off SET plan_cache_mode = force_custom_plan SET jit = off AS $$
 BEGIN
@@ -278,7 +278,7 @@ $$;
 
 -- A delivery's state, or null if retention has deleted it. Unlike a subquery, a volatile function sees rows that were
 -- written after the calling statement began.
-CREATE OR REPLACE FUNCTION {schema}.disposition_1(of_seq bigint) RETURNS smallint LANGUAGE plpgsql
+CREATE OR REPLACE FUNCTION {schema}.disposition(of_seq bigint) RETURNS smallint LANGUAGE plpgsql
 SET enable_seqscan = off SET jit = off AS $$
 BEGIN
   RETURN (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = of_seq);
@@ -286,13 +286,13 @@ END
 $$;
 
 -- Record duplicate and conflicting enqueues: the first 8 per delivery individually, and all in per-session counters.
-CREATE OR REPLACE FUNCTION {schema}.note_repeats_1(of_seqs bigint[], how text[], now_us bigint, path text,
-                                                   producer text)
+CREATE OR REPLACE FUNCTION {schema}.note_repeats(of_seqs bigint[], how text[], now_us bigint, path text,
+                                                 producer text)
 RETURNS void LANGUAGE plpgsql
 SET enable_seqscan = off SET plan_cache_mode = force_custom_plan SET jit = off AS $$
 BEGIN
   INSERT INTO {schema}.repeat (seq, at, decided, path, producer)
-  SELECT r.seq, now_us, r.decided, note_repeats_1.path, note_repeats_1.producer
+  SELECT r.seq, now_us, r.decided, note_repeats.path, note_repeats.producer
   FROM (SELECT u.seq, u.decided, u.o, row_number() OVER (PARTITION BY u.seq ORDER BY u.o) AS n
         FROM unnest(of_seqs, how) WITH ORDINALITY u (seq, decided, o)) r
   WHERE r.n + (SELECT count(*) FROM {schema}.repeat k WHERE k.seq = r.seq) <= 8
@@ -304,7 +304,7 @@ BEGIN
   ON CONFLICT (seq, session)
   DO UPDATE SET duplicates = c.duplicates + excluded.duplicates, conflicts = c.conflicts + excluded.conflicts;
   -- Keep totals too, because per-delivery counters are deleted with the delivery.
-  PERFORM {schema}.count_rejections_1('repeat_' || u.decided, count(*))
+  PERFORM {schema}.count_rejections('repeat_' || u.decided, count(*))
   FROM unnest(how) u (decided) GROUP BY u.decided ORDER BY u.decided;
 END
 $$;
@@ -325,9 +325,9 @@ BEGIN
 END
 $$;
 
--- Reduce a JSON object of policy specs by version to those that accept_2 must insert. A producer cannot remember which
+-- Reduce a JSON object of policy specs by version to those that accept must insert. A producer cannot remember which
 -- policies are stored, because a failover or a restore can lose them.
-CREATE OR REPLACE FUNCTION {schema}.unstored_policies_1(policies text) RETURNS text LANGUAGE plpgsql
+CREATE OR REPLACE FUNCTION {schema}.unstored_policies(policies text) RETURNS text LANGUAGE plpgsql
 SET enable_seqscan = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
   unstored json;

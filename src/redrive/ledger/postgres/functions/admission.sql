@@ -1,9 +1,9 @@
--- Queue depth limits. accept_2 and publish_2 check them after inserting.
+-- Queue depth limits. accept and publish_events check them after inserting.
 
--- Return whether any queue depth limit is set. This and admit_1 are SECURITY DEFINER so that producers need no access
+-- Return whether any queue depth limit is set. This and admit are SECURITY DEFINER so that producers need no access
 -- to the gate table, which contains no secrets. No name here depends on search_path, so it is not set: each SET clause
 -- would add a fifth to the cost of the call.
-CREATE OR REPLACE FUNCTION {schema}.ceilings_1() RETURNS boolean LANGUAGE plpgsql STABLE SECURITY DEFINER AS $$
+CREATE OR REPLACE FUNCTION {schema}.has_ceilings() RETURNS boolean LANGUAGE plpgsql STABLE SECURITY DEFINER AS $$
 BEGIN
   PERFORM FROM {schema}.gate g WHERE g.max_waiting IS NOT NULL LIMIT 1;  -- cheaper to plan than EXISTS
   RETURN FOUND;
@@ -18,7 +18,7 @@ $$;
 --   room_us   microseconds to wait before retrying, or null if the call can never fit
 --   opens_at  end of a pause or block on the queue
 --   measured  whether room_us is estimated from recent throughput
-CREATE OR REPLACE FUNCTION {schema}.admit_1(of_seqs bigint[], of_calls int[], now_us bigint)
+CREATE OR REPLACE FUNCTION {schema}.admit(of_seqs bigint[], of_calls int[], now_us bigint)
 RETURNS TABLE (call int, seq bigint, kind int, name text, ceiling bigint, waiting bigint, needed bigint, room_us bigint,
                called text, opens_at bigint, measured boolean)
 LANGUAGE plpgsql STABLE SECURITY DEFINER
@@ -65,7 +65,7 @@ BEGIN
       UNION ALL
       SELECT g.kind, a.at_name, g.max_waiting, g.when_full FROM {schema}.gate g
       WHERE g.kind = 3 AND g.name = '*' AND g.max_waiting IS NOT NULL
-        AND a.at_kind = 3 AND {schema}.inherits_limits_1(a.at_name)
+        AND a.at_kind = 3 AND {schema}.inherits_limits(a.at_name)
         AND NOT EXISTS (SELECT FROM {schema}.gate own
                         WHERE own.kind = 3 AND own.name = a.at_name AND (own.max_waiting IS NOT NULL OR own.exempt = 1))
     ) g
@@ -73,25 +73,25 @@ BEGIN
              CASE WHEN g.kind = 2 THEN a.handler END, CASE WHEN g.kind <> 1 THEN a.tenant END
     ORDER BY g.kind DESC, g.name, min(a.o)
   LOOP
-    before := {schema}.waiting_1(
+    before := {schema}.waiting(
       CASE WHEN line.kind <> 3 THEN ARRAY(SELECT {schema}.route_of(line.handler, v)
                                           FROM generate_series(greatest(1, line.version - 7), line.version) v
-                                          UNION SELECT unnest(line.routes || {schema}.pool_routes_1(line.handler))) END,
+                                          UNION SELECT unnest(line.routes || {schema}.pool_routes(line.handler))) END,
       CASE WHEN line.kind = 2 THEN ARRAY[line.share, 0] WHEN line.kind = 3 THEN ARRAY[line.share] END,
       CASE WHEN line.kind = 2 THEN ARRAY(SELECT {schema}.flow_of(line.handler, v, line.destination, line.tenant)
                                          FROM generate_series(greatest(1, line.version - 7), line.version) v) END,
       line.max_waiting + line.own + 1) - line.own;
     IF line.kind = 3 OR (line.kind = 1 AND line.name = 'webhook') THEN
-      before := before + {schema}.webhooks_aside_1(CASE WHEN line.kind = 3 THEN line.tenant END,
-                                                   CASE WHEN line.kind = 3 THEN line.share END,
-                                                   line.max_waiting + 1 - before);
+      before := before + {schema}.webhooks_aside(CASE WHEN line.kind = 3 THEN line.tenant END,
+                                                 CASE WHEN line.kind = 3 THEN line.share END,
+                                                 line.max_waiting + 1 - before);
     END IF;
     CONTINUE WHEN before + line.own <= line.max_waiting;
     IF line.when_full = 1 THEN
-      called := {schema}.called_1(line.kind, line.name);
+      called := {schema}.called(line.kind, line.name);
       RETURN QUERY
       SELECT NULL::int, u.seq, line.kind, line.name, line.max_waiting, before + u.o - 1, 1::bigint, NULL::bigint,
-             admit_1.called, NULL::bigint, false
+             admit.called, NULL::bigint, false
       FROM unnest(line.seqs) WITH ORDINALITY u (seq, o) WHERE before + u.o > line.max_waiting;
     ELSE
       left_at := array_append(left_at, line.max_waiting - before);
@@ -118,7 +118,7 @@ BEGIN
     ceiling := (lines[full_at] ->> 'max_waiting')::bigint;
     waiting := ceiling - left_at[full_at];
     needed := asks.ns[array_position(asks.ats, full_at)];
-    called := {schema}.called_1(kind, name);
+    called := {schema}.called(kind, name);
     room_us := NULL;
     opens_at := NULL;
     measured := false;
@@ -126,12 +126,12 @@ BEGIN
       closed := (SELECT max(greatest(CASE WHEN g.pause IS NOT NULL THEN g.paused_until END, g.blocked_until))
                  FROM {schema}.gate g
                  WHERE (g.kind, g.name) IN ((0, ''),
-                                            (1, CASE WHEN admit_1.kind <> 3 THEN lines[full_at] ->> 'handler' END),
-                                            (2, CASE WHEN admit_1.kind = 2 THEN admit_1.name END),
-                                            (3, CASE WHEN admit_1.kind <> 1 THEN lines[full_at] ->> 'tenant' END)));
+                                            (1, CASE WHEN admit.kind <> 3 THEN lines[full_at] ->> 'handler' END),
+                                            (2, CASE WHEN admit.kind = 2 THEN admit.name END),
+                                            (3, CASE WHEN admit.kind <> 1 THEN lines[full_at] ->> 'tenant' END)));
       IF closed IS DISTINCT FROM forever THEN
-        room_us := {schema}.room_in_1(CASE WHEN kind <> 1 THEN lines[full_at] ->> 'tenant' END,
-                                      needed - left_at[full_at], now_us);
+        room_us := {schema}.room_in(CASE WHEN kind <> 1 THEN lines[full_at] ->> 'tenant' END,
+                                    needed - left_at[full_at], now_us);
         measured := room_us IS NOT NULL;
       END IF;
       -- Without an estimate, allow time for every worker to poll again.
@@ -149,8 +149,8 @@ $$;
 
 -- Count waiting deliveries (due, scheduled or held), stopping at most. Each null filter matches everything. The last
 -- known column is written as a range and used in ORDER BY, which forces the right index regardless of statistics.
--- Without of_flows, webhooks that are set aside are left to webhooks_aside_1.
-CREATE OR REPLACE FUNCTION {schema}.waiting_1(of_routes bigint[], of_shares bigint[], of_flows bigint[], most bigint)
+-- Without of_flows, webhooks that are set aside are left to webhooks_aside.
+CREATE OR REPLACE FUNCTION {schema}.waiting(of_routes bigint[], of_shares bigint[], of_flows bigint[], most bigint)
 RETURNS bigint LANGUAGE plpgsql STABLE
 SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off
 SET enable_hashjoin = off SET enable_mergejoin = off SET plan_cache_mode = force_generic_plan SET jit = off AS $$
@@ -223,7 +223,7 @@ $$;
 
 -- Count the delayed and held webhooks of one tenant (or of all if of_tenant and of_share are null), stopping at most.
 -- Events held for a customer's disabled endpoint are neither counted nor read.
-CREATE OR REPLACE FUNCTION {schema}.webhooks_aside_1(of_tenant text, of_share bigint, most bigint)
+CREATE OR REPLACE FUNCTION {schema}.webhooks_aside(of_tenant text, of_share bigint, most bigint)
 RETURNS bigint LANGUAGE plpgsql STABLE
 SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off
 SET enable_hashjoin = off SET enable_mergejoin = off SET plan_cache_mode = force_generic_plan SET jit = off AS $$
@@ -253,7 +253,7 @@ $$;
 
 -- Estimate the microseconds needed to process `leaving` deliveries, capped at an hour, from the recent throughput of
 -- the tenant (or of all tenants if of_tenant is null). Return null if there is no recent throughput.
-CREATE OR REPLACE FUNCTION {schema}.room_in_1(of_tenant text, leaving bigint, now_us bigint)
+CREATE OR REPLACE FUNCTION {schema}.room_in(of_tenant text, leaving bigint, now_us bigint)
 RETURNS bigint LANGUAGE plpgsql STABLE
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
 DECLARE
@@ -272,20 +272,20 @@ END
 $$;
 
 -- Return the display name of a handler, destination or tenant.
-CREATE OR REPLACE FUNCTION {schema}.called_1(of_kind int, of_name text) RETURNS text LANGUAGE sql STABLE AS $$
+CREATE OR REPLACE FUNCTION {schema}.called(of_kind int, of_name text) RETURNS text LANGUAGE sql STABLE AS $$
   SELECT coalesce((SELECT d.name FROM {schema}.destination d WHERE of_kind = 2 AND d.destination_id = of_name), of_name)
 $$;
 
 -- Describe a rejection to the producer, as JSON.
-CREATE OR REPLACE FUNCTION {schema}.refusal_1(kind int, name text, ceiling bigint, waiting bigint, needed bigint,
-                                              room_us bigint, called text, opens_at bigint, measured boolean)
+CREATE OR REPLACE FUNCTION {schema}.refusal(kind int, name text, ceiling bigint, waiting bigint, needed bigint,
+                                            room_us bigint, called text, opens_at bigint, measured boolean)
 RETURNS text LANGUAGE sql IMMUTABLE AS $$
   SELECT json_build_object('kind', kind, 'name', name, 'ceiling', ceiling, 'waiting', waiting, 'needed', needed,
                            'room_us', room_us, 'called', called, 'opens_at', opens_at, 'measured', measured)::text
 $$;
 
 -- Build the timeline entry for a delivery accepted over a queue depth limit.
-CREATE OR REPLACE FUNCTION {schema}.flag_reason_1(kind int, called text, ceiling bigint, waiting bigint)
+CREATE OR REPLACE FUNCTION {schema}.flag_reason(kind int, called text, ceiling bigint, waiting bigint)
 RETURNS text LANGUAGE sql IMMUTABLE AS $$
   SELECT CASE kind WHEN 1 THEN 'handler ' WHEN 2 THEN 'destination ' ELSE 'tenant ' END || called || ': ' ||
          CASE WHEN waiting > ceiling THEN 'more than ' || ceiling ELSE waiting::text END || ' waiting, limit ' ||
@@ -293,7 +293,7 @@ RETURNS text LANGUAGE sql IMMUTABLE AS $$
 $$;
 
 -- Find calls that share a new delivery ID with a rejected call. like_at is the rejected call's index in turned.
-CREATE OR REPLACE FUNCTION {schema}.alike_1(ids bytea, dealt bigint[], fresh bigint[], calls int[], turned int[])
+CREATE OR REPLACE FUNCTION {schema}.alike(ids bytea, dealt bigint[], fresh bigint[], calls int[], turned int[])
 RETURNS TABLE (call int, like_at int) LANGUAGE sql STABLE AS $$
   SELECT calls[b.o], min(array_position(turned, calls[a.o]))
   FROM unnest(dealt) WITH ORDINALITY a (seq, o)
@@ -303,7 +303,7 @@ RETURNS TABLE (call int, like_at int) LANGUAGE sql STABLE AS $$
   GROUP BY 1
 $$;
 
-CREATE OR REPLACE FUNCTION {schema}.count_rejections_1(of_code text, many bigint) RETURNS void LANGUAGE sql AS $$
+CREATE OR REPLACE FUNCTION {schema}.count_rejections(of_code text, many bigint) RETURNS void LANGUAGE sql AS $$
   INSERT INTO {schema}.rejection AS r (code, session, count) VALUES (of_code, pg_backend_pid(), many)
   ON CONFLICT (code, session) DO UPDATE SET count = r.count + excluded.count
 $$;

@@ -81,13 +81,13 @@ END
 $$;
 
 -- Keep the queues of a delivery's lock and sequence current, and ask workers to review their turns. A delivery that
--- would become claimable (after an attempt, a replay or a hold) is blocked instead, whichever release changed it.
+-- would become claimable (after an attempt, a replay or a hold) is blocked instead.
 CREATE OR REPLACE FUNCTION {schema}.order_changed() RETURNS trigger LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
 DECLARE
   blocked_offset constant bigint := 30000000000000000;
 BEGIN
-  IF OLD.disposition = 1 THEN   -- for hand_over_1
+  IF OLD.disposition = 1 THEN   -- for hand_over
     PERFORM set_config('redrive.closed_routes', concat(current_setting('redrive.closed_routes', true), ' ', NEW.route), true);
   END IF;
   IF NEW.disposition IN (2, 3, 5) THEN
@@ -133,7 +133,7 @@ BEGIN
 END
 $$;
 
--- Release the reservation of a replay's item that no replay will send, whichever release changed the item.
+-- Release the reservation of a replay's item that no replay will send.
 CREATE OR REPLACE FUNCTION {schema}.reservation_lapsed() RETURNS trigger LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
 BEGIN
@@ -168,80 +168,6 @@ BEGIN
 END
 $$;
 
--- Return a number that sorts versions, as features.release_rank does. An unparsable version is the oldest.
-CREATE OR REPLACE FUNCTION {schema}.release_rank(version text) RETURNS bigint LANGUAGE sql IMMUTABLE AS $$
-  SELECT coalesce(((part[1]::bigint * 1000 + part[2]::bigint) * 1000 + part[3]::bigint) * 1000
-                  + coalesce(part[4]::bigint, 999), 0)
-  FROM regexp_match(version, '^([0-9]{1,6})[.]([0-9]{1,3})[.]([0-9]{1,3})(?:[.]dev([0-9]{1,3}))?') AS part
-$$;
-
--- Insert a feature's record. Return false if it exists, or null if another open transaction is inserting it. Unlike a
--- query, ON CONFLICT takes no predicate lock, so it cannot make a serializable transaction fail later.
-CREATE OR REPLACE FUNCTION {schema}.insert_feature(feature_name text, first_release text) RETURNS boolean
-LANGUAGE plpgsql SET lock_timeout = '1ms' AS $$
-BEGIN
-  INSERT INTO {schema}.ledger_feature VALUES (feature_name, 0, first_release, {schema}.release_rank(first_release))
-  ON CONFLICT DO NOTHING;
-  RETURN FOUND;
-EXCEPTION
-  WHEN serialization_failure THEN RETURN false;  -- committed after this transaction's snapshot
-  WHEN lock_not_available THEN RETURN NULL;
-END
-$$;
-
--- Record the use of a feature, and refuse its first use beside a live worker that would mishandle it. The arguments are
--- the feature, its release, the error message or '', and the microseconds for which a heartbeat counts as live.
--- This and require_release are SECURITY DEFINER so that no role needs a new grant.
-CREATE OR REPLACE FUNCTION {schema}.record_feature() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp AS $$
-DECLARE
-  is_first boolean;
-BEGIN
-  IF TG_TABLE_SCHEMA <> '{schema}' THEN  -- any role can attach this function to a table of its own
-    RETURN NULL;
-  END IF;
-  IF current_setting('transaction_isolation') <> 'serializable' THEN
-    IF EXISTS (SELECT 1 FROM {schema}.ledger_feature f WHERE f.feature = TG_ARGV[0]) THEN
-      RETURN NULL;
-    END IF;
-  END IF;
-  is_first := {schema}.insert_feature(TG_ARGV[0], TG_ARGV[1]);
-  IF is_first IS NULL THEN  -- the other transaction may roll back, so add a record instead of waiting for it
-    INSERT INTO {schema}.ledger_feature VALUES (TG_ARGV[0], txid_current(), TG_ARGV[1], {schema}.release_rank(TG_ARGV[1]))
-    ON CONFLICT DO NOTHING;
-  END IF;
-  IF is_first IS NOT FALSE AND TG_ARGV[2] <> '' THEN
-    IF EXISTS (SELECT 1 FROM {schema}.worker w
-               WHERE w.stopped_at IS NULL AND w.seen_at >= (SELECT {schema}.clock_us()) - TG_ARGV[3]::bigint
-                 AND {schema}.release_rank(w.version) < {schema}.release_rank(TG_ARGV[1])) THEN
-      RAISE EXCEPTION '%', TG_ARGV[2] USING ERRCODE = 'RD004';
-    END IF;
-  END IF;
-  RETURN NULL;
-END
-$$;
-
--- Refuse to register a worker that is older than a recorded feature requires, unless it may be the child of a running
--- worker. The argument is the microseconds for which a heartbeat counts as live.
-CREATE OR REPLACE FUNCTION {schema}.require_release() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp AS $$
-DECLARE
-  newest record;
-BEGIN
-  SELECT f.feature, f.release INTO newest FROM {schema}.ledger_feature f
-  WHERE f.release_rank > {schema}.release_rank(NEW.version) ORDER BY f.release_rank DESC, f.feature LIMIT 1;
-  IF FOUND AND NOT EXISTS (SELECT 1 FROM {schema}.worker w
-                           WHERE w.worker <> NEW.worker AND w.host = NEW.host AND w.version = NEW.version
-                             AND w.stopped_at IS NULL AND w.seen_at >= NEW.seen_at - TG_ARGV[0]::bigint) THEN
-    RAISE EXCEPTION 'this worker is too old: it runs redrive %, but the ledger uses the feature %; upgrade it to % or later',
-      NEW.version, newest.feature, newest.release USING ERRCODE = 'RD005';
-  END IF;
-  RETURN NULL;
-END
-$$;
-GRANT EXECUTE ON FUNCTION {schema}.release_rank, {schema}.insert_feature, {schema}.record_feature, {schema}.require_release
-TO PUBLIC;
-
 -- Return the number by which parked flows refer to a limit scope, whether or not the scope has a gate row.
 CREATE OR REPLACE FUNCTION {schema}.scope_key(kind int, name text) RETURNS bigint LANGUAGE sql IMMUTABLE AS $$
   SELECT hashtextextended(name, kind)
@@ -275,7 +201,7 @@ BEGIN
         OR (SELECT min(f.scope) FROM {schema}.parked_flow f) IS NOT NULL THEN
     INSERT INTO {schema}.parking_wakeup (target)
     SELECT {schema}.scope_key(g.kind, g.name)
-    FROM {schema}.delivery d CROSS JOIN LATERAL {schema}.gates_of_2(d.seq, d.handler, d.destination, d.tenant) g
+    FROM {schema}.delivery d CROSS JOIN LATERAL {schema}.gates_of(d.seq, d.handler, d.destination, d.tenant) g
     WHERE d.seq = NEW.seq AND g.concurrency IS NOT NULL
       AND (current_setting('transaction_isolation') <> 'read committed'
            OR (SELECT true FROM {schema}.parked_flow f WHERE f.scope = {schema}.scope_key(g.kind, g.name) LIMIT 1))
@@ -343,22 +269,7 @@ BEGIN
   RETURN NOT FOUND AND NOT starts_with(type_name, 'redrive.');
 END
 $$;
-
--- Refuse an older release's copy of a private type's event for a tenant's destination that never had the event.
-CREATE OR REPLACE FUNCTION {schema}.refuse_private_backfill() RETURNS trigger LANGUAGE plpgsql
-SET enable_seqscan = off SET jit = off AS $$
-BEGIN
-  IF (SELECT {schema}.is_private_type(e.event_type, e.destination IS NOT NULL, false)
-             AND (SELECT count(*) FROM {schema}.delivery x
-                  WHERE x.event_seq = d.event_seq AND x.destination || '' = d.destination) = 1
-      FROM {schema}.delivery d, LATERAL (SELECT * FROM {schema}.event WHERE event_seq = d.event_seq OFFSET 0) e
-      WHERE d.seq = NEW.seq AND d.handler = 'webhook') THEN
-    RAISE EXCEPTION 'this worker is too old to keep jobs from tenants; upgrade it to 0.9.0' USING ERRCODE = 'RD005';
-  END IF;
-  RETURN NULL;
-END
-$$;
-GRANT EXECUTE ON FUNCTION {schema}.record_type_use, {schema}.is_private_type, {schema}.refuse_private_backfill TO PUBLIC;
+GRANT EXECUTE ON FUNCTION {schema}.record_type_use, {schema}.is_private_type TO PUBLIC;
 
 -- A restore into an existing ledger skips the tables whose keys conflict, but loads others, such as the destinations.
 -- Switch to the dump's environment, so that no other environment uses those rows before it has adopted them.

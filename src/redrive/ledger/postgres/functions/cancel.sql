@@ -1,15 +1,15 @@
 -- The public function that cancels work by its key, in the caller's transaction (docs/reference/sql.md).
 
 -- Close a locked delivery's dead letter, unless it has succeeded late. If it was corrected, return the correction's seq.
--- This and pending_dead_letters_1 are SECURITY DEFINER so that a role which cancels needs no privilege on dead letters.
-CREATE OR REPLACE FUNCTION {schema}.close_dead_letter_1(of_seq bigint, by_actor text, of_reason text,
-                                                        OUT is_closed boolean, OUT correction bigint)
+-- This and pending_dead_letters are SECURITY DEFINER so that a role which cancels needs no privilege on dead letters.
+CREATE OR REPLACE FUNCTION {schema}.close_dead_letter(of_seq bigint, by_actor text, of_reason text,
+                                                      OUT is_closed boolean, OUT correction bigint)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
 DECLARE
   letter bigint;
   now_us constant bigint := {schema}.clock_us();
 BEGIN
-  PERFORM {schema}.require_merging_1();
+  PERFORM {schema}.require_merging();
   UPDATE {schema}.dead_letter x SET state = 'discarded'
   WHERE x.seq = of_seq AND x.state || '' = 'open' AND NOT EXISTS (
     SELECT FROM {schema}.transition t WHERE t.seq = of_seq AND t.kind IN ('evidence_delivered', 'evidence_no_op'))
@@ -22,19 +22,19 @@ END
 $$;
 
 -- Return the jobs and dead letters of a key. Any role that can cancel finds those that another role merged.
-CREATE OR REPLACE FUNCTION {schema}.pending_dead_letters_1(of_key bytea) RETURNS bigint[]
+CREATE OR REPLACE FUNCTION {schema}.pending_dead_letters(of_key bytea) RETURNS bigint[]
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
 DECLARE
   seqs constant bigint[] := ARRAY({statement deliveries_of_job_key(of_key)})
                             || ARRAY({statement dead_letters_of_pending_key(of_key)});
 BEGIN
   IF seqs <> '{}' THEN
-    PERFORM {schema}.require_merging_1();
+    PERFORM {schema}.require_merging();
   END IF;
   RETURN seqs;
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.close_dead_letter_1, {schema}.pending_dead_letters_1 TO PUBLIC;
+GRANT EXECUTE ON FUNCTION {schema}.close_dead_letter, {schema}.pending_dead_letters TO PUBLIC;
 
 -- Cancel the deliveries of a tenant's event or, with handler, of a job, as lifecycle/continuation.py does. Return the
 -- numbers of deliveries that were waiting or dead letters, that are running, and that had already finished.
@@ -63,13 +63,13 @@ BEGIN
     of_key := {schema}.delivery_id(handler, tenant, {schema}.key_of(key, 'key'));
   END IF;
   SELECT 0, 0, 0 INTO cancelled, running, finished;
-  seqs := ARRAY(SELECT DISTINCT unnest(seqs || {schema}.pending_dead_letters_1(of_key)) ORDER BY 1);
+  seqs := ARRAY(SELECT DISTINCT unnest(seqs || {schema}.pending_dead_letters(of_key)) ORDER BY 1);
   WHILE seqs <> '{}' LOOP
     SELECT s.seq, s.disposition, s.generation, s.fence INTO state FROM {schema}.delivery_state s WHERE s.seq = seqs[1] FOR UPDATE;
     seqs := seqs[2:];
     CONTINUE WHEN NOT FOUND;
     IF state.disposition = 4 THEN
-      SELECT * INTO dead FROM {schema}.close_dead_letter_1(state.seq, actor, cause);
+      SELECT * INTO dead FROM {schema}.close_dead_letter(state.seq, actor, cause);
       cancelled := cancelled + dead.is_closed::integer;
       finished := finished + (NOT dead.is_closed AND dead.correction IS NULL)::integer;
       seqs := array_remove(seqs || dead.correction, NULL);

@@ -1,16 +1,16 @@
--- Claiming deliveries. reserve_3 selects them in one of four ways, and then leases them:
+-- Claiming deliveries. reserve selects them in one of four ways, and then leases them:
 --
---   select_all_due_1    steady traffic: every due delivery fits into the claim (claim_all.sql)
---   select_only_flow_1  a backlog: only one flow is ready, and no limit applies to it
---   select_fairly_1     round robin over lanes, tenants and flows (claim_fair.sql)
---   select_solo_1       deliveries that must run in an isolated process
+--   select_all_due    steady traffic: every due delivery fits into the claim (claim_all.sql)
+--   select_only_flow  a backlog: only one flow is ready, and no limit applies to it
+--   select_fairly     round robin over lanes, tenants and flows (claim_fair.sql)
+--   select_solo       deliveries that must run in an isolated process
 --
 -- A route is a handler version, a share is a tenant, and a flow is the queue for one route, destination and tenant. A
 -- lane is first attempts (0), retries (1) or replays (2). A gate is a limit scope. The type claim is defined in
 -- migrations. Throttled flows are parked, so that none of the four reads them (claim_parking.sql).
 --
 -- Query plans must not depend on statistics, or a table analyzed while empty would be fully scanned a minute later.
--- reserve_3 therefore fixes the planner settings for every function that it calls. Queries force an index by ordering
+-- reserve therefore fixes the planner settings for every function that it calls. Queries force an index by ordering
 -- on a column written as a single-value range, and rule one out by adding 0 to a column.
 --
 -- An old snapshot keeps the index entries of claimed deliveries, which lie at the front of each flow. A query that needs
@@ -21,17 +21,17 @@
 --   since     the latest started_at that this worker has seen
 --   lost      the last response may have been lost, so first return any leases started after since
 --   solo      claim only deliveries that must run in an isolated process
---   due_from  the due time from which select_all_due_1 searches (see resume.py), or null if there is a backlog
---   without   destinations to skip (see exclude_1), or null
+--   due_from  the due time from which select_all_due searches (see resume.py), or null if there is a backlog
+--   without   destinations to skip (see exclude), or null
 --
--- The remaining parameters are the worker's round-robin positions: see select_fairly_1. The last row is not a delivery.
+-- The remaining parameters are the worker's round-robin positions: see select_fairly. The last row is not a delivery.
 -- Its info column holds the new positions and the throttling status as JSON. In the other rows, info holds the job's
--- options, the event's version (see event_options_1), or null.
-CREATE OR REPLACE FUNCTION {schema}.reserve_3(by_worker int, of_routes bigint[], fresh int, retries int, redrives int,
-                                              lease_us bigint, since bigint, lost boolean, solo boolean,
-                                              at_routes bigint[], at_lanes int[], at_shares bigint[], at_left int[],
-                                              flow_lines bigint[], flow_shares bigint[], flow_flows bigint[],
-                                              low_flows bigint[], low_ats bigint[], due_from bigint, without text)
+-- options, the event's version (see event_options), or null.
+CREATE OR REPLACE FUNCTION {schema}.reserve(by_worker int, of_routes bigint[], fresh int, retries int, redrives int,
+                                            lease_us bigint, since bigint, lost boolean, solo boolean,
+                                            at_routes bigint[], at_lanes int[], at_shares bigint[], at_left int[],
+                                            flow_lines bigint[], flow_shares bigint[], flow_flows bigint[],
+                                            low_flows bigint[], low_ats bigint[], due_from bigint, without text)
 RETURNS TABLE (seq bigint, delivery_id bytea, handler text, tenant text, scope text, destination text, generation int,
                attempt int, max_attempts int, deadline_at bigint, fence bigint, started_at bigint, leased_until bigint,
                deferrals int, ambiguous boolean, envelope_version int, content_type text, payload bytea,
@@ -45,58 +45,58 @@ DECLARE
   c         {schema}.claim;
   now_us    bigint;
   all_due   record;
-  complete  boolean := false;              -- select_all_due_1 left nothing to search for
+  complete  boolean := false;              -- select_all_due left nothing to search for
   dead      bigint;                        -- dead index entries passed
-  rival     bigint;                        -- see claimed_promptly_1
+  rival     bigint;                        -- see claimed_promptly
   wake_at   bigint;                        -- when the next scheduled delivery is due
   solo_due  boolean;
   selected  tid[];
   probes    bigint[] := '{}';
   full_up   boolean := false;              -- a scope with a concurrency limit throttled some work
   refill_at bigint;
-  parking   record;                        -- see parking_summary_1
-  unparking boolean;                       -- parked deliveries may be next, and only select_fairly_1 unparks them
+  parking   record;                        -- see parking_summary
+  unparking boolean;                       -- parked deliveries may be next, and only select_fairly unparks them
   throttled boolean;                       -- the search met throttled deliveries
   candidates  bigint[] := of_routes;       -- the routes that may have a ready delivery
   permit_seqs bigint[] := '{}';
 BEGIN
   -- Changes to limits take this lock exclusively, so no claim can use the old limits after such a change commits.
-  PERFORM pg_advisory_xact_lock_shared({schema}.gates_key()), {schema}.refresh_plans_1();
+  PERFORM pg_advisory_xact_lock_shared({schema}.gates_key()), {schema}.refresh_plans();
   now_us := greatest({schema}.clock_us(), since + 1);
   IF lost THEN
     RETURN QUERY SELECT a.*, CASE WHEN a.event_id IS NULL
                    THEN (SELECT o.options FROM {schema}.job_options o WHERE o.seq = a.seq)
-                   ELSE (SELECT {schema}.event_options_1(e.payload_version) FROM {schema}.event e
+                   ELSE (SELECT {schema}.event_options(e.payload_version) FROM {schema}.event e
                          WHERE e.event_id = a.event_id) END
-                 FROM {schema}.adopt_1(by_worker, lease_us, since) a;
+                 FROM {schema}.adopt(by_worker, lease_us, since) a;
     IF FOUND THEN
       RETURN;
     END IF;
   END IF;
 
   IF without IS NOT NULL THEN
-    PERFORM {schema}.exclude_1(without);
+    PERFORM {schema}.exclude(without);
   END IF;
-  parking := {schema}.wake_parked_1(of_routes, now_us);
+  parking := {schema}.wake_parked(of_routes, now_us);
   unparking := parking.check_at IS NOT NULL
                AND (parking.is_draining OR parking.woken_at IS NOT NULL OR parking.check_at <= now_us);
-  c := {schema}.new_claim_1(by_worker, lease_us, now_us, fresh + retries + redrives,
-                            without IS NOT NULL OR parking.check_at IS NOT NULL OR EXISTS (SELECT 1 FROM {schema}.gate));
+  c := {schema}.new_claim(by_worker, lease_us, now_us, fresh + retries + redrives,
+                          without IS NOT NULL OR parking.check_at IS NOT NULL OR EXISTS (SELECT 1 FROM {schema}.gate));
   c.routes := of_routes;
   c.is_solo := solo;
-  dead := {schema}.dead_entries_1('{schema}.delivery_state_claimable')
-          + {schema}.dead_entries_1('{schema}.delivery_state_fair');
+  dead := {schema}.dead_entries('{schema}.delivery_state_claimable')
+          + {schema}.dead_entries('{schema}.delivery_state_fair');
   IF due_from IS NOT NULL AND c.room > 0 AND NOT solo AND NOT unparking THEN
-    all_due := {schema}.select_all_due_1(c, of_routes, due_from);
+    all_due := {schema}.select_all_due(c, of_routes, due_from);
     complete := all_due.is_complete;
   END IF;
 
   IF complete THEN
     c := all_due.c;
     solo_due := all_due.solo_due;
-    wake_at := ({schema}.next_due_1(of_routes, now_us, 8)).due_at;
+    wake_at := ({schema}.next_due(of_routes, now_us, 8)).due_at;
     IF c.selected = '{}' THEN
-      rival := {schema}.claimed_promptly_1(of_routes, all_due.contended);
+      rival := {schema}.claimed_promptly(of_routes, all_due.contended);
     END IF;
   ELSE
     SELECT (SELECT s.available_at FROM {schema}.delivery_state s
@@ -112,44 +112,44 @@ BEGIN
                     ORDER BY s.available_at LIMIT 1) <= now_us)
     INTO wake_at, solo_due;
     IF wake_at <= now_us THEN
-      wake_at := {schema}.wake_1(now_us);
+      wake_at := {schema}.wake_due(now_us);
     END IF;
     IF solo THEN
-      c := {schema}.select_solo_1(c, of_routes);
+      c := {schema}.select_solo(c, of_routes);
     ELSE
       -- Beside limits, look for a single flow only if the worker's last claim found one.
       IF c.room > 0 AND (NOT c.gated OR (cardinality(low_flows) = 1 AND NOT unparking)) THEN
         c.low_flows := low_flows;
         c.low_ats := low_ats;
         IF cardinality(candidates) > 4 THEN
-          candidates := {schema}.skip_idle_routes_1(candidates, 2, 2);
+          candidates := {schema}.skip_idle_routes(candidates, 2, 2);
         END IF;
-        c := {schema}.select_only_flow_1(c, candidates);
+        c := {schema}.select_only_flow(c, candidates);
       END IF;
       IF c.room > 0 AND c.hops > 0 THEN
-        c := {schema}.select_fairly_1(c, candidates, retries, redrives, at_routes, at_lanes, at_shares, at_left,
-                                      flow_lines, flow_shares, flow_flows, low_flows, low_ats);
-        wake_at := {schema}.next_wake_1();   -- the search puts deliveries that are not due to sleep
+        c := {schema}.select_fairly(c, candidates, retries, redrives, at_routes, at_lanes, at_shares, at_left,
+                                    flow_lines, flow_shares, flow_flows, low_flows, low_ats);
+        wake_at := {schema}.next_wake();   -- the search puts deliveries that are not due to sleep
       END IF;
     END IF;
   END IF;
-  dead := {schema}.dead_entries_1('{schema}.delivery_state_claimable')
-          + {schema}.dead_entries_1('{schema}.delivery_state_fair') - dead;
+  dead := {schema}.dead_entries('{schema}.delivery_state_claimable')
+          + {schema}.dead_entries('{schema}.delivery_state_fair') - dead;
   IF without IS NOT NULL THEN
-    PERFORM {schema}.exclude_1('[]');
+    PERFORM {schema}.exclude('[]');
   END IF;
 
   now_us := c.now_us;
   selected := c.selected;
   IF c.leased <> '{}' THEN
-    c.leased := c.leased || {schema}.lease_2(c);
+    c.leased := c.leased || {schema}.lease(c);
     RETURN QUERY SELECT l.*, CASE WHEN l.event_id IS NULL
                    THEN (SELECT o.options FROM {schema}.job_options o WHERE o.seq = l.seq)
-                   ELSE (SELECT {schema}.event_options_1(e.payload_version) FROM {schema}.event e
+                   ELSE (SELECT {schema}.event_options(e.payload_version) FROM {schema}.event e
                          WHERE e.event_id = l.event_id) END
-                 FROM {schema}.leases_1(c.leased) l;
+                 FROM {schema}.leases(c.leased) l;
   ELSIF selected <> '{}' THEN
-    -- This is lease_2 and leases_1 in one statement. Updating by ctid is safe because the rows are locked.
+    -- This is lease and leases in one statement. Updating by ctid is safe because the rows are locked.
     RETURN QUERY
     WITH leased AS (
       UPDATE {schema}.delivery_state s
@@ -167,7 +167,7 @@ BEGIN
                 ELSE (SELECT h.policy_version FROM {schema}.generation h
                       WHERE h.seq = s.seq AND h.generation = s.generation) END,
            e.event_id, e.event_type, e.occurred_at, s.available_at,
-           CASE WHEN e.payload_version IS NOT NULL THEN {schema}.event_options_1(e.payload_version)
+           CASE WHEN e.payload_version IS NOT NULL THEN {schema}.event_options(e.payload_version)
                 WHEN (SELECT max(o.seq) FROM {schema}.job_options o) >= s.seq   -- evaluated once, and usually null
                 THEN (SELECT o.options FROM {schema}.job_options o WHERE o.seq = s.seq) END
     FROM (SELECT * FROM leased l ORDER BY l.priority, l.available_at, l.seq) s
@@ -176,24 +176,24 @@ BEGIN
   END IF;
 
   IF c.limited_seqs <> '{}' THEN
-    probes := {schema}.charge_1(now_us, c.gates, c.gate_used, c.limited_seqs, c.limited_limits);
+    probes := {schema}.charge(now_us, c.gates, c.gate_used, c.limited_seqs, c.limited_limits);
     IF EXISTS (SELECT FROM {schema}.gate g WHERE g.gate = ANY (c.gates) AND g.concurrency IS NOT NULL) THEN
       permit_seqs := c.limited_seqs;
     END IF;
   END IF;
   IF c.exhausted <> '{}' THEN
-    SELECT o.open_at, o.full_up INTO refill_at, full_up FROM {schema}.opens_1(c.exhausted, now_us) o;
+    SELECT o.open_at, o.full_up INTO refill_at, full_up FROM {schema}.opens(c.exhausted, now_us) o;
   END IF;
   throttled := c.closed OR c.exhausted <> '{}';
   IF unparking OR throttled THEN
-    parking := {schema}.wake_parked_1(of_routes, now_us);
+    parking := {schema}.wake_parked(of_routes, now_us);
   END IF;
   IF NOT solo THEN
     c.cut := c.cut OR coalesce(parking.check_at <= now_us, false);
     c.closed := c.closed OR parking.opens_at IS NOT NULL;
     full_up := full_up OR parking.awaits_permit;
     c.open_at := least(c.open_at, CASE WHEN parking.opens_at <= now_us THEN now_us + 25000 ELSE parking.opens_at END,
-                       CASE WHEN parking.awaits_permit THEN now_us + 100000 END);   -- as in opens_1
+                       CASE WHEN parking.awaits_permit THEN now_us + 100000 END);   -- as in opens
   END IF;
   info := json_build_object(
     'at', c.tenant_cursors, 'flows', c.flow_cursors, 'low_flows', c.low_flows, 'low_ats', c.low_ats,
@@ -207,15 +207,15 @@ BEGIN
 END
 $$;
 
--- Encode an event's payload version in the format of a job's options, which every release can parse. Null stays null.
-CREATE OR REPLACE FUNCTION {schema}.event_options_1(payload_version int) RETURNS text LANGUAGE sql IMMUTABLE AS $$
+-- Encode an event's payload version in the format of a job's options. Null stays null.
+CREATE OR REPLACE FUNCTION {schema}.event_options(payload_version int) RETURNS text LANGUAGE sql IMMUTABLE AS $$
   SELECT '{"priority":2,"event_version":' || payload_version::text || '}'
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.event_options_1 TO PUBLIC;   -- see claim_parking.sql
+GRANT EXECUTE ON FUNCTION {schema}.event_options TO PUBLIC;   -- see claim_parking.sql
 
 -- Start a claim for want deliveries. It has no room while all work is paused or blocked.
-CREATE OR REPLACE FUNCTION {schema}.new_claim_1(by_worker int, lease_us bigint, now_us bigint, want int, gated boolean,
-                                                OUT c {schema}.claim)
+CREATE OR REPLACE FUNCTION {schema}.new_claim(by_worker int, lease_us bigint, now_us bigint, want int, gated boolean,
+                                              OUT c {schema}.claim)
 LANGUAGE plpgsql AS $$
 BEGIN
   c := ROW(by_worker, lease_us, now_us, gated, want, '{}', '{}', CASE WHEN gated THEN 512 ELSE 512 + want END,
@@ -238,7 +238,7 @@ $$;
 -- kept. A probe for an idle route lands on the nearest ready one below it, which rules out all routes between the two.
 -- Probing in the given order is quickest if most routes are ready, and from the highest number down if most are idle,
 -- so the search alternates.
-CREATE OR REPLACE FUNCTION {schema}.skip_idle_routes_1(INOUT routes bigint[], max_lane int, ready_count int)
+CREATE OR REPLACE FUNCTION {schema}.skip_idle_routes(INOUT routes bigint[], max_lane int, ready_count int)
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
   ready    bigint[] := '{}';
@@ -267,11 +267,11 @@ BEGIN
   END LOOP;
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.skip_idle_routes_1 TO PUBLIC;   -- see claim_parking.sql
+GRANT EXECUTE ON FUNCTION {schema}.skip_idle_routes TO PUBLIC;   -- see claim_parking.sql
 
 -- If at most one flow is ready and no limit applies to it, select its deliveries by priority and age, and set hops to 0
--- because there is nothing else to search. Otherwise, select nothing. The claim's low_* are as for take_1.
-CREATE OR REPLACE FUNCTION {schema}.select_only_flow_1(INOUT c {schema}.claim, of_routes bigint[])
+-- because there is nothing else to search. Otherwise, select nothing. The claim's low_* are as for take.
+CREATE OR REPLACE FUNCTION {schema}.select_only_flow(INOUT c {schema}.claim, of_routes bigint[])
 LANGUAGE plpgsql AS $$
 DECLARE
   low_flows constant bigint[] := c.low_flows;
@@ -301,20 +301,20 @@ BEGIN
   IF NOT FOUND OR tail.has_rivals THEN
     RETURN;
   ELSIF c.gated THEN
-    IF 0 <> ANY (({schema}.gates_over_1(0, 0, ARRAY[tail.seq], ARRAY[tail.seq], c.now_us, true)).states) THEN
+    IF 0 <> ANY (({schema}.gates_over(0, 0, ARRAY[tail.seq], ARRAY[tail.seq], c.now_us, true)).states) THEN
       RETURN;
     END IF;
   END IF;
-  dead := {schema}.dead_entries_1('{schema}.delivery_state_fair');
-  took := {schema}.take_1(tail.route, tail.lane, ARRAY[tail.share], ARRAY[tail.flow], ARRAY[c.room], NULL, c.room,
-                          c.now_us, low_flows, low_ats);
-  IF took.got <> '{}' THEN                 -- otherwise select_fairly_1 puts the deliveries that are not due to sleep
+  dead := {schema}.dead_entries('{schema}.delivery_state_fair');
+  took := {schema}.take(tail.route, tail.lane, ARRAY[tail.share], ARRAY[tail.flow], ARRAY[c.room], NULL, c.room,
+                        c.now_us, low_flows, low_ats);
+  IF took.got <> '{}' THEN                 -- otherwise select_fairly puts the deliveries that are not due to sleep
     c.selected := took.got;
     c.room := c.room - cardinality(took.got);
     c.hops := 0;
     c.tenant_cursors := jsonb_build_array(jsonb_build_array(tail.route, tail.lane, tail.share, 0));
     IF c.room = 0 AND (took.low_flows = low_flows
-                       OR {schema}.dead_entries_1('{schema}.delivery_state_fair') - dead >= min_dead) THEN
+                       OR {schema}.dead_entries('{schema}.delivery_state_fair') - dead >= min_dead) THEN
       c.low_flows := took.low_flows;
       c.low_ats := took.low_ats;
     END IF;
@@ -323,7 +323,7 @@ END
 $$;
 
 -- Select the oldest due deliveries that must run in an isolated process, within their limits.
-CREATE OR REPLACE FUNCTION {schema}.select_solo_1(INOUT c {schema}.claim, of_routes bigint[])
+CREATE OR REPLACE FUNCTION {schema}.select_solo(INOUT c {schema}.claim, of_routes bigint[])
 LANGUAGE plpgsql AS $$
 DECLARE
   of_route bigint; seqs bigint[]; flows bigint[]; states int[]; limits text[]; opens bigint[];
@@ -342,14 +342,14 @@ BEGIN
       after_seq := seqs[cardinality(seqs)];
       IF c.gated THEN
         SELECT g.states, g.limits, g.opens INTO states, limits, opens
-        FROM {schema}.gates_over_1(of_route, 0, seqs, flows, c.now_us, true) g;
-        c := {schema}.lock_limits_1(c, states, limits, opens);
-        PERFORM {schema}.join_waiters_1(c, of_route, 0, seqs, flows, states, limits);
+        FROM {schema}.gates_over(of_route, 0, seqs, flows, c.now_us, true) g;
+        c := {schema}.lock_limits(c, states, limits, opens);
+        PERFORM {schema}.join_waiters(c, of_route, 0, seqs, flows, states, limits);
       END IF;
       FOR i IN 1 .. cardinality(seqs) LOOP
         EXIT WHEN c.room <= 0;
         CONTINUE WHEN states[i] >= 2;
-        tightest := {schema}.tightest_1(limits[i], c.gates, c.gate_rooms);
+        tightest := {schema}.tightest(limits[i], c.gates, c.gate_rooms);
         IF c.gate_rooms[tightest] <= 0 THEN
           c.exhausted := c.exhausted || c.gates[tightest];
           CONTINUE;
@@ -359,7 +359,7 @@ BEGIN
           AND s.available_at <= c.now_us AND s.deadline_at > c.now_us
         FOR UPDATE SKIP LOCKED;
         IF FOUND THEN
-          c := {schema}.add_selected_1(c, ARRAY[place], seqs[i:i], limits[i]);
+          c := {schema}.add_selected(c, ARRAY[place], seqs[i:i], limits[i]);
         END IF;
       END LOOP;
       EXIT WHEN cardinality(seqs) < 256;
@@ -369,7 +369,7 @@ END
 $$;
 
 -- Move up to 1,000 scheduled deliveries that are now due to the ready queue. Return when the next one is due.
-CREATE OR REPLACE FUNCTION {schema}.wake_1(now_us bigint) RETURNS bigint LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION {schema}.wake_due(now_us bigint) RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE
   due tid[] := ARRAY(SELECT s.ctid FROM {schema}.delivery_state s
                      WHERE s.disposition = 0 AND s.hold = 0 AND s.stage + 0 = 1 AND s.parked IS NOT TRUE
@@ -378,12 +378,12 @@ DECLARE
 BEGIN
   UPDATE {schema}.delivery_state s SET stage = 0
   WHERE s.ctid = ANY (due) AND s.disposition + 0 = 0 AND s.hold = 0 AND s.stage = 1;
-  RETURN {schema}.next_wake_1();
+  RETURN {schema}.next_wake();
 END
 $$;
 
 -- Return when the next scheduled delivery is due.
-CREATE OR REPLACE FUNCTION {schema}.next_wake_1() RETURNS bigint LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION {schema}.next_wake() RETURNS bigint LANGUAGE plpgsql AS $$
 BEGIN
   RETURN (SELECT s.available_at FROM {schema}.delivery_state s
           WHERE s.disposition = 0 AND s.hold = 0 AND s.stage + 0 = 1 AND s.parked IS NOT TRUE

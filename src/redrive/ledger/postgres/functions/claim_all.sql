@@ -6,9 +6,9 @@
 --
 --   solo_due   a delivery that must run in an isolated process is due
 --   contended  another transaction has locked or leased some of the deliveries
-CREATE OR REPLACE FUNCTION {schema}.select_all_due_1(INOUT c {schema}.claim, of_routes bigint[], due_from bigint,
-                                                     OUT is_complete boolean, OUT solo_due boolean,
-                                                     OUT contended boolean)
+CREATE OR REPLACE FUNCTION {schema}.select_all_due(INOUT c {schema}.claim, of_routes bigint[], due_from bigint,
+                                                   OUT is_complete boolean, OUT solo_due boolean,
+                                                   OUT contended boolean)
 LANGUAGE plpgsql AS $$
 DECLARE
   most     constant int := 64;             -- deliveries to examine, including those of other routes
@@ -30,7 +30,7 @@ BEGIN
   contended := false;
   is_complete := examined < most AND coalesce(cardinality(seqs), 0) <= c.room;
   IF is_complete AND seqs IS NOT NULL AND c.gated THEN
-    is_complete := 0 = ALL (({schema}.gates_over_1(0, 0, seqs, seqs, now_us, true)).states);
+    is_complete := 0 = ALL (({schema}.gates_over(0, 0, seqs, seqs, now_us, true)).states);
   END IF;
   IF is_complete AND seqs IS NOT NULL THEN
     c.selected := ARRAY(
@@ -46,7 +46,7 @@ $$;
 
 -- After an empty claim, return the newest delivery's seq if it belongs to these routes and a worker that keeps up with
 -- the traffic has claimed it. A worker keeps up if the delivery before that one has already finished.
-CREATE OR REPLACE FUNCTION {schema}.claimed_promptly_1(of_routes bigint[], contended boolean) RETURNS bigint
+CREATE OR REPLACE FUNCTION {schema}.claimed_promptly(of_routes bigint[], contended boolean) RETURNS bigint
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
   RETURN (SELECT CASE WHEN n.routes[1] = ANY (of_routes) AND (n.dispositions[1] <> 0 OR contended)
@@ -59,8 +59,8 @@ $$;
 
 -- Return these routes' earliest due time later than after. If the first most deliveries all belong to other routes,
 -- return the last one's due time as a lower bound, and set is_bound.
-CREATE OR REPLACE FUNCTION {schema}.next_due_1(of_routes bigint[], after bigint, most int, OUT due_at bigint,
-                                               OUT is_bound boolean)
+CREATE OR REPLACE FUNCTION {schema}.next_due(of_routes bigint[], after bigint, most int, OUT due_at bigint,
+                                             OUT is_bound boolean)
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
   SELECT s.available_at, s.route <> ALL (of_routes) INTO due_at, is_bound
@@ -74,6 +74,6 @@ $$;
 
 -- Return a counter of the dead entries that this session's scans of an index have had to check in the table. Scans
 -- repeat that work only while an old snapshot keeps them from marking the entries as dead.
-CREATE OR REPLACE FUNCTION {schema}.dead_entries_1(of_index regclass) RETURNS bigint LANGUAGE sql AS $$
+CREATE OR REPLACE FUNCTION {schema}.dead_entries(of_index regclass) RETURNS bigint LANGUAGE sql AS $$
   SELECT pg_stat_get_xact_tuples_returned(of_index) - pg_stat_get_xact_tuples_fetched(of_index)
 $$;

@@ -8,11 +8,11 @@
 --   flow_*  per route # lane and tenant with several flows, the flow served last
 --   low_*   per flow, the index position (priority << 56 | available_at) at which to resume;
 --           this skips dead index entries retained by long-running snapshots
-CREATE OR REPLACE FUNCTION {schema}.select_fairly_1(INOUT c {schema}.claim, of_routes bigint[], retries int,
-                                                    redrives int, at_routes bigint[], at_lanes int[],
-                                                    at_shares bigint[], at_left int[], flow_lines bigint[],
-                                                    flow_shares bigint[], flow_flows bigint[], low_flows bigint[],
-                                                    low_ats bigint[])
+CREATE OR REPLACE FUNCTION {schema}.select_fairly(INOUT c {schema}.claim, of_routes bigint[], retries int,
+                                                  redrives int, at_routes bigint[], at_lanes int[],
+                                                  at_shares bigint[], at_left int[], flow_lines bigint[],
+                                                  flow_shares bigint[], flow_flows bigint[], low_flows bigint[],
+                                                  low_ats bigint[])
 LANGUAGE plpgsql AS $$
 DECLARE
   routes   bigint[]; lanes int[];          -- the queues to serve
@@ -24,16 +24,16 @@ DECLARE
   position jsonb;
 BEGIN
   IF cardinality(of_routes) <= 4 THEN
-    SELECT l.l_route, l.l_lane INTO routes, lanes FROM {schema}.lines_1(of_routes) l;
+    SELECT l.l_route, l.l_lane INTO routes, lanes FROM {schema}.lines(of_routes) l;
   ELSE
-    SELECT l.l_route, l.l_lane INTO routes, lanes FROM {schema}.repeat_lines_1(of_routes) l;
+    SELECT l.l_route, l.l_lane INTO routes, lanes FROM {schema}.repeat_lines(of_routes) l;
     unseen := of_routes;
   END IF;
   known := cardinality(routes);
   WHILE c.room > 0 LOOP
     -- One route usually fills the claim, so add them one at a time. The other lanes' quotas depend on the first one.
     IF nth IN (0, known) AND unseen <> '{}' THEN
-      unseen := {schema}.skip_idle_routes_1(unseen, 0, 1);
+      unseen := {schema}.skip_idle_routes(unseen, 0, 1);
       IF unseen <> '{}' THEN
         routes := routes[:known] || unseen[1] || routes[known + 1:];
         lanes := lanes[:known] || 0 || lanes[known + 1:];
@@ -46,7 +46,7 @@ BEGIN
     quota := c.room;
     IF nth > known THEN
       -- Search this queue again from the updated cursors.
-      c := {schema}.lease_early_1(c, routes[nth], lanes[nth]);
+      c := {schema}.lease_early(c, routes[nth], lanes[nth]);
       FOR i IN 1 .. cardinality(c.flow_cursors) BY 3 LOOP
         flow_lines := flow_lines || c.flow_cursors[i];
         flow_shares := flow_shares || c.flow_cursors[i + 1];
@@ -64,9 +64,9 @@ BEGIN
           at := i;
         END IF;
       END LOOP;
-      c := {schema}.select_in_turn_1(c, routes[nth], lanes[nth], quota,
-                                     coalesce(at_shares[at], {schema}.starting_share_1(c.worker)),
-                                     coalesce(at_left[at], 0), flow_lines, flow_shares, flow_flows, low_flows, low_ats);
+      c := {schema}.select_in_turn(c, routes[nth], lanes[nth], quota,
+                                   coalesce(at_shares[at], {schema}.starting_share(c.worker)),
+                                   coalesce(at_left[at], 0), flow_lines, flow_shares, flow_flows, low_flows, low_ats);
     END IF;
     IF quota < room AND room - c.room >= quota THEN
       -- The lane filled its quota and may have more, so it gets a second pass after the others.
@@ -84,7 +84,7 @@ BEGIN
     redrives := CASE WHEN lanes[nth] = 2 THEN greatest(0, redrives - (room - c.room)) ELSE redrives END;
   END LOOP;
   IF c.room > 0 AND c.busy_flows <> '{}' THEN
-    c := {schema}.select_spare_1(c);
+    c := {schema}.select_spare(c);
   END IF;
 END
 $$;
@@ -92,10 +92,10 @@ $$;
 -- Select up to quota deliveries from one route and lane: tenants by weighted round robin, a tenant's flows by round
 -- robin, and a flow's deliveries by priority and age. first_share is the tenant served last, and left_over is its
 -- unused quota.
-CREATE OR REPLACE FUNCTION {schema}.select_in_turn_1(INOUT c {schema}.claim, of_route bigint, of_lane int, quota int,
-                                                     first_share bigint, left_over int, flow_lines bigint[],
-                                                     flow_shares bigint[], flow_flows bigint[], low_flows bigint[],
-                                                     low_ats bigint[])
+CREATE OR REPLACE FUNCTION {schema}.select_in_turn(INOUT c {schema}.claim, of_route bigint, of_lane int, quota int,
+                                                   first_share bigint, left_over int, flow_lines bigint[],
+                                                   flow_shares bigint[], flow_flows bigint[], low_flows bigint[],
+                                                   low_ats bigint[])
 LANGUAGE plpgsql AS $$
 DECLARE
   origin     constant bigint := first_share - (left_over > 0)::int;   -- resume an unfinished turn
@@ -107,13 +107,13 @@ DECLARE
   is_narrow  boolean := c.gated AND quota < 80;   -- check the limits of only as many tenants as the claim needs
   tops_up    boolean := false;             -- the first step served all of its 80 flows, and reached no limit
   spread     int;                          -- tenants, or flows of one tenant, examined per step
-  step       record;                       -- the step's flows: see turns_1
-  states int[]; weights int[]; limits text[]; opens bigint[];   -- their limits: see gates_over_1
+  step       record;                       -- the step's flows: see turns
+  states int[]; weights int[]; limits text[]; opens bigint[];   -- their limits: see gates_over
   seqs bigint[]; has_seqs boolean;
   limited    boolean;
   may_bind   boolean;                      -- a limit may stop a flow, so select from one flow at a time
   amount     int;
-  dealt      record;                       -- their quotas: see deal_1
+  dealt      record;                       -- their quotas: see deal
   took       record;
   counts     int[];                        -- deliveries selected from each flow that was examined
   room       int; before int; tightest int;
@@ -122,7 +122,7 @@ DECLARE
 BEGIN
   LOOP
     spread := CASE WHEN NOT c.gated OR is_narrow THEN least(512, rest) WHEN tops_up THEN least(80, rest) ELSE 80 END;
-    step := {schema}.turns_1(of_route, of_lane, origin, from_share, around, spread, flow_lines, flow_shares, flow_flows);
+    step := {schema}.turns(of_route, of_lane, origin, from_share, around, spread, flow_lines, flow_shares, flow_flows);
     EXIT WHEN step.f_share IS NULL;        -- other workers have claimed everything
 
     IF c.gated THEN
@@ -131,21 +131,21 @@ BEGIN
                     JOIN {schema}.delivery_state s ON s.ctid = h.head AND s.flow + 0 = h.flow ORDER BY h.o);
       has_seqs := cardinality(seqs) = cardinality(step.f_flow);
       SELECT g.states, g.weights, g.limits, g.opens INTO states, weights, limits, opens
-      FROM {schema}.gates_over_1(of_route, of_lane, CASE WHEN has_seqs THEN seqs ELSE step.f_share END, step.f_flow,
-                                 c.now_us, has_seqs) g;
-      c := {schema}.lock_limits_1(c, states, limits, opens);
+      FROM {schema}.gates_over(of_route, of_lane, CASE WHEN has_seqs THEN seqs ELSE step.f_share END, step.f_flow,
+                               c.now_us, has_seqs) g;
+      c := {schema}.lock_limits(c, states, limits, opens);
       IF is_narrow AND 0 <> ANY (states)
-         AND (step.some_left OR (NOT step.circle AND {schema}.limits_bind_1(c, states, limits, weights))) THEN
+         AND (step.some_left OR (NOT step.circle AND {schema}.limits_bind(c, states, limits, weights))) THEN
         -- Sharing a limit fairly, and passing over throttled flows, need a wider view. Repeat the step.
         is_narrow := false;
         CONTINUE;
       END IF;
       IF c.full_gates <> '{}' THEN
-        PERFORM {schema}.join_waiters_1(c, of_route, of_lane, step.f_share, step.f_flow, states, limits);
+        PERFORM {schema}.join_waiters(c, of_route, of_lane, step.f_share, step.f_flow, states, limits);
       END IF;
       IF 2 = ANY (states) OR 0 = ANY (c.gate_rooms) THEN
-        PERFORM {schema}.park_1(c, of_route, of_lane, step.f_share, step.f_flow,
-                                {schema}.flows_to_park_1(c, states, limits, opens));
+        PERFORM {schema}.park(c, of_route, of_lane, step.f_share, step.f_flow,
+                              {schema}.flows_to_park(c, states, limits, opens));
       END IF;
     END IF;
     from_share := step.from_share;
@@ -156,14 +156,14 @@ BEGIN
     may_bind := limited AND (spread > rest OR rest > ANY (c.gate_rooms) OR array_to_string(limits, '') LIKE '%+%');
 
     -- Distribute only as much as the limits allow in total, or the first tenant would use all of it.
-    amount := CASE WHEN may_bind THEN {schema}.passable_1(limits, states, c.gates, c.gate_rooms, rest) ELSE rest END;
-    dealt := {schema}.deal_1(step.f_share, weights, states, first_share, left_over, amount,
-                             greatest(1, CASE WHEN c.gated THEN quota / 80 ELSE rest / spread END),
-                             step.circle AND is_first, step.f_head IS NOT NULL AND NOT c.gated);
+    amount := CASE WHEN may_bind THEN {schema}.passable(limits, states, c.gates, c.gate_rooms, rest) ELSE rest END;
+    dealt := {schema}.deal(step.f_share, weights, states, first_share, left_over, amount,
+                           greatest(1, CASE WHEN c.gated THEN quota / 80 ELSE rest / spread END),
+                           step.circle AND is_first, step.f_head IS NOT NULL AND NOT c.gated);
 
     -- Limits of single tenants are usually lower than the claim's size, but higher than each tenant's quota.
     IF may_bind AND amount = rest AND array_to_string(limits, '') NOT LIKE '%+%' THEN
-      may_bind := NOT {schema}.quotas_fit_1(limits, dealt.f_quota, c.gates, c.gate_rooms);
+      may_bind := NOT {schema}.quotas_fit(limits, dealt.f_quota, c.gates, c.gate_rooms);
     END IF;
 
     room := c.room;
@@ -173,25 +173,25 @@ BEGIN
       FOR i IN 1 .. cardinality(step.f_share) LOOP
         before := c.room;
         IF dealt.f_quota[i] > 0 THEN
-          tightest := {schema}.tightest_1(limits[i], c.gates, c.gate_rooms);
+          tightest := {schema}.tightest(limits[i], c.gates, c.gate_rooms);
           IF c.gate_rooms[tightest] <= 0 AND c.gate_used[tightest] > 0 THEN
             starved := coalesce(starved, i);
           END IF;
-          c := {schema}.select_from_flow_1(c, of_route, of_lane, step.f_share[i], step.f_flow[i], limits[i],
-                                           least(dealt.f_quota[i], rest - (room - c.room)));
+          c := {schema}.select_from_flow(c, of_route, of_lane, step.f_share[i], step.f_flow[i], limits[i],
+                                         least(dealt.f_quota[i], rest - (room - c.room)));
         END IF;
         counts := counts || (before - c.room);
         EXIT WHEN room - c.room >= rest;
       END LOOP;
     ELSE
-      IF c.gated AND {schema}.unpark_quotas_2(of_route, of_lane, step.f_share, step.f_flow, dealt.f_quota, c.now_us) THEN
+      IF c.gated AND {schema}.unpark_quotas(of_route, of_lane, step.f_share, step.f_flow, dealt.f_quota, c.now_us) THEN
         step.f_head := NULL;               -- an unparked delivery may now be first
       END IF;
-      took := {schema}.take_1(of_route, of_lane, step.f_share, step.f_flow, dealt.f_quota, step.f_head, rest, c.now_us,
-                              low_flows, low_ats);
+      took := {schema}.take(of_route, of_lane, step.f_share, step.f_flow, dealt.f_quota, step.f_head, rest, c.now_us,
+                            low_flows, low_ats);
       counts := took.counts;
       IF limited THEN
-        c := {schema}.add_limited_1(c, took.got, step.f_share, step.f_flow, limits);
+        c := {schema}.add_limited(c, took.got, step.f_share, step.f_flow, limits);
       ELSE
         c.selected := c.selected || took.got;
         c.room := c.room - cardinality(took.got);
@@ -219,13 +219,13 @@ BEGIN
       END;
     END IF;
     IF c.room > 0 OR c.gated OR step.f_head IS NULL THEN
-      c := {schema}.note_flows_1(c, of_route, of_lane, step.f_share, step.f_flow, step.f_several, states, limits,
-                                 dealt.f_quota, counts, rest <= 0);
+      c := {schema}.note_flows(c, of_route, of_lane, step.f_share, step.f_flow, step.f_several, states, limits,
+                               dealt.f_quota, counts, rest <= 0);
     END IF;
 
     IF rest > 0 AND step.circle AND step.some_left AND c.hops > 0 THEN
       -- Start another round with each tenant's next flows.
-      c := {schema}.lease_early_1(c, of_route, of_lane);
+      c := {schema}.lease_early(c, of_route, of_lane);
       SELECT array_agg(x.line), array_agg(x.share), array_agg(x.flow) INTO flow_lines, flow_shares, flow_flows
       FROM (SELECT x.* FROM unnest(flow_lines, flow_shares, flow_flows) x (line, share, flow)
             WHERE x.line <> of_route # of_lane OR x.share <> ALL (step.f_share)
@@ -254,9 +254,9 @@ $$;
 
 -- After a step, advance the flow cursors, remember the flows that may have more, and put deliveries that are not due to
 -- sleep. is_filled means that the step used up the quota of its route and lane.
-CREATE OR REPLACE FUNCTION {schema}.note_flows_1(INOUT c {schema}.claim, of_route bigint, of_lane int, shares bigint[],
-                                                 flows bigint[], several boolean[], states int[], limits text[],
-                                                 quotas int[], counts int[], is_filled boolean)
+CREATE OR REPLACE FUNCTION {schema}.note_flows(INOUT c {schema}.claim, of_route bigint, of_lane int, shares bigint[],
+                                               flows bigint[], several boolean[], states int[], limits text[],
+                                               quotas int[], counts int[], is_filled boolean)
 LANGUAGE plpgsql AS $$
 DECLARE
   limited     constant boolean := coalesce(1 = ANY (states), false);
@@ -290,13 +290,13 @@ BEGIN
     c.busy_limits := c.busy_limits || busy_limits;
   END IF;
   IF idle_flows <> '{}' THEN
-    PERFORM {schema}.put_to_sleep_1(of_route, of_lane, idle_shares, idle_flows, c.now_us);
+    PERFORM {schema}.put_to_sleep(of_route, of_lane, idle_shares, idle_flows, c.now_us);
   END IF;
 END
 $$;
 
 -- Distribute the claim's unused room among the flows that filled their quotas: evenly twice, then to any flow.
-CREATE OR REPLACE FUNCTION {schema}.select_spare_1(INOUT c {schema}.claim) LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION {schema}.select_spare(INOUT c {schema}.claim) LANGUAGE plpgsql AS $$
 DECLARE
   quantum int;
 BEGIN
@@ -304,8 +304,8 @@ BEGIN
     quantum := CASE WHEN round = 3 THEN c.room ELSE ceil(c.room::numeric / cardinality(c.busy_flows)) END;
     FOR i IN 1 .. cardinality(c.busy_flows) LOOP
       CONTINUE WHEN c.busy_done[i];
-      c := {schema}.select_from_flow_1(c, c.busy_routes[i], c.busy_lanes[i], c.busy_shares[i], c.busy_flows[i],
-                                       c.busy_limits[i], least(quantum, c.room));
+      c := {schema}.select_from_flow(c, c.busy_routes[i], c.busy_lanes[i], c.busy_shares[i], c.busy_flows[i],
+                                     c.busy_limits[i], least(quantum, c.room));
       IF c.room <= 0 THEN
         -- Advance the cursor, so that the same tenant does not get the spare capacity first next time.
         c.tenant_cursors := c.tenant_cursors
@@ -318,8 +318,8 @@ END
 $$;
 
 -- Select up to amount more deliveries from one flow, within its limits, which the claim must have locked.
-CREATE OR REPLACE FUNCTION {schema}.select_from_flow_1(INOUT c {schema}.claim, of_route bigint, of_lane int,
-                                                       of_share bigint, of_flow bigint, limits text, amount int)
+CREATE OR REPLACE FUNCTION {schema}.select_from_flow(INOUT c {schema}.claim, of_route bigint, of_lane int,
+                                                     of_share bigint, of_flow bigint, limits text, amount int)
 LANGUAGE plpgsql AS $$
 DECLARE
   gate   bigint;
@@ -334,7 +334,7 @@ BEGIN
     END IF;
   END LOOP;
   IF amount > 0 AND strpos(limits, '+') > 0 THEN
-    probe := {schema}.select_probe_1(c, of_route, of_flow, limits);
+    probe := {schema}.select_probe(c, of_route, of_flow, limits);
     IF probe.is_chosen THEN
       c := probe.c;
       RETURN;
@@ -342,7 +342,7 @@ BEGIN
   END IF;
   IF amount > 0 THEN
     IF c.gated THEN
-      PERFORM {schema}.unpark_quotas_2(of_route, of_lane, ARRAY[of_share], ARRAY[of_flow], ARRAY[amount], c.now_us);
+      PERFORM {schema}.unpark_quotas(of_route, of_lane, ARRAY[of_share], ARRAY[of_flow], ARRAY[amount], c.now_us);
     END IF;
     -- SKIP LOCKED does not skip our own locks, so exclude the rows already selected.
     SELECT array_agg(d.ctid), array_agg(d.seq) INTO places, seqs FROM (
@@ -353,15 +353,15 @@ BEGIN
       ORDER BY s.flow, s.priority, s.available_at, s.seq LIMIT amount FOR UPDATE SKIP LOCKED) d;
   END IF;
   IF places IS NOT NULL THEN
-    c := {schema}.add_selected_1(c, places, seqs, limits);
+    c := {schema}.add_selected(c, places, seqs, limits);
   END IF;
 END
 $$;
 
 -- Select the probe that a flow's open circuit breaker has chosen, if it belongs to this flow. Otherwise the flow waits.
 -- is_chosen is false if the choice no longer applies, so that any delivery can be the probe.
-CREATE OR REPLACE FUNCTION {schema}.select_probe_1(INOUT c {schema}.claim, of_route bigint, of_flow bigint, limits text,
-                                                   OUT is_chosen boolean)
+CREATE OR REPLACE FUNCTION {schema}.select_probe(INOUT c {schema}.claim, of_route bigint, of_flow bigint, limits text,
+                                                 OUT is_chosen boolean)
 LANGUAGE plpgsql AS $$
 DECLARE
   of_gate constant bigint := substring(limits FROM '[+]([0-9]+)');
@@ -376,8 +376,8 @@ BEGIN
     IF FOUND THEN
       UPDATE {schema}.delivery_state s SET stage = 0, parked = CASE WHEN s.parked IS NOT NULL THEN false END
       WHERE s.seq = probe.seq RETURNING s.ctid AS place, s.lane, s.share INTO ready;
-      PERFORM {schema}.unpark_quotas_2(of_route, ready.lane, ARRAY[ready.share], ARRAY[of_flow], ARRAY[1], now_us);
-      c := {schema}.add_selected_1(c, ARRAY[ready.place], ARRAY[probe.seq], limits);
+      PERFORM {schema}.unpark_quotas(of_route, ready.lane, ARRAY[ready.share], ARRAY[of_flow], ARRAY[1], now_us);
+      c := {schema}.add_selected(c, ARRAY[ready.place], ARRAY[probe.seq], limits);
       RETURN;
     END IF;
   END IF;
@@ -387,17 +387,17 @@ BEGIN
   END IF;
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.select_probe_1 TO PUBLIC;   -- see claim_parking.sql
+GRANT EXECUTE ON FUNCTION {schema}.select_probe TO PUBLIC;   -- see claim_parking.sql
 
 -- Lease the rows selected so far, because this route and lane will be searched again.
-CREATE OR REPLACE FUNCTION {schema}.lease_early_1(INOUT c {schema}.claim, of_route bigint, of_lane int)
+CREATE OR REPLACE FUNCTION {schema}.lease_early(INOUT c {schema}.claim, of_route bigint, of_lane int)
 LANGUAGE plpgsql AS $$
 BEGIN
   IF c.busy_done <> '{}' THEN
-    c.busy_done := {schema}.asked_anew_1(c.busy_done, c.busy_routes, c.busy_lanes, of_route, of_lane);
+    c.busy_done := {schema}.asked_anew(c.busy_done, c.busy_routes, c.busy_lanes, of_route, of_lane);
   END IF;
   IF c.selected <> '{}' THEN
-    c.leased := c.leased || {schema}.lease_2(c);
+    c.leased := c.leased || {schema}.lease(c);
     c.selected := '{}';
   END IF;
 END

@@ -1,5 +1,5 @@
 -- Rate limits, concurrency limits, pauses and circuit breakers in a claim. A gate is a limit scope, such as a handler
--- or tenant. These functions rely on the planner settings of their caller, reserve_3.
+-- or tenant. These functions rely on the planner settings of their caller, reserve.
 
 -- Return the key of the advisory lock that claims take in shared mode and limit changes take exclusively.
 CREATE OR REPLACE FUNCTION {schema}.gates_key() RETURNS bigint LANGUAGE sql IMMUTABLE PARALLEL SAFE AS $$
@@ -7,7 +7,7 @@ CREATE OR REPLACE FUNCTION {schema}.gates_key() RETURNS bigint LANGUAGE sql IMMU
 $$;
 
 -- Return the limit scopes with a delivery's names. The function has no SET clause so that the planner can inline it.
-CREATE OR REPLACE FUNCTION {schema}.gates_of_1(of_handler text, of_destination text, of_tenant text)
+CREATE OR REPLACE FUNCTION {schema}.named_gates_of(of_handler text, of_destination text, of_tenant text)
 RETURNS SETOF {schema}.gate LANGUAGE sql STABLE AS $$
   SELECT g.*
   FROM (VALUES (0::smallint, ''), (1::smallint, of_handler), (2::smallint, of_destination), (3::smallint, of_tenant),
@@ -21,23 +21,23 @@ RETURNS SETOF {schema}.gate LANGUAGE sql STABLE AS $$
 $$;
 
 -- Return whether a tenant inherits limits from the scopes named *. See Gate.template in domain/gates.py.
-CREATE OR REPLACE FUNCTION {schema}.inherits_limits_1(of_tenant text) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
+CREATE OR REPLACE FUNCTION {schema}.inherits_limits(of_tenant text) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
   SELECT of_tenant NOT IN ('default', 'redrive.alerts', '*')
 $$;
 
 -- Return the scopes of a delivery that can inherit limits, and the names of their templates.
-CREATE OR REPLACE FUNCTION {schema}.inheriting_scopes_1(of_handler text, of_destination text, of_tenant text)
+CREATE OR REPLACE FUNCTION {schema}.inheriting_scopes(of_handler text, of_destination text, of_tenant text)
 RETURNS TABLE (kind smallint, name text, template text) LANGUAGE sql IMMUTABLE AS $$
   SELECT v.*
   FROM (VALUES (3::smallint, of_tenant, '*'), (3::smallint, of_handler || chr(31) || of_tenant, of_handler || chr(31) || '*'),
                (2::smallint, of_destination, '*')) v (kind, name, template)
-  WHERE CASE v.kind WHEN 2 THEN of_handler = 'webhook' ELSE {schema}.inherits_limits_1(of_tenant) END
+  WHERE CASE v.kind WHEN 2 THEN of_handler = 'webhook' ELSE {schema}.inherits_limits(of_tenant) END
 $$;
 
 -- Return a delivery's gates without the inherited ones. They include that of its Django queue: see domain/pools.py.
-CREATE OR REPLACE FUNCTION {schema}.own_gates_of_1(of_seq bigint, of_handler text, of_destination text, of_tenant text)
+CREATE OR REPLACE FUNCTION {schema}.own_gates_of(of_seq bigint, of_handler text, of_destination text, of_tenant text)
 RETURNS SETOF {schema}.gate LANGUAGE sql STABLE AS $$
-  SELECT g.* FROM {schema}.gates_of_1(of_handler, of_destination, of_tenant) g
+  SELECT g.* FROM {schema}.named_gates_of(of_handler, of_destination, of_tenant) g
   UNION ALL
   SELECT g.* FROM {schema}.gate g
   WHERE (SELECT x.name FROM {schema}.gate x   -- evaluated once, and usually null
@@ -47,27 +47,27 @@ RETURNS SETOF {schema}.gate LANGUAGE sql STABLE AS $$
 $$;
 
 -- Return all gates of a delivery.
-CREATE OR REPLACE FUNCTION {schema}.gates_of_2(of_seq bigint, of_handler text, of_destination text, of_tenant text)
+CREATE OR REPLACE FUNCTION {schema}.gates_of(of_seq bigint, of_handler text, of_destination text, of_tenant text)
 RETURNS SETOF {schema}.gate LANGUAGE sql STABLE AS $$
-  SELECT g.* FROM {schema}.own_gates_of_1(of_seq, of_handler, of_destination, of_tenant) g
+  SELECT g.* FROM {schema}.own_gates_of(of_seq, of_handler, of_destination, of_tenant) g
   UNION ALL
-  SELECT g.* FROM {schema}.inheriting_scopes_1(of_handler, of_destination, of_tenant) s
+  SELECT g.* FROM {schema}.inheriting_scopes(of_handler, of_destination, of_tenant) s
   CROSS JOIN LATERAL (SELECT g.* FROM {schema}.gate g WHERE g.kind = s.kind AND g.name = chr(30) || s.name OFFSET 0) g
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.inherits_limits_1, {schema}.inheriting_scopes_1, {schema}.own_gates_of_1,
-  {schema}.gates_of_2 TO PUBLIC;   -- see claim_parking.sql
+GRANT EXECUTE ON FUNCTION {schema}.inherits_limits, {schema}.inheriting_scopes, {schema}.own_gates_of,
+  {schema}.gates_of TO PUBLIC;   -- see claim_parking.sql
 
 -- Return each flow's limits, tenant weight and state, based on one of its deliveries. The states are:
 --
 --   0  unrestricted
 --   1  limited by the gates listed in limits; a plus sign marks an open circuit breaker that has chosen its probe
---   2  blocked until opens, or excluded by exclude_1
+--   2  blocked until opens, or excluded by exclude
 --   3  empty; skipped, because a delivery arriving during the claim would bypass the limit check
 --
 -- With solo, f_share contains delivery seqs instead of tenants.
-CREATE OR REPLACE FUNCTION {schema}.gates_over_1(of_route bigint, of_lane int, f_share bigint[], f_flow bigint[],
-                                                 now_us bigint, solo boolean, OUT states int[], OUT weights int[],
-                                                 OUT limits text[], OUT opens bigint[])
+CREATE OR REPLACE FUNCTION {schema}.gates_over(of_route bigint, of_lane int, f_share bigint[], f_flow bigint[],
+                                               now_us bigint, solo boolean, OUT states int[], OUT weights int[],
+                                               OUT limits text[], OUT opens bigint[])
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
 DECLARE
@@ -111,18 +111,18 @@ BEGIN
       JOIN {schema}.delivery d ON d.seq = s.seq
       UNION ALL
       SELECT d.seq, d.handler, d.destination, d.tenant FROM {schema}.delivery d WHERE d.seq = c.share AND solo
-    ) d LEFT JOIN LATERAL {schema}.own_gates_of_1(d.seq, d.handler, d.destination, d.tenant) g ON true
+    ) d LEFT JOIN LATERAL {schema}.own_gates_of(d.seq, d.handler, d.destination, d.tenant) g ON true
   ) x ON true;
-  templates := {schema}.templates_of_1(handlers);
+  templates := {schema}.templates_of(handlers);
   IF templates <> '{}' THEN
-    SELECT i.* INTO states, limits, opens FROM {schema}.inherit_limits_1(templates, seqs, now_us, states, limits, opens) i;
+    SELECT i.* INTO states, limits, opens FROM {schema}.inherit_limits(templates, seqs, now_us, states, limits, opens) i;
   END IF;
 END
 $$;
 
--- Exclude the pairs in the JSON array without from gates_over_1, until the end of the transaction or the next call. A
+-- Exclude the pairs in the JSON array without from gates_over, until the end of the transaction or the next call. A
 -- pair is [handler, destination] or [handler/tenant, tenant]. They are stored as object keys, for binary search.
-CREATE OR REPLACE FUNCTION {schema}.exclude_1(without text) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION {schema}.exclude(without text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
   PERFORM set_config('redrive.without', coalesce(json_object_agg(x.handler, x.names)::text, ''), true)
   FROM (SELECT p.pair ->> 0, json_object_agg(p.pair ->> 1, 0) FROM jsonb_array_elements(without::jsonb) p (pair)
@@ -130,8 +130,8 @@ BEGIN
 END
 $$;
 
--- Record the blocked flows in a result of gates_over_1, and lock the limits of the others.
-CREATE OR REPLACE FUNCTION {schema}.lock_limits_1(INOUT c {schema}.claim, states int[], limits text[], opens bigint[])
+-- Record the blocked flows in a result of gates_over, and lock the limits of the others.
+CREATE OR REPLACE FUNCTION {schema}.lock_limits(INOUT c {schema}.claim, states int[], limits text[], opens bigint[])
 LANGUAGE plpgsql AS $$
 DECLARE
   needed bigint[]; locked bigint[]; rooms int[]; began bigint;
@@ -160,7 +160,7 @@ BEGIN
     c.now_us := greatest(c.now_us, {schema}.clock_us());
     SELECT array_agg(n.gate), array_agg(coalesce(r.room, 0)), array_agg(r.free_count), array_agg(r.waiters)
     INTO needed, rooms, free_counts, waiters
-    FROM unnest(needed) n (gate) LEFT JOIN {schema}.gate_rooms_2(locked, c.now_us, c.room) r ON r.gate = n.gate;
+    FROM unnest(needed) n (gate) LEFT JOIN {schema}.gate_rooms(locked, c.now_us, c.room) r ON r.gate = n.gate;
     c.gates := c.gates || needed;
     c.gate_rooms := c.gate_rooms || rooms;
     c.gate_used := c.gate_used || array_fill(0, ARRAY[cardinality(needed)]);
@@ -168,15 +168,15 @@ BEGIN
       IF free_counts[i] <= 0 THEN
         c.full_gates := c.full_gates || needed[i];
       ELSIF free_counts[i] > 0 AND waiters[i] IS NOT NULL THEN
-        c := {schema}.take_permit_turn_1(c, needed[i], free_counts[i], waiters[i]::jsonb);
+        c := {schema}.take_permit_turn(c, needed[i], free_counts[i], waiters[i]::jsonb);
       END IF;
     END LOOP;
   END IF;
 END
 $$;
 
--- Return whether a flow in a result of gates_over_1 is blocked, or a locked limit cannot give each of its flows a turn.
-CREATE OR REPLACE FUNCTION {schema}.limits_bind_1(c {schema}.claim, states int[], limits text[], weights int[])
+-- Return whether a flow in a result of gates_over is blocked, or a locked limit cannot give each of its flows a turn.
+CREATE OR REPLACE FUNCTION {schema}.limits_bind(c {schema}.claim, states int[], limits text[], weights int[])
 RETURNS boolean LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
   RETURN 2 = ANY (states) OR EXISTS (
@@ -184,10 +184,10 @@ BEGIN
     GROUP BY u.gate HAVING sum(f.weight) > c.gate_rooms[array_position(c.gates, u.gate)]);
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.limits_bind_1 TO PUBLIC;   -- see claim_parking.sql
+GRANT EXECUTE ON FUNCTION {schema}.limits_bind TO PUBLIC;   -- see claim_parking.sql
 
 -- Return whether every limit has room for the quotas of all its flows together.
-CREATE OR REPLACE FUNCTION {schema}.quotas_fit_1(limits text[], quotas int[], gates bigint[], rooms int[])
+CREATE OR REPLACE FUNCTION {schema}.quotas_fit(limits text[], quotas int[], gates bigint[], rooms int[])
 RETURNS boolean LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
   gate bigint; at int;
@@ -202,10 +202,10 @@ BEGIN
   RETURN 0 <= ALL (rooms);
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.quotas_fit_1 TO PUBLIC;   -- see claim_parking.sql
+GRANT EXECUTE ON FUNCTION {schema}.quotas_fit TO PUBLIC;   -- see claim_parking.sql
 
 -- Return the position in gates of the limit that allows the fewest leases, or null if limits is null.
-CREATE OR REPLACE FUNCTION {schema}.tightest_1(limits text, gates bigint[], rooms int[], OUT tightest int)
+CREATE OR REPLACE FUNCTION {schema}.tightest(limits text, gates bigint[], rooms int[], OUT tightest int)
 LANGUAGE plpgsql IMMUTABLE STRICT AS $$
 DECLARE
   gate bigint;
@@ -219,7 +219,7 @@ END
 $$;
 
 -- Add locked rows to a claim, and count them against their limits.
-CREATE OR REPLACE FUNCTION {schema}.add_selected_1(INOUT c {schema}.claim, places tid[], seqs bigint[], limits text)
+CREATE OR REPLACE FUNCTION {schema}.add_selected(INOUT c {schema}.claim, places tid[], seqs bigint[], limits text)
 LANGUAGE plpgsql AS $$
 DECLARE
   n     constant int := cardinality(places);
@@ -244,9 +244,9 @@ BEGIN
 END
 $$;
 
--- Do what add_selected_1 does, for locked rows of several flows. shares, flows and limits are parallel arrays.
-CREATE OR REPLACE FUNCTION {schema}.add_limited_1(INOUT c {schema}.claim, places tid[], shares bigint[], flows bigint[],
-                                                  limits text[])
+-- Do what add_selected does, for locked rows of several flows. shares, flows and limits are parallel arrays.
+CREATE OR REPLACE FUNCTION {schema}.add_limited(INOUT c {schema}.claim, places tid[], shares bigint[], flows bigint[],
+                                                limits text[])
 LANGUAGE plpgsql AS $$
 DECLARE
   rooms int[] := c.gate_rooms;
@@ -275,14 +275,14 @@ BEGIN
   c.gate_used := used;
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.add_limited_1 TO PUBLIC;   -- see claim_parking.sql
+GRANT EXECUTE ON FUNCTION {schema}.add_limited TO PUBLIC;   -- see claim_parking.sql
 
 -- Return how many more leases each limit scope allows. The caller must have locked their rows.
 --
 -- The result is the smaller of the remaining rate tokens and concurrency permits, or 0 if the scope was blocked while
 -- the claim waited for the lock. Each unexpired lease holds a permit. An expired lease loses its permit permanently,
 -- unless another transaction currently has the delivery locked. free_count is the number of unused permits.
-CREATE OR REPLACE FUNCTION {schema}.gate_rooms_2(of_gates bigint[], now_us bigint, most int)
+CREATE OR REPLACE FUNCTION {schema}.gate_rooms(of_gates bigint[], now_us bigint, most int)
 RETURNS TABLE (gate bigint, room int, free_count int, waiters text) LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_bitmapscan = off AS $$
 #variable_conflict use_column
@@ -322,11 +322,11 @@ BEGIN
         FROM {schema}.gate g WHERE g.gate = ANY (of_gates) OFFSET 0) g;
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.gate_rooms_2 TO PUBLIC;   -- see claim_parking.sql
+GRANT EXECUTE ON FUNCTION {schema}.gate_rooms TO PUBLIC;   -- see claim_parking.sql
 
 -- Estimate how many deliveries, up to mine, the limits allow in total, using each unblocked flow's tightest limit.
-CREATE OR REPLACE FUNCTION {schema}.passable_1(f_limits text[], f_state int[], g_gates bigint[], g_rooms int[],
-                                               mine int)
+CREATE OR REPLACE FUNCTION {schema}.passable(f_limits text[], f_state int[], g_gates bigint[], g_rooms int[],
+                                             mine int)
 RETURNS int LANGUAGE plpgsql AS $$
 DECLARE
   tight int[] := '{}'; best int; total bigint := 0;
@@ -336,7 +336,7 @@ BEGIN
     IF f_limits[i] IS NULL THEN
       RETURN mine;
     END IF;
-    best := {schema}.tightest_1(f_limits[i], g_gates, g_rooms);
+    best := {schema}.tightest(f_limits[i], g_gates, g_rooms);
     IF best <> ALL (tight) THEN
       tight := tight || best;
       total := total + g_rooms[best];
@@ -348,8 +348,8 @@ $$;
 
 -- Consume rate tokens and concurrency permits in the same transaction as the leases. A lease granted through an open
 -- circuit breaker becomes its probe.
-CREATE OR REPLACE FUNCTION {schema}.charge_1(now_us bigint, g_gates bigint[], g_used int[], p_seq bigint[],
-                                             p_limits text[], OUT probes bigint[])
+CREATE OR REPLACE FUNCTION {schema}.charge(now_us bigint, g_gates bigint[], g_used int[], p_seq bigint[],
+                                           p_limits text[], OUT probes bigint[])
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
 BEGIN
@@ -365,7 +365,7 @@ BEGIN
   SELECT x.gate, s.seq, s.fence
   FROM unnest(p_seq, p_limits) r (seq, limits)
   CROSS JOIN LATERAL unnest(string_to_array(r.limits, ',')) l (gate)
-  -- OFFSET 0 forces one index probe per lease, as in gates_of_1.
+  -- OFFSET 0 forces one index probe per lease, as in named_gates_of.
   CROSS JOIN LATERAL (SELECT x.gate FROM {schema}.gate x WHERE x.gate = l.gate::bigint AND x.concurrency IS NOT NULL
                       OFFSET 0) x
   JOIN {schema}.delivery_state s ON s.seq = r.seq AND s.disposition + 0 = 1
@@ -396,7 +396,7 @@ $$;
 -- Return when to retry exhausted limits: once 50 ms worth of rate tokens has accumulated, or after 100 ms for a
 -- concurrency permit or an inherited gate that was deleted during the claim. full_up is true if any of the scopes has
 -- a concurrency limit.
-CREATE OR REPLACE FUNCTION {schema}.opens_1(of_gates bigint[], now_us bigint, OUT open_at bigint, OUT full_up boolean)
+CREATE OR REPLACE FUNCTION {schema}.opens(of_gates bigint[], now_us bigint, OUT open_at bigint, OUT full_up boolean)
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
   SELECT min(CASE WHEN g.interval_ns IS NOT NULL AND g.tat_ns > now_us * 1000 + (g.burst - 1) * g.interval_ns

@@ -1,8 +1,8 @@
 -- Limits that tenants and webhook destinations inherit from the scopes named *. ledger/limits/inheritance.py explains
--- the rules, and applies them on SQLite. These functions rely on the planner settings of their caller, reserve_3.
+-- the rules, and applies them on SQLite. These functions rely on the planner settings of their caller, reserve.
 
 -- Return the templates with a rate or concurrency that can cover these handlers' deliveries, each as its kind and name.
-CREATE OR REPLACE FUNCTION {schema}.templates_of_1(handlers text[]) RETURNS text[] LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION {schema}.templates_of(handlers text[]) RETURNS text[] LANGUAGE plpgsql STABLE AS $$
 BEGIN
   RETURN ARRAY(
     SELECT t.kind || t.name
@@ -15,14 +15,14 @@ $$;
 
 -- Take the lock for inserting a tenant's inherited gates, unless another claim has it. Waiting for that claim's insert
 -- could deadlock. Each of the 64 locks covers a range of shares, so a claim needs few, and workers rarely meet.
-CREATE OR REPLACE FUNCTION {schema}.try_inheritance_lock_1(of_tenant text) RETURNS boolean LANGUAGE sql AS $$
+CREATE OR REPLACE FUNCTION {schema}.try_inheritance_lock(of_tenant text) RETURNS boolean LANGUAGE sql AS $$
   SELECT pg_try_advisory_xact_lock(hashtextextended('redrive inheritance of {schema}', {schema}.share_of(of_tenant) >> 57))
 $$;
 
--- Add the inherited gates to a result of gates_over_1, and insert those that are missing. seqs has one delivery of each
+-- Add the inherited gates to a result of gates_over, and insert those that are missing. seqs has one delivery of each
 -- flow. A flow is blocked for 20 ms if another claim is inserting its gate.
-CREATE OR REPLACE FUNCTION {schema}.inherit_limits_1(templates text[], seqs bigint[], now_us bigint, INOUT states int[],
-                                                     INOUT limits text[], INOUT opens bigint[])
+CREATE OR REPLACE FUNCTION {schema}.inherit_limits(templates text[], seqs bigint[], now_us bigint, INOUT states int[],
+                                                   INOUT limits text[], INOUT opens bigint[])
 LANGUAGE plpgsql AS $$
 DECLARE
   inherited record;
@@ -32,7 +32,7 @@ BEGIN
       SELECT f.position, s.kind, s.name, chr(30) || s.name AS stored_name, s.template, d.tenant, g.gate, g.is_limited
       FROM unnest(seqs, states) WITH ORDINALITY f (seq, state, position)
       CROSS JOIN LATERAL (SELECT d.handler, d.destination, d.tenant FROM {schema}.delivery d WHERE d.seq = f.seq OFFSET 0) d
-      CROSS JOIN LATERAL {schema}.inheriting_scopes_1(d.handler, d.destination, d.tenant) s
+      CROSS JOIN LATERAL {schema}.inheriting_scopes(d.handler, d.destination, d.tenant) s
       LEFT JOIN LATERAL (SELECT g.gate, g.interval_ns IS NOT NULL OR g.concurrency IS NOT NULL AS is_limited
                          FROM {schema}.gate g WHERE g.kind = s.kind AND g.name = chr(30) || s.name OFFSET 0) g ON true
       WHERE f.state < 2 AND s.kind || s.template = ANY (templates)
@@ -49,7 +49,7 @@ BEGIN
       CROSS JOIN LATERAL (SELECT own.exempt IS NULL AND own.tokens IS NULL,
                                  own.exempt IS NULL AND own.concurrency IS NULL) i (takes_rate, takes_concurrency)
       -- A destination can receive several tenants' events, so its owner chooses the lock.
-      WHERE CASE WHEN s.gate IS NULL THEN {schema}.try_inheritance_lock_1(
+      WHERE CASE WHEN s.gate IS NULL THEN {schema}.try_inheritance_lock(
               CASE s.kind WHEN 3 THEN s.tenant
                 ELSE coalesce((SELECT x.tenant FROM {schema}.destination x WHERE x.destination_id = s.name), s.name) END) END
       ON CONFLICT (kind, name) DO NOTHING
@@ -68,5 +68,5 @@ BEGIN
   END LOOP;
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.templates_of_1, {schema}.try_inheritance_lock_1, {schema}.inherit_limits_1
+GRANT EXECUTE ON FUNCTION {schema}.templates_of, {schema}.try_inheritance_lock, {schema}.inherit_limits
 TO PUBLIC;   -- see claim_parking.sql

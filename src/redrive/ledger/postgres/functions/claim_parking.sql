@@ -14,12 +14,12 @@
 -- same operation reverses that. A wider primary key would stop logical replication while only one side is migrated.
 
 -- Take the lock for writing parked_flow, unless another claim has it.
-CREATE OR REPLACE FUNCTION {schema}.try_parking_lock_1() RETURNS boolean LANGUAGE sql AS $$
+CREATE OR REPLACE FUNCTION {schema}.try_parking_lock() RETURNS boolean LANGUAGE sql AS $$
   SELECT pg_try_advisory_xact_lock(hashtextextended('redrive parking of {schema}', 0))
 $$;
 
 -- Return the shortest wait, in microseconds, that is worth parking and waking one flow for.
-CREATE OR REPLACE FUNCTION {schema}.min_parking_us_1() RETURNS bigint LANGUAGE sql IMMUTABLE AS $$
+CREATE OR REPLACE FUNCTION {schema}.min_parking_us() RETURNS bigint LANGUAGE sql IMMUTABLE AS $$
   SELECT 200000::bigint
 $$;
 
@@ -28,9 +28,9 @@ $$;
 --   check_at  the earliest check of any flow
 --   opens_at  the earliest check of a flow that is still throttled
 --   woken_at  the time of a pending wake-up, for any route
-CREATE OR REPLACE FUNCTION {schema}.parking_summary_1(of_routes bigint[], OUT check_at bigint, OUT opens_at bigint,
-                                                      OUT is_draining boolean, OUT awaits_permit boolean,
-                                                      OUT woken_at bigint)
+CREATE OR REPLACE FUNCTION {schema}.parking_summary(of_routes bigint[], OUT check_at bigint, OUT opens_at bigint,
+                                                    OUT is_draining boolean, OUT awaits_permit boolean,
+                                                    OUT woken_at bigint)
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
   earliest record;
@@ -61,8 +61,8 @@ $$;
 
 -- Return what a gate's flows await and when to check them again, or nulls if the wait may be less than min_wait_us.
 -- A full concurrency limit qualifies once it has granted no permit for that long, and until a lease could expire.
-CREATE OR REPLACE FUNCTION {schema}.gate_wait_1(g {schema}.gate, now_us bigint, min_wait_us bigint,
-                                                OUT awaits int, OUT check_at bigint)
+CREATE OR REPLACE FUNCTION {schema}.gate_wait(g {schema}.gate, now_us bigint, min_wait_us bigint,
+                                              OUT awaits int, OUT check_at bigint)
 LANGUAGE plpgsql AS $$
 DECLARE
   opens_at constant bigint := greatest(g.paused_until, g.blocked_until, CASE WHEN g.breaker > 0 THEN g.breaker_until END,
@@ -84,7 +84,7 @@ $$;
 
 -- Make sure that the end of any lease that fills a concurrency limit writes a wake-up. Locking the leases makes their
 -- trigger run after this claim has committed. Return false if one of them may be ending already.
-CREATE OR REPLACE FUNCTION {schema}.watch_permits_1(g {schema}.gate) RETURNS boolean LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION {schema}.watch_permits(g {schema}.gate) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
   holders constant bigint[] := ARRAY(
     SELECT s.seq FROM {schema}.permit p CROSS JOIN LATERAL (
@@ -99,19 +99,19 @@ END
 $$;
 
 -- Return the longest wait among a delivery's limits as columns of parked_flow, or nulls if none is worth parking for.
-CREATE OR REPLACE FUNCTION {schema}.longest_wait_1(of_seq bigint, now_us bigint, OUT scope bigint, OUT awaits int,
-                                                   OUT check_at bigint)
+CREATE OR REPLACE FUNCTION {schema}.longest_wait(of_seq bigint, now_us bigint, OUT scope bigint, OUT awaits int,
+                                                 OUT check_at bigint)
 LANGUAGE plpgsql AS $$
 DECLARE
   g    {schema}.gate;
   wait record;
 BEGIN
   FOR g IN SELECT x.* FROM {schema}.delivery d
-           CROSS JOIN LATERAL {schema}.gates_of_2(d.seq, d.handler, d.destination, d.tenant) x
+           CROSS JOIN LATERAL {schema}.gates_of(d.seq, d.handler, d.destination, d.tenant) x
            WHERE d.seq = of_seq LOOP
-    wait := {schema}.gate_wait_1(g, now_us, {schema}.min_parking_us_1());
+    wait := {schema}.gate_wait(g, now_us, {schema}.min_parking_us());
     CONTINUE WHEN wait.awaits IS NULL OR wait.check_at <= check_at;
-    IF wait.awaits = 1 OR {schema}.watch_permits_1(g) THEN
+    IF wait.awaits = 1 OR {schema}.watch_permits(g) THEN
       scope := {schema}.scope_key(g.kind, g.name);
       awaits := wait.awaits;
       check_at := wait.check_at;
@@ -120,10 +120,10 @@ BEGIN
 END
 $$;
 
--- Return the positions of the flows in a result of gates_over_1 that are worth parking. Each token or permit wakes all
+-- Return the positions of the flows in a result of gates_over that are worth parking. Each token or permit wakes all
 -- the flows of its limit, so the more flows share a limit, the longer their wait must be.
-CREATE OR REPLACE FUNCTION {schema}.flows_to_park_1(c {schema}.claim, states int[], limits text[], opens bigint[],
-                                                    OUT positions int[])
+CREATE OR REPLACE FUNCTION {schema}.flows_to_park(c {schema}.claim, states int[], limits text[], opens bigint[],
+                                                  OUT positions int[])
 LANGUAGE plpgsql AS $$
 DECLARE
   max_sharing constant int := 200;
@@ -134,10 +134,10 @@ DECLARE
 BEGIN
   positions := '{}';
   FOR i IN 1 .. cardinality(states) LOOP
-    IF states[i] = 2 AND opens[i] > c.now_us + {schema}.min_parking_us_1() THEN
+    IF states[i] = 2 AND opens[i] > c.now_us + {schema}.min_parking_us() THEN
       positions := positions || i;
     ELSIF states[i] = 1 THEN
-      tightest := {schema}.tightest_1(limits[i], c.gates, c.gate_rooms);
+      tightest := {schema}.tightest(limits[i], c.gates, c.gate_rooms);
       exhausted[i] := CASE WHEN c.gate_rooms[tightest] <= 0 AND c.gate_used[tightest] = 0 THEN c.gates[tightest] END;
     END IF;
   END LOOP;
@@ -145,7 +145,7 @@ BEGIN
     SELECT count(*) + cardinality(array_positions(exhausted, g.gate)) INTO sharing
     FROM (SELECT FROM {schema}.parked_flow f WHERE f.scope = {schema}.scope_key(g.kind, g.name) LIMIT max_sharing) f;
     IF sharing <= max_sharing
-       AND ({schema}.gate_wait_1(g, c.now_us, sharing * {schema}.min_parking_us_1())).awaits IS NOT NULL THEN
+       AND ({schema}.gate_wait(g, c.now_us, sharing * {schema}.min_parking_us())).awaits IS NOT NULL THEN
       positions := positions || array_positions(exhausted, g.gate);
     END IF;
   END LOOP;
@@ -153,8 +153,8 @@ END
 $$;
 
 -- Park up to 500 due deliveries of the flows at these positions. Later claims park the rest.
-CREATE OR REPLACE FUNCTION {schema}.park_1(c {schema}.claim, of_route bigint, of_lane int, shares bigint[],
-                                           flows bigint[], positions int[])
+CREATE OR REPLACE FUNCTION {schema}.park(c {schema}.claim, of_route bigint, of_lane int, shares bigint[],
+                                         flows bigint[], positions int[])
 RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
   budget  int := 500;
@@ -163,7 +163,7 @@ DECLARE
   any_seq bigint;
   wait    record;
 BEGIN
-  IF positions = '{}' OR NOT {schema}.try_parking_lock_1() THEN
+  IF positions = '{}' OR NOT {schema}.try_parking_lock() THEN
     RETURN;
   END IF;
   FOREACH i IN ARRAY positions LOOP
@@ -174,10 +174,10 @@ BEGIN
         AND s.ctid <> ALL (c.selected)
       ORDER BY s.flow, s.priority, s.available_at, s.seq LIMIT budget FOR UPDATE SKIP LOCKED) s;
     IF places IS NULL THEN
-      PERFORM {schema}.put_to_sleep_1(of_route, of_lane, shares[i:i], flows[i:i], c.now_us);
+      PERFORM {schema}.put_to_sleep(of_route, of_lane, shares[i:i], flows[i:i], c.now_us);
       CONTINUE;
     END IF;
-    wait := {schema}.longest_wait_1(any_seq, c.now_us);
+    wait := {schema}.longest_wait(any_seq, c.now_us);
     CONTINUE WHEN wait.awaits IS NULL;
     UPDATE {schema}.delivery_state s SET stage = 1, parked = true WHERE s.ctid = ANY (places);
     INSERT INTO {schema}.parked_flow (flow, lane, route, share, scope, awaits, check_at)
@@ -190,7 +190,7 @@ END
 $$;
 
 -- Move a flow's first parked deliveries that expire after expires_after to the ready queue, and return their number.
-CREATE OR REPLACE FUNCTION {schema}.unpark_1(f record, amount int, expires_after bigint) RETURNS int
+CREATE OR REPLACE FUNCTION {schema}.unpark(f record, amount int, expires_after bigint) RETURNS int
 LANGUAGE plpgsql AS $$
 DECLARE
   places constant tid[] := ARRAY(
@@ -205,14 +205,14 @@ END
 $$;
 
 -- Unpark as many deliveries as the claim is about to select from each flow. Return whether any flow was parked.
-CREATE OR REPLACE FUNCTION {schema}.unpark_quotas_2(of_route bigint, of_lane int, shares bigint[], flows bigint[],
-                                                    quotas int[], now_us bigint)
+CREATE OR REPLACE FUNCTION {schema}.unpark_quotas(of_route bigint, of_lane int, shares bigint[], flows bigint[],
+                                                  quotas int[], now_us bigint)
 RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
   f     record;
   quota int;
 BEGIN
-  IF pg_relation_size('{schema}.parked_flow') = 0 THEN   -- as in parking_summary_1
+  IF pg_relation_size('{schema}.parked_flow') = 0 THEN   -- as in parking_summary
     RETURN false;
   END IF;
   FOR i IN 1 .. cardinality(flows) LOOP
@@ -220,7 +220,7 @@ BEGIN
   END LOOP;
   FOR f IN SELECT x.* FROM {schema}.parked_flow x WHERE x.flow = ANY (flows) AND x.lane + 0 = of_lane LOOP
     quota := quotas[array_position(flows, f.flow)];
-    IF quota > 0 AND {schema}.unpark_1(f, quota, now_us) < quota THEN
+    IF quota > 0 AND {schema}.unpark(f, quota, now_us) < quota THEN
       -- The flow may leave the ready queue: it is empty, or its other deliveries are locked or expired.
       INSERT INTO {schema}.parking_wakeup (target) VALUES (f.flow) ON CONFLICT DO NOTHING;
     END IF;
@@ -230,7 +230,7 @@ END
 $$;
 
 -- Consume the wake-ups, and check a batch of these routes' parked flows whose time has come.
-CREATE OR REPLACE FUNCTION {schema}.check_parked_1(of_routes bigint[], now_us bigint) RETURNS void
+CREATE OR REPLACE FUNCTION {schema}.check_parked(of_routes bigint[], now_us bigint) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
   targets bigint[];
@@ -238,7 +238,7 @@ DECLARE
   head    bigint;
   wait    record;
 BEGIN
-  IF NOT {schema}.try_parking_lock_1() THEN
+  IF NOT {schema}.try_parking_lock() THEN
     RETURN;
   END IF;
   WITH consumed AS (
@@ -262,8 +262,8 @@ BEGIN
       DELETE FROM {schema}.parked_flow x WHERE x.flow = f.flow AND x.lane = f.lane;
       CONTINUE;
     END IF;
-    wait := {schema}.longest_wait_1(head, now_us);
-    IF wait.awaits = 2 AND NOT {schema}.is_waiter_1(head, f.route, wait.scope) THEN
+    wait := {schema}.longest_wait(head, now_us);
+    IF wait.awaits = 2 AND NOT {schema}.is_waiter(head, f.route, wait.scope) THEN
       -- Only a claim that meets the flow can add its route to the limit's waiters. That claim parks it again.
       wait.awaits := NULL;
       wait.scope := NULL;
@@ -271,7 +271,7 @@ BEGIN
     IF wait.awaits IS NULL THEN
       -- Try again soon if the deliveries are locked. Otherwise, the next check is only a safeguard.
       wait.awaits := 0;
-      wait.check_at := now_us + CASE WHEN {schema}.unpark_1(f, 1, 0) = 0 THEN 100000 ELSE 60000000 END;
+      wait.check_at := now_us + CASE WHEN {schema}.unpark(f, 1, 0) = 0 THEN 100000 ELSE 60000000 END;
     END IF;
     UPDATE {schema}.parked_flow x SET scope = wait.scope, awaits = wait.awaits, check_at = wait.check_at
     WHERE x.flow = f.flow AND x.lane = f.lane;
@@ -279,23 +279,23 @@ BEGIN
 END
 $$;
 
--- Wake these routes' parked flows whose limits have opened, and return the resulting parking_summary_1.
-CREATE OR REPLACE FUNCTION {schema}.wake_parked_1(of_routes bigint[], now_us bigint) RETURNS record
+-- Wake these routes' parked flows whose limits have opened, and return the resulting parking_summary.
+CREATE OR REPLACE FUNCTION {schema}.wake_parked(of_routes bigint[], now_us bigint) RETURNS record
 LANGUAGE plpgsql AS $$
 DECLARE
-  parking record := {schema}.parking_summary_1(of_routes);
+  parking record := {schema}.parking_summary(of_routes);
 BEGIN
   IF parking.woken_at IS NOT NULL OR parking.check_at <= now_us THEN
-    PERFORM {schema}.check_parked_1(of_routes, now_us);
-    parking := {schema}.parking_summary_1(of_routes);
+    PERFORM {schema}.check_parked(of_routes, now_us);
+    parking := {schema}.parking_summary(of_routes);
   END IF;
   RETURN parking;
 END
 $$;
 
 -- Return the first parked delivery of each flow after a position, with one index probe per flow.
-CREATE OR REPLACE FUNCTION {schema}.parked_heads_1(after_route bigint, after_lane int, after_share bigint,
-                                                   after_flow bigint, max_flows int)
+CREATE OR REPLACE FUNCTION {schema}.parked_heads(after_route bigint, after_lane int, after_share bigint,
+                                                 after_flow bigint, max_flows int)
 RETURNS TABLE (route bigint, lane smallint, share bigint, flow bigint, seq bigint) LANGUAGE sql STABLE
 SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off AS $$
   WITH RECURSIVE head (route, lane, share, flow, seq) AS (
@@ -308,9 +308,8 @@ SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET j
   SELECT * FROM head h WHERE h.seq IS NOT NULL LIMIT max_flows
 $$;
 
--- Running workers reach these through reserve_3, also where default privileges withhold EXECUTE. They have only the
--- caller's privileges.
-GRANT EXECUTE ON FUNCTION {schema}.scope_key, {schema}.try_parking_lock_1, {schema}.min_parking_us_1,
-  {schema}.parking_summary_1, {schema}.gate_wait_1, {schema}.watch_permits_1, {schema}.longest_wait_1,
-  {schema}.flows_to_park_1, {schema}.park_1, {schema}.unpark_1, {schema}.unpark_quotas_2, {schema}.check_parked_1,
-  {schema}.wake_parked_1, {schema}.parked_heads_1 TO PUBLIC;
+-- These have only the caller's privileges. The grant keeps workers working where EXECUTE is withheld by default.
+GRANT EXECUTE ON FUNCTION {schema}.scope_key, {schema}.try_parking_lock, {schema}.min_parking_us,
+  {schema}.parking_summary, {schema}.gate_wait, {schema}.watch_permits, {schema}.longest_wait,
+  {schema}.flows_to_park, {schema}.park, {schema}.unpark, {schema}.unpark_quotas, {schema}.check_parked,
+  {schema}.wake_parked, {schema}.parked_heads TO PUBLIC;

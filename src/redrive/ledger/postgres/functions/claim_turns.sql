@@ -2,7 +2,7 @@
 -- queries force an index. Functions are written in PL/pgSQL because it caches their plans.
 
 -- List the non-empty routes and lanes: replays and retries by route, then first attempts by route.
-CREATE OR REPLACE FUNCTION {schema}.lines_1(of_routes bigint[], OUT l_route bigint[], OUT l_lane int[])
+CREATE OR REPLACE FUNCTION {schema}.lines(of_routes bigint[], OUT l_route bigint[], OUT l_lane int[])
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
   SELECT coalesce(array_agg(r.route ORDER BY l.lane = 0, r.o, l.lane DESC), '{}'),
@@ -15,8 +15,8 @@ BEGIN
 END
 $$;
 
--- List only the replays and retries of lines_1. Routes that have none cost nothing.
-CREATE OR REPLACE FUNCTION {schema}.repeat_lines_1(of_routes bigint[], OUT l_route bigint[], OUT l_lane int[])
+-- List only the replays and retries of lines. Routes that have none cost nothing.
+CREATE OR REPLACE FUNCTION {schema}.repeat_lines(of_routes bigint[], OUT l_route bigint[], OUT l_lane int[])
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
   WITH RECURSIVE line (route, lane) AS (
@@ -36,18 +36,18 @@ $$;
 
 -- Return the share after which a worker starts a backlog. Workers that start together keep meeting each other's locked
 -- rows. Steps of the golden ratio spread any run of worker numbers evenly over the 63 bits of a share.
-CREATE OR REPLACE FUNCTION {schema}.starting_share_1(worker int) RETURNS bigint LANGUAGE sql IMMUTABLE AS $$
+CREATE OR REPLACE FUNCTION {schema}.starting_share(worker int) RETURNS bigint LANGUAGE sql IMMUTABLE AS $$
   SELECT ((((worker - 1) * 2654435769) & 4294967295) << 31) - 1
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.repeat_lines_1, {schema}.starting_share_1 TO PUBLIC;   -- see claim_parking.sql
+GRANT EXECUTE ON FUNCTION {schema}.repeat_lines, {schema}.starting_share TO PUBLIC;   -- see claim_parking.sql
 
 -- Find up to spread tenants after from_share, wrapping around as far as last_share, where the claim started. Return
 -- their next flows, about spread in total. If no tenant has several flows, f_head is each flow's first row.
-CREATE OR REPLACE FUNCTION {schema}.turns_1(of_route bigint, of_lane int, last_share bigint, INOUT from_share bigint,
-                                            INOUT around boolean, spread int, flow_lines bigint[], flow_shares bigint[],
-                                            flow_flows bigint[], OUT f_share bigint[], OUT f_flow bigint[],
-                                            OUT f_several boolean[], OUT f_head tid[], OUT circle boolean,
-                                            OUT some_left boolean)
+CREATE OR REPLACE FUNCTION {schema}.turns(of_route bigint, of_lane int, last_share bigint, INOUT from_share bigint,
+                                          INOUT around boolean, spread int, flow_lines bigint[], flow_shares bigint[],
+                                          flow_flows bigint[], OUT f_share bigint[], OUT f_flow bigint[],
+                                          OUT f_several boolean[], OUT f_head tid[], OUT circle boolean,
+                                          OUT some_left boolean)
 LANGUAGE plpgsql AS $$
 #variable_conflict use_variable
 DECLARE
@@ -177,10 +177,10 @@ $$;
 -- If whole is set, the flows cover all tenants, and exactly amount is distributed by weighted round robin. The tenant
 -- served last gets its unused quota first and then moves to the back. then_* is the new cursor. Otherwise, each tenant
 -- gets least_turn times its weight. plain enables a fast path: one unblocked flow per tenant, with equal weights.
-CREATE OR REPLACE FUNCTION {schema}.deal_1(f_share bigint[], f_weight int[], f_state int[], last_share bigint,
-                                           left_over int, amount int, least_turn int, whole boolean, plain boolean,
-                                           OUT f_turn int[], OUT f_quota int[], OUT then_share bigint,
-                                           OUT then_left int)
+CREATE OR REPLACE FUNCTION {schema}.deal(f_share bigint[], f_weight int[], f_state int[], last_share bigint,
+                                         left_over int, amount int, least_turn int, whole boolean, plain boolean,
+                                         OUT f_turn int[], OUT f_quota int[], OUT then_share bigint,
+                                         OUT then_left int)
 LANGUAGE plpgsql AS $$
 DECLARE
   n int := cardinality(f_share);
@@ -259,10 +259,10 @@ $$;
 --   f_head  each flow's first row, which may have changed since it was read
 --   low_*   in: the position at which to resume each flow, sorted by flow # lane; out: the positions reached
 --   counts  the number selected from each flow that was examined
-CREATE OR REPLACE FUNCTION {schema}.take_1(of_route bigint, of_lane int, f_share bigint[], f_flow bigint[],
-                                           f_quota int[], f_head tid[], most int, now_us bigint,
-                                           INOUT low_flows bigint[], INOUT low_ats bigint[], OUT got tid[],
-                                           OUT counts int[])
+CREATE OR REPLACE FUNCTION {schema}.take(of_route bigint, of_lane int, f_share bigint[], f_flow bigint[],
+                                         f_quota int[], f_head tid[], most int, now_us bigint,
+                                         INOUT low_flows bigint[], INOUT low_ats bigint[], OUT got tid[],
+                                         OUT counts int[])
 LANGUAGE plpgsql AS $$
 DECLARE
   n      int := cardinality(f_share);
@@ -340,8 +340,8 @@ END
 $$;
 
 -- Move deliveries that are not yet due out of the active queue until their due time.
-CREATE OR REPLACE FUNCTION {schema}.put_to_sleep_1(of_route bigint, of_lane int, shares bigint[], flows bigint[],
-                                                   now_us bigint)
+CREATE OR REPLACE FUNCTION {schema}.put_to_sleep(of_route bigint, of_lane int, shares bigint[], flows bigint[],
+                                                 now_us bigint)
 RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
   UPDATE {schema}.delivery_state s SET stage = 1
@@ -355,8 +355,8 @@ END
 $$;
 
 -- Exclude a route and lane's candidate flows from receiving spare capacity, because they will be searched again.
-CREATE OR REPLACE FUNCTION {schema}.asked_anew_1(k_done boolean[], k_route bigint[], k_lane int[], of_route bigint,
-                                                 of_lane int)
+CREATE OR REPLACE FUNCTION {schema}.asked_anew(k_done boolean[], k_route bigint[], k_lane int[], of_route bigint,
+                                               of_lane int)
 RETURNS boolean[] LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
   RETURN (SELECT coalesce(array_agg(k.done OR (k.route = of_route AND k.lane = of_lane) ORDER BY k.o), '{}')

@@ -6,9 +6,9 @@
 --   seq         one of its deliveries. A worker does not claim for a parked flow, and so cannot decline an offer.
 --               Other claims check this delivery instead.
 
--- Add a route to the waiters of the full limits in a result of gates_over_1, whose arguments these are too.
-CREATE OR REPLACE FUNCTION {schema}.join_waiters_1(c {schema}.claim, of_route bigint, of_lane int, shares bigint[],
-                                                   flows bigint[], states int[], limits text[])
+-- Add a route to the waiters of the full limits in a result of gates_over, whose arguments these are too.
+CREATE OR REPLACE FUNCTION {schema}.join_waiters(c {schema}.claim, of_route bigint, of_lane int, shares bigint[],
+                                                 flows bigint[], states int[], limits text[])
 RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
   waiter  constant text := CASE WHEN c.is_solo THEN ~of_route ELSE of_route END;
@@ -37,20 +37,20 @@ END
 $$;
 
 -- Return whether a delivery is due, and has no limit that would keep it parked.
-CREATE OR REPLACE FUNCTION {schema}.can_use_permit_1(of_seq bigint, now_us bigint) RETURNS boolean
+CREATE OR REPLACE FUNCTION {schema}.can_use_permit(of_seq bigint, now_us bigint) RETURNS boolean
 LANGUAGE plpgsql AS $$
 BEGIN
   RETURN EXISTS (SELECT FROM {schema}.delivery_state s
                  WHERE s.seq = of_seq AND s.disposition + 0 = 0 AND s.hold + 0 = 0 AND s.available_at + 0 <= now_us)
      AND NOT EXISTS (
-       SELECT FROM {schema}.delivery d CROSS JOIN LATERAL {schema}.gates_of_2(d.seq, d.handler, d.destination, d.tenant) g
-       WHERE d.seq = of_seq AND ({schema}.gate_wait_1(g, now_us, {schema}.min_parking_us_1())).awaits IS NOT NULL);
+       SELECT FROM {schema}.delivery d CROSS JOIN LATERAL {schema}.gates_of(d.seq, d.handler, d.destination, d.tenant) g
+       WHERE d.seq = of_seq AND ({schema}.gate_wait(g, now_us, {schema}.min_parking_us())).awaits IS NOT NULL);
 END
 $$;
 
 -- Reduce the claim's room at a locked limit by the free permits that it must offer to earlier routes.
-CREATE OR REPLACE FUNCTION {schema}.take_permit_turn_1(INOUT c {schema}.claim, of_gate bigint, free_count int,
-                                                       stored jsonb)
+CREATE OR REPLACE FUNCTION {schema}.take_permit_turn(INOUT c {schema}.claim, of_gate bigint, free_count int,
+                                                     stored jsonb)
 LANGUAGE plpgsql AS $$
 DECLARE
   min_wait_us constant bigint := 1000000;
@@ -79,7 +79,7 @@ BEGIN
            LATERAL (SELECT w.since < own_since AND w.since <= c.now_us - min_wait_us) t (is_ahead)
       WHERE CASE WHEN e.key = ANY (own) THEN true
                  WHEN abs(c.now_us - w.offered_at) >= offer_us THEN false
-                 WHEN t.is_ahead THEN {schema}.can_use_permit_1(w.seq, c.now_us) ELSE true END
+                 WHEN t.is_ahead THEN {schema}.can_use_permit(w.seq, c.now_us) ELSE true END
     ), ahead AS (SELECT count(*) AS n FROM waiter w WHERE w.is_ahead)
     SELECT coalesce(max(a.n), 0), c.has_offered OR (max(a.n) > 0 AND count(w.offered_at) = 0) IS TRUE,
            coalesce(jsonb_strip_nulls(jsonb_object_agg(w.key, jsonb_build_object(
@@ -101,14 +101,14 @@ END
 $$;
 
 -- Return whether a delivery's route is among the waiters of the limit with this scope_key.
-CREATE OR REPLACE FUNCTION {schema}.is_waiter_1(of_seq bigint, of_route bigint, of_scope bigint) RETURNS boolean
+CREATE OR REPLACE FUNCTION {schema}.is_waiter(of_seq bigint, of_route bigint, of_scope bigint) RETURNS boolean
 LANGUAGE plpgsql AS $$
 BEGIN
   RETURN EXISTS (
-    SELECT FROM {schema}.delivery d CROSS JOIN LATERAL {schema}.gates_of_2(d.seq, d.handler, d.destination, d.tenant) g
+    SELECT FROM {schema}.delivery d CROSS JOIN LATERAL {schema}.gates_of(d.seq, d.handler, d.destination, d.tenant) g
     WHERE d.seq = of_seq AND {schema}.scope_key(g.kind, g.name) = of_scope AND g.waiters::jsonb ? of_route::text);
 END
 $$;
 
-GRANT EXECUTE ON FUNCTION {schema}.join_waiters_1, {schema}.can_use_permit_1, {schema}.take_permit_turn_1,
-  {schema}.is_waiter_1 TO PUBLIC;   -- see claim_parking.sql
+GRANT EXECUTE ON FUNCTION {schema}.join_waiters, {schema}.can_use_permit, {schema}.take_permit_turn,
+  {schema}.is_waiter TO PUBLIC;   -- see claim_parking.sql

@@ -16,7 +16,7 @@ BEGIN
   SELECT {schema}.to_text('dlv', job.id),
          {schema}.require_accepted(a.decided, {schema}.room_of(a.info), 1, format('job %s with key %s', handler, key)),
          NULL::double precision
-  FROM {schema}.accept_2(environment, '[' || job.kind || ']', '{1}', '{1}', json_build_array(job.key_shown)::text,
+  FROM {schema}.accept(environment, '[' || job.kind || ']', '{1}', '{1}', json_build_array(job.key_shown)::text,
     job.id, job.hash, job.body, ARRAY[octet_length(job.body)],
     CASE WHEN job.spec IS NULL THEN '{}' ELSE json_build_object(job.policy_version, job.spec)::text END,
     'sql', {schema}.producer(),
@@ -66,9 +66,9 @@ BEGIN
     RETURN QUERY
     SELECT a.ord, {schema}.to_text('dlv', batch.ids[a.ord]),
            {schema}.require_accepted(a.decided, {schema}.room_of(a.info), a.ord, 'item ' || a.ord), NULL::double precision
-    FROM {schema}.accept_2(environment, batch.kinds, batch.kind, batch.calls, batch.keys, batch.id_bytes, batch.hashes,
-                           batch.bodies, batch.ends, batch.policies, 'sql', {schema}.producer(),
-                           {schema}.wake()) AS a
+    FROM {schema}.accept(environment, batch.kinds, batch.kind, batch.calls, batch.keys, batch.id_bytes, batch.hashes,
+                         batch.bodies, batch.ends, batch.policies, 'sql', {schema}.producer(),
+                         {schema}.wake()) AS a
     ORDER BY a.ord;
   END IF;
 END
@@ -149,8 +149,8 @@ BEGIN
   RETURN QUERY
   SELECT {schema}.to_text('evt', p.event_id), p.decided,
          {schema}.delivery_texts(p.delivery_ids), {schema}.room_of(p.info)
-  FROM {schema}.publish_or_merge_1(environment, '[' || event.head || ']', event.id, event.hash, event.bytes,
-                                   ARRAY[octet_length(event.bytes)], '{1}') AS p;
+  FROM {schema}.publish_or_merge(environment, '[' || event.head || ']', event.id, event.hash, event.bytes,
+                                 ARRAY[octet_length(event.bytes)], '{1}') AS p;
 END
 $$;
 
@@ -203,17 +203,17 @@ BEGIN
     RETURN QUERY
     SELECT p.ord, {schema}.to_text('evt', p.event_id), p.decided,
            {schema}.delivery_texts(p.delivery_ids), {schema}.room_of(p.info)
-    FROM {schema}.publish_or_merge_1(environment, batch.heads, batch.id_bytes, batch.hashes, batch.bodies, batch.ends,
-                                     batch.calls) AS p
+    FROM {schema}.publish_or_merge(environment, batch.heads, batch.id_bytes, batch.hashes, batch.bodies, batch.ends,
+                                   batch.calls) AS p
     ORDER BY p.ord;
   END IF;
 END
 $$;
 GRANT EXECUTE ON FUNCTION {schema}.require_accepted, {schema}.try_publish, {schema}.try_publish_many TO PUBLIC;   -- see submit.sql
 
--- Call publish_2 for the SQL API, and add the new deliveries to the sequences that their heads name.
-CREATE OR REPLACE FUNCTION {schema}.publish_in_order_1(env text, heads text, ids bytea, hashes bytea, payloads bytea,
-                                                       ends int[], calls int[])
+-- Call publish_events for the SQL API, and add the new deliveries to the sequences that their heads name.
+CREATE OR REPLACE FUNCTION {schema}.publish_in_order(env text, heads text, ids bytea, hashes bytea, payloads bytea,
+                                                     ends int[], calls int[])
 RETURNS TABLE (ord int, decided text, delivery_ids bytea[], info text) LANGUAGE plpgsql AS $$
 DECLARE
   parsed    constant jsonb := CASE WHEN strpos(heads, '"ordering"') > 0 THEN heads END;
@@ -223,7 +223,7 @@ DECLARE
 BEGIN
   FOR ord, decided, delivery_ids, info, seqs IN
     SELECT p.ord, p.decided, p.delivery_ids, p.info, p.seqs
-    FROM {schema}.publish_2(env, heads, ids, hashes, payloads, ends, calls, 'sql', {schema}.producer(), {schema}.wake()) p
+    FROM {schema}.publish_events(env, heads, ids, hashes, payloads, ends, calls, 'sql', {schema}.producer(), {schema}.wake()) p
   LOOP
     IF decided = 'created' AND seqs <> '{}' AND parsed -> (ord - 1) ? 'ordering' THEN
       new_seqs := new_seqs || seqs;
@@ -231,10 +231,10 @@ BEGIN
     END IF;
     RETURN NEXT;
   END LOOP;
-  PERFORM {schema}.enrol_new_1(new_seqs, orderings);
+  PERFORM {schema}.enrol_new(new_seqs, orderings);
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.publish_in_order_1 TO PUBLIC;   -- see submit.sql
+GRANT EXECUTE ON FUNCTION {schema}.publish_in_order TO PUBLIC;   -- see submit.sql
 
 CREATE OR REPLACE FUNCTION {schema}.delivery_texts(ids bytea[]) RETURNS text[] LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
@@ -242,7 +242,7 @@ BEGIN
 END
 $$;
 
--- Extract the suggested retry delay, in seconds, from the info column of accept_2 or publish_2.
+-- Extract the suggested retry delay, in seconds, from the info column of accept or publish_events.
 CREATE OR REPLACE FUNCTION {schema}.room_of(info text) RETURNS double precision LANGUAGE sql IMMUTABLE STRICT AS $$
   SELECT (info::json ->> 'room_us')::double precision / 1000000
 $$;
@@ -252,7 +252,7 @@ CREATE OR REPLACE FUNCTION {schema}.producer() RETURNS text LANGUAGE sql STABLE 
   SELECT coalesce(nullif(current_setting('application_name'), ''), host(inet_client_addr()), 'local')
 $$;
 
--- Return the mode for accept_2 and publish_2: notify workers on commit if the setting redrive.notify is on.
+-- Return the mode for accept and publish_events: notify workers on commit if the setting redrive.notify is on.
 CREATE OR REPLACE FUNCTION {schema}.wake() RETURNS integer LANGUAGE sql STABLE AS $$
   SELECT CASE WHEN current_setting('redrive.notify', true) = 'on' THEN 2 ELSE 0 END
 $$;

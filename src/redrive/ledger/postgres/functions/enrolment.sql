@@ -1,7 +1,7 @@
 -- Adding new deliveries to their locks and sequences, as lifecycle/enrolment.py does on SQLite.
 
 -- Each of the orderings is a domain.ordering.Ordering as a JSON object. Both arrays are in the order of the call.
-CREATE OR REPLACE FUNCTION {schema}.enrol_new_1(seqs bigint[], orderings jsonb[]) RETURNS void LANGUAGE plpgsql STRICT
+CREATE OR REPLACE FUNCTION {schema}.enrol_new(seqs bigint[], orderings jsonb[]) RETURNS void LANGUAGE plpgsql STRICT
 SET enable_seqscan = off SET plan_cache_mode = force_generic_plan SET jit = off AS $$
 DECLARE
   members jsonb[] := '{}';
@@ -20,12 +20,12 @@ BEGIN
          LATERAL (SELECT available_at FROM {schema}.delivery_state WHERE seq = u.seq OFFSET 0) s
   LOOP
     IF job.ordering ->> 'lock' IS NOT NULL THEN
-      key_id := {schema}.order_digest_1(job.tenant, job.ordering ->> 'lock') & -2;
+      key_id := {schema}.order_digest(job.tenant, job.ordering ->> 'lock') & -2;
       place := job.available_at;
       members := array_append(members, jsonb_build_array(job.seq, key_id, job.place, 0, job.ordering -> 'lock'));
     END IF;
     IF job.ordering ->> 'sequence' IS NOT NULL THEN
-      key_id := {schema}.order_digest_1(job.tenant, job.receiver, job.ordering ->> 'sequence') | 1;
+      key_id := {schema}.order_digest(job.tenant, job.receiver, job.ordering ->> 'sequence') | 1;
       place := coalesce((job.ordering ->> 'position')::bigint, job.place);
       members := array_append(members, jsonb_build_array(
         job.seq, key_id, place, coalesce((job.ordering ->> 'blocks_when_dead')::boolean, true)::int,
@@ -33,12 +33,12 @@ BEGIN
     END IF;
     queued := array_append(queued, jsonb_build_array(job.seq, key_id, place));
   END LOOP;
-  PERFORM {schema}.enrol_1(to_jsonb(members), to_jsonb(queued));
+  PERFORM {schema}.enrol(to_jsonb(members), to_jsonb(queued));
 END
 $$;
 
 -- Hash the parts of a key as domain/ordering.py does: as a JSON array in ASCII, with other characters in UTF-16 escapes.
-CREATE OR REPLACE FUNCTION {schema}.order_digest_1(VARIADIC parts text[]) RETURNS bigint LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION {schema}.order_digest(VARIADIC parts text[]) RETURNS bigint LANGUAGE plpgsql STABLE AS $$
 DECLARE
   prefix  constant text := chr(92) || 'u';
   encoded text := to_jsonb(parts)::text;
@@ -54,4 +54,4 @@ BEGIN
   RETURN {schema}.number_of(sha256(convert_to(encoded, 'UTF8')));
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.enrol_new_1, {schema}.order_digest_1 TO PUBLIC;
+GRANT EXECUTE ON FUNCTION {schema}.enrol_new, {schema}.order_digest TO PUBLIC;

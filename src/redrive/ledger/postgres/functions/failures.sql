@@ -2,20 +2,20 @@
 --
 -- Skip a delivery if its lease has ended, it was cancelled, or its retry would pass the deadline. of_seqs must be sorted
 -- to avoid deadlocks. excerpts and messages are JSON arrays. Return the seqs recorded and the time.
-CREATE OR REPLACE FUNCTION {schema}.close_failures_3(by_worker int, of_seqs bigint[], fences bigint[], starts bigint[],
-                                                     put_off int[], durations bigint[], delays bigint[], excerpts json,
-                                                     messages json, as_outcome text, as_category text, as_status int,
-                                                     as_retry_after bigint, as_flags int, as_location text,
-                                                     as_ambiguous int, as_cause text, as_policy bigint,
-                                                     as_frames text, as_stack bigint,
-                                                     OUT done bigint[], OUT now_us bigint)
+CREATE OR REPLACE FUNCTION {schema}.close_failures(by_worker int, of_seqs bigint[], fences bigint[], starts bigint[],
+                                                   put_off int[], durations bigint[], delays bigint[], excerpts json,
+                                                   messages json, as_outcome text, as_category text, as_status int,
+                                                   as_retry_after bigint, as_flags int, as_location text,
+                                                   as_ambiguous int, as_cause text, as_policy bigint,
+                                                   as_frames text, as_stack bigint,
+                                                   OUT done bigint[], OUT now_us bigint)
 LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_bitmapscan = off
 SET jit = off SET plan_cache_mode = force_generic_plan SET lock_timeout = '100ms' AS $$
 DECLARE
   retry boolean := as_cause IS NULL;
 BEGIN
-  PERFORM {schema}.refresh_plans_1();
+  PERFORM {schema}.refresh_plans();
   now_us := {schema}.clock_us();
   WITH ended AS (
     UPDATE {schema}.delivery_state s

@@ -1,6 +1,6 @@
 -- The job options of publish() and publish_many(), for jobs that an internal destination runs.
 --
--- A job that may be merged goes through merge_job_1, as a job from Python does. Its event gets a random ID, and the ID
+-- A job that may be merged goes through merge_job, as a job from Python does. Its event gets a random ID, and the ID
 -- that its key derives names the pending key instead.
 
 -- Validate a job's options as producer/job_spec.py does, and add them to a head from with_event_options.
@@ -42,9 +42,9 @@ BEGIN
 END
 $$;
 
--- Return the rows of publish_in_order_1, with each event's ID. A call that may merge publishes its events one by one.
-CREATE OR REPLACE FUNCTION {schema}.publish_or_merge_1(env text, heads text, ids bytea, hashes bytea, payloads bytea,
-                                                       ends int[], calls int[])
+-- Return the rows of publish_in_order, with each event's ID. A call that may merge publishes its events one by one.
+CREATE OR REPLACE FUNCTION {schema}.publish_or_merge(env text, heads text, ids bytea, hashes bytea, payloads bytea,
+                                                     ends int[], calls int[])
 RETURNS TABLE (ord int, event_id bytea, decided text, delivery_ids bytea[], info text) LANGUAGE plpgsql AS $$
 DECLARE
   hash_length constant int := length(hashes) / cardinality(ends);
@@ -55,7 +55,7 @@ BEGIN
   IF strpos(heads, '"merge": {') = 0 THEN
     RETURN QUERY
     SELECT p.ord, substr(ids, 16 * p.ord - 15, 16), p.decided, p.delivery_ids, p.info
-    FROM {schema}.publish_in_order_1(env, heads, ids, hashes, payloads, ends, calls) p;
+    FROM {schema}.publish_in_order(env, heads, ids, hashes, payloads, ends, calls) p;
     RETURN;
   END IF;
   PERFORM {schema}.check_environment(env);
@@ -64,10 +64,10 @@ BEGIN
     hash := substr(hashes, hash_length * (ord - 1) + 1, hash_length);
     body := substr(payloads, coalesce(ends[ord - 1], 0) + 1, ends[ord] - coalesce(ends[ord - 1], 0));
     IF head ? 'merge' THEN
-      SELECT * INTO event_id, decided, delivery_ids, info FROM {schema}.merge_http_job_1(head, event_id, hash, body);
+      SELECT * INTO event_id, decided, delivery_ids, info FROM {schema}.merge_http_job(head, event_id, hash, body);
     ELSE
       SELECT p.decided, p.delivery_ids, p.info INTO decided, delivery_ids, info
-      FROM {schema}.publish_in_order_1(env, jsonb_build_array(head)::text, event_id, hash, body, ARRAY[length(body)], '{1}') p;
+      FROM {schema}.publish_in_order(env, jsonb_build_array(head)::text, event_id, hash, body, ARRAY[length(body)], '{1}') p;
     END IF;
     RETURN NEXT;
   END LOOP;
@@ -75,8 +75,8 @@ END
 $$;
 
 -- Merge a job into the pending job of its key, or publish it. A conflict or a refusal leaves the pending job unchanged.
-CREATE OR REPLACE FUNCTION {schema}.merge_http_job_1(head jsonb, of_key bytea, hash bytea, body bytea, OUT event_id bytea,
-                                                     OUT decided text, OUT delivery_ids bytea[], OUT info text)
+CREATE OR REPLACE FUNCTION {schema}.merge_http_job(head jsonb, of_key bytea, hash bytea, body bytea, OUT event_id bytea,
+                                                   OUT decided text, OUT delivery_ids bytea[], OUT info text)
 LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
 #variable_conflict use_column
 DECLARE
@@ -93,15 +93,15 @@ BEGIN
   draft.priority := head -> 'priority';
   draft.due := head ->> 'due';
   draft.delay := head -> 'delay';
-  draft.policy_version := 0;  -- publish_2 chooses the policy, so the merge reads the pending job's
+  draft.policy_version := 0;  -- publish_events chooses the policy, so the merge reads the pending job's
   {statement pending_key_lock(of_key)} INTO key_row;
   -- A tenant's event types share their keys, and a job must never replace one of another type.
   IF EXISTS (SELECT FROM {schema}.delivery d, {schema}.delivery_state s
              WHERE d.seq = key_row.seq AND s.seq = key_row.seq AND s.disposition + 0 <= 1
                AND (d.handler, d.destination) <> (draft.handler, draft.destination)) THEN
-    PERFORM {schema}.reject_call_1('conflict');
+    PERFORM {schema}.reject_call('conflict');
   END IF;
-  merged := {schema}.merge_job_1(jsonb_build_object(
+  merged := {schema}.merge_job(jsonb_build_object(
     'kinds', json_build_array(draft)::text,
     'ids', encode({schema}.webhook_delivery_id(draft.tenant, new_event, draft.destination), 'hex'),
     'hashes', encode(hash, 'hex'),
@@ -110,34 +110,34 @@ BEGIN
     'merge', head -> 'merge' || jsonb_build_object('key_id', encode(of_key, 'hex')),
     'event', jsonb_build_object('id', encode(new_event, 'hex'), 'head', head)), body, '{}');
   IF merged.decided = 'created' AND merged.ordering <> 'null' THEN
-    PERFORM {schema}.enrol_new_1(ARRAY[merged.seq], ARRAY[merged.ordering]);
+    PERFORM {schema}.enrol_new(ARRAY[merged.seq], ARRAY[merged.ordering]);
   END IF;
   decided := merged.decided;
   delivery_ids := ARRAY[decode(merged.id, 'hex')];
-  event_id := {schema}.event_of_delivery_1(delivery_ids[1]);
+  event_id := {schema}.event_of_delivery(delivery_ids[1]);
 EXCEPTION WHEN SQLSTATE 'RD010' THEN
   SELECT of_key, CASE SQLERRM::json ->> 0 WHEN 'refused' THEN 'refused' ELSE 'conflict' END, '{}', SQLERRM::json #>> '{1, limit}'
   INTO event_id, decided, delivery_ids, info;
 END
 $$;
 
--- Do the work of store_part_1 for a part with an event. If the part has an existing job's ID, record the duplicate.
-CREATE OR REPLACE FUNCTION {schema}.store_http_job_1(part jsonb, body bytea)
+-- Do the work of store_part for a part with an event. If the part has an existing job's ID, record the duplicate.
+CREATE OR REPLACE FUNCTION {schema}.store_http_job(part jsonb, body bytea)
 RETURNS TABLE (ord int, seq bigint, decided text, info text, state smallint, id text, ordering jsonb)
 LANGUAGE plpgsql AS $$
 DECLARE
   draft    constant jsonb := (part ->> 'kinds')::jsonb -> 0;
   event_id constant bytea :=
-    coalesce({schema}.event_of_delivery_1(decode(part ->> 'ids', 'hex')), decode(part #>> '{event, id}', 'hex'));
+    coalesce({schema}.event_of_delivery(decode(part ->> 'ids', 'hex')), decode(part #>> '{event, id}', 'hex'));
   head     constant jsonb := part #> '{event, head}' || jsonb_build_object(
     'due', draft -> 'due', 'deadline', draft -> 'deadline', 'max_attempts', draft -> 'max_attempts', 'hold', draft -> 'hold',
     'priority', draft -> 'priority', 'scope', draft -> 'scope');
 BEGIN
   SELECT p.ord, p.seqs[1], p.decided, p.info INTO ord, seq, decided, info
-  FROM {schema}.publish_2(NULL, jsonb_build_array(head)::text, event_id, decode(part ->> 'hashes', 'hex'), body,
-                          ARRAY[length(body)], '{1}', 'sql', part ->> 'producer', {schema}.wake()) p;
+  FROM {schema}.publish_events(NULL, jsonb_build_array(head)::text, event_id, decode(part ->> 'hashes', 'hex'), body,
+                               ARRAY[length(body)], '{1}', 'sql', part ->> 'producer', {schema}.wake()) p;
   IF decided IN ('conflict', 'refused') THEN
-    PERFORM {schema}.reject_call_1(decided, json_build_object('limit', info));
+    PERFORM {schema}.reject_call(decided, json_build_object('limit', info));
   END IF;
   id := part ->> 'ids';
   ordering := part #> '{orderings, 0}';
@@ -145,7 +145,7 @@ BEGIN
 END
 $$;
 
-CREATE OR REPLACE FUNCTION {schema}.event_of_delivery_1(of_delivery bytea) RETURNS bytea LANGUAGE plpgsql
+CREATE OR REPLACE FUNCTION {schema}.event_of_delivery(of_delivery bytea) RETURNS bytea LANGUAGE plpgsql
 SET enable_seqscan = off SET jit = off AS $$
 BEGIN
   RETURN (SELECT e.event_id FROM {schema}.event e WHERE e.event_seq = (
@@ -153,5 +153,5 @@ BEGIN
     WHERE d.seq = (SELECT i.seq FROM {schema}.identity i WHERE i.delivery_id = of_delivery)));
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.with_job_options, {schema}.publish_or_merge_1, {schema}.merge_http_job_1,
-  {schema}.store_http_job_1, {schema}.event_of_delivery_1 TO PUBLIC;   -- see submit.sql
+GRANT EXECUTE ON FUNCTION {schema}.with_job_options, {schema}.publish_or_merge, {schema}.merge_http_job,
+  {schema}.store_http_job, {schema}.event_of_delivery TO PUBLIC;   -- see submit.sql

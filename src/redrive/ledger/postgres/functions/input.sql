@@ -213,6 +213,7 @@ BEGIN
   max_age := (values_of ->> 'max_age')::bigint;
 END
 $$;
+GRANT EXECUTE ON FUNCTION {schema}.policy_of TO PUBLIC;   -- see submit.sql
 
 -- Format a key part as Python does, or as JSON if it is nested.
 CREATE OR REPLACE FUNCTION {schema}.shown(token text) RETURNS text LANGUAGE plpgsql IMMUTABLE AS $$
@@ -278,7 +279,7 @@ LANGUAGE sql IMMUTABLE AS $$
   SELECT vals[array_position(members, name)]
 $$;
 
--- Validate a job and derive its ID and hash. kind holds its attributes for accept_2. place prefixes error messages.
+-- Validate a job and derive its ID and hash. kind holds its attributes for accept. place prefixes error messages.
 CREATE OR REPLACE FUNCTION {schema}.delivery_of(handler text, payload json, key json, tenant text, scope text,
                                                 destination text, delay interval, at timestamptz, priority integer,
                                                 policy json, place text, OUT kind text, OUT key_shown text,

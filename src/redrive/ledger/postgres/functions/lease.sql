@@ -3,7 +3,7 @@
 -- A lease is identified by seq, fence and started_at, because a failover or a restore can reissue the first two.
 
 -- Return whether a worker's number still belongs to the worker with this name. A null name is not checked.
-CREATE OR REPLACE FUNCTION {schema}.is_registered_1(by_worker int, by_name text) RETURNS boolean
+CREATE OR REPLACE FUNCTION {schema}.is_registered(by_worker int, by_name text) RETURNS boolean
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET plan_cache_mode = force_generic_plan AS $$
 BEGIN
   RETURN by_name IS NULL OR (SELECT w.name FROM {schema}.worker w WHERE w.worker = by_worker) IS NOT DISTINCT FROM by_name;
@@ -11,7 +11,7 @@ END
 $$;
 
 -- Lease a claim's selected deliveries and count an attempt for each. They are locked, so their ctids are stable.
-CREATE OR REPLACE FUNCTION {schema}.lease_2(c {schema}.claim) RETURNS bigint[]
+CREATE OR REPLACE FUNCTION {schema}.lease(c {schema}.claim) RETURNS bigint[]
 LANGUAGE plpgsql AS $$
 DECLARE
   seqs bigint[];
@@ -27,10 +27,10 @@ BEGIN
   RETURN seqs;
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.lease_2 TO PUBLIC;   -- see claim_parking.sql
+GRANT EXECUTE ON FUNCTION {schema}.lease TO PUBLIC;   -- see claim_parking.sql
 
 -- Return active leases in the format of a claim's result.
-CREATE OR REPLACE FUNCTION {schema}.leases_1(of_seqs bigint[])
+CREATE OR REPLACE FUNCTION {schema}.leases(of_seqs bigint[])
 RETURNS TABLE (seq bigint, delivery_id bytea, handler text, tenant text, scope text, destination text, generation int,
                attempt int, max_attempts int, deadline_at bigint, fence bigint, started_at bigint, leased_until bigint,
                deferrals int, ambiguous boolean, envelope_version int, content_type text, payload bytea,
@@ -52,7 +52,7 @@ $$;
 
 -- Recover the leases that this worker was granted after since, following a lost response. The clock is read after
 -- locking, so a lease that another transaction saw as expired is also expired here.
-CREATE OR REPLACE FUNCTION {schema}.adopt_1(by_worker int, lease_us bigint, since bigint)
+CREATE OR REPLACE FUNCTION {schema}.adopt(by_worker int, lease_us bigint, since bigint)
 RETURNS TABLE (seq bigint, delivery_id bytea, handler text, tenant text, scope text, destination text, generation int,
                attempt int, max_attempts int, deadline_at bigint, fence bigint, started_at bigint, leased_until bigint,
                deferrals int, ambiguous boolean, envelope_version int, content_type text, payload bytea,
@@ -75,7 +75,7 @@ BEGIN
   UPDATE {schema}.delivery_state s
   SET leased_until = greatest(s.leased_until, now_us + lease_us)   -- the worker times the lease from this response
   WHERE s.seq = ANY (held) AND s.disposition + 0 = 1 AND s.leased_until > now_us;
-  RETURN QUERY SELECT l.* FROM {schema}.leases_1(held) l WHERE l.leased_until > now_us;
+  RETURN QUERY SELECT l.* FROM {schema}.leases(held) l WHERE l.leased_until > now_us;
 END
 $$;
 
@@ -84,8 +84,8 @@ $$;
 --
 --   lost       leases no longer held, or expired with their concurrency permit revoked
 --   untouched  leases locked by another transaction, skipped so that they do not block the rest
-CREATE OR REPLACE FUNCTION {schema}.extend_3(by_worker int, of_seqs bigint[], fences bigint[], starts bigint[],
-                                             lease_us bigint, OUT lost bigint[], OUT untouched bigint[])
+CREATE OR REPLACE FUNCTION {schema}.extend_leases(by_worker int, of_seqs bigint[], fences bigint[], starts bigint[],
+                                                  lease_us bigint, OUT lost bigint[], OUT untouched bigint[])
 LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_bitmapscan = off
 SET jit = off SET lock_timeout = '5s' AS $$
@@ -123,10 +123,10 @@ $$;
 -- Record successes whose leases are still valid: finish each delivery and insert its attempt. of_seqs must be sorted to
 -- avoid deadlocks. Return the seqs recorded. The caller records the others one by one, and does so for the whole batch
 -- after a lock timeout.
-CREATE OR REPLACE FUNCTION {schema}.close_2(by_worker int, of_seqs bigint[], fences bigint[], generations int[],
-                                            numbers int[], starts bigint[], put_off int[], durations bigint[],
-                                            as_outcome text, as_category text, as_status int, as_flags int,
-                                            as_disposition int)
+CREATE OR REPLACE FUNCTION {schema}.close_attempts(by_worker int, of_seqs bigint[], fences bigint[], generations int[],
+                                                   numbers int[], starts bigint[], put_off int[], durations bigint[],
+                                                   as_outcome text, as_category text, as_status int, as_flags int,
+                                                   as_disposition int)
 RETURNS bigint[] LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_bitmapscan = off
 SET jit = off SET lock_timeout = '100ms' AS $$
@@ -159,9 +159,9 @@ $$;
 
 -- Record a success in its handler's own transaction, as lifecycle/close.py does on SQLite. Return false if the lease was
 -- lost. The settings keep a SERIALIZABLE transaction from scanning a small table, which would conflict with every other job.
-CREATE OR REPLACE FUNCTION {schema}.complete_1(of_seq bigint, of_fence bigint, start_us bigint, duration_us bigint,
-                                               as_outcome text, as_category text, as_flags int, late_flag int,
-                                               as_disposition int, heartbeat_us bigint)
+CREATE OR REPLACE FUNCTION {schema}.complete(of_seq bigint, of_fence bigint, start_us bigint, duration_us bigint,
+                                             as_outcome text, as_category text, as_flags int, late_flag int,
+                                             as_disposition int, heartbeat_us bigint)
 RETURNS boolean LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_bitmapscan = off
 SET jit = off AS $$
@@ -196,14 +196,14 @@ BEGIN
   RETURN true;
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.complete_1 TO PUBLIC;
+GRANT EXECUTE ON FUNCTION {schema}.complete TO PUBLIC;
 
 -- Store the return values of the successes in done, and return done. results is JSON [[seq, value, omitted], ...].
-CREATE OR REPLACE FUNCTION {schema}.store_results_1(done bigint[], results text) RETURNS bigint[] LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION {schema}.store_results(done bigint[], results text) RETURNS bigint[] LANGUAGE plpgsql AS $$
 BEGIN
   INSERT INTO {schema}.job_result (seq, value, omitted)
   SELECT (j ->> 0)::bigint, j ->> 1, j ->> 2 FROM json_array_elements(results::json) j WHERE (j ->> 0)::bigint = ANY (done);
   RETURN done;
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.store_results_1 TO PUBLIC;
+GRANT EXECUTE ON FUNCTION {schema}.store_results TO PUBLIC;

@@ -3,8 +3,8 @@
 -- Return these routes' earliest due time later than after, and the earliest expiry of any lease or delivery between
 -- ends_from and a second from now. dead_entries counts the dead index entries passed in search of that expiry.
 -- Parked deliveries count as due when a claim must check their flow.
-CREATE OR REPLACE FUNCTION {schema}.look_2(of_routes bigint[], after bigint, ends_from bigint, OUT now_us bigint,
-                                           OUT due_at bigint, OUT ends_at bigint, OUT dead_entries bigint)
+CREATE OR REPLACE FUNCTION {schema}.look(of_routes bigint[], after bigint, ends_from bigint, OUT now_us bigint,
+                                         OUT due_at bigint, OUT ends_at bigint, OUT dead_entries bigint)
 LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_bitmapscan = off
 SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan SET lock_timeout = '5s' AS $$
@@ -13,11 +13,11 @@ DECLARE
   parking record;
   scan_after bigint := after;
 BEGIN
-  PERFORM {schema}.refresh_plans_1();
+  PERFORM {schema}.refresh_plans();
   now_us := {schema}.clock_us();
   IF of_routes <> '{}' THEN
-    parking := {schema}.parking_summary_1(of_routes);
-    next := {schema}.next_due_1(of_routes, after, 32);
+    parking := {schema}.parking_summary(of_routes);
+    next := {schema}.next_due(of_routes, after, 32);
     due_at := next.due_at;
     IF next.is_bound THEN
       due_at := NULL;
@@ -30,7 +30,7 @@ BEGIN
                   ORDER BY s.lane, s.share, s.flow LIMIT 1)
           FROM unnest(of_routes) AS r (route)
           UNION ALL
-          SELECT {schema}.next_wake_1() OFFSET 0) AS head (at)
+          SELECT {schema}.next_wake() OFFSET 0) AS head (at)
         WHERE head.at > after AND head.at <= now_us;
       END IF;
       due_at := (
@@ -48,7 +48,7 @@ BEGIN
                       CASE WHEN parking.check_at > after THEN nullif(parking.check_at, 9223372036854775807) END);
     END IF;
   END IF;
-  dead_entries := {schema}.dead_entries_1('{schema}.delivery_state_ends');
+  dead_entries := {schema}.dead_entries('{schema}.delivery_state_ends');
   ends_at := (
     SELECT CASE WHEN s.disposition = 1 THEN s.leased_until ELSE s.deadline_at END
     FROM {schema}.delivery_state s
@@ -56,6 +56,6 @@ BEGIN
       AND (CASE WHEN s.disposition = 1 THEN s.leased_until ELSE s.deadline_at END)
           BETWEEN least(ends_from, now_us) AND now_us + 1000000
     ORDER BY CASE WHEN s.disposition = 1 THEN s.leased_until ELSE s.deadline_at END LIMIT 1);
-  dead_entries := {schema}.dead_entries_1('{schema}.delivery_state_ends') - dead_entries;
+  dead_entries := {schema}.dead_entries('{schema}.delivery_state_ends') - dead_entries;
 END
 $$;

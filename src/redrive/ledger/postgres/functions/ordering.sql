@@ -7,7 +7,7 @@
 --
 -- This is SECURITY DEFINER so that a producer needs no privilege to update deliveries or to use the order_ tables. It
 -- ignores every delivery that the calling transaction did not insert, so any role may call it.
-CREATE OR REPLACE FUNCTION {schema}.enrol_1(members jsonb, queued jsonb) RETURNS void LANGUAGE plpgsql SECURITY DEFINER
+CREATE OR REPLACE FUNCTION {schema}.enrol(members jsonb, queued jsonb) RETURNS void LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
 DECLARE
   own_xid constant bigint := txid_current();
@@ -38,4 +38,4 @@ BEGIN
   INSERT INTO {schema}.order_wakeup (key_id) SELECT key_id FROM waiting GROUP BY key_id ORDER BY min(seq);
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.enrol_1 TO PUBLIC;
+GRANT EXECUTE ON FUNCTION {schema}.enrol TO PUBLIC;

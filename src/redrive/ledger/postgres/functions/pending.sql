@@ -4,8 +4,8 @@
 -- Merge or store the single job of a part (see submit.sql), whose merge has key_id, mode, max_wait and is_for_batch.
 -- unenrolled has, by seq, the orderings that the call has not stored yet.
 --
--- Return the row of store_part_1, with the ID of the replaced job and the seq of the pending job, or else of the new one.
-CREATE OR REPLACE FUNCTION {schema}.merge_job_1(part jsonb, payloads bytea, unenrolled jsonb) RETURNS record
+-- Return the row of store_part, with the ID of the replaced job and the seq of the pending job, or else of the new one.
+CREATE OR REPLACE FUNCTION {schema}.merge_job(part jsonb, payloads bytea, unenrolled jsonb) RETURNS record
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
 DECLARE
@@ -44,7 +44,7 @@ BEGIN
       SELECT spec::json ->> 'max_age' INTO STRICT max_age_us FROM ({statement policy_find(job.policy_version)}) p;
     END IF;
     CONTINUE WHEN NOT job.is_blocked AND job.due_at <= now_us
-      AND {schema}.credited_deadline_1(job, max_age_us, pauses::json, now_us) - now_us <= max_age_us / 4;  -- expiring
+      AND {schema}.credited_deadline(job, max_age_us, pauses::json, now_us) - now_us <= max_age_us / 4;  -- expiring
     IF has_waited AND job.due_at <= now_us THEN
       -- Claims skip locked rows. Leave a gap, or producers that queue for this key would keep its job from starting.
       -- The gap delays all of them, so leave at most one per 100 ms.
@@ -66,7 +66,7 @@ BEGIN
     pending_seq := job.seq;  -- null if it was dead-lettered and replayed before the lock
   END IF;
   IF pending_seq IS NULL THEN
-    SELECT s.*, NULL::text AS replaced, s.seq AS matched_seq INTO stored FROM {schema}.store_part_1(part, payloads) s;
+    SELECT s.*, NULL::text AS replaced, s.seq AS matched_seq INTO stored FROM {schema}.store_part(part, payloads) s;
     {statement pending_key_set(of_key, stored.seq, to_jsonb(unfinished), now_us)};
     RETURN stored;
   END IF;
@@ -77,7 +77,7 @@ BEGIN
   IF job.payload_hash = decode(part #>> '{earlier, hashes}', 'hex') THEN
     part := part || (part -> 'earlier');
   END IF;
-  credited_end := {schema}.credited_deadline_1(job, max_age_us, pauses::json, now_us);
+  credited_end := {schema}.credited_deadline(job, max_age_us, pauses::json, now_us);
   requested_at := coalesce(draft.due, now_us + draft.delay);
   new_due := job.due_at;
   new_end := credited_end;
@@ -89,21 +89,21 @@ BEGIN
     new_end := greatest(credited_end, requested_at + least(max_age_us, credited_end - greatest(job.due_at, now_us)));
   ELSIF merge_mode = 'reschedule' THEN
     IF requested_at >= credited_end THEN
-      PERFORM {schema}.reject_call_1('past_deadline');
+      PERFORM {schema}.reject_call('past_deadline');
     END IF;
     new_due := greatest(job.due_at, requested_at);
   END IF;
 
   IF merge_mode <> 'keep' OR (job.fence > 0 AND job.payload_hash = decode(part ->> 'hashes', 'hex')) THEN
-    successor := {schema}.replacement_1(part, draft, job, unenrolled -> job.seq::text, new_due, new_end);
+    successor := {schema}.replacement(part, draft, job, unenrolled -> job.seq::text, new_due, new_end);
   END IF;
   IF successor IS NULL THEN
     IF (new_due, new_end) <> (job.due_at, credited_end) THEN
-      PERFORM {schema}.retime_pending_1(job, credited_end, new_due, new_end, merge_mode, part ->> 'producer', now_us);
+      PERFORM {schema}.retime_pending(job, credited_end, new_due, new_end, merge_mode, part ->> 'producer', now_us);
     END IF;
     -- Record the duplicate.
     SELECT s.*, NULL::text AS replaced, job.seq AS matched_seq INTO stored
-    FROM {schema}.store_part_1(part || jsonb_build_object('ids', encode(job.delivery_id, 'hex')), payloads) s;
+    FROM {schema}.store_part(part || jsonb_build_object('ids', encode(job.delivery_id, 'hex')), payloads) s;
     RETURN stored;
   END IF;
 
@@ -119,7 +119,7 @@ BEGIN
     {statement transition_insert(job.seq, now_us, 'cancelled', 0, job.fence, NULL, part ->> 'producer', cancel_reason,
                                  cancel_code)};
     SELECT s.*, encode(job.delivery_id, 'hex') AS replaced, job.seq AS matched_seq INTO stored
-    FROM {schema}.store_part_1(successor, payloads) s;
+    FROM {schema}.store_part(successor, payloads) s;
     PERFORM FROM ({statement batch_roles_pass(job.seq, stored.seq, new_id)}) passed;
     replaced_at := {schema}.clock_us();
     {statement pending_job_note(stored.seq, replaced_at, 'replaces', CASE WHEN job.attempted THEN 'attempted' END, old_id,
@@ -134,7 +134,7 @@ END
 $$;
 
 -- Return the deadline of a row of the statement pending_job, plus the time that the pauses of pending_clock cover.
-CREATE OR REPLACE FUNCTION {schema}.credited_deadline_1(job record, max_age_us bigint, pauses json, now_us bigint)
+CREATE OR REPLACE FUNCTION {schema}.credited_deadline(job record, max_age_us bigint, pauses json, now_us bigint)
 RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE
   deadline_at   bigint := job.deadline_at;
@@ -154,8 +154,8 @@ $$;
 
 -- Return a part with the properties that its job inherits from a pending job (see INHERITANCE in lifecycle/successor.py).
 -- Return null if the part changes only that job's due time, and the job has not been attempted under its own ID.
-CREATE OR REPLACE FUNCTION {schema}.replacement_1(part jsonb, draft {schema}.delivery_kind, job record,
-                                                  old_ordering jsonb, new_due bigint, new_end bigint)
+CREATE OR REPLACE FUNCTION {schema}.replacement(part jsonb, draft {schema}.delivery_kind, job record,
+                                                old_ordering jsonb, new_due bigint, new_end bigint)
 RETURNS jsonb LANGUAGE plpgsql AS $$
 DECLARE
   old_options  constant jsonb := coalesce(job.options::jsonb, '{}') - 'priority';
@@ -212,8 +212,8 @@ $$;
 
 -- Store a pending job's new due time and deadline, and record each change in its history. This is replanned on each
 -- call, because a join that was planned while the table was small would later scan all of it.
-CREATE OR REPLACE FUNCTION {schema}.retime_pending_1(job record, credited_end bigint, new_due bigint, new_end bigint,
-                                                     merge_mode text, producer text, now_us bigint)
+CREATE OR REPLACE FUNCTION {schema}.retime_pending(job record, credited_end bigint, new_due bigint, new_end bigint,
+                                                   merge_mode text, producer text, now_us bigint)
 RETURNS void LANGUAGE plpgsql SET plan_cache_mode = force_custom_plan AS $$
 DECLARE
   due_times constant json := json_build_object(job.seq, new_due);
@@ -233,5 +233,5 @@ BEGIN
   END IF;
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.merge_job_1, {schema}.credited_deadline_1, {schema}.replacement_1,
-  {schema}.retime_pending_1 TO PUBLIC;
+GRANT EXECUTE ON FUNCTION {schema}.merge_job, {schema}.credited_deadline, {schema}.replacement,
+  {schema}.retime_pending TO PUBLIC;

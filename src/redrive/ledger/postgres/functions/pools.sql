@@ -1,7 +1,7 @@
 -- Named pools. See domain/pools.py.
 
 -- Return the routes through which a handler's jobs wait in named pools, including routes whose jobs are all held.
-CREATE OR REPLACE FUNCTION {schema}.pool_routes_1(of_handler text) RETURNS bigint[] LANGUAGE plpgsql STABLE
+CREATE OR REPLACE FUNCTION {schema}.pool_routes(of_handler text) RETURNS bigint[] LANGUAGE plpgsql STABLE
 SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off AS $$
 BEGIN
   IF (SELECT max(o.seq) FROM {schema}.job_options o) IS NULL THEN

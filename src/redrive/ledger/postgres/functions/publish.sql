@@ -4,13 +4,13 @@
 -- returns the deliveries of the first publish. heads is a JSON array of event attributes, in which target restricts an
 -- event to one destination, and due or delay postpones it. A job can have a priority, and one that replaces another
 -- inherits its deadline, max_attempts and hold. With explain, info is 'private' for an event of a private
--- type that got no delivery. Releases before 0.9.0 would read that as a rejection. The other parameters are as in accept_2.
+-- type that got no delivery. The other parameters are as in accept.
 --
 -- (x IN (SELECT ...)) IS TRUE forces a hash lookup. A join would use a nested loop, because the planner expects few
 -- rows from a CTE even when the batch has hundreds of events.
-CREATE OR REPLACE FUNCTION {schema}.publish_2(env text, heads text, ids bytea, hashes bytea, payloads bytea, ends int[],
-                                              calls int[], path text, producer text, mode int DEFAULT 0,
-                                              ceilings boolean DEFAULT true)
+CREATE OR REPLACE FUNCTION {schema}.publish_events(env text, heads text, ids bytea, hashes bytea, payloads bytea, ends int[],
+                                                   calls int[], path text, producer text, mode int DEFAULT 0,
+                                                   ceilings boolean DEFAULT true)
 RETURNS TABLE (ord int, event_seq bigint, decided text, seqs bigint[], delivery_ids bytea[], info text) LANGUAGE plpgsql
 SET enable_seqscan = off SET plan_cache_mode = force_generic_plan SET jit = off AS $$
 #variable_conflict use_column
@@ -188,7 +188,7 @@ BEGIN
         FROM ROWS FROM (unnest(dealt),
                         json_to_recordset(heads::json) AS (type text, target text, payload_version int, channels text))
              WITH ORDINALITY i (seq, type, target, payload_version, channels, o)
-        LEFT JOIN {schema}.known_events_4(ids) x ON x.o = i.o;
+        LEFT JOIN {schema}.known_events(ids) x ON x.o = i.o;
         -- gone: ledger retention has since deleted the existing row, so retry the insert.
         IF EXISTS (SELECT 1 FROM unnest(verdicts, calls) v (decided, call)
                    WHERE v.decided = 'gone' OR (v.decided = 'conflict' AND v.call <> ALL (refused))) THEN
@@ -198,19 +198,19 @@ BEGIN
           RAISE EXCEPTION USING ERRCODE = 'RD001';
         END IF;
       END IF;
-      IF ceilings AND {schema}.ceilings_1() THEN
+      IF ceilings AND {schema}.has_ceilings() THEN
         made_calls := ARRAY(SELECT calls[u.o] FROM unnest(made_events) WITH ORDINALITY m (event_seq, n)
                             JOIN unnest(dealt) WITH ORDINALITY u (event_seq, o) ON u.event_seq = m.event_seq
                             ORDER BY m.n);
         SELECT array_agg(a.call ORDER BY a.call) FILTER (WHERE a.call IS NOT NULL) AS calls,
-               array_agg({schema}.refusal_1(a.kind, a.name, a.ceiling, a.waiting, a.needed, a.room_us, a.called,
+               array_agg({schema}.refusal(a.kind, a.name, a.ceiling, a.waiting, a.needed, a.room_us, a.called,
                                              a.opens_at, a.measured)
                          ORDER BY a.call) FILTER (WHERE a.call IS NOT NULL) AS whys,
                array_agg(a.seq ORDER BY a.seq, a.kind) FILTER (WHERE a.call IS NULL) AS seqs,
-               array_agg({schema}.flag_reason_1(a.kind, a.called, a.ceiling, a.waiting)
+               array_agg({schema}.flag_reason(a.kind, a.called, a.ceiling, a.waiting)
                          ORDER BY a.seq, a.kind) FILTER (WHERE a.call IS NULL) AS texts
         INTO over
-        FROM {schema}.admit_1(made_seqs, made_calls, now_us) a;
+        FROM {schema}.admit(made_seqs, made_calls, now_us) a;
         IF over.calls IS NOT NULL THEN
           turned := turned || over.calls;
           whys := whys || over.whys;
@@ -232,10 +232,10 @@ BEGIN
   END IF;
   -- The application's transaction may roll back, so the Python library counts its rejections instead.
   IF turned <> '{}' AND path <> 'connection' THEN
-    PERFORM {schema}.count_rejections_1('too_much_waiting', cardinality(turned));
+    PERFORM {schema}.count_rejections('too_much_waiting', cardinality(turned));
   END IF;
   IF flagged > 0 THEN
-    PERFORM {schema}.count_rejections_1('over_ceiling', flagged);
+    PERFORM {schema}.count_rejections('over_ceiling', flagged);
   END IF;
   IF (private IS NOT NULL OR has_target) AND fresh IS DISTINCT FROM made_events THEN
     FOR unsent IN
@@ -266,17 +266,17 @@ BEGIN
     RETURN;
   END IF;
   -- Record a duplicate or conflict against every delivery of the first publish.
-  PERFORM {schema}.note_repeats_1(array_agg(d.seq ORDER BY u.o, d.seq), array_agg(u.decided ORDER BY u.o, d.seq),
-                                  now_us, publish_2.path, publish_2.producer)
+  PERFORM {schema}.note_repeats(array_agg(d.seq ORDER BY u.o, d.seq), array_agg(u.decided ORDER BY u.o, d.seq),
+                                now_us, publish_events.path, publish_events.producer)
   FROM unnest(known, verdicts, calls) WITH ORDINALITY u (seq, decided, call, o)
-  JOIN {schema}.deliveries_of_1(known) d ON d.event_seq = u.seq
+  JOIN {schema}.deliveries_of(known) d ON d.event_seq = u.seq
   WHERE u.decided = 'conflict' OR (u.decided = 'duplicate' AND u.call <> ALL (refused))
   HAVING count(*) > 0;
   -- An event without deliveries has nothing to record a conflict against, so only count it.
   INSERT INTO {schema}.rejection AS r (code, session, count)
   SELECT 'conflict', pg_backend_pid(), count(*)
   FROM unnest(known, verdicts) u (seq, decided)
-  WHERE u.decided = 'conflict' AND u.seq NOT IN (SELECT d.event_seq FROM {schema}.deliveries_of_1(known) d)
+  WHERE u.decided = 'conflict' AND u.seq NOT IN (SELECT d.event_seq FROM {schema}.deliveries_of(known) d)
   HAVING count(*) > 0
   ON CONFLICT (code, session) DO UPDATE SET count = r.count + excluded.count;
   RETURN QUERY
@@ -287,7 +287,7 @@ BEGIN
          coalesce(whys[array_position(turned, u.call)], CASE WHEN u.seq = ANY (withheld) THEN 'private' END)
   FROM unnest(known, verdicts, calls) WITH ORDINALITY u (seq, decided, call, o)
   LEFT JOIN (SELECT d.event_seq, array_agg(d.seq ORDER BY d.seq) AS seqs, array_agg(d.delivery_id ORDER BY d.seq) AS ids
-             FROM {schema}.deliveries_of_1(known) d GROUP BY d.event_seq) m ON m.event_seq = u.seq
+             FROM {schema}.deliveries_of(known) d GROUP BY d.event_seq) m ON m.event_seq = u.seq
   ORDER BY u.o;
 END
 $$;
@@ -358,7 +358,7 @@ END
 $$;
 GRANT EXECUTE ON FUNCTION {schema}.is_only_for_jobs, {schema}.explain_unsent, {schema}.warning TO PUBLIC;   -- see submit.sql
 
-CREATE OR REPLACE FUNCTION {schema}.known_events_4(ids bytea)
+CREATE OR REPLACE FUNCTION {schema}.known_events(ids bytea)
 RETURNS TABLE (o int, event_seq bigint, accepted_at bigint, event_type text, payload_hash bytea, destination text,
                payload_version int, channels text)
 LANGUAGE plpgsql
@@ -370,9 +370,9 @@ BEGIN
   JOIN {schema}.event x ON x.event_id = substr(ids, 16 * k.o - 15, 16);
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.known_events_4 TO PUBLIC;   -- see submit.sql
+GRANT EXECUTE ON FUNCTION {schema}.known_events TO PUBLIC;   -- see submit.sql
 
-CREATE OR REPLACE FUNCTION {schema}.deliveries_of_1(events bigint[])
+CREATE OR REPLACE FUNCTION {schema}.deliveries_of(events bigint[])
 RETURNS TABLE (event_seq bigint, seq bigint, delivery_id bytea) LANGUAGE plpgsql
 SET enable_seqscan = off SET plan_cache_mode = force_custom_plan SET jit = off AS $$
 BEGIN

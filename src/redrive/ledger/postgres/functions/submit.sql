@@ -3,21 +3,21 @@
 -- A submit_ function undoes its changes after any error and returns the error, so that the caller's transaction stays
 -- usable. Its outcome is then the error's message, and otherwise its result in JSON.
 --
--- Jobs arrive in parts. A part is a JSON object with the parameters of accept_2, and:
+-- Jobs arrive in parts. A part is a JSON object with the parameters of accept, and:
 --
 --   ords                        each job's 1-based position in the call
 --   payload_at, payload_length  the part's range of the call's payloads
 --   options                     as in the statement accept_with_options, or null
---   orderings                   each job's lock and sequence as in enrol_new_1, or null
---   merge                       for a single job that may be merged, see merge_job_1
+--   orderings                   each job's lock and sequence as in enrol_new, or null
+--   merge                       for a single job that may be merged, see merge_job
 --   earlier                     for such a job that keeps a pending one, its part as releases up to 0.10.0 stored it
 --   event                       for a single job of a service, its event's id and head. See http_jobs.sql
 --   must_succeed                whether a conflict or a full queue rejects the other parts too
 
-CREATE OR REPLACE FUNCTION {schema}.submit_jobs_1(parts json, payloads bytea, OUT error_state text, OUT outcome text)
+CREATE OR REPLACE FUNCTION {schema}.submit_jobs(parts json, payloads bytea, OUT error_state text, OUT outcome text)
 LANGUAGE plpgsql AS $$
 BEGIN
-  outcome := {schema}.write_jobs_1(parts, payloads);
+  outcome := {schema}.write_jobs(parts, payloads);
 EXCEPTION WHEN OTHERS OR query_canceled THEN
   error_state := SQLSTATE;
   outcome := SQLERRM;
@@ -26,9 +26,9 @@ $$;
 
 -- Publish events that have a sequence or name a destination, and return the rows of the statement publish.
 -- A head may have an ordering, and is_unresolved if its target is a name or ID that has not been checked.
-CREATE OR REPLACE FUNCTION {schema}.submit_events_1(env text, heads jsonb, ids bytea, hashes bytea, payloads bytea,
-                                                    ends text, calls text, path text, producer text, mode int,
-                                                    ceilings boolean, OUT error_state text, OUT outcome text)
+CREATE OR REPLACE FUNCTION {schema}.submit_events(env text, heads jsonb, ids bytea, hashes bytea, payloads bytea,
+                                                  ends text, calls text, path text, producer text, mode int,
+                                                  ceilings boolean, OUT error_state text, OUT outcome text)
 LANGUAGE plpgsql SET enable_seqscan = off SET plan_cache_mode = force_generic_plan SET jit = off AS $$
 DECLARE
   resolved  jsonb[] := '{}';
@@ -42,7 +42,7 @@ BEGIN
       {statement destination_resolve(head ->> 'tenant', head ->> 'target')} INTO target_id;
       IF target_id IS NULL THEN
         PERFORM {schema}.check_environment(env);
-        PERFORM {schema}.reject_call_1('unknown_destination', json_build_array(head -> 'tenant', head -> 'target'));
+        PERFORM {schema}.reject_call('unknown_destination', json_build_array(head -> 'tenant', head -> 'target'));
       END IF;
       head := head || jsonb_build_object('target', target_id);
     END IF;
@@ -56,7 +56,7 @@ BEGIN
   INTO outcome, new_seqs, orderings
   FROM published p, unnest(string_to_array(p.seqs, ',')::bigint[]) d (seq)
   WHERE p.decided = 'created' AND heads -> (p.ord - 1) -> 'ordering' <> 'null';
-  PERFORM {schema}.enrol_new_1(new_seqs, orderings);
+  PERFORM {schema}.enrol_new(new_seqs, orderings);
 EXCEPTION WHEN OTHERS OR query_canceled THEN
   error_state := SQLSTATE;
   outcome := SQLERRM;
@@ -64,7 +64,7 @@ END
 $$;
 
 -- Abort a submit_ function for a reason that the library turns into its own error.
-CREATE OR REPLACE FUNCTION {schema}.reject_call_1(reason text, details json DEFAULT NULL) RETURNS void
+CREATE OR REPLACE FUNCTION {schema}.reject_call(reason text, details json DEFAULT NULL) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
   RAISE EXCEPTION USING ERRCODE = 'RD010', MESSAGE = json_build_array(reason, details)::text;
@@ -72,7 +72,7 @@ END
 $$;
 
 -- Store a call's jobs and add the new ones to their locks and sequences. Return a submit.JobRow for each, in order.
-CREATE OR REPLACE FUNCTION {schema}.write_jobs_1(parts json, payloads bytea) RETURNS json LANGUAGE plpgsql
+CREATE OR REPLACE FUNCTION {schema}.write_jobs(parts json, payloads bytea) RETURNS json LANGUAGE plpgsql
 SET enable_seqscan = off SET plan_cache_mode = force_generic_plan SET jit = off AS $$
 DECLARE
   results   json;
@@ -83,14 +83,14 @@ BEGIN
          array_agg(seq ORDER BY ord) FILTER (WHERE decided = 'created' AND seq > 0 AND ordering <> 'null'),
          array_agg(ordering ORDER BY ord) FILTER (WHERE decided = 'created' AND seq > 0 AND ordering <> 'null')
   INTO results, new_seqs, orderings
-  FROM {schema}.write_parts_1(parts, payloads);
-  PERFORM {schema}.enrol_new_1(new_seqs, orderings);
+  FROM {schema}.write_parts(parts, payloads);
+  PERFORM {schema}.enrol_new(new_seqs, orderings);
   RETURN coalesce(results, '[]');
 END
 $$;
 
 -- Store or merge each part in turn. Parts with the same pending key are adjacent.
-CREATE OR REPLACE FUNCTION {schema}.write_parts_1(parts json, payloads bytea)
+CREATE OR REPLACE FUNCTION {schema}.write_parts(parts json, payloads bytea)
 RETURNS TABLE (ord int, seq bigint, decided text, info text, state smallint, id text, ordering jsonb, replaced text,
                origin bigint) LANGUAGE plpgsql AS $$
 DECLARE
@@ -102,7 +102,7 @@ DECLARE
 BEGIN
   FOR part IN SELECT json_array_elements(parts)::jsonb LOOP
     IF part -> 'merge' IS NULL THEN
-      RETURN QUERY SELECT s.*, NULL::text, s.seq FROM {schema}.store_part_1(part, payloads) s;
+      RETURN QUERY SELECT s.*, NULL::text, s.seq FROM {schema}.store_part(part, payloads) s;
       CONTINUE;
     END IF;
     IF key_id IS DISTINCT FROM part #>> '{merge, key_id}' THEN
@@ -110,7 +110,7 @@ BEGIN
       unenrolled := '{}';
       origins := '{}';
     END IF;
-    merged := {schema}.merge_job_1(part, payloads, unenrolled);
+    merged := {schema}.merge_job(part, payloads, unenrolled);
     origin := coalesce((origins ->> merged.matched_seq::text)::bigint, merged.matched_seq);
     IF merged.decided = 'created' THEN
       unenrolled := unenrolled - merged.matched_seq::text || jsonb_build_object(merged.seq, merged.ordering);
@@ -123,7 +123,7 @@ END
 $$;
 
 -- Insert a part's jobs and their options, without merging.
-CREATE OR REPLACE FUNCTION {schema}.store_part_1(part jsonb, payloads bytea)
+CREATE OR REPLACE FUNCTION {schema}.store_part(part jsonb, payloads bytea)
 RETURNS TABLE (ord int, seq bigint, decided text, info text, state smallint, id text, ordering jsonb)
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
@@ -137,7 +137,7 @@ DECLARE
   n         int;
 BEGIN
   IF part ? 'event' THEN
-    RETURN QUERY SELECT * FROM {schema}.store_http_job_1(part, payloads);
+    RETURN QUERY SELECT * FROM {schema}.store_http_job(part, payloads);
     RETURN;
   ELSIF part ->> 'options' IS NULL THEN  -- then no privilege on job_options is needed
     OPEN results FOR {statement accept(
@@ -154,7 +154,7 @@ BEGIN
     EXIT WHEN NOT FOUND;
     ord := ords[n];
     IF decided IN ('conflict', 'refused') AND part -> 'must_succeed' = 'true' THEN
-      PERFORM {schema}.reject_call_1(decided, json_build_object('position', ord, 'limit', info));
+      PERFORM {schema}.reject_call(decided, json_build_object('position', ord, 'limit', info));
     END IF;
     id := encode(substr(ids, 16 * n - 15, 16), 'hex');
     ordering := orderings -> (n - 1);
@@ -165,5 +165,5 @@ END
 $$;
 
 -- These have only the caller's privileges. The grant keeps producers working where EXECUTE is withheld by default.
-GRANT EXECUTE ON FUNCTION {schema}.submit_jobs_1, {schema}.submit_events_1, {schema}.reject_call_1, {schema}.write_jobs_1,
-  {schema}.write_parts_1, {schema}.store_part_1 TO PUBLIC;
+GRANT EXECUTE ON FUNCTION {schema}.submit_jobs, {schema}.submit_events, {schema}.reject_call, {schema}.write_jobs,
+  {schema}.write_parts, {schema}.store_part TO PUBLIC;

@@ -5,8 +5,8 @@
 
 -- header has the batch's id, env and the handler of each job. For a new batch it also has tenant, key, digest,
 -- callbacks and callback_jobs. The outcome is [whether the batch is new, its number, members added, job rows].
-CREATE OR REPLACE FUNCTION {schema}.submit_batch_1(header jsonb, parts json, payloads bytea, OUT error_state text,
-                                                   OUT outcome text)
+CREATE OR REPLACE FUNCTION {schema}.submit_batch(header jsonb, parts json, payloads bytea, OUT error_state text,
+                                                 OUT outcome text)
 LANGUAGE plpgsql SET enable_seqscan = off SET plan_cache_mode = force_generic_plan SET jit = off AS $$
 DECLARE
   now_us      constant bigint := {schema}.clock_us();
@@ -30,24 +30,24 @@ BEGIN
     SELECT json_build_array(false, b.batch, 0, '[]'::json) INTO outcome FROM ({statement batch_find(raw_id)}) b
     WHERE b.digest = new_digest;
     IF NOT FOUND THEN
-      PERFORM {schema}.reject_call_1('needs_steps');  -- the batch has ended, or its key is in conflict
+      PERFORM {schema}.reject_call('needs_steps');  -- the batch has ended, or its key is in conflict
     END IF;
     RETURN;
   END IF;
   FOR callback IN SELECT jsonb_array_elements(header -> 'callbacks') LOOP
     {statement batch_callback_insert(of_batch, callback ->> 'name', callback ->> 'handler', callback ->> 'request')};
   END LOOP;
-  jobs := {schema}.write_jobs_1(parts, payloads);
+  jobs := {schema}.write_jobs(parts, payloads);
   SELECT bool_or(j ->> 2 IN ('conflict', 'refused')), coalesce(max((j ->> 1)::bigint) FILTER (WHERE j ->> 2 = 'created'), 0)
   INTO is_rejected, newest_seq FROM json_array_elements(jobs) j;
   IF is_rejected THEN
-    PERFORM {schema}.reject_call_1('members', jobs);
+    PERFORM {schema}.reject_call('members', jobs);
   END IF;
-  added_count := {schema}.add_members_1(of_batch, jobs::jsonb, header -> 'handlers');
+  added_count := {schema}.add_members(of_batch, jobs::jsonb, header -> 'handlers');
   IF new_digest IS NOT NULL THEN
     {statement batch_watch_set(of_batch, 0, newest_seq)};
     IF newest_seq = 0 THEN
-      PERFORM {schema}.settle_new_batch_1(of_batch, header -> 'callback_jobs', payloads, now_us);
+      PERFORM {schema}.settle_new_batch(of_batch, header -> 'callback_jobs', payloads, now_us);
     END IF;
   END IF;
   outcome := json_build_array(new_digest IS NOT NULL, of_batch, added_count, jobs);
@@ -58,7 +58,7 @@ END
 $$;
 
 -- Add the newest job of each key to a batch, in the order in which the keys first appear. Return the number added.
-CREATE OR REPLACE FUNCTION {schema}.add_members_1(of_batch bigint, jobs jsonb, handlers jsonb) RETURNS bigint
+CREATE OR REPLACE FUNCTION {schema}.add_members(of_batch bigint, jobs jsonb, handlers jsonb) RETURNS bigint
 LANGUAGE plpgsql AS $$
 DECLARE
   members     record;
@@ -77,7 +77,7 @@ BEGIN
     IF (SELECT count(*) FROM ({statement batch_deliveries_keep(members.seqs)}) d) < cardinality(members.seqs)
        OR EXISTS (SELECT FROM unnest(members.dead_seqs) dead_seq, LATERAL ({statement successor_correction(dead_seq)} OFFSET 0) c)
     THEN
-      PERFORM {schema}.reject_call_1('needs_steps');  -- an existing job has been deleted or corrected
+      PERFORM {schema}.reject_call('needs_steps');  -- an existing job has been deleted or corrected
     END IF;
   END IF;
   {statement batch_members_insert(of_batch, members.seqs, members.ids, members.handlers, members.adopted)};
@@ -88,7 +88,7 @@ $$;
 
 -- Close a new batch that is empty or whose members had all succeeded, and enqueue its callbacks.
 -- Each of the callback_jobs has its parts, and the names of the callbacks that it stands for.
-CREATE OR REPLACE FUNCTION {schema}.settle_new_batch_1(of_batch bigint, callback_jobs jsonb, payloads bytea, now_us bigint)
+CREATE OR REPLACE FUNCTION {schema}.settle_new_batch(of_batch bigint, callback_jobs jsonb, payloads bytea, now_us bigint)
 RETURNS void LANGUAGE plpgsql SET plan_cache_mode = force_custom_plan AS $$
 DECLARE
   members       record;
@@ -103,12 +103,12 @@ BEGIN
   IF members.are_unfinished THEN
     RETURN;
   ELSIF members.have_failed THEN
-    PERFORM {schema}.reject_call_1('needs_steps');
+    PERFORM {schema}.reject_call('needs_steps');
   END IF;
   FOR callback IN SELECT jsonb_array_elements(callback_jobs) LOOP
-    job := {schema}.write_jobs_1((callback -> 'parts')::json, payloads) -> 0;
+    job := {schema}.write_jobs((callback -> 'parts')::json, payloads) -> 0;
     IF job ->> 2 <> 'created' THEN
-      PERFORM {schema}.reject_call_1('needs_steps');  -- the callback's key is in use
+      PERFORM {schema}.reject_call('needs_steps');  -- the callback's key is in use
     END IF;
     job_id := decode(job ->> 5, 'hex');
     FOR callback_name IN SELECT jsonb_array_elements_text(callback -> 'names') LOOP
@@ -119,4 +119,4 @@ BEGIN
   {statement batch_watch_delete(of_batch)};
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.submit_batch_1, {schema}.add_members_1, {schema}.settle_new_batch_1 TO PUBLIC;
+GRANT EXECUTE ON FUNCTION {schema}.submit_batch, {schema}.add_members, {schema}.settle_new_batch TO PUBLIC;

@@ -5,7 +5,7 @@
 
 -- Pass on the turns of deliveries whose outcomes this transaction has recorded. Return postgres.close.Handover flags.
 -- order_changed() has noted their routes, so unordered work reads nothing here.
-CREATE OR REPLACE FUNCTION {schema}.hand_over_1(batch_size int, offer_us bigint) RETURNS int LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION {schema}.hand_over(batch_size int, offer_us bigint) RETURNS int LANGUAGE plpgsql AS $$
 DECLARE
   closed_routes    constant bigint[] := string_to_array(ltrim(current_setting('redrive.closed_routes', true)), ' ');
   unblocked_routes bigint[];
@@ -13,17 +13,17 @@ BEGIN
   IF coalesce(cardinality(closed_routes), 0) = 0 THEN
     RETURN 0;
   END IF;
-  unblocked_routes := ({schema}.advance_turns_1(batch_size, offer_us, '{}')).unblocked_routes;
+  unblocked_routes := ({schema}.advance_turns(batch_size, offer_us, '{}')).unblocked_routes;
   RETURN CASE WHEN unblocked_routes = '{}' THEN 0
               WHEN unblocked_routes <@ closed_routes AND cardinality(unblocked_routes) <= cardinality(closed_routes) THEN 1
               ELSE 2 END
-       + CASE WHEN {schema}.next_turn_review_1() = 0 THEN 4 ELSE 0 END;
+       + CASE WHEN {schema}.next_turn_review() = 0 THEN 4 ELSE 0 END;
 END
 $$;
 
 -- Review a batch of keys, and unblock the next delivery of each. See lifecycle.turns.advance.
-CREATE OR REPLACE FUNCTION {schema}.advance_turns_1(batch_size int, offer_us bigint, expedited bigint[], OUT reviewed int,
-                                                    OUT unblocked_routes bigint[], OUT is_contended boolean)
+CREATE OR REPLACE FUNCTION {schema}.advance_turns(batch_size int, offer_us bigint, expedited bigint[], OUT reviewed int,
+                                                  OUT unblocked_routes bigint[], OUT is_contended boolean)
 LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_bitmapscan = off
 SET enable_sort = off SET enable_material = off SET jit = off SET plan_cache_mode = force_generic_plan
@@ -43,7 +43,7 @@ BEGIN
   reviewed := 0;
   unblocked_routes := '{}';
   is_contended := false;
-  IF expedited = '{}' AND ({schema}.next_turn_review_1() <= now_us) IS NOT TRUE THEN
+  IF expedited = '{}' AND ({schema}.next_turn_review() <= now_us) IS NOT TRUE THEN
     RETURN;
   END IF;
   -- Become the only transaction that changes turns. The timeout limits the delay if its worker freezes.
@@ -51,7 +51,7 @@ BEGIN
   IF is_contended THEN
     RETURN;
   END IF;
-  PERFORM set_config('idle_in_transaction_session_timeout', '10s', true), {schema}.refresh_plans_1();
+  PERFORM set_config('idle_in_transaction_session_timeout', '10s', true), {schema}.refresh_plans();
 
   WITH wakeups AS (
     DELETE FROM {schema}.order_wakeup
@@ -120,7 +120,7 @@ END
 $$;
 
 -- Return when a key next needs a review.
-CREATE OR REPLACE FUNCTION {schema}.next_turn_review_1() RETURNS bigint LANGUAGE plpgsql
+CREATE OR REPLACE FUNCTION {schema}.next_turn_review() RETURNS bigint LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off AS $$
 BEGIN
   RETURN ({statement turn_next_review()});
@@ -128,4 +128,4 @@ END
 $$;
 
 -- Workers need these functions also where default privileges withhold EXECUTE. They have only the caller's privileges.
-GRANT EXECUTE ON FUNCTION {schema}.hand_over_1, {schema}.advance_turns_1, {schema}.next_turn_review_1 TO PUBLIC;
+GRANT EXECUTE ON FUNCTION {schema}.hand_over, {schema}.advance_turns, {schema}.next_turn_review TO PUBLIC;

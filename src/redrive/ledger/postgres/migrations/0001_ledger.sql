@@ -1,5 +1,3 @@
--- released with functions: sha256 37fb4e4eac82109b40ae3630624e4930769c48b021a5febb43034269bc674a50
-
 -- The ledger, as contract 4 splits it: insert-only facts apart from the one narrow, hot, mutable row.
 -- Times are bigint microseconds UTC. IDs are the 16 bytes behind dlv_ / evt_ / gen_.
 

@@ -1,5 +1,3 @@
--- released with functions: sha256 6cdfbe16bb832a9f3d13ecff444ea84689a650281ade6fafbe92708b077ff610
-
 -- How far retention has come. Single row.
 CREATE TABLE {schema}.retention (
   one          smallint NOT NULL PRIMARY KEY DEFAULT 1 CHECK (one = 1),

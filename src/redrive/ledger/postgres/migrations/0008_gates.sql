@@ -1,5 +1,3 @@
--- released with functions: sha256 a0b5f301b4e409f47c002ce6931649234da3d9888e9fb0410b48b54e389a5a81
-
 -- Fairness, limits, pauses and breakers: what a claim looks at beside the deliveries. Nothing here is touched by a
 -- producer, so that no open transaction of one hides or slows anything.
 

@@ -1,5 +1,3 @@
--- released with functions: sha256 94c2135d9f281c420649d32198b3196314dec25a6b23c95c0f173adee38cc3b7
-
 -- Ceilings on what may wait.
 
 CREATE INDEX gate_ceiling ON {schema}.gate (kind, name) WHERE max_waiting IS NOT NULL;

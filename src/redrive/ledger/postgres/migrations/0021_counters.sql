@@ -1,4 +1,4 @@
--- Counters that only grow, of what workers did. Releases that do not know this step go on working, and count nothing.
+-- Counters that only grow, of what workers did.
 
 CREATE TABLE {schema}.work_counter (
   counter     text     NOT NULL,     -- what is counted

@@ -1,3 +1,3 @@
--- Which version of the application a worker runs, where it says so. Releases that do not know this step go on working.
+-- Which version of the application a worker runs, where it says so.
 
 ALTER TABLE {schema}.worker ADD COLUMN app_version text;

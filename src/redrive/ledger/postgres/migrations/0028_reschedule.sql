@@ -1,5 +1,4 @@
--- Allow a waiting delivery to become due earlier, if its history records the new time. Older releases keep working, but
--- their `redrive verify` reports rescheduled deliveries as inconsistent.
+-- Allow a waiting delivery to become due earlier, if its history records the new time.
 
 DROP TRIGGER delivery_state_legal ON {schema}.delivery_state;
 CREATE TRIGGER delivery_state_legal AFTER UPDATE ON {schema}.delivery_state FOR EACH ROW

@@ -1,5 +1,4 @@
--- Resends: replays whose items create new deliveries of stored events. Older releases keep working, but cannot advance
--- a resend.
+-- Resends: replays whose items create new deliveries of stored events.
 
 -- These columns are null for dead letters. In a resend, dead_letter is the item's position, and seq is 0 until the item
 -- has a delivery.
@@ -7,7 +6,7 @@ ALTER TABLE {schema}.redrive_item ADD COLUMN event text;        -- evt_...
 ALTER TABLE {schema}.redrive_item ADD COLUMN destination text;  -- dst_...
 ALTER TABLE {schema}.redrive_item ADD COLUMN original text;     -- dlv_..., or null in a backfill
 
--- The last two conditions stop an older release, which looks for a dead letter, from skipping or repeating an item.
+-- The last two conditions keep a resend's item from being skipped as purged, or sent twice.
 DROP TRIGGER redrive_item_legal ON {schema}.redrive_item;
 CREATE TRIGGER redrive_item_legal BEFORE UPDATE ON {schema}.redrive_item FOR EACH ROW
 WHEN ((NEW.redrive, NEW.dead_letter, NEW.event, NEW.destination, NEW.original)

@@ -1,5 +1,4 @@
--- Parent jobs, and keys that deduplicate only while a job is pending. Older releases keep working, but their
--- `redrive verify` reports jobs that replaced another job as inconsistent.
+-- Parent jobs, and keys that deduplicate only while a job is pending.
 
 -- The ID of the job whose handler enqueued this one.
 ALTER TABLE {schema}.delivery ADD COLUMN parent bytea;

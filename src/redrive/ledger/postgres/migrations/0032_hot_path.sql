@@ -1,5 +1,3 @@
--- Older releases keep working.
-
 -- The progress of one claim, which the functions in claim*.sql pass to each other.
 CREATE TYPE {schema}.claim AS (
   worker     int,
@@ -39,7 +37,7 @@ CREATE TYPE {schema}.claim AS (
   limited_limits text[]     -- the limits of each, separated by commas
 );
 
--- The attributes that the deliveries of a batch often share. See accept_2.
+-- The attributes that the deliveries of a batch often share. See accept.
 CREATE TYPE {schema}.delivery_kind AS (
   handler text, tenant text, scope text, destination text, content_type text, envelope_version int,
   route bigint, flow bigint, share bigint, priority int, hold int, policy_version bigint, max_attempts int,

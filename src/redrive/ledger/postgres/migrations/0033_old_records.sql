@@ -1,4 +1,4 @@
--- Let ledger retention delete finished pauses and replays. Older releases keep working.
+-- Let ledger retention delete finished pauses and replays.
 
 DROP TRIGGER pause_no_delete ON {schema}.pause;
 CREATE TRIGGER pause_no_delete BEFORE DELETE ON {schema}.pause FOR EACH ROW

@@ -1,5 +1,4 @@
--- Endpoints that customers manage. Older releases keep working until an endpoint exists. After that, their running
--- workers leave its deliveries to newer workers, and their commands that list destinations fail, including worker.
+-- Endpoints that customers manage.
 
 -- The encrypted values that a destination's settings refer to as stored:secret-NUMBER. The key is never stored.
 CREATE TABLE {schema}.stored_secret (

@@ -1,4 +1,4 @@
--- The current failures of a large backlog, as a worker last computed them. Older releases keep working.
+-- The current failures of a large backlog, as a worker last computed them.
 
 CREATE TABLE {schema}.failure_snapshot (
   part        text   NOT NULL PRIMARY KEY,

@@ -1,4 +1,4 @@
--- Stacks of failed attempts, and statistics by handler. Older releases keep working, and record neither.
+-- Stacks of failed attempts, and statistics by handler.
 
 CREATE TABLE {schema}.error_stack (
   stack   bigint NOT NULL PRIMARY KEY,  -- digest of frames

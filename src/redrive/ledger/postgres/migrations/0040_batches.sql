@@ -1,4 +1,4 @@
--- Batches. Older releases keep working. They run members and callbacks, but do not enqueue callbacks.
+-- Batches.
 
 CREATE TABLE {schema}.batch (
   batch         bigint NOT NULL GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
@@ -55,7 +55,7 @@ CREATE TABLE {schema}.batch_watch (
 );
 CREATE INDEX batch_watch_by_kind ON {schema}.batch_watch (awaits);
 
--- Triggers, so that an older release's retention also preserves the outcomes of members.
+-- Preserve the outcomes of the members that ledger retention deletes.
 CREATE TRIGGER delivery_state_batch_outcome AFTER DELETE ON {schema}.delivery_state REFERENCING OLD TABLE AS deleted
 FOR EACH STATEMENT EXECUTE FUNCTION {schema}.keep_batch_outcomes();
 CREATE TRIGGER job_result_batch_outcome AFTER DELETE ON {schema}.job_result REFERENCING OLD TABLE AS deleted

@@ -1,4 +1,4 @@
--- Find the sign-in links and sessions of a tenant or a user, to revoke them. Older releases keep working.
+-- Find the sign-in links and sessions of a tenant or a user, to revoke them.
 
 -- A customer has exactly one tenant. The tenants of a staff token could exceed the size of an index entry.
 CREATE INDEX operator_token_by_tenant ON {schema}.operator_token (tenants) WHERE role = 'customer';

@@ -1,3 +1,3 @@
--- The retention periods that `redrive init` chose. Null in an existing ledger. Older releases keep working, and ignore them.
+-- The retention periods that `redrive init` chose. Null in an existing ledger.
 
 ALTER TABLE {schema}.retention ADD COLUMN default_rules text;

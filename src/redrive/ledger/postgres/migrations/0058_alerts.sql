@@ -1,4 +1,4 @@
--- The incidents that alerts are tracking. Only workers with the alerts setting use it. Older releases keep working.
+-- The incidents that alerts are tracking. Only workers with the alerts setting use it.
 
 CREATE TABLE {schema}.alert_group (
   name       text NOT NULL PRIMARY KEY,

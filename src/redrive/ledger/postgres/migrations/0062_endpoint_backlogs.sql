@@ -1,4 +1,3 @@
--- Notices of blocked endpoints. Older releases keep working.
--- endpoint_expired_dead_letters reads the time at which this migration was applied.
+-- Notices of blocked endpoints.
 
 ALTER TABLE {schema}.managed_endpoint ADD COLUMN notified_blocker bigint;  -- the dead letter of its last "blocked" notice

@@ -1,5 +1,4 @@
--- Erasure of tenants. Older releases keep working, but their `redrive ledger verify` reports redacted audit entries as
--- edited.
+-- Erasure of tenants.
 
 -- The latest erasure of each tenant.
 CREATE TABLE {schema}.tenant_erasure (
@@ -28,7 +27,7 @@ BEGIN
 END
 $$;
 
--- See ledger/tables/audit_tenants.py. The digest does not cover this column, and older releases leave it null.
+-- See ledger/tables/audit_tenants.py. The digest does not cover this column. It is null in entries from before this migration.
 ALTER TABLE {schema}.audit ADD COLUMN tenant text;
 CREATE INDEX audit_by_tenant ON {schema}.audit (tenant, audit);
 

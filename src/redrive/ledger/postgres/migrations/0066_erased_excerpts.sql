@@ -1,4 +1,4 @@
--- An erasure may clear an attempt's excerpt and message. Older releases keep working.
+-- An erasure may clear an attempt's excerpt and message.
 
 DROP TRIGGER attempt_no_update ON {schema}.attempt;
 CREATE TRIGGER attempt_no_update BEFORE UPDATE ON {schema}.attempt FOR EACH ROW

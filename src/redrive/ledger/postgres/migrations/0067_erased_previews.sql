@@ -1,4 +1,4 @@
--- An erasure may remove a tenant from the stored preview of a shared replay. Older releases keep working.
+-- An erasure may remove a tenant from the stored preview of a shared replay.
 
 DROP TRIGGER redrive_frozen ON {schema}.redrive;
 CREATE TRIGGER redrive_frozen BEFORE UPDATE ON {schema}.redrive FOR EACH ROW

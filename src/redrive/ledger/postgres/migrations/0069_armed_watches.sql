@@ -1,4 +1,4 @@
--- Workers poll only the batches whose watch is not armed. Older releases keep working, and poll every open batch.
+-- Workers poll only the batches whose watch is not armed.
 
 -- A delivery that will signal its next change. The watch is armed while this equals seq.
 ALTER TABLE {schema}.batch_watch ADD COLUMN armed_seq bigint;

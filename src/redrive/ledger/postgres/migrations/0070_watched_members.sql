@@ -1,4 +1,4 @@
--- A watched member signals its batch when it finishes or is replayed. Older releases keep working.
+-- A watched member signals its batch when it finishes or is replayed.
 
 -- 1 if a batch has armed a watch on this delivery. A dead delivery cannot be updated, so it always signals.
 ALTER TABLE {schema}.delivery_state ADD COLUMN is_watched smallint;

@@ -1,4 +1,4 @@
--- A watched dead letter signals its batch when it is discarded or has a late success. Older releases keep working.
+-- A watched dead letter signals its batch when it is discarded or has a late success.
 
 CREATE TRIGGER dead_letter_batch_signal AFTER UPDATE OF state ON {schema}.dead_letter
 FOR EACH ROW WHEN (NEW.state = 'discarded') EXECUTE FUNCTION {schema}.signal_batches();

@@ -1,5 +1,4 @@
--- Parking of throttled deliveries: see functions/claim_parking.sql. Older releases keep working. They claim through the
--- same functions, and read a parked delivery as a scheduled one (stage 1) that has become due.
+-- Parking of throttled deliveries: see functions/claim_parking.sql.
 
 -- True while a delivery is parked, and false from its return to the ready queue until its lease.
 ALTER TABLE {schema}.delivery_state ADD COLUMN parked boolean;
@@ -50,8 +49,7 @@ EXECUTE FUNCTION {schema}.wake_for_delivery();
 CREATE INDEX delivery_state_parked ON {schema}.delivery_state (route, lane, share, flow, priority, available_at, seq)
   WHERE disposition = 0 AND parked;
 
--- delivery_state_asleep and delivery_state_due without the parked deliveries. Older releases need those two indexes, and
--- "+ 0" keeps claims from using them.
+-- delivery_state_asleep and delivery_state_due without the parked deliveries. "+ 0" keeps claims from using them.
 CREATE INDEX delivery_state_scheduled ON {schema}.delivery_state (available_at, seq)
   WHERE disposition = 0 AND hold = 0 AND stage + 0 = 1 AND parked IS NOT TRUE;
 CREATE INDEX delivery_state_claimable ON {schema}.delivery_state (available_at)

@@ -1,4 +1,4 @@
--- Wake parked flows when their limit is relaxed, or no longer applies to them. Older releases keep working.
+-- Wake parked flows when their limit is relaxed, or no longer applies to them.
 
 CREATE TRIGGER gate_relaxed
 AFTER UPDATE OF paused_until, blocked_until, breaker, breaker_until, interval_ns, burst, concurrency ON {schema}.gate

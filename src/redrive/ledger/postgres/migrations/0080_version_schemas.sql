@@ -1,5 +1,4 @@
--- Schemas for single versions of an event type, and idempotency keys of endpoints. Older releases keep working until a
--- version has a schema. See ledger/features.py.
+-- Schemas for single versions of an event type, and idempotency keys of endpoints.
 
 CREATE TABLE {schema}.version_schema (
   event_type text    NOT NULL,
@@ -11,5 +10,3 @@ CREATE TABLE {schema}.version_schema (
 
 ALTER TABLE {schema}.managed_endpoint ADD COLUMN idempotency_key text;
 ALTER TABLE {schema}.managed_endpoint ADD COLUMN request_digest text;  -- of the arguments that the key was first used with
-
-{record version_schemas}

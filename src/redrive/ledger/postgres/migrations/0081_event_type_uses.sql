@@ -1,5 +1,4 @@
--- How each event type has been used, which keeps job types private. See ledger/tables/event_type_uses.py. Older
--- releases keep working, and publish through the functions that have the rule.
+-- How each event type has been used, which keeps job types private. See ledger/tables/event_type_uses.py.
 
 CREATE TABLE {schema}.event_type_use (
   event_type   text     NOT NULL,

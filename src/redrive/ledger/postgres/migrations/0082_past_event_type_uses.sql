@@ -1,5 +1,5 @@
 -- Derive the uses of event types from history. This blocks no reads or writes, and the previous migration's trigger
--- records the events that are published meanwhile. Older releases keep working.
+-- records the events that are published meanwhile.
 
 INSERT INTO {schema}.event_type_use
 WITH past AS MATERIALIZED (

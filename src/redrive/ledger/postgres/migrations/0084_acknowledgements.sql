@@ -1,4 +1,4 @@
--- Alerts on dead letters. Older releases keep working.
+-- Alerts on dead letters.
 
 -- Existing dead letters get the time 0, without a rewrite of the table, so that an upgrade raises no alert.
 ALTER TABLE {schema}.dead_letter ADD COLUMN acknowledged_at bigint DEFAULT 0;

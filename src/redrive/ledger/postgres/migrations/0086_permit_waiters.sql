@@ -1,5 +1,4 @@
--- Turns at a full concurrency limit: see functions/claim_waiters.sql. Older releases keep working, and take turns too,
--- because they claim through the same functions.
+-- Turns at a full concurrency limit: see functions/claim_waiters.sql.
 
 ALTER TABLE {schema}.gate ADD COLUMN waiters text;   -- JSON, or null if no route waits for a permit
 

@@ -1,4 +1,4 @@
--- Allow tokens with the portal role. Older releases keep working, and refuse these tokens.
+-- Allow tokens with the portal role.
 
 -- Existing rows passed a stricter check, so they need no scan.
 ALTER TABLE {schema}.operator_token DROP CONSTRAINT operator_token_role_check,

@@ -1,5 +1,4 @@
--- Store a code beside each reason that a decision reads: see templates/reason_codes.sql. Older releases keep working, and
--- leave the codes null.
+-- Store a code beside each reason that a decision reads: see templates/reason_codes.sql.
 
 ALTER TABLE {schema}.transition ADD COLUMN reason_code text;
 -- Only for destination.disable. The digest does not cover this column.

@@ -1,5 +1,4 @@
--- Limits that each tenant or webhook destination inherits: see limits/inheritance.py. Older releases keep working until
--- the first such limit is set.
+-- Limits that each tenant or webhook destination inherits: see limits/inheritance.py.
 
 ALTER TABLE {schema}.gate ADD COLUMN exempt smallint;   -- 1, or null if the scope inherits
 

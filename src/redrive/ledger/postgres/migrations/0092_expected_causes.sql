@@ -1,5 +1,4 @@
--- Causes that an operator has marked as expected. Older releases keep working, and treat their dead letters like
--- others until a newer worker has acknowledged them.
+-- Causes that an operator has marked as expected.
 
 CREATE TABLE {schema}.expected_cause (
   mark        text    PRIMARY KEY,  -- exp_...

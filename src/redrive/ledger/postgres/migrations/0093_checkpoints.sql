@@ -1,4 +1,4 @@
--- Checkpoints of jobs. Older releases keep working until the first one is saved.
+-- Checkpoints of jobs.
 
 CREATE TABLE {schema}.job_checkpoint (
   seq   bigint NOT NULL PRIMARY KEY,
@@ -8,5 +8,3 @@ CREATE TABLE {schema}.job_checkpoint (
 
 -- A producer that merges jobs must know which have a checkpoint, but not its value.
 GRANT SELECT (seq) ON {schema}.job_checkpoint TO PUBLIC;
-
-{record checkpoints}

@@ -1,3 +1,3 @@
--- Lets the health survey find halted replays without reading the others. Older releases keep working.
+-- Lets the health survey find halted replays without reading the others.
 
 CREATE INDEX redrive_halted ON {schema}.redrive (said_at) WHERE state = 'halted';

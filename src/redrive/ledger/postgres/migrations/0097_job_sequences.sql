@@ -1,6 +1,6 @@
 -- A job's sequence spans destinations. Stored jobs keep their positions and their on_dead.
 
--- This repeats order_digest_1, which an upgrade installs only after its migrations.
+-- This repeats order_digest, which an upgrade installs only after its migrations.
 UPDATE {schema}.order_member m SET key_id = (
   SELECT ('x' || encode(substr(sha256(convert_to(string_agg(
            CASE WHEN code < 127 THEN c.letter

@@ -1,5 +1,4 @@
--- Retention: a delivery that ended long ago is taken whole, and its identity stays as a tombstone. Releases that do not
--- know this step go on working: they add no tombstones, and what they note about one is dropped here.
+-- Retention: a delivery that ended long ago is taken whole, and its identity stays as a tombstone.
 
 ALTER TABLE identity ADD COLUMN purged_at INTEGER;  -- when retention took the delivery; a tombstone from then on
 CREATE INDEX identity_purged ON identity (purged_at) WHERE purged_at IS NOT NULL;

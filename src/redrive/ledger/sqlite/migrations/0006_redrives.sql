@@ -1,4 +1,4 @@
--- Redrives: dead letters that are brought back together, as one plan. Releases that do not know this step go on working.
+-- Redrives: dead letters that are brought back together, as one plan.
 
 CREATE TABLE redrive (
   redrive         INTEGER NOT NULL PRIMARY KEY,

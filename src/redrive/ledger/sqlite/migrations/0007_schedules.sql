@@ -1,5 +1,5 @@
--- Schedules, and what became of each of their due times. Releases that do not know this step go on working. A ledger may
--- stand beside an application's tables, and many have one that is called schedule.
+-- Schedules, and what became of each of their due times. A ledger may stand beside an application's tables, and many
+-- have one that is called schedule.
 
 CREATE TABLE job_schedule (
   name       TEXT    NOT NULL PRIMARY KEY,

@@ -1,5 +1,5 @@
--- Who may use the console and the API: bearer tokens, and the links and sessions that stand for them. Secrets are kept as
--- digests alone. Releases that do not know this step go on working.
+-- Who may use the console and the API: bearer tokens, and the links and sessions that stand for them. Secrets are kept
+-- as digests alone.
 
 CREATE TABLE operator_token (
   operator_token INTEGER NOT NULL PRIMARY KEY,

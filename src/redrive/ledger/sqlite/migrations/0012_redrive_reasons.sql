@@ -1,4 +1,3 @@
--- Why deliveries of a redrive failed again or were skipped: who watches it asks every few seconds. Releases that do not know
--- this step go on working.
+-- Why deliveries of a redrive failed again or were skipped: who watches it asks every few seconds.
 
 CREATE INDEX redrive_item_reasons ON redrive_item (redrive, state, why, at) WHERE state IN ('failed', 'skipped');

@@ -1,4 +1,4 @@
--- Dead letters imported from message brokers. Older releases keep working, but nothing is imported while they run.
+-- Dead letters imported from message brokers.
 
 -- One row per imported message. It is deleted together with the delivery's tombstone.
 CREATE TABLE foreign_letter (

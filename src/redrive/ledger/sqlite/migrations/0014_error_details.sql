@@ -1,4 +1,4 @@
--- Exception details and idempotent handlers. Older releases keep working, and leave the new columns empty.
+-- Exception details and idempotent handlers.
 
 -- The file, line and function that raised the exception.
 ALTER TABLE attempt ADD COLUMN location TEXT;

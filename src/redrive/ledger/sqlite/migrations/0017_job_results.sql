@@ -1,4 +1,4 @@
--- Job results and progress. Older releases keep working, but their ledger retention does not delete these rows.
+-- Job results and progress.
 
 -- A successful job's return value. A job that returned None has no row.
 CREATE TABLE job_result (

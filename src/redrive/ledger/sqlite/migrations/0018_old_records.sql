@@ -1,4 +1,4 @@
--- Let ledger retention delete finished pauses and replays. Older releases keep working.
+-- Let ledger retention delete finished pauses and replays.
 
 DROP TRIGGER pause_no_delete;
 CREATE TRIGGER pause_no_delete BEFORE DELETE ON pause
@@ -15,5 +15,5 @@ CREATE TRIGGER redrive_item_no_delete BEFORE DELETE ON redrive_item
 WHEN OLD.state = 'under_way' OR NOT EXISTS (SELECT 1 FROM purging)
 BEGIN SELECT RAISE(ABORT, 'redrive: an item is kept'); END;
 
--- The slots that only webhooks use. Older releases leave it at 0.
+-- The slots that only webhooks use.
 ALTER TABLE worker ADD COLUMN webhook_slots INTEGER NOT NULL DEFAULT 0;

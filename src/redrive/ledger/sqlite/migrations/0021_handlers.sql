@@ -1,4 +1,4 @@
--- Stacks of failed attempts, and statistics by handler. Older releases keep working, and record neither.
+-- Stacks of failed attempts, and statistics by handler.
 
 -- The digest of the attempt's stack in error_stack.
 ALTER TABLE attempt ADD COLUMN stack INTEGER;

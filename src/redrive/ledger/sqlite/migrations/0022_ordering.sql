@@ -1,5 +1,4 @@
--- Locks and sequences. Older workers keep running and cannot break either guarantee, but they start no blocked delivery.
--- Older releases cannot display a blocked delivery, and their `redrive verify` reports it as inconsistent.
+-- Locks and sequences.
 --
 -- A blocked delivery has hold 3, unless it has another hold, and 30000000000000000 is added to its deadline.
 

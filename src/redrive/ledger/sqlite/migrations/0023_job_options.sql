@@ -1,6 +1,4 @@
--- Named pools, and the options of individual jobs. Older releases keep working. Their workers never claim a job in a
--- named pool and ignore the other options, their ledger retention does not delete these rows, and their
--- `redrive ledger verify` reports the routes of jobs in named pools as wrong.
+-- Named pools, and the options of individual jobs.
 
 -- A job without options has no row.
 CREATE TABLE job_options (
@@ -9,5 +7,5 @@ CREATE TABLE job_options (
   options TEXT NOT NULL   -- JSON, see domain/job_options.py
 ) STRICT;
 
--- A JSON array of the pools that the worker runs, or [] for all. Null for an older release, which runs the default pool.
+-- A JSON array of the pools that the worker runs, or [] for all.
 ALTER TABLE worker ADD COLUMN pools TEXT;

@@ -1,4 +1,4 @@
--- Batches. Older releases keep working. They run members and callbacks, but do not enqueue callbacks.
+-- Batches.
 
 CREATE TABLE batch (
   batch         INTEGER NOT NULL PRIMARY KEY,
@@ -55,7 +55,7 @@ CREATE TABLE batch_watch (
 ) STRICT;
 CREATE INDEX batch_watch_by_kind ON batch_watch (awaits);
 
--- Triggers, so that an older release's retention also preserves the outcomes of members.
+-- Preserve the outcomes of the members that ledger retention deletes.
 CREATE TRIGGER delivery_state_batch_outcome AFTER DELETE ON delivery_state
 BEGIN UPDATE batch_member SET disposition = coalesce(disposition, OLD.disposition) WHERE seq = OLD.seq; END;
 CREATE TRIGGER job_result_batch_outcome AFTER DELETE ON job_result

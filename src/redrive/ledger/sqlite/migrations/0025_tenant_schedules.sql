@@ -1,5 +1,4 @@
--- Schedules that are created at run time. Older releases keep working: they do not read these tables, and leave the
--- schedules to newer workers.
+-- Schedules that are created at run time.
 
 CREATE TABLE tenant_schedule (
   tenant     TEXT    NOT NULL,

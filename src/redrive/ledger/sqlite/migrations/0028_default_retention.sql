@@ -1,3 +1,3 @@
--- The retention periods that `redrive init` chose. Null in an existing ledger. Older releases keep working, and ignore them.
+-- The retention periods that `redrive init` chose. Null in an existing ledger.
 
 ALTER TABLE retention ADD COLUMN default_rules TEXT;

@@ -1,4 +1,4 @@
--- The incidents that alerts are tracking. Only workers with the alerts setting use it. Older releases keep working.
+-- The incidents that alerts are tracking. Only workers with the alerts setting use it.
 
 CREATE TABLE alert_group (
   name       TEXT NOT NULL PRIMARY KEY,

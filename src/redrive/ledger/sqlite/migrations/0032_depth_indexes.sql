@@ -1,4 +1,4 @@
--- Count queue depth without reading the events held for customers' disabled endpoints. Older releases keep working.
+-- Count queue depth without reading the events held for customers' disabled endpoints.
 
 -- The webhooks of delivery_state_aside, except those held for a disabled destination. The number is the webhook route,
 -- so jobs never write this index. "+ 0" keeps the planner from considering it for other statements.

@@ -1,5 +1,4 @@
--- Replays reserve the places of their dead letters in sequences. Older releases keep working and honour reservations,
--- but their `redrive ledger verify` reports them as inconsistent.
+-- Replays reserve the places of their dead letters in sequences.
 
 -- The pending items up to this dead letter are reserved. Null until a replay first reserves, and 0 if it has nothing reserved.
 ALTER TABLE redrive ADD COLUMN reserved_to INTEGER;

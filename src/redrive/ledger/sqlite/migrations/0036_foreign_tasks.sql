@@ -1,4 +1,4 @@
--- One open dead letter per Celery task or BullMQ job. Older releases keep working, and leave the new column empty.
+-- One open dead letter per Celery task or BullMQ job.
 
 ALTER TABLE foreign_letter ADD COLUMN task_key TEXT;  -- see domain/task_identity.py
 

@@ -1,4 +1,4 @@
--- Observations of the queues in which replayed messages wait. Older releases keep working.
+-- Observations of the queues in which replayed messages wait.
 
 ALTER TABLE foreign_queue ADD COLUMN watch_clocks TEXT;  -- JSON: a WatchClock per broker queue
 ALTER TABLE foreign_queue ADD COLUMN stalls TEXT;        -- JSON: a list of QueueStall

@@ -1,5 +1,4 @@
--- Erasure of tenants. Older releases keep working, but their `redrive ledger verify` reports redacted audit entries as
--- edited.
+-- Erasure of tenants.
 
 -- The latest erasure of each tenant.
 CREATE TABLE tenant_erasure (
@@ -10,7 +9,7 @@ CREATE TABLE tenant_erasure (
 ) STRICT;
 CREATE INDEX tenant_erasure_due ON tenant_erasure (due_at) WHERE due_at IS NOT NULL;
 
--- See ledger/tables/audit_tenants.py. The digest does not cover this column, and older releases leave it null.
+-- See ledger/tables/audit_tenants.py. The digest does not cover this column. It is null in entries from before this migration.
 ALTER TABLE audit ADD COLUMN tenant TEXT;
 CREATE INDEX audit_by_tenant ON audit (tenant, audit);
 

@@ -1,4 +1,4 @@
--- Find a tenant's rows without reading those of other tenants. Older releases keep working.
+-- Find a tenant's rows without reading those of other tenants.
 
 -- Other events are found through their deliveries, so publishing to a subscriber does not write this index.
 CREATE INDEX event_unreferenced ON event (tenant, event_seq) WHERE fan_out = 0 OR purged_at + 0 IS NOT NULL;

@@ -1,4 +1,4 @@
--- A watched member signals its batch when it changes. Older releases keep working, and poll every open batch.
+-- A watched member signals its batch when it changes.
 
 -- A delivery that will signal its next change. The watch is armed while this equals seq.
 ALTER TABLE batch_watch ADD COLUMN armed_seq INTEGER;

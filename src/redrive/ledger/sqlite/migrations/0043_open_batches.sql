@@ -1,4 +1,4 @@
--- Lets workers find an open batch that has lost its watch or its signal. Older releases keep working.
+-- Lets workers find an open batch that has lost its watch or its signal.
 
 CREATE INDEX batch_open ON batch (batch) WHERE closed_at IS NULL;
 

@@ -1,5 +1,4 @@
--- Circuit breakers that probe with another type of work: see domain/breaker_evidence.py. Older releases keep working.
--- They delete a window when its breaker changes state, and the next probe is then the next delivery in line.
+-- Circuit breakers that probe with another type of work: see domain/breaker_evidence.py.
 
 ALTER TABLE breaker_window ADD COLUMN evidence TEXT;         -- JSON
 ALTER TABLE breaker_window ADD COLUMN search_cursor TEXT;    -- JSON: see maintenance/breaker_probes.py

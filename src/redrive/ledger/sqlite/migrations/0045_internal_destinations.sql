@@ -1,10 +1,6 @@
--- Internal destinations, whose tenant is empty, and channels. Older releases keep working until a destination uses
--- either. See ledger/features.py.
+-- Internal destinations, whose tenant is empty, and channels.
 
 ALTER TABLE event ADD COLUMN channels TEXT;  -- sorted, and separated by spaces
-
-{record internal_destinations}
-{record channels}
 
 -- Events that named a destination and got no delivery.
 CREATE INDEX event_unsent ON event (accepted_at) WHERE fan_out = 0 AND destination IS NOT NULL;

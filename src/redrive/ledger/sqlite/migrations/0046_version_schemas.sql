@@ -1,5 +1,4 @@
--- Schemas for single versions of an event type, and idempotency keys of endpoints. Older releases keep working until a
--- version has a schema. See ledger/features.py.
+-- Schemas for single versions of an event type, and idempotency keys of endpoints.
 
 CREATE TABLE version_schema (
   event_type TEXT    NOT NULL,
@@ -11,5 +10,3 @@ CREATE TABLE version_schema (
 
 ALTER TABLE managed_endpoint ADD COLUMN idempotency_key TEXT;
 ALTER TABLE managed_endpoint ADD COLUMN request_digest TEXT;  -- of the arguments that the key was first used with
-
-{record version_schemas}

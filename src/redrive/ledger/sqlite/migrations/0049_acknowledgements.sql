@@ -1,4 +1,4 @@
--- Alerts on dead letters. Older releases keep working.
+-- Alerts on dead letters.
 
 -- Existing dead letters get the time 0, so that an upgrade raises no alert.
 ALTER TABLE dead_letter ADD COLUMN acknowledged_at INTEGER;

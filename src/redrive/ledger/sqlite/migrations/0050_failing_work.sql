@@ -1,5 +1,4 @@
--- The failure streak of each tenant's jobs of one type. See domain/blame.py. Older releases keep working, and run
--- postponed jobs when they are due.
+-- The failure streak of each tenant's jobs of one type. See domain/blame.py.
 
 CREATE TABLE failing_work (
   destination TEXT    NOT NULL,  -- empty for jobs without one

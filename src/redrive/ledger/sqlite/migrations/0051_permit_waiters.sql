@@ -1,3 +1,3 @@
--- Turns at a full concurrency limit: see sqlite/waiters.py. Older releases keep working, but do not take turns.
+-- Turns at a full concurrency limit: see sqlite/waiters.py.
 
 ALTER TABLE gate ADD COLUMN waiters TEXT;   -- JSON, or null if no route waits for a permit

@@ -1,4 +1,4 @@
--- Allow tokens with the portal role. Older releases keep working, and refuse these tokens.
+-- Allow tokens with the portal role.
 
 -- SQLite cannot alter a CHECK constraint, so the table is rebuilt to allow the portal role. It is copied aside instead
 -- of renamed, because a rename fails if one of the application's own views is broken.

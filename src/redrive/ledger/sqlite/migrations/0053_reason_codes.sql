@@ -1,5 +1,4 @@
--- Store a code beside each reason that a decision reads: see templates/reason_codes.sql. Older releases keep working, and
--- leave the codes null.
+-- Store a code beside each reason that a decision reads: see templates/reason_codes.sql.
 
 ALTER TABLE transition ADD COLUMN reason_code TEXT;
 ALTER TABLE audit ADD COLUMN reason_code TEXT;         -- only for destination.disable; the digest does not cover it

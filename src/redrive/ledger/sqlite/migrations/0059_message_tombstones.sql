@@ -1,4 +1,4 @@
--- The tenants of queue messages whose deliveries are deleted. Older releases keep working.
+-- The tenants of queue messages whose deliveries are deleted.
 
 CREATE TABLE message_tombstone (
   id_hash   INTEGER NOT NULL,
