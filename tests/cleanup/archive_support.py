@@ -7,7 +7,7 @@ import secrets
 import sqlite3
 import threading
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import closing, contextmanager, suppress
 from datetime import UTC, datetime
 from pathlib import Path
@@ -19,6 +19,8 @@ from tests.support.ledger_templates import empty_database
 from tests.support.swept_support import HOLDS, POLICY, Swept
 
 from redrive import Redrive
+from redrive.cleanup.checks.check import check_policy
+from redrive.cleanup.setup.installation import plan_install
 
 AT = datetime(2026, 8, 21, 2, tzinfo=UTC)
 ARCHIVED = {**POLICY, "holds": HOLDS, "archive": "30d"}
@@ -50,6 +52,14 @@ def end_undo_period(swept: Swept) -> None:
         "UPDATE redrive_archive SET expires_at = 1, erase_at = 1 WHERE erase_at IS NOT NULL",
         "UPDATE redrive_outbox SET due_at = 1",
     )
+
+
+def errors_after_installing(app: Redrive, names: Collection[str]) -> list[str]:
+    """Return the errors that some policies of one database would have after ``sweep install``, and change nothing."""
+    policies = [app.sweeps.policy(name) for name in names]
+    with app.cleanup_policies.target(policies[0].name).dry_run_transaction() as db:
+        plan_install(db, policies).apply(db)
+        return [finding.what for policy in policies for finding in check_policy(db, policy) if finding.stops]
 
 
 def upkeep(app: Redrive) -> None:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.cleanup.archive_support import add_notes, contents, expire, run_sweep
+from tests.cleanup.archive_support import add_notes, contents, expire, role_url, run_sweep
 from tests.compatibility.sample_archive import HOLDS, POLICY, SWEEP, fill, has_archives, notes_policy
 from tests.support import stored
 from tests.support.swept_support import Swept
@@ -18,6 +19,24 @@ from redrive.errors import ConfigError
 pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("upgrade-deletes-no-more")]
 VERSIONS = stored.versions("swept.sqlite.sql")
 WITH_ARCHIVES = [version for version in VERSIONS if has_archives(version)]
+WITH_CURRENT_FORMAT = stored.versions("swept.sqlite.sql", since="0.8.0")
+LAST_BUILD = "1.0.0rc2.dev0+244cc2f"
+POSTGRES_OBJECTS = r"""
+SELECT concat_ws(' ', relname, relkind, reloptions, attname, format_type(atttypid, atttypmod), attnotnull, attidentity)
+FROM pg_class JOIN pg_attribute ON attrelid = oid
+WHERE relname LIKE 'redrive%' AND relkind IN ('r', 'v') AND attnum > 0 AND NOT attisdropped
+UNION SELECT indexdef FROM pg_indexes WHERE tablename LIKE 'redrive%'
+UNION SELECT concat(conrelid::regclass, pg_get_constraintdef(oid)) FROM pg_constraint
+WHERE conrelid::regclass::text LIKE '%redrive%' AND contype <> 'n'
+UNION SELECT pg_get_triggerdef(oid) FROM pg_trigger WHERE NOT tgisinternal
+UNION SELECT concat(proname, prosrc) FROM pg_proc WHERE proname LIKE 'redrive%'
+UNION SELECT concat(tablename, policyname, qual) FROM pg_policies
+"""
+SQLITE_OBJECTS = """
+SELECT printf('%s %s %s %d %d', object.name, field.name, field.type, field."notnull", field.pk)
+FROM sqlite_master AS object, pragma_table_info(object.name) AS field WHERE object.name GLOB 'redrive_*'
+UNION SELECT sql FROM sqlite_master WHERE name GLOB 'redrive_*' AND type <> 'table'
+"""
 
 
 @pytest.fixture
@@ -28,8 +47,92 @@ def swept(url: str, tmp_path: Path) -> Iterator[Swept]:
     database.engine.dispose()
 
 
+def installed_objects(swept: Swept) -> set[str]:
+    """Describe redrive's columns, indexes, triggers and functions, without the schema that contains them."""
+    query = SQLITE_OBJECTS if swept.engine.name == "sqlite" else POSTGRES_OBJECTS
+    with swept.engine.begin() as db:
+        objects = db.exec_driver_sql(query, execution_options={"no_parameters": True}).scalars()
+        return {re.sub(r"\b(public|redrive_cleanup)\.", "", text) for text in objects}
+
+
+def without_installing(swept: Swept, version: str, url: str | None = None) -> Redrive:
+    app = Redrive(swept.ledger, cleanup={"notes": {**notes_policy(version), "database": url or swept.url}})
+    app.init()
+    return app
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.full_except("0.6.0", LAST_BUILD)
+def test_upgraded_tables_equal_those_of_a_new_installation(version: str, swept: Swept) -> None:
+    stored.load(version, swept.url, "swept")
+    with swept.app(notes=notes_policy(version)) as app:
+        upgraded = installed_objects(swept)
+        app.sweeps.uninstall(force=True)
+        assert installed_objects(swept) == set()
+        app.sweeps.install()
+    assert upgraded == installed_objects(swept)
+
+
+@pytest.mark.parametrize("version", [version for version in VERSIONS if version not in WITH_CURRENT_FORMAT])
+@pytest.mark.full_except("0.7.0")
+def test_earlier_format_is_refused_until_it_is_upgraded(version: str, swept: Swept) -> None:
+    stored.load(version, swept.url, "swept")
+    swept.do("DELETE FROM hold")
+    with without_installing(swept, version) as app:
+        actions = [lambda: app.sweeps.run("notes"), lambda: list(app.sweeps.plan("notes"))]
+        if has_archives(version):
+            swept.do("UPDATE redrive_archive SET expires_at = 1, due_at = 1")
+            actions.append(lambda: app.sweeps.restore(SWEEP, reason="mistake"))
+        for action in actions:
+            with pytest.raises(ConfigError) as refusal:
+                action()
+            assert "redrive sweep install" in refusal.value.hint
+        app.run(burst=True)
+        assert swept.notes() == [1, 4, 5]
+        if has_archives(version):
+            assert app.sweeps.show(SWEEP).archive.records == 2
+            app.sweeps.install()
+            app.run(burst=True)
+            assert app.sweeps.show(SWEEP).archive.erased == 2
+
+
+@pytest.mark.parametrize("version", WITH_CURRENT_FORMAT)
+@pytest.mark.full_except(LAST_BUILD)
+def test_current_format_needs_no_upgrade(version: str, swept: Swept) -> None:
+    stored.load(version, swept.url, "swept")
+    add_notes(swept, 6)
+    with without_installing(swept, version) as app:
+        sweep = run_sweep(app)
+        assert swept.notes() == [1, 4, 5]
+        assert app.sweeps.restore(SWEEP, reason="mistake").restored == 2
+        assert expire(swept, app, sweep) == []
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("url", ["postgres"], indirect=True)
+@pytest.mark.parametrize(
+    "statement",
+    ["CREATE PUBLICATION warehouse FOR ALL TABLES", "CREATE VIEW report AS TABLE redrive_cleanup.redrive_archive"],
+)
+def test_upgrade_keeps_an_obsolete_column_that_others_read(swept: Swept, statement: str) -> None:
+    stored.load(LAST_BUILD, swept.url, "swept")
+    swept.do(statement)
+    with swept.app(notes=notes_policy(LAST_BUILD)) as app:
+        assert app.sweeps.install_sql() == ""
+    assert any("redrive_archive r due_at" in text for text in installed_objects(swept))
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("url", ["postgres"], indirect=True)
+def test_upgrade_leaves_the_obsolete_objects_of_another_role(swept: Swept) -> None:
+    stored.load(LAST_BUILD, swept.url, "swept")
+    grant = "SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public, redrive_cleanup"
+    with role_url(swept, grant) as url, without_installing(swept, LAST_BUILD, url) as app:
+        assert app.sweeps.install() == ["notes"]
+
+
 @pytest.mark.parametrize("version", WITH_ARCHIVES)
-@pytest.mark.full_except("0.6.0", "0.7.0", "1.0.0rc2.dev0+244cc2f")
+@pytest.mark.full_except("0.6.0", "0.7.0", LAST_BUILD)
 def test_archive_restores_exactly(version: str, swept: Swept) -> None:
     fill(swept)
     original = contents(swept)
@@ -42,7 +145,7 @@ def test_archive_restores_exactly(version: str, swept: Swept) -> None:
 
 
 @pytest.mark.parametrize("version", WITH_ARCHIVES)
-@pytest.mark.full_except("0.6.0", "0.7.0", "1.0.0rc2.dev0+244cc2f")
+@pytest.mark.full_except("0.6.0", "0.7.0", LAST_BUILD)
 def test_hold_keeps_an_archived_record_until_it_is_released(version: str, swept: Swept) -> None:
     stored.load(version, swept.url, "swept")
     swept.do("UPDATE hold SET note = 2")
@@ -61,7 +164,7 @@ def test_archive_follows_its_stored_samples_to_a_renamed_tenant(version: str, sw
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-@pytest.mark.full_except("0.3.0+35eea32", "0.7.0", "1.0.0rc2.dev0+244cc2f")
+@pytest.mark.full_except("0.3.0+35eea32", "0.7.0", LAST_BUILD)
 def test_holds_protect_live_rows_and_cannot_be_dropped_from_the_policy(version: str, swept: Swept) -> None:
     stored.load(version, swept.url, "swept")
     policy = notes_policy(version)
@@ -86,7 +189,7 @@ def test_holds_protect_live_rows_and_cannot_be_dropped_from_the_policy(version: 
 @pytest.mark.promise("sweep-confirms-first")
 @pytest.mark.parametrize("changes", [{}, {"keep": "90d"}], ids=["unchanged", "widened"])
 def test_only_a_widened_policy_awaits_confirmation_after_the_upgrade(swept: Swept, changes: dict[str, Any]) -> None:
-    stored.load("1.0.0rc2.dev0+244cc2f", swept.url, "swept")
+    stored.load(LAST_BUILD, swept.url, "swept")
     # The limit exempts policies with an archive, and ignores backdated sweeps. The stored sweep had both.
     swept.do("UPDATE redrive_sweep SET began_at = due_at, subject = replace(subject, ' archive 315360000000000', '')")
     add_notes(swept, *range(100, 220))
@@ -111,7 +214,8 @@ def test_first_sweep_is_refused_if_the_tables_of_an_early_build_are_replicated(s
     swept.do("CREATE PUBLICATION warehouse FOR ALL TABLES")
     with Redrive(swept.ledger, cleanup={"notes": {**POLICY, "holds": HOLDS, "database": swept.url}}) as app:
         app.init()
-        for action in (lambda: run_sweep(app), app.sweeps.install):
-            with pytest.raises(ConfigError, match="warehouse"):
-                action()
+        with pytest.raises(ConfigError, match="earlier release"):
+            run_sweep(app)
+        with pytest.raises(ConfigError, match="warehouse"):
+            app.sweeps.install()
     assert swept.count("redrive_sweep") == 0

@@ -12,6 +12,7 @@ from typing import Final
 
 import sqlalchemy as sa
 
+from redrive.cleanup.archive_storage.archive_store import check_tables
 from redrive.cleanup.archives.archive_access import protect_archive
 from redrive.cleanup.archives.archive_migration import migrate_next
 from redrive.cleanup.archives.erasure import Eraser
@@ -19,7 +20,7 @@ from redrive.cleanup.archives.expiry import ArchiveExpiry
 from redrive.cleanup.archives.expiry_pauses import ExpiryPauses, read_expiry_pauses
 from redrive.cleanup.archives.known_policies import KnownPolicies
 from redrive.cleanup.archives.tenant_kinds import ambiguous_names, separate_tenant
-from redrive.cleanup.database.archive_tables import are_installed, tables_for
+from redrive.cleanup.database.archive_tables import tables_for
 from redrive.cleanup.deletion.orphans import OrphanWatch
 from redrive.cleanup.outcomes import REVIEW_INTERVAL_US, OutcomeTracker
 from redrive.cleanup.policies.policy import RetentionPolicy
@@ -109,7 +110,7 @@ class SweepMaintenance:
             if job.handler not in self._queue.handlers():
                 self._warn(policy, f"this worker has no handler {job.handler}")
         with target.read_transaction() as db:
-            is_installed = are_installed(db)
+            is_installed = check_tables(db)
         if is_installed:
             protect_archive(target)
         else:

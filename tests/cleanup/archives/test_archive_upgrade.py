@@ -16,7 +16,6 @@ from tests.cleanup.archive_support import (
     ARCHIVED,
     contents,
     end_undo_period,
-    run_sweep,
     stored_rows,
     tables_showing,
     upkeep,
@@ -67,7 +66,7 @@ def test_upgrade_keeps_every_value_and_reference(swept: Swept, way: str) -> None
     before, exported = stored.read_json("0.7.0", swept.url, "values").values()
     assert all("id" in row for row in stored_rows(swept))
     with current(swept, notes=ARCHIVED) as app:
-        assert any("0.7.0" in finding.what for finding in app.sweeps.check())
+        assert any(finding.stops and "sweep install" in finding.hint for finding in app.sweeps.check())
         if way == "script":
             run_script(swept, app.sweeps.install_sql())
             upkeep(app)
@@ -86,18 +85,11 @@ def test_upgrade_keeps_every_value_and_reference(swept: Swept, way: str) -> None
 
 
 @pytest.mark.full
-def test_current_worker_uses_the_archive_before_the_installation(swept: Swept) -> None:
-    stored.load("0.7.0", swept.url, "held")  # note 1 is archived, and note 2 is held
-    swept.do("DELETE FROM hold")
-    with current(swept, notes=ARCHIVED, uploads=UPLOADS) as app:
-        sweep, _ = run_sweep(app), run_sweep(app, "uploads")
-        assert (swept.notes(), swept.notes("upload")) == ([], [1, 2])
-        swept.do("INSERT INTO hold VALUES (1, 'acme', 2, NULL)")
-        end_undo_period(swept)
-        upkeep(app)
-        assert [app.sweeps.show(name).archive.records for name in (FIRST, sweep)] == [0, 1]
-        assert app.sweeps.restore(sweep, reason="mistake").restored == 1
-        assert app.sweeps.uninstall()
+def test_archive_can_be_uninstalled_without_an_upgrade(swept: Swept) -> None:
+    stored.load("0.7.0", swept.url, "held")
+    with current(swept, notes=ARCHIVED) as app:
+        assert app.sweeps.uninstall(force=True)
+        assert app.sweeps.uninstall_sql() == ""
 
 
 @pytest.mark.full

@@ -41,7 +41,7 @@ def qualified(swept: Swept, name: str) -> dict[str, Any]:
 def expire(app: Redrive, sweep: str) -> int:
     """End a sweep's undo period, and return the number of its records that stay."""
     with app.cleanup_policies.known.database_of(sweep).write_transaction() as db:
-        db.exec_driver_sql("UPDATE redrive_archive SET expires_at = 1, due_at = 1 WHERE records > 0")
+        db.exec_driver_sql("UPDATE redrive_archive SET expires_at = 1, erase_at = 1 WHERE records > 0")
     upkeep(app)
     return app.sweeps.show(sweep).archive.records
 

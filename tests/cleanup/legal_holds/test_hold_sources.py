@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
+from tests.cleanup.archive_support import errors_after_installing
 from tests.support import stored
 from tests.support.swept_support import HOLDS, POLICY, SPARE_FLAGS, Swept
 
@@ -234,7 +235,7 @@ def test_archived_rows_are_not_erased_until_a_removed_hold_source_is_retired(swe
         sweep(app)
     swept.do("INSERT INTO hold VALUES (1, 'acme', 1, NULL)")
     for forget, archived_parts in (([], 1), (["notes"], 0)):
-        swept.do("UPDATE redrive_archive SET expires_at = 1, due_at = 1")
+        swept.do("UPDATE redrive_archive SET expires_at = 1, erase_at = 1")
         with application(swept, {"swept": messages}) as app:
             app.sweeps.install(forget=forget)
             app.run(burst=True)
@@ -271,7 +272,7 @@ def test_hold_sources_of_an_earlier_release_are_found(swept: Swept, version: str
     before, after = CHANGES[change]
     for unaffected in (before, {"logs": LOGS}):
         with application(swept, unaffected) as app:
-            assert not any(finding.stops for finding in app.sweeps.check())
+            assert errors_after_installing(app, unaffected) == []
     assert_refused_until_retired(swept, after)
 
 
@@ -286,7 +287,7 @@ def test_a_child_that_no_installation_recorded_is_assumed(swept: Swept, change: 
     notes = {**NOTES, "children": [{"table": "line", "column": column, "where": "true"}]}
     with swept.app(notes=notes, swept=LINES) as app:
         swept.do("DROP TABLE redrive_policy")  # as earlier releases installed it
-        assert not any(finding.stops for finding in app.sweeps.check())
+        assert errors_after_installing(app, ["notes", "swept"]) == []
     assert_refused_until_retired(swept, CHANGES[change][1])
 
 

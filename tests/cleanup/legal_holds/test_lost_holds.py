@@ -10,7 +10,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
-from tests.cleanup.archive_support import end_undo_period, role_url, upkeep
+from tests.cleanup.archive_support import end_undo_period, errors_after_installing, role_url, upkeep
 from tests.support import stored
 from tests.support.swept_support import POLICY, SPARE_FLAGS, Swept
 
@@ -425,6 +425,9 @@ def test_a_role_that_cannot_record_a_new_path_sweeps_only_after_an_installation(
 def test_paths_of_an_earlier_release_are_protected(swept: Swept, version: str, lost_link: str) -> None:
     stored.load(version, swept.url, "hold-path")
     path = PATHS["second_step"]
-    assert not errors(swept, path.policies)
+    with application(swept, path.policies) as app:
+        assert errors_after_installing(app, path.policies) == []
     set_key(swept, "file", None)
+    assert "sweep install" in errors(swept, path.policies)
+    install(swept, path.policies)
     assert_refused_until_retired(swept, path.policies, lost_link)

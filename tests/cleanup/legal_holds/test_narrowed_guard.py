@@ -15,9 +15,11 @@ from tests.support.swept_support import POLICY, Swept
 from tests.support.waiting import until
 
 from redrive import Redrive
+from redrive.cleanup.database.ddl import Ddl
 from redrive.cleanup.deletion.batch import process_batch
 from redrive.cleanup.policies.policy import Holds
-from redrive.cleanup.setup.installation import install
+from redrive.cleanup.setup.installation import SchemaChange
+from redrive.cleanup.setup.triggers import TriggerChanges
 from redrive.errors import ConfigError
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("sweep-never-overtakes-a-hold")]
@@ -150,12 +152,14 @@ def test_batch_does_not_queue_behind_a_hold_that_waits_for_it(swept: Swept, app:
 
 @pytest.mark.parametrize("suffix", ["account", "~any"])
 @pytest.mark.full_except("~any")
-def test_batch_needs_both_triggers_or_the_one_of_earlier_releases(swept: Swept, app: Redrive, suffix: str) -> None:
+def test_batch_needs_both_triggers_or_the_one_for_every_tenant(swept: Swept, app: Redrive, suffix: str) -> None:
     swept.do(f'DROP TRIGGER "redrive_hold_placed_{suffix}" ON hold')
     with pytest.raises(ConfigError):
         run_batch(app)
     with app.cleanup_policies.target("accounts").write_transaction() as db:
-        install(db, [Holds("hold"), Holds("hold", tenant="account")])
+        triggers = TriggerChanges(db, Ddl(db))
+        triggers.require([Holds("hold"), Holds("hold", tenant="account")])
+        SchemaChange(list(triggers.statements())).apply(db)
     with open_batch(app) as deleted:
         assert deleted == 1
         assert must_wait(swept, OTHER_HOLD)

@@ -22,8 +22,8 @@ RecordKey = tuple[Any, ...]
 """The key of a row of the swept table, which identifies its record within one archived batch."""
 ROW_NUMBER: Final = "redrive_row"
 """The column of :meth:`Part.as_query` that contains each row's index."""
-FORMAT_MARKER: Final = "upgrade redrive to read this archive"
-"""A field of each stored layout. 0.6.0 fails on it, instead of treating the part as empty."""
+_FORMAT_MARKER: Final = "upgrade redrive to read this archive"
+"""A field without meaning in the layouts that 0.7.0 to 1.0.0rc1 stored."""
 
 
 class LiveColumn(NamedTuple):
@@ -75,12 +75,12 @@ class Layout:
 
     def dumps(self) -> str:
         """Return the stored form."""
-        return json.dumps({**asdict(self), FORMAT_MARKER: True})
+        return json.dumps(asdict(self))
 
     @classmethod
     def loads(cls, text: str) -> Self:
         """Parse the stored form."""
-        return cls(**{name: value for name, value in json.loads(text).items() if name != FORMAT_MARKER})
+        return cls(**{name: value for name, value in json.loads(text).items() if name != _FORMAT_MARKER})
 
     def document(self, row: Row) -> dict[str, Any]:
         """Return a row as a JSON object, for exports and job payloads."""

@@ -61,21 +61,21 @@ def quote_text(dialect: Dialect, text: str) -> str:
     return "E" + literal.replace("\\", "\\\\") if dialect == "postgres" and "\\" in text else literal
 
 
-def cell_position(dialect: Dialect, column: str, *, by_tag: bool | None = None) -> str:
+def cell_position(dialect: Dialect, column: str, *, by_tag: bool = False) -> str:
     """Return SQL for a column's position in an archived row, which is NULL if the row lacks the column.
 
-    By default, the SQL suits ``ARCHIVE_ROW``, which has names on PostgreSQL, and tags or names on SQLite.
+    The SQL suits ``ARCHIVE_ROW``. On PostgreSQL, ``by_tag`` makes it suit the table behind that view instead.
     """
-    template = "tagged_position" if (dialect == "sqlite" if by_tag is None else by_tag) else "named_position"
+    template = "tagged_position" if by_tag or dialect == "sqlite" else "named_position"
     return compose(template, dialect, name=quote_text(dialect, column), tag=quote_text(dialect, _tag(column))).strip()
 
 
-def cell_text(dialect: Dialect, column: str, *, by_tag: bool | None = None) -> str:
+def cell_text(dialect: Dialect, column: str, *, by_tag: bool = False) -> str:
     """Return SQL for the stored form of a column of an archived row."""
     return compose("cell_text", dialect, position=cell_position(dialect, column, by_tag=by_tag)).strip()
 
 
-def stored_key(dialect: Dialect, columns: Iterable[str], *, by_tag: bool | None = None) -> ColumnElement[Any]:
+def stored_key(dialect: Dialect, columns: Iterable[str], *, by_tag: bool = False) -> ColumnElement[Any]:
     """Return the search key of an archived row, which must be alone in the innermost FROM clause."""
     key = _join(dialect, [sa.literal_column(cell_text(dialect, column, by_tag=by_tag)) for column in sorted(columns)])
     if dialect == "postgres":

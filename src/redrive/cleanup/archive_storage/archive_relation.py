@@ -18,7 +18,7 @@ from redrive.cleanup.archive_storage.archive_keys import (
     search_key,
     stored_key,
 )
-from redrive.cleanup.archive_storage.archive_store import StoredPart, check_migrated, has_visible_rows, stores_tags
+from redrive.cleanup.archive_storage.archive_store import StoredPart, check_migrated, has_visible_rows
 from redrive.cleanup.database.archive_tables import ARCHIVE_PART, ARCHIVE_ROW
 from redrive.cleanup.database.columns import columns_equal, quote_table, read
 from redrive.cleanup.database.tables import compose, dialect_of
@@ -66,8 +66,6 @@ class ArchivedTable:
     view_columns: Collection[str]
     is_readable: bool
     """Whether the role is known to see all the rows."""
-    has_tags: bool = False
-    """Whether ``ARCHIVE_ROW`` has column tags, by which it is then indexed."""
 
     @classmethod
     def read(cls, db: Connection, table: str, former_names: Iterable[str] = ()) -> Self | None:
@@ -88,7 +86,6 @@ class ArchivedTable:
             layouts=[layout for part in parts if (layout := Layout.loads(part.layout)).deleted],
             view_columns=set(live_columns(db, ARCHIVE_ROW.name)),
             is_readable=is_readable and all(part.is_visible for part in parts),
-            has_tags=dialect_of(db) == "sqlite" and stores_tags(db),
         )
 
     def any_row(
@@ -144,7 +141,7 @@ class ArchivedTable:
         name = index_name(columns)
         if name in self.view_columns:
             return sa.literal_column(name)
-        return stored_key(self.dialect, columns, by_tag=self.has_tags)
+        return stored_key(self.dialect, columns)
 
     def has_hidden_rows(self) -> _Test:
         """Test whether the table has archived rows that the role may not read."""

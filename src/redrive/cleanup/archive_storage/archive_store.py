@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import secrets
 import time
 from collections import Counter
@@ -15,12 +14,12 @@ import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection
 from sqlalchemy.dialects.postgresql import OID, array
 
-from redrive.cleanup.archive_storage.archive_format import Layout, Part, RecordKey, live_columns
+from redrive.cleanup.archive_storage.archive_format import Layout, Part, RecordKey
 from redrive.cleanup.archive_storage.archive_keys import column_tags
 from redrive.cleanup.database.archive_tables import ARCHIVE, ARCHIVE_PART, ARCHIVE_ROW
 from redrive.cleanup.database.archive_values import Row, dump_row, load_row
 from redrive.cleanup.database.columns import TEXT, expression, quote_table
-from redrive.cleanup.database.tables import ROWS_PER_FETCH, dialect_of, sql_text, statement
+from redrive.cleanup.database.tables import ROWS_PER_FETCH, dialect_of, earlier_format_error, sql_text, statement
 from redrive.errors import ConfigError
 
 PAGE_BYTES: Final = 8_000_000
@@ -120,19 +119,26 @@ class StoredBatch:
         return Part(part.position, part.layout, list(read_rows(self._db, part, numbers).values()), part.source)
 
 
+def check_tables(db: Connection) -> bool:
+    """Return whether the archive is installed. Raises :class:`ConfigError` if its tables need an upgrade."""
+    is_current = stores_tags(db)
+    if is_current is False:
+        raise earlier_format_error("the archive")
+    return bool(is_current)
+
+
 def check_migrated(db: Connection) -> bool:
-    """Return whether the archive is installed. Raises :class:`ConfigError` if any of it has the format of 0.6.0."""
-    columns = live_columns(db, ARCHIVE_PART.name)
-    if columns and ("id" not in columns or db.scalar(unmigrated_batch()) is not None):
-        message = "the archive in the swept database has the format of an earlier release"
-        hint = "run `redrive sweep install`, with --database if no policy names this database any more"
-        raise ConfigError(message, param="cleanup", hint=hint)
-    return bool(columns)
+    """Return whether the archive is installed. Raises :class:`ConfigError` if any of it has an earlier format."""
+    is_installed = check_tables(db)
+    if is_installed and db.scalar(unmigrated_batch()) is not None:
+        raise earlier_format_error("the archive")
+    return is_installed
 
 
-def stores_tags(db: Connection) -> bool:
-    """Return whether the archive has been upgraded from 0.7.0, which stored the column names in each row."""
-    return bool(db.scalar(statement("stores_tags", dialect_of(db))))
+def stores_tags(db: Connection) -> bool | None:
+    """Return whether the archive's tables have column tags, as they do since 0.8.0, or None if there is no archive."""
+    has_tags = db.scalar(statement("stores_tags", dialect_of(db)))
+    return None if has_tags is None else bool(has_tags)
 
 
 def unmigrated_batch() -> sa.Select[Any]:
@@ -232,10 +238,6 @@ def new_part_id() -> int:
 def write_rows(db: Connection, archive: str, part: StoredPart, rows: Iterable[Row]) -> list[RecordKey]:
     """Store a new part on SQLite, unless it is empty, and return each row's record."""
     layout, records = part.layout, []
-    if stores_tags(db):
-        columns = column_tags(layout.columns)
-    else:
-        columns = db.scalar(statement("cell_positions", "sqlite"), {"names": json.dumps(layout.columns)})
 
     def encode() -> Iterator[tuple[dict[str, Any], int]]:
         for number, row in enumerate(rows, 1):
@@ -244,7 +246,7 @@ def write_rows(db: Connection, archive: str, part: StoredPart, rows: Iterable[Ro
             yield {"1part": part.id, "number": number, "cells": cells}, len(cells) + _VALUE_OVERHEAD_BYTES * len(row)
 
     for page in _paginate(encode()):
-        db.execute(sa.insert(ARCHIVE_ROW).values(**_row_values(layout), columns=columns), page)
+        db.execute(sa.insert(ARCHIVE_ROW).values(**_row_values(layout), columns=column_tags(layout.columns)), page)
     if records:
         db.execute(sa.insert(ARCHIVE_PART).values(_part_values(layout)), part_parameters(archive, part))
     return records

@@ -21,7 +21,7 @@ from redrive.cleanup.database.tables import own_time
 from redrive.cleanup.policies.policy import AfterDelete
 
 _CHECKED: Final = " after a reuse check"
-"""Follows the handler of an entry that has lookups, so that releases before 0.9.0, which ignore them, skip it."""
+"""Follows the handler in some entries that 0.9.0 to 1.0.0rc1 wrote."""
 _JOB_KEY: Final = re.compile(r"([^:]+):[^/]+/[0-9a-f]{32}/[0-9]+")
 WRITTEN_AT: Final = sa.cast(OUTBOX.c.payloads["written_at"].as_string(), sa.BigInteger)
 """When an entry was written. NULL if a release before 0.9.0 wrote it."""
@@ -78,7 +78,7 @@ def add(
     }
     entry = {"id": entry_id, **origin, **NO_INLINE_JOBS, "jobs": len(payloads), "due_at": now}
     db.execute(sa.insert(OUTBOX), {**entry, "payloads": {"written_at": now, "lookups": lookups}})
-    jobs = {"entry": entry_id, "handler": job.handler + (_CHECKED if lookups else ""), "payloads": payloads}
+    jobs = {"entry": entry_id, "handler": job.handler, "payloads": payloads}
     db.execute(sa.insert(OUTBOX_PAYLOAD), {**jobs, "source": part.source, "columns": list(job.columns)})
     return OutboxEntry(
         id=entry_id,

@@ -18,6 +18,7 @@ from redrive.cleanup.archive_storage.archive_store import (
     SAMPLE_SUFFIX,
     StoredBatch,
     StoredPart,
+    check_tables,
     delete_rows,
     new_part_id,
     paginate_rows,
@@ -27,7 +28,7 @@ from redrive.cleanup.archive_storage.archive_store import (
     write_part,
     write_rows,
 )
-from redrive.cleanup.archives.archive_access import can_protect, prepare_batch
+from redrive.cleanup.archives.archive_access import prepare_batch
 from redrive.cleanup.archives.archive_originals import changeable_tables, revert_changes
 from redrive.cleanup.archives.copy_statements import CopyPlan, CopyStatements, RowCopy
 from redrive.cleanup.archives.reuse_lookups import ReusePlanner, select_lookups
@@ -60,7 +61,7 @@ class Archiver:
         """Numbers the stored groups of rows in order of deletion."""
         self._statements = copy_statements(db, rows)
         self._plan = self._statements.plan
-        prepare_batch(db, protect=self._plan.can_protect)
+        prepare_batch(db)
         # The cached schema may be a minute old. Read the columns again, under locks that keep them from changing.
         if self._graph.is_postgres:
             db.execute(self._statements.table_locks)
@@ -171,18 +172,19 @@ def copy_statements(db: Connection, rows: Rows) -> CopyStatements:
 
 
 def _plan_copies(db: Connection, graph: Graph) -> CopyPlan:
+    check_tables(db)
     catalog = SchemaCatalog(db)
     jobs = resolve_jobs(catalog, graph)
     if graph.policy.archive_us is None:
         planners = {job.table: ReusePlanner.read(catalog, graph, job.table) for job in jobs if job.table}
-        return CopyPlan(jobs, planners, {}, set(), {}, can_protect(db))
+        return CopyPlan(jobs, planners, {}, set(), {})
     tables = {*(node.table for node in graph.deletion_order), *(link.table for link in graph.nullified)}
     inherited_tables = {table for table in tables if catalog.parts(table)[1:] and not catalog.is_partitioned(table)}
     reset_keys = {link: row_key_of(catalog, link) for link in dict.fromkeys(graph.nullified)}
     keys = [key for table in graph.deleted_tables if not graph.is_postgres for key in catalog.of(table) if key.enforced]
     is_indexed = graph.tenant is not None and catalog.has_index(graph.root.table, [graph.tenant.column])
     changeable, times = changeable_tables(catalog, graph), _sampled_times(db, graph)
-    return CopyPlan(jobs, {}, changeable, inherited_tables, reset_keys, can_protect(db), keys, is_indexed, times)
+    return CopyPlan(jobs, {}, changeable, inherited_tables, reset_keys, keys, is_indexed, times)
 
 
 def _sampled_times(db: Connection, graph: Graph) -> list[str]:

@@ -14,9 +14,8 @@ from typing import TYPE_CHECKING, Final
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.archive_storage.archive_format import use_exact_text
 from redrive.cleanup.archive_storage.archive_keys import quote_text
-from redrive.cleanup.archive_storage.archive_store import stores_tags
+from redrive.cleanup.archive_storage.archive_store import check_tables
 from redrive.cleanup.catalog.graph import Graph
 from redrive.cleanup.database.archive_tables import ARCHIVE
 from redrive.cleanup.database.columns import quote_table
@@ -43,26 +42,19 @@ _FRAGMENTS: Final = (
 _INSTALL_HINT: Final = "run: redrive sweep install"
 
 
-def can_protect(db: Connection) -> bool:
-    """Return whether the function is installed. The tables of 0.7.0 always have row security instead."""
-    return dialect_of(db) == "postgres" and stores_tags(db)
-
-
 def protect_archive(target: SweptDatabase) -> None:
     """Apply the changes to the sources' grants and row security to the archive, in a transaction."""
     with target.read_transaction() as db:
-        if not can_protect(db):
+        if dialect_of(db) == "sqlite" or not check_tables(db):
             return
     with target.write_transaction() as db:
         db.execute(sa.select(sa.text(_PROTECT)))
 
 
-def prepare_batch(db: Connection, *, protect: bool) -> None:
-    """Make values convert to text without loss. With ``protect``, also protect the archive, in the same round trip."""
-    if protect:
+def prepare_batch(db: Connection) -> None:
+    """On PostgreSQL, make values convert to text without loss and protect the archive, in one round trip."""
+    if dialect_of(db) == "postgres":
         db.execute(sa.text(f"{sql_text('exact_text')}, {_PROTECT}"))
-    else:
-        use_exact_text(db)
 
 
 def source_tables(graph: Graph) -> set[str]:
@@ -85,22 +77,20 @@ def access_fragments(ddl: Ddl) -> dict[str, str]:
 
 def find_access_problems(db: Connection, graph: Graph) -> Iterator[Problem]:
     """Yield the reasons why a policy's archive cannot follow its sources, or why a dump of it would fail."""
-    if not stores_tags(db):
-        effect = "pg_dump fails for most backup roles" if graph.is_postgres else "each row repeats the column names"
-        yield False, f"the archive has the format of 0.7.0, in which {effect}", _INSTALL_HINT
-    elif graph.is_postgres:
-        ddl = Ddl(db)
-        query = sa.text(ddl.render_template("secured_sources", **access_fragments(ddl)))
-        for table in db.execute(query, {"tables": sorted(source_tables(graph))}).all():
-            if not table.is_registered:
-                yield True, f"the archive does not follow the row-level security of {table.name} yet", _INSTALL_HINT
-            if roles := ", ".join(table.partial_readers):
-                yield (
-                    False,
-                    f"pg_dump --enable-row-security fails on the archive for {roles}, because row-level security"
-                    f" may hide rows of {table.name}",
-                    f"give each role that takes backups a policy on {table.name} with USING (true)",
-                )
-        for name in db.scalars(statement("dropped_secured_sources")):
-            message = f"the archive keeps row-level security for the rows of {name}, which was dropped"
-            yield False, message, "until they are erased, pg_dump needs --enable-row-security or the archive's owner"
+    if not graph.is_postgres:
+        return
+    ddl = Ddl(db)
+    query = sa.text(ddl.render_template("secured_sources", **access_fragments(ddl)))
+    for table in db.execute(query, {"tables": sorted(source_tables(graph))}).all():
+        if not table.is_registered:
+            yield True, f"the archive does not follow the row-level security of {table.name} yet", _INSTALL_HINT
+        if roles := ", ".join(table.partial_readers):
+            yield (
+                False,
+                f"pg_dump --enable-row-security fails on the archive for {roles}, because row-level security"
+                f" may hide rows of {table.name}",
+                f"give each role that takes backups a policy on {table.name} with USING (true)",
+            )
+    for name in db.scalars(statement("dropped_secured_sources")):
+        message = f"the archive keeps row-level security for the rows of {name}, which was dropped"
+        yield False, message, "until they are erased, pg_dump needs --enable-row-security or the archive's owner"

@@ -19,7 +19,7 @@ from redrive.cleanup.catalog.archived_references import read_archive
 from redrive.cleanup.catalog.graph import Graph, Node, Owner, OwnerStep, Protection, TableLink, TenantPath
 from redrive.cleanup.catalog.joins import Test
 from redrive.cleanup.catalog.links import column_origins
-from redrive.cleanup.catalog.policy_records import PolicyRecord, blank_policy
+from redrive.cleanup.catalog.policy_records import PolicyRecord, blank_policy, check_holds_recorded
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.schema import build_graph, identifies_row
 from redrive.cleanup.catalog.subqueries import can_lock_rows
@@ -28,7 +28,6 @@ from redrive.cleanup.checks.check import run_if_permitted
 from redrive.cleanup.checks.hold_advice import undeclared_holds
 from redrive.cleanup.database.archive_tables import ARCHIVE
 from redrive.cleanup.database.columns import TEXT, Types, any_row, table_clause
-from redrive.cleanup.legal_holds.hold_history import with_earlier_links
 from redrive.cleanup.legal_holds.hold_sources import lost_links, refuse_lost_links
 from redrive.cleanup.policies.policy import Holds, RetentionPolicy, RowHold
 from redrive.cleanup.selection.rows import Rows
@@ -71,8 +70,9 @@ def resolve_archive(
 
     A removed ``policy`` is blank, apart from its database and its peers.
     """
+    check_holds_recorded(db)
     catalog = SchemaCatalog(db)
-    installed = [record for record in with_earlier_links(catalog, [policy]) if record.policy.table]
+    installed = [record for record in catalog.stored_records if record.policy.table]
     records = [record for record in installed if record.policy.name == policy.name]
     for record in () if policy.table else records:
         check_search_path(catalog, record)

@@ -1,11 +1,9 @@
-"""Migrate the archives and outbox entries that earlier releases wrote.
+"""Convert the archived rows and outbox entries that earlier releases wrote, once their tables have been upgraded.
 
-0.6.0 stores each part as one JSON value. Triggers split that value into rows, inside the database: when a 0.6.0 worker
-inserts a part, and when this module gives an existing part its ID. They also move the batch's due time to a column that
-0.6.0 does not read, so that its workers never erase a migrated batch.
+0.6.0 stored each part as one JSON value, and the jobs of an outbox entry in the entry itself. 0.7.0 stored the column
+names in each row. On SQLite, this module replaces them with tags. On PostgreSQL, the upgrade of the tables does so.
 
-0.7.0 stores the column names in each row. On SQLite, this module replaces them with tags, one part at a time. On
-PostgreSQL, the installation does so.
+``sweep install`` runs the conversion in short transactions. After an installation script, the workers run it.
 """
 
 from __future__ import annotations
@@ -15,7 +13,7 @@ from sqlalchemy import Connection
 
 from redrive.cleanup.archive_storage.archive_format import Layout
 from redrive.cleanup.archive_storage.archive_keys import column_tags
-from redrive.cleanup.archive_storage.archive_store import check_migrated, new_part_id, stores_tags, unmigrated_batch
+from redrive.cleanup.archive_storage.archive_store import check_tables, new_part_id, unmigrated_batch
 from redrive.cleanup.database.archive_tables import (
     ARCHIVE,
     ARCHIVE_PART,
@@ -24,6 +22,7 @@ from redrive.cleanup.database.archive_tables import (
     OUTBOX,
     OUTBOX_PAYLOAD,
 )
+from redrive.cleanup.database.columns import quote_table
 from redrive.cleanup.database.tables import dialect_of, statement
 from redrive.cleanup.selection.target import LONG_LOCK_TIMEOUT_MS, LONG_TIMEOUT_MS, SweptDatabase
 
@@ -34,12 +33,11 @@ def migrate_next(target: SweptDatabase) -> bool:
     Raises :class:`ConfigError` if the tables have not been upgraded.
     """
     with target.read_transaction() as db:
-        if not sa.inspect(db).has_table(ARCHIVE_ROW.name):
-            return check_migrated(db)
+        if not check_tables(db):
+            return False
         archive = db.scalar(unmigrated_batch())
         entry = db.scalar(sa.select(OUTBOX.c.id).where(OUTBOX.c.handler > "").order_by(OUTBOX.c.handler).limit(1))
-        can_tag = dialect_of(db) == "sqlite" and stores_tags(db)
-        part = db.execute(statement("untagged_part", "sqlite")).first() if can_tag else None
+        part = db.execute(statement("untagged_part", "sqlite")).first() if dialect_of(db) == "sqlite" else None
     if archive is None and entry is None and part is None:
         return False
     with target.write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS, statement_ms=LONG_TIMEOUT_MS) as db:
@@ -54,13 +52,25 @@ def migrate_next(target: SweptDatabase) -> bool:
 
 
 def _migrate_batch(db: Connection, archive: str) -> None:
-    # The update also locks the batch against restores and erasures by 0.6.0.
-    batch = sa.table(ARCHIVE.name, *map(sa.column, ("id", "due_at", "erase_at")))
-    due_at = sa.func.coalesce(batch.c.due_at, batch.c.erase_at)
-    db.execute(sa.update(batch).where(batch.c.id == archive).values(due_at=due_at))
-    is_unmigrated = ARCHIVE_PART.c.archive == archive, ARCHIVE_PART.c.id.is_(None)
-    part_id = sa.literal(new_part_id(), sa.BigInteger) - ARCHIVE_PART.c.position
-    db.execute(sa.update(ARCHIVE_PART).where(*is_unmigrated).values(id=part_id))
+    """Split a batch's parts into rows, and schedule its erasure. The values stay in the database."""
+    # The update also locks the batch against another process that migrates it.
+    due_at = sa.func.coalesce(ARCHIVE.c.due_at, ARCHIVE.c.expires_at)
+    db.execute(sa.update(ARCHIVE).where(ARCHIVE.c.id == archive).values(due_at=due_at))
+    is_postgres, in_batch = dialect_of(db) == "postgres", ARCHIVE_PART.c.archive == archive
+    unmigrated = sa.select(*ARCHIVE_PART.c["position", "layout"]).where(in_batch, ARCHIVE_PART.c.id.is_(None))
+    for position, stored_layout in db.execute(unmigrated).all():
+        layout, part_id = Layout.loads(stored_layout), new_part_id()
+        parameters = {
+            "archive": archive,
+            "position": position,
+            "part": part_id,
+            "deleted_from": layout.table if layout.deleted else None,
+            "columns": layout.columns if is_postgres else column_tags(layout.columns),
+        }
+        db.execute(statement("split_part", dialect_of(db)), parameters)
+        source = sa.func.to_regclass(quote_table(layout.table)) if is_postgres else None
+        update = sa.update(ARCHIVE_PART).where(in_batch, ARCHIVE_PART.c.position == position)
+        db.execute(update.values(id=part_id, table_name=layout.table, source=source, data=""))
 
 
 def _migrate_entry(db: Connection, entry: str) -> None:

@@ -42,7 +42,6 @@ class CopyPlan(NamedTuple):
     inherited_tables: set[str]
     reset_keys: dict[TableLink, tuple[str, ...]]
     """For each reference whose reset is archived, the columns that identify the referring row."""
-    can_protect: bool
     sqlite_keys: Sequence[ForeignKey] = ()
     """The foreign keys of the archived tables, which the application may have violated."""
     has_tenant_index: bool = False

@@ -44,10 +44,7 @@ from redrive.cleanup.policies.policy import (
 HoldTimezones = Mapping[Holds | RowHold, tuple[str | None, ...]]
 """The ``timezone`` options of each hold source's policies, by its :func:`time_options`, unless all are unset."""
 _KEEPS_CHILDREN: Final = f"{REFLECTED}keeps unexpired children"
-"""A term in the description of a sweep whose children a 0.6.0 worker would delete although they must stay.
-
-Earlier releases take it for a hold source that they lack, and leave the sweep to another worker.
-"""
+"""A term without meaning in the descriptions of some sweeps that 0.7.0 to 1.0.0rc1 began."""
 OWN_TENANTS: Final = f"{REFLECTED}matches children by their own tenants"
 """A term in the description of a sweep that may delete rows which 0.8.0 counted as held."""
 
@@ -738,8 +735,6 @@ class Graph:
         mentioned_terms = {_hold_term(source.table, source.holds) for source in shared_sources}
         mentioned_terms |= {_hold_term(policy.table, holds) for holds in policy.all_holds}
         terms = [policy.subject, *sorted(self._hold_terms - mentioned_terms)]
-        if any(node.retentions or node.keeps_other_tenants for node in self.nodes):
-            terms.append(_KEEPS_CHILDREN)
         if self.has_own_child_tenants:
             terms.append(OWN_TENANTS)
         terms += sorted(term for term, is_enforced in self._reference_terms.items() if not is_enforced)
@@ -774,33 +769,6 @@ class Graph:
         for table, columns, owner, holds in self.inherited_holds:
             sources.append((f"{last_name(table)}({','.join(columns)}) owned by {last_name(owner)}", holds))
         return {_hold_term(table, holds) for table, holds in sources}
-
-    # Kept for callers of earlier releases
-
-    @property
-    def by_text(self) -> frozenset[Holds]:
-        """The legal hold tables that identify held rows by a text column. Always empty on PostgreSQL."""
-        return frozenset(
-            protection.holds
-            for node in self.nodes
-            for protection in node.protections
-            if isinstance(protection.holds, Holds) and not self.is_postgres
-            if any(isinstance(self.types[node.table][name], sa.String) for name in protection.names)
-        )
-
-    @property
-    def closed_too(self) -> frozenset[Holds]:
-        """Return the legal hold tables whose foreign key prevents a row's deletion even after the hold is released."""
-        return frozenset(
-            protection.holds
-            for node in self.nodes
-            for protection in node.protections
-            if isinstance(protection.holds, Holds)
-            if any(
-                reference.is_hold and last_name(reference.link.table) == last_name(protection.holds.table)
-                for reference in node.references
-            )
-        )
 
 
 def time_options(holds: Holds | RowHold) -> Holds | RowHold:

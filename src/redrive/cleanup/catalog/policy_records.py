@@ -26,7 +26,14 @@ from redrive.cleanup.catalog.graph import (
 )
 from redrive.cleanup.database.columns import split_name
 from redrive.cleanup.database.ddl import Ddl
-from redrive.cleanup.database.tables import POLICY, compose, dialect_of, missing_columns, statement
+from redrive.cleanup.database.tables import (
+    POLICY,
+    compose,
+    dialect_of,
+    earlier_format_error,
+    missing_columns,
+    statement,
+)
 from redrive.cleanup.policies.policy import Child, DeclaredReference, Holds, RetentionPolicy, RowHold, Via, format_terms
 
 _CLASSES: Final[dict[str, type]] = {
@@ -46,10 +53,7 @@ _CLASSES: Final[dict[str, type]] = {
 _TAGS: Final = {stored_class: tag for tag, stored_class in _CLASSES.items()}
 LinkKind = Literal["owner", "child", "source", "guard"]
 _DECLARED: Final = "declared "
-"""The prefix of the columns of a declared reference, which is stored as a ``child`` link.
-
-Releases up to 0.9.0 find no such columns and take the link for broken, so they refuse to delete the referred rows.
-"""
+"""The prefix of the columns of a declared reference, which is stored as a ``child`` link."""
 
 
 class HoldLink(NamedTuple):
@@ -148,7 +152,7 @@ class PolicyRecord:
 
     def dumps(self) -> str:
         """Return the stored definition."""
-        # Earlier releases ignore unknown keys here, but cannot read a class with an unknown field.
+        # The time zone and the references have keys of their own in the stored format.
         policy = replace(self.policy, timezone=None, references=())
         links = [*(self.hold_links or ()), *map(_reference_link, self.references)] or self.hold_links
         definition = {"policy": policy, "nodes": self.nodes, "tables": list(self.tables.items())}
@@ -221,6 +225,12 @@ def are_holds_recorded(db: Connection) -> bool:
     return not missing_columns(db, [POLICY]) and not db.scalar(sa.select(sa.exists().where(POLICY.c.origin.is_(None))))
 
 
+def check_holds_recorded(db: Connection) -> None:
+    """Raise :class:`ConfigError` unless :func:`are_holds_recorded`, because the records could otherwise lack a hold."""
+    if not are_holds_recorded(db):
+        raise earlier_format_error("the record of legal holds")
+
+
 def read_records(db: Connection, *, all_installations: bool = False) -> list[PolicyRecord]:
     """Return the stored records. ``all_installations`` includes those for other PostgreSQL search paths."""
     if all_installations:
@@ -275,7 +285,7 @@ def write_record(ddl: Ddl, record: PolicyRecord | None, stored: PolicyRecord | N
 
 
 def _encode(instance: Any) -> dict[str, Any]:
-    # Earlier releases cannot read follows_row, so readers derive it again.
+    # follows_row depends on the live schema, so readers derive it again.
     values = ((option, getattr(instance, option.name)) for option in fields(instance) if option.name != "follows_row")
     return {"type": _TAGS[type(instance)]} | {
         option.name: value for option, value in values if value not in (option.default, [])

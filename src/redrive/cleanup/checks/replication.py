@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup.database.tables import SWEEP, dialect_of, statement
@@ -27,18 +26,11 @@ def publications(db: Connection, schema: str) -> list[str]:
 
 
 def problems(db: Connection) -> Iterator[tuple[bool, str, str | None]]:
-    """Yield ``(is_error, message, hint)`` if a PostgreSQL logical replication publication includes redrive's tables.
-
-    It is an error only if an older version, which lacked this check, installed the tables and no cleanup has run yet.
-    """
+    """Yield a warning if a PostgreSQL logical replication publication includes redrive's tables."""
     if dialect_of(db) == "sqlite":
         return
     if names := publications(db, db.scalar(statement("table_schema"), {"name": SWEEP.name})):
         message = (
             f"publication {', '.join(names)} includes the redrive_* tables, and a subscriber that lacks them stops"
         )
-        if db.scalar(statement("hold_change_is_current")) or db.execute(sa.select(SWEEP.c.sweep).limit(1)).first():
-            yield False, message, "create the tables on every subscriber, for example with pg_dump --schema-only"
-        else:
-            hint = "copy the tables to every subscriber with pg_dump --schema-only; then " + FIX
-            yield True, message, hint
+        yield False, message, "create the tables on every subscriber, for example with pg_dump --schema-only"

@@ -96,7 +96,7 @@ OUTBOX: Final = Table(
 """The ``after_delete`` jobs of committed deletions, until they are on the ledger."""
 
 NO_INLINE_JOBS: Final = {"handler": "", "payloads": {}}
-"""The values of the ``OUTBOX`` columns in which 0.6.0 stores jobs. Its workers skip an entry without a handler."""
+"""The values of the ``OUTBOX`` columns in which 0.6.0 stored jobs. An entry with a handler needs migrating."""
 
 OUTBOX_PAYLOAD: Final = Table(
     "redrive_outbox_payload",

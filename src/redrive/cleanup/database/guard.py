@@ -16,13 +16,9 @@ Two names stand for no single tenant. Every batch locks ``EVERY_TENANT``, and a 
 any tenant. Conversely, every writer of a table with a :class:`NarrowedGuard` locks ``ANY_TENANT``, and a batch does if
 any tenant's holds may apply to its rows.
 
-The trigger function of earlier releases, ``redrive_guard_tenants``, holds the batches lock until its transaction ends,
-so it also excludes current batches. Batches of earlier releases ignore the writers lock. They refuse to run without
-that function's triggers, which is why the current function has another name.
-
 On a table of retention periods, the update trigger ignores rows whose watched columns keep their values. Those columns
-are listed in the trigger's comment. A ``WHEN`` clause or column list would block migrations of the columns, and workers
-of 0.9.0 would not recognise a trigger with other arguments. Without the comment, every update waits.
+are listed in the trigger's comment. A ``WHEN`` clause or column list would block migrations of the columns. Without
+the comment, every update waits.
 
 SQLite has a single writer and needs no locks.
 """
@@ -46,8 +42,7 @@ EVERY_TENANT: Final = ""
 ANY_TENANT: Final = "~any"
 """The guard's tenant name for batches that depend on other tenants' holds, and the argument of its trigger.
 
-Triggers fire in order of name, so a writer waits for its own tenant's batches first. The trigger function of earlier
-releases reads the argument as a NULL column, and safely locks ``EVERY_TENANT``.
+Triggers fire in order of name, so a writer waits for its own tenant's batches first.
 """
 
 
@@ -55,7 +50,7 @@ releases reads the argument as a NULL column, and safely locks ``EVERY_TENANT``.
 class NarrowedGuard(Holds):
     """One of two guards, for a tenant column and for ``ANY_TENANT``, that replace a table's guard for every tenant.
 
-    A batch also accepts the guard for every tenant, which earlier releases installed.
+    A batch also accepts the guard for every tenant, which makes more writers wait.
     """
 
 

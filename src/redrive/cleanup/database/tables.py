@@ -130,7 +130,7 @@ The primary key depends on the dialect: see ``sql/installation.sql``.
 
 HOLD_SOURCE: Final = Table(
     "redrive_hold_source",
-    MetaData(),  # only 0.7.0 creates this table
+    MetaData(),  # an installation converts and drops this table
     *(_required_column(name, Text) for name in ("policy", "kind", "table_name", "definition", "detail", "parent")),
     Column("retired_through", BigInteger),  # set once retired: the start of the last sweep that observed the source
 )
@@ -138,7 +138,7 @@ HOLD_SOURCE: Final = Table(
 
 POLICY: Final = Table(
     "redrive_policy",
-    MetaData(),  # installations of earlier releases lack this table
+    MetaData(),  # reports do not need this table
     *(_required_column(name, Text) for name in ("policy", "table_name", "definition", "relations")),
     Column("origin", Text),  # shows whether the OIDs in relations are of this database: see sql/policy_records.sql
 )
@@ -225,6 +225,15 @@ def check_installed(db: Connection, policy: RetentionPolicy | None = None) -> No
         raise ConfigError(
             f"the swept database has no {missing_object}", param="cleanup", hint="run: redrive sweep install"
         )
+
+
+def earlier_format_error(subject: str) -> ConfigError:
+    """Return the error for stored data that ``sweep install`` has not converted yet."""
+    return ConfigError(
+        f"{subject} in the swept database has the format of an earlier release",
+        param="cleanup",
+        hint="run `redrive sweep install`, with --database if no policy names this database any more",
+    )
 
 
 def check_schema_access(db: Connection) -> None:

@@ -1,7 +1,7 @@
 """Convert the traces that earlier releases left of legal holds into links, which the upgrade records.
 
 0.7.0 kept hold sources in ``redrive_hold_source``. Older releases left only the description that each sweep stores,
-and the guard triggers on hold tables. None of these is read after the upgrade.
+and the guard triggers on hold tables. Only ``sweep install`` reads them, and nothing is deleted until it has.
 """
 
 from __future__ import annotations
@@ -15,12 +15,10 @@ from typing import Final, NamedTuple
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.catalog.graph import Graph
 from redrive.cleanup.catalog.policy_records import HoldLink, PolicyRecord, are_holds_recorded, blank_policy
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.schema import hold_declarations, protecting_tables
 from redrive.cleanup.database.columns import split_name
-from redrive.cleanup.database.ddl import Ddl
 from redrive.cleanup.database.tables import GUARD, HOLD_SOURCE, SWEEP, dialect_of, statement
 from redrive.cleanup.legal_holds.hold_links import guarded_names, holders, references, with_tables
 from redrive.cleanup.policies.naming import singular_stem, to_snake_case
@@ -77,16 +75,6 @@ def with_earlier_links(catalog: SchemaCatalog, policies: Sequence[RetentionPolic
         record = records.get((link.declared_by, ""), PolicyRecord(blank_policy(link.declared_by)))
         records[record.key] = replace(record, hold_links=sorted({*(record.hold_links or ()), link}))
     return list(records.values())
-
-
-def share_with_0_7_0(catalog: SchemaCatalog, ddl: Ddl, graphs: Sequence[Graph]) -> Iterator[str]:
-    """Yield the statements that show new hold sources to workers of 0.7.0, which take an unlisted one for retired."""
-    if ddl.exists(HOLD_SOURCE):
-        table, listed = ddl.qualified(HOLD_SOURCE), _stored_traces(catalog.db).items()
-        active = {trace._replace(detail="") for trace, retired_through in listed if retired_through is None}
-        for trace in sorted({trace for graph in graphs for trace in _declared(graph.policy)} - active):
-            yield ddl.render(sa.delete(table).filter_by(**trace._asdict()))
-            yield ddl.render(sa.insert(table).values(trace._asdict()))
 
 
 def _declared(policy: RetentionPolicy) -> list[SourceRecord]:

@@ -18,9 +18,9 @@ from redrive.cleanup.catalog.links import set_null_lineages
 from redrive.cleanup.catalog.policy_records import (
     HoldLink,
     PolicyRecord,
-    are_holds_recorded,
     blank_policy,
     build_record,
+    check_holds_recorded,
     upgrade_records_table,
     write_record,
 )
@@ -29,7 +29,7 @@ from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.schema import build_graph
 from redrive.cleanup.catalog.table_resolution import record_of
 from redrive.cleanup.database.ddl import Ddl
-from redrive.cleanup.legal_holds.hold_history import share_with_0_7_0, with_earlier_links
+from redrive.cleanup.legal_holds.hold_history import with_earlier_links
 from redrive.cleanup.legal_holds.hold_links import LiveLinks, with_tables
 from redrive.cleanup.policies.policy import RetentionPolicy, as_tuple
 from redrive.errors import ConfigError
@@ -55,8 +55,14 @@ def check_migrated_links(catalog: SchemaCatalog, graph: Graph) -> None:
 
 def lost_links(catalog: SchemaCatalog, graph: Graph) -> dict[HoldLink, str]:
     """Return the broken links to a policy's rows, each with the policy name that retires it, preferably this one's."""
+    check_holds_recorded(catalog.db)
+    return lost_links_among(catalog, graph, catalog.stored_records)
+
+
+def lost_links_among(catalog: SchemaCatalog, graph: Graph, records: Iterable[PolicyRecord]) -> dict[HoldLink, str]:
+    """Return the :func:`lost_links` of some ``records``, which need not be stored yet."""
     name, lost = graph.policy.name, dict[HoldLink, str]()
-    records = [record for record in with_earlier_links(catalog, [graph.policy]) if record.hold_links]
+    records = [record for record in records if record.hold_links]
     if not records:
         return {}
     live = LiveLinks(catalog, graph.policy)
@@ -97,9 +103,9 @@ def describe_links(links: Iterable[HoldLink]) -> list[str]:
 
 
 def unrecorded_links(catalog: SchemaCatalog, graph: Graph) -> set[HoldLink]:
-    """Return the links to a policy's rows that no record has. Before the upgrade, each sweep describes its own."""
+    """Return the links to a policy's rows that no record has."""
     live = LiveLinks(catalog, graph.policy)
-    if not (links := live.of_graph(graph)) or not are_holds_recorded(catalog.db):
+    if not (links := live.of_graph(graph)):
         return set()
     stored = (link for record in catalog.stored_records for link in live.of_record(record).values())
     recorded = {link._replace(declared_by="") for link in stored}
@@ -168,7 +174,7 @@ def record_policies(
     statements = upgrade_records_table(catalog.db, ddl)
     for key in sorted({*stored, *records}):
         statements += write_record(ddl, records.get(key), stored.get(key))
-    return [*statements, *share_with_0_7_0(catalog, ddl, graphs)], retired
+    return statements, retired
 
 
 def _retire(

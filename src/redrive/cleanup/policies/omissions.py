@@ -1,7 +1,6 @@
 """The rows that a sweep is known to leave out when it begins.
 
-They are the last term of its subject, which needs no new column. Earlier releases take the term for a hold source that
-they lack and leave the sweep to other workers, so they cannot delete an unconfirmed tenant's rows.
+They are the last term of its subject.
 """
 
 from __future__ import annotations

@@ -216,7 +216,7 @@ def load_sweep(db: Connection, sweep: str) -> Any:
 def awaits_confirmation(row: Any) -> bool:
     """Return whether a sweep awaits confirmation, for example because it exceeds ``max_share``.
 
-    This is stored as a cancellation without an actor, which needs no new column and stops workers of older releases.
+    This is stored as a cancellation without an actor.
     """
     return row.cancelled_at is not None and row.cancelled_by is None
 

@@ -294,7 +294,7 @@ def _store_next_partitions(
 
 
 def _report_rows_without_tenant(db: Connection, sweep: Any, count: int, now: int) -> None:
-    """Store the count as a finished partition without a job. Workers of earlier releases can read such a sweep."""
+    """Store the count as a finished partition without a job."""
     if db.scalar(sa.select(sa.exists().where(PARTITION.c.sweep == sweep.sweep, PARTITION.c.tenant == NO_TENANT))):
         return  # the sweep was resumed
     partition = SweepPartition(sweep.policy, sweep.sweep, sweep.partitions + 1, 0, NO_TENANT)

@@ -8,14 +8,14 @@ from typing import Any
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.catalog.policy_records import are_holds_recorded
+from redrive.cleanup.catalog.policy_records import check_holds_recorded
 from redrive.cleanup.database.archive_tables import ARCHIVE, OUTBOX
 from redrive.cleanup.database.guard import admit_alone
 from redrive.cleanup.database.tables import PARTITION, RECEIPT, SWEEP, check_installed, own_time
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.reports.report import latest_complete
 from redrive.cleanup.selection.target import LONG_LOCK_TIMEOUT_MS, SweptDatabase
-from redrive.errors import ConfigError, InvalidInput
+from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits.pauses import SYSTEM_ACTOR
 from redrive.ledger.tables.audit import append_audit
@@ -26,9 +26,7 @@ def delete_oldest_sweep(target: SweptDatabase, policy: RetentionPolicy, ledger: 
     """Delete one expired sweep with its partitions and receipts, in one transaction. Return whether there was one."""
     with target.read_transaction() as db:
         check_installed(db)
-        if not are_holds_recorded(db):
-            message = "earlier sweeps may be the only record of legal holds, so no history is deleted"
-            raise ConfigError(message, param="history", hint="run: redrive sweep install")
+        check_holds_recorded(db)  # until then, earlier sweeps may be the only record of a legal hold
         sweep = db.scalar(_expired_sweeps(db, policy).order_by(SWEEP.c.due_at).limit(1))
         if sweep is None:
             return False

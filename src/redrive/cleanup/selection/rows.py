@@ -31,11 +31,10 @@ from redrive.cleanup.database.columns import (
     is_typed,
     parameter,
     read,
-    table_clause,
     without_length,
 )
 from redrive.cleanup.legal_holds.conditions import Conditions
-from redrive.cleanup.policies.policy import Child, RetentionPolicy, as_tuple
+from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import ALL_ROWS, NO_TENANT, ExpiredRowCounts, Key, Place, Scope, Value
 from redrive.cleanup.selection.locks import LateRows, RowLocks
 from redrive.errors import ConfigError
@@ -562,21 +561,17 @@ class Rows:
     @cached_property
     def matches_keys(self) -> Test:
         """The test that a row has one of the ``keys``."""
-        return self._has_key(self._key)
-
-    def _has_key(self, columns: Sequence[ColumnElement[Any]]) -> Test:
-        """Build the SQL condition that ``columns`` equal one of the keys in the ``keys`` bind parameter."""
         key, key_values = self._key, self._keys_column()
         if not self.graph.is_postgres:
             parts = [sa.func.json_extract(key_values, f"$[{n}]") for n in range(len(key))] if key[1:] else [key_values]
-            return sa.tuple_(*columns).in_(sa.select(*parts))
+            return sa.tuple_(*key).in_(sa.select(*parts))
         if len(key) == 1:
-            return columns[0] == sa.any_(
+            return key[0] == sa.any_(
                 sa.cast(sa.bindparam("1keys", type_=sa.ARRAY(TEXT)), sa.ARRAY(without_length(key[0].type)))
             )
         values = sa.cast(key_values, sa.JSON())
         typed_values = (sa.cast(values[n].as_string(), without_length(column.type)) for n, column in enumerate(key))
-        return sa.tuple_(*columns).in_(sa.select(*typed_values))
+        return sa.tuple_(*key).in_(sa.select(*typed_values))
 
     def _keys_column(self) -> Any:
         """Return a column with one row for each of the ``keys``. A composite key is a JSON array."""
@@ -621,33 +616,6 @@ class Rows:
         """Reject a key that was written after the sweep's check."""
         message = f"a key of {self.policy.table} is a BLOB, which is not supported"
         raise ConfigError(message, param="key", hint="run: redrive sweep check")
-
-    # Kept for callers of earlier releases
-
-    @property
-    def locks(self) -> list[Any]:
-        """An alias of :attr:`RowLocks.initial`."""
-        return self.row_locks.initial
-
-    def ancestor_locks(self, node: Node, table: sa.FromClause, which: Test) -> Iterator[Any]:
-        """Yield the queries of :meth:`RowLocks.for_ancestors`."""
-        yield from self.row_locks.for_ancestors(node, table, which)
-
-    @property
-    def held_by_key(self) -> bool:
-        """Whether holds refer to rows only by key, so that updating a row cannot bring it under a hold."""
-        return all(protection.names == self.graph.key for protection in self.graph.root.protections)
-
-    def lock_children(self, child: Child, keys: Sequence[Value]) -> Asked:
-        """Lock one child table's rows for ``keys``."""
-        deletion, parameters = self.remove_children(child, keys)
-        return sa.select(deletion.table).where(deletion.whereclause).with_for_update(), parameters
-
-    def remove_children(self, child: Child, keys: Sequence[Value]) -> Asked:
-        """Delete one child table's rows for ``keys``, without checking holds."""
-        table = table_clause(child.table, dict.fromkeys(as_tuple(child.column), sa.types.NullType()))
-        deletion = sa.delete(table).where(self._has_key(list(table.c)), condition(child.where))
-        return deletion, self.parameters(Scope("", 0), keys)
 
 
 def row_key(columns: Sequence[Value]) -> Key:

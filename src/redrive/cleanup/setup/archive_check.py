@@ -9,6 +9,7 @@ from typing import Final
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
+from redrive.cleanup.archive_storage.archive_store import check_tables
 from redrive.cleanup.archives.archive import resolve_jobs, reuse_lookups, row_key_of
 from redrive.cleanup.archives.archive_access import find_access_problems
 from redrive.cleanup.archives.archive_graphs import build_rename_test, mentions_column
@@ -37,6 +38,7 @@ def check_archive(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding
         return []
     graph, catalog = read_schema(db, policy), SchemaCatalog(db)
     try:
+        check_tables(db)
         jobs = resolve_jobs(catalog, graph)
         for link in graph.nullified if policy.archive_us is not None else ():
             row_key_of(catalog, link)

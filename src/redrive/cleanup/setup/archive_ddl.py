@@ -10,7 +10,7 @@ from typing import Final
 import sqlalchemy as sa
 from sqlalchemy import Connection, Table
 
-from redrive.cleanup.archive_storage.archive_format import FORMAT_MARKER, Layout
+from redrive.cleanup.archive_storage.archive_format import Layout
 from redrive.cleanup.archive_storage.archive_keys import cell_text, index_name, indexed_columns, quote_text, stored_key
 from redrive.cleanup.archive_storage.archive_store import stores_tags
 from redrive.cleanup.archives.archive import reuse_lookups
@@ -35,13 +35,19 @@ _VIEWS: Final = (ARCHIVE_ROW, OUTBOX_PAYLOAD, ARCHIVE_PART)
 _FUNCTIONS: Final = (
     "redrive_archive_sources",
     "redrive_column_tags",
-    "redrive_convert_archive",
     "redrive_dumpable_sources",
     "redrive_protect_archive",
     "redrive_store_archive",
 )
 """The functions on PostgreSQL. Each is created by the template of the same name."""
-OBJECT_NAMES: Final = (*OPTIONAL.tables, *(f"{view.name}_data" for view in _VIEWS), ARCHIVE_SOURCE.name, *_FUNCTIONS)
+_ALL_FUNCTIONS: Final = (*_FUNCTIONS, "redrive_convert_archive")
+"""Includes the function that an installation of an earlier release has."""
+OBJECT_NAMES: Final = (
+    *OPTIONAL.tables,
+    *(f"{view.name}_data" for view in _VIEWS),
+    ARCHIVE_SOURCE.name,
+    *_ALL_FUNCTIONS,
+)
 
 
 class ArchiveDdl:
@@ -63,8 +69,6 @@ class ArchiveDdl:
             yield from self._create_functions()
         if self._is_current:
             return
-        if not ddl.exists(ARCHIVE):  # only 0.6.0 uses this column
-            yield compose("add_column", table=ddl.name(ARCHIVE), column="due_at BIGINT")
         if self._views:
             yield from self._create_storage()
             yield from self._create_views()
@@ -72,7 +76,6 @@ class ArchiveDdl:
             yield from self._drop_key_indexes()
             yield self._render("create_untagged_index")
         if self._views or not self._has_rows:
-            yield from self._script("create_conversion_triggers")
             yield from self._script("create_part_indexes")
 
     def create_indexes(self, graphs: Collection[Graph]) -> Iterator[str]:
@@ -102,7 +105,7 @@ class ArchiveDdl:
         yield from (compose("drop_view", view=ddl.name(view)) for view in views if view in tables)
         for table in [*tables, ARCHIVE_SOURCE] if self._views and self._is_current else tables:
             yield compose("drop_table", table=self._storage(table) if table in views else ddl.name(table))
-        for function in filter(None, map(ddl.installed_function, _FUNCTIONS)):
+        for function in filter(None, map(ddl.installed_function, _ALL_FUNCTIONS)):
             yield compose("drop_named_function", function=function.name)
 
     def _create_functions(self) -> Iterator[str]:
@@ -202,7 +205,6 @@ class ArchiveDdl:
             key: ddl.name(table) for key, table in {**tables, "outbox": OUTBOX, "payloads": OUTBOX_PAYLOAD}.items()
         }
         values |= {f"{key}_name": self._literals([name]) for key, name in values.items()}
-        values["marker"] = FORMAT_MARKER
         # The separate schema is always included, so that the tables can be moved there.
         values["path"] = ", ".join(dict.fromkeys([ddl.schema, ddl.separate_schema, "pg_temp"]))
         return values | access_fragments(ddl) if self._views else values

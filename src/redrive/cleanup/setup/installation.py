@@ -10,8 +10,10 @@ from dataclasses import dataclass, field
 from typing import Final
 
 import sqlalchemy as sa
-from sqlalchemy import Connection, Table
+from sqlalchemy import Connection
+from sqlalchemy.schema import CreateIndex, CreateTable
 
+from redrive.cleanup.archive_storage.archive_format import live_columns
 from redrive.cleanup.archive_storage.archive_store import SAMPLE_SUFFIX
 from redrive.cleanup.catalog.graph import Graph
 from redrive.cleanup.catalog.policy_records import PolicyRecord, blank_policy, write_record
@@ -36,10 +38,11 @@ from redrive.cleanup.database.tables import (
     dialect_of,
     statement,
 )
+from redrive.cleanup.legal_holds.hold_history import with_earlier_links
 from redrive.cleanup.legal_holds.hold_sources import (
     depends_on_unrecorded_links,
     describe_links,
-    lost_links,
+    lost_links_among,
     record_new_links,
     record_policies,
 )
@@ -50,8 +53,8 @@ from redrive.errors import ConfigError, Conflict
 from redrive.ledger.postgres.backups import describe_guard_schema, keeping_backup_roles
 
 _INSTALL_LOCK_KEY: Final = 0x72656472_73776565
-"""The advisory lock that serialises installations, including those of earlier releases."""
-_REQUIRED_TABLES: Final = (SWEEP, PARTITION, RECEIPT, HOLD_CHANGE, GUARD)
+"""The advisory lock that serialises installations."""
+_REQUIRED_TABLES: Final = (SWEEP, PARTITION, RECEIPT, HOLD_CHANGE, GUARD, POLICY)
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,18 +96,6 @@ def lock_installation(db: Connection) -> None:
         db.execute(sa.select(sa.func.pg_advisory_xact_lock(_INSTALL_LOCK_KEY)))
 
 
-def install(db: Connection, holds: Iterable[Holds]) -> None:
-    """Create or upgrade redrive's required tables, and the triggers (guards) on the legal hold tables ``holds``.
-
-    A guard makes a new hold wait for running delete batches. No existing guard is removed.
-    """
-    lock_installation(db)
-    ddl, guards = Ddl(db), list(holds)
-    triggers = TriggerChanges(db, ddl)
-    triggers.require(guards)
-    SchemaChange(*_plan_statements(db, ddl, _REQUIRED_TABLES, guards, triggers)).apply(db)
-
-
 def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Collection[str] = ()) -> SchemaChange:
     """Plan the tables and legal hold triggers (guards) that ``policies`` need, and the removal of unused ones.
 
@@ -120,7 +111,8 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
         try:
             graphs.append(build_graph(catalog, policy))
             guards[policy.name] = graphs[-1].guards
-            if policy.archive_us is not None and not forget and lost_links(catalog, graphs[-1]):
+            keeps_archives = policy.archive_us is not None and not forget
+            if keeps_archives and lost_links_among(catalog, graphs[-1], with_earlier_links(catalog, [policy])):
                 unresolved.add(policy.name)  # its archives still need the guards of the recorded holds
         except ConfigError:
             guards[policy.name] = guarded_tables(db, policy)
@@ -136,9 +128,7 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
     triggers.remove(unused_triggers)
 
     has_archive = ddl.exists(ARCHIVE) or any(map(archive_tables.tables_for, policies))
-    statements, publications = _plan_statements(
-        db, ddl, [*_REQUIRED_TABLES, POLICY], required_triggers, triggers, graphs if has_archive else None
-    )
+    statements, publications = _plan_statements(db, ddl, required_triggers, triggers, graphs if has_archive else None)
     foreign_triggers = {trigger: names for trigger, names in trigger_users.items() if names.isdisjoint(guards)}
     kept_guards = {
         name: sorted({trigger.table for trigger, names in foreign_triggers.items() if name in names})
@@ -149,6 +139,7 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
     adopted = _unrecorded_archives(catalog, set(forget) - set(guards))
     record_statements, retired_links = record_policies(catalog, ddl, policies, graphs, forget)
     statements += [*record_statements, *(sql for record in adopted for sql in write_record(ddl, record, None))]
+    statements += _drop_obsolete_objects(db, ddl)
     forgotten = triggers.recorded_policies().difference(guards) & set(forget)
     forgotten |= {record.policy.name for record in adopted} | set(retired_links)
     ended_references = [entry for entry in withdrawn_references(catalog, policies) if entry[0] in forget]
@@ -191,20 +182,29 @@ def _unrecorded_archives(catalog: SchemaCatalog, policies: set[str]) -> list[Pol
     return [PolicyRecord(blank_policy(row.policy, row.swept_table)) for row in catalog.db.execute(tables)]
 
 
+def _drop_obsolete_objects(db: Connection, ddl: Ddl) -> list[str]:
+    """Return the statements that drop the objects of earlier releases. They must follow the new policy records."""
+    statements = list(db.scalars(statement("drop_obsolete_objects", dialect_of(db))))
+    if dialect_of(db) == "sqlite" and "due_at" in live_columns(db, ARCHIVE.name):
+        columns = ", ".join(column.name for column in ARCHIVE.c)
+        statements += ddl.render_script("rebuild_archive", columns=columns, create=ddl.render(CreateTable(ARCHIVE)))
+        statements += sorted(ddl.render(CreateIndex(index)) for index in ARCHIVE.indexes)
+    return statements
+
+
 def _plan_statements(
     db: Connection,
     ddl: Ddl,
-    tables: Sequence[Table],
     guards: Iterable[Holds],
     triggers: TriggerChanges,
-    archive_graphs: Collection[Graph] | None = None,
+    archive_graphs: Collection[Graph] | None,
 ) -> tuple[list[str], list[str]]:
     """Return the statements of an installation, and the publications that its table changes affect.
 
     With ``archive_graphs``, they include the archive and the indexes that those policies need in it.
     """
-    create, upgrade = list(ddl.create_tables(tables)), ddl.upgrade_hold_change()
-    indexes = list(ddl.create_indexes(tables))
+    create, upgrade = list(ddl.create_tables(_REQUIRED_TABLES)), ddl.upgrade_hold_change()
+    indexes = list(ddl.create_indexes(_REQUIRED_TABLES))
     if archive_graphs is not None:
         archive = ArchiveDdl(db, ddl)
         create += archive.create_tables()
@@ -225,7 +225,7 @@ def plan_uninstall(db: Connection) -> SchemaChange:
     ddl = Ddl(db)
     triggers = TriggerChanges(db, ddl)
     triggers.remove(triggers.installed)
-    tables = [*_REQUIRED_TABLES, HOLD_SOURCE, POLICY]
+    tables = [*_REQUIRED_TABLES, HOLD_SOURCE]
     functions = map(ddl.installed_function, FUNCTIONS)
     statements = [
         *triggers.statements(),
@@ -270,7 +270,7 @@ def _reasons_in_use(db: Connection, policies: Collection[str]) -> Iterator[str]:
         unfinished = SWEEP.c.cancelled_at.is_(None), SWEEP.c.admitted_at.is_(None) | has_work
         for sweep in db.scalars(sa.select(SWEEP.c.sweep).where(*unfinished).order_by(SWEEP.c.sweep).limit(3)):
             yield f"sweep {sweep} is unfinished"
-    has_records = ~sa.column("archive", sa.Text).endswith(SAMPLE_SUFFIX)  # older workers do not delete samples
+    has_records = ~sa.column("archive", sa.Text).endswith(SAMPLE_SUFFIX)  # a sample can outlive its batch
     for name, contents, test in (
         (ARCHIVE_PART.name, "archived rows", has_records),
         (OUTBOX.name, "pending jobs", sa.true()),

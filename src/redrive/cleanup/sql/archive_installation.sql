@@ -84,7 +84,6 @@ ALTER TABLE <rows>_data RENAME columns TO tags;
 ALTER TABLE <view>_data DROP source
 
 -- name: create_views (postgres)
--- The views have the columns of 0.7.0, whose workers can therefore use them.
 CREATE VIEW <parts> AS
 SELECT archive, position, layout, data, id, table_name, <source_table> AS source FROM <parts>_data;
 CREATE OR REPLACE VIEW <payloads> WITH (security_barrier) AS
@@ -98,7 +97,7 @@ SELECT part, number, (SELECT <source_table> FROM <parts>_data WHERE id = part) A
 FROM <rows>_data WHERE (SELECT <can_read_source> FROM <parts>_data WHERE id = part)
 
 -- name: create_write_paths (postgres)
--- Unlike a trigger, the rule inserts a batch in one statement. Triggers fire in the order of their names.
+-- Unlike a trigger, the rule inserts a batch in one statement.
 CREATE RULE redrive_store_row AS ON INSERT TO <rows> DO INSTEAD
 INSERT INTO <rows>_data (part, number, deleted_from, tags, cells)
 VALUES (NEW.part, NEW.number, NEW.deleted_from, <schema>.redrive_column_tags(NEW.columns), NEW.cells);
@@ -116,7 +115,7 @@ CREATE INDEX IF NOT EXISTS redrive_archive_part_layout ON <parts>_data (table_na
 CREATE INDEX redrive_archive_part_layout ON <parts> (table_name, layout);
 
 -- name: create_untagged_index (sqlite)
--- Finds the rows that still have their column names. Workers write tags only once it exists.
+-- Finds the rows that still have their column names. It also shows that the tables have been upgraded.
 CREATE INDEX redrive_archive_row_untagged ON <rows> (part) WHERE columns NOT GLOB '#*'
 
 -- name: copy_grants (postgres)
@@ -185,56 +184,6 @@ SELECT relname FROM pg_index JOIN pg_class ON pg_class.oid = indexrelid WHERE in
 
 -- name: index_names (sqlite)
 SELECT name FROM pragma_index_list(:name)
-
--- name: redrive_convert_archive (postgres)
--- Convert what 0.6.0 writes: see archive_migration.py. Unlike jsonb, json can be as large as any text.
-CREATE OR REPLACE FUNCTION <schema>.redrive_convert_archive() RETURNS trigger LANGUAGE plpgsql AS $$
-BEGIN
-    IF TG_TABLE_NAME = 'redrive_archive' THEN
-        NEW.erase_at := NEW.due_at;
-        NEW.due_at := NULL;
-        RETURN NEW;
-    ELSIF NEW.table_name IS NOT NULL THEN
-        RETURN NEW;
-    END IF;
-    NEW.id := coalesce(NEW.id, hashtextextended(NEW.archive, NEW.position));
-    NEW.table_name := CAST(NEW.layout AS json) ->> 'table';
-    NEW.source := to_regclass('"' || replace(NEW.table_name, '.', '"."') || '"');
-    INSERT INTO redrive_archive_row (part, number, source, deleted_from, columns, cells)
-    SELECT
-        NEW.id, number, NEW.source, (SELECT NEW.table_name WHERE CAST(NEW.layout AS json) ->> 'row_key' IS NULL),
-        ARRAY(SELECT json_array_elements_text(CAST(NEW.layout AS json) -> 'columns')),
-        ARRAY(SELECT json_array_elements_text(cells))
-    FROM json_array_elements(CAST(NEW.data AS json)) WITH ORDINALITY AS archived (cells, number);
-    NEW.layout := rtrim(NEW.layout, '}') || ', "<marker>": true}';
-    NEW.data := '';
-    RETURN NEW;
-END $$
-
--- name: create_conversion_triggers (postgres)
-CREATE TRIGGER redrive_convert_batch BEFORE INSERT OR UPDATE OF due_at ON <archive> FOR EACH ROW
-WHEN (NEW.due_at IS NOT NULL OR NEW.records = 0) EXECUTE FUNCTION <schema>.redrive_convert_archive();
-CREATE TRIGGER redrive_convert_part INSTEAD OF INSERT OR UPDATE ON <parts>
-FOR EACH ROW EXECUTE FUNCTION <schema>.redrive_convert_archive();
-
--- name: create_conversion_triggers (sqlite)
-CREATE TRIGGER redrive_convert_batch AFTER UPDATE OF due_at ON <archive>
-WHEN NEW.due_at IS NOT NULL OR NEW.records = 0 AND NEW.erase_at IS NOT NULL
-BEGIN UPDATE <archive> SET erase_at = NEW.due_at, due_at = NULL WHERE number = NEW.number; END;
-CREATE TRIGGER redrive_convert_new_batch AFTER INSERT ON <archive> WHEN NEW.due_at IS NOT NULL
-BEGIN UPDATE <archive> SET due_at = due_at WHERE number = NEW.number; END;
-CREATE TRIGGER redrive_convert_part AFTER UPDATE OF id ON <parts> WHEN NEW.table_name IS NULL
-BEGIN
-    INSERT INTO redrive_archive_row (part, number, deleted_from, columns, cells)
-    SELECT
-        NEW.id, key + 1,
-        (SELECT json_extract(NEW.layout, '$.table') WHERE json_extract(NEW.layout, '$.row_key') IS NULL),
-        (SELECT json_group_object(hex(value), key) FROM json_each(NEW.layout, '$.columns')), value
-    FROM json_each(NEW.data); UPDATE <parts>
-    SET table_name = json_extract(layout, '$.table'), layout = rtrim(layout, '}') || ', "<marker>": true}', data = ''
-    WHERE id = NEW.id; END;
-CREATE TRIGGER redrive_convert_new_part AFTER INSERT ON <parts> WHEN NEW.table_name IS NULL
-BEGIN UPDATE <parts> SET id = random() WHERE archive = NEW.archive AND position = NEW.position; END;
 
 -- name: drop_view
 DROP VIEW {view}

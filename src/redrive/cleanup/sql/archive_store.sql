@@ -1,10 +1,8 @@
 -- Expressions and queries over archived rows. A row has its values in `cells`: see archive_keys.py for their order.
+-- Installed indexes contain tagged_position, so it cannot change. On SQLite, it also reads a row that has no tags yet.
 
 -- name: named_position (postgres)
 array_position(columns, {name})
-
--- name: named_position (sqlite)
-json_extract(columns, '$.' || hex({name}))
 
 -- name: tagged_position (postgres)
 (nullif(strpos(tags, {tag}), 0) + 4) / 6
@@ -13,18 +11,28 @@ json_extract(columns, '$.' || hex({name}))
 iif(columns GLOB '#*', (nullif(instr(columns, {tag}), 0) - 2) / 6, json_extract(columns, '$.' || hex({name})))
 
 -- name: stores_tags (postgres)
+-- Returns no row if the archive is not installed.
 SELECT relkind = 'v' FROM pg_class WHERE oid = to_regclass('redrive_archive_part')
 
 -- name: stores_tags (sqlite)
 SELECT EXISTS (SELECT 1 FROM sqlite_master WHERE name = 'redrive_archive_row_untagged')
+FROM sqlite_master WHERE name = 'redrive_archive_part'
 
 -- name: untagged_part (sqlite)
 SELECT id, layout FROM redrive_archive_part
 WHERE id = (SELECT part FROM redrive_archive_row INDEXED BY redrive_archive_row_untagged WHERE columns NOT GLOB '#*')
 
--- name: cell_positions (sqlite)
--- The value of `columns` in 0.7.0, for a JSON array of names. They are in hexadecimal, as a JSON path cannot quote all.
-SELECT json_group_object(hex(value), key) FROM json_each(:names)
+-- name: split_part (postgres)
+-- Unlike jsonb, json can be as large as any text.
+INSERT INTO redrive_archive_row (part, number, deleted_from, columns, cells)
+SELECT :part, number, :deleted_from, CAST(:columns AS text[]), ARRAY(SELECT json_array_elements_text(cells))
+FROM redrive_archive_part, json_array_elements(CAST(data AS json)) WITH ORDINALITY AS archived (cells, number)
+WHERE archive = :archive AND position = :position
+
+-- name: split_part (sqlite)
+INSERT INTO redrive_archive_row (part, number, deleted_from, columns, cells)
+SELECT :part, key + 1, :deleted_from, :columns, value FROM redrive_archive_part, json_each(data)
+WHERE archive = :archive AND position = :position
 
 -- name: cell_text (postgres)
 cells[{position}]

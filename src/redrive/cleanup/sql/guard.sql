@@ -168,9 +168,9 @@ WITH RECURSIVE tree (part) AS (
     LEFT JOIN LATERAL (
         SELECT tgfoid AS function, {watched_columns} AS watched FROM pg_trigger
         WHERE tgrelid = part AND tgtype & bit > 0 AND tgenabled IN ('O', 'A')
-            AND tgfoid IN (to_regproc('redrive_guard_holds'), to_regproc('redrive_guard_tenants'))
+            AND tgfoid = to_regproc('redrive_guard_holds')
             AND tgargs = coalesce(convert_to(CAST(:column AS text), 'UTF8') || decode('00', 'hex'), '')
-        ORDER BY tgfoid DESC LIMIT 1
+        LIMIT 1
     ) AS installed ON true
 )
 

@@ -50,7 +50,7 @@ ORDER BY 1, 2
 -- The comment lists the :columns that an update trigger watches. Only the table's owner can write one.
 {required_triggers}
 SELECT
-    qualified, name, coalesce(function = to_regproc('redrive_guard_holds'), false) AND watched IS NOT DISTINCT FROM wanted,
+    qualified, name, function IS NOT NULL AND watched IS NOT DISTINCT FROM wanted,
     format('DROP TRIGGER IF EXISTS %I ON %s', name, qualified),
     format(
         'CREATE TRIGGER %I AFTER %s ON %s REFERENCING %sNEW TABLE AS placed FOR EACH STATEMENT EXECUTE FUNCTION %s(%s)',
@@ -88,7 +88,7 @@ CREATE TABLE <schema>.redrive_hold_change (
 );
 
 -- name: create_hold_change (sqlite)
--- The trigger turns an insert into an increment, so the hold triggers of earlier releases keep working.
+-- The trigger turns an insert into an increment, so the hold triggers only need to insert.
 CREATE TABLE redrive_hold_change (tenant TEXT NOT NULL PRIMARY KEY, changes BIGINT NOT NULL);
 CREATE TRIGGER redrive_hold_change_add BEFORE INSERT ON redrive_hold_change
 WHEN EXISTS (SELECT 1 FROM redrive_hold_change WHERE tenant = NEW.tenant)
@@ -135,6 +135,39 @@ SELECT EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass('redrive_ho
 
 -- name: hold_change_is_current (sqlite)
 SELECT EXISTS (SELECT 1 FROM pragma_table_info('redrive_hold_change') WHERE pk)
+
+-- name: drop_obsolete_objects (postgres)
+-- The statements that drop what earlier releases installed. These objects are harmless, so one stays if the role does
+-- not own it, a view depends on it, or a subscriber may still be sent it.
+WITH obsolete (place, template, owner, namespace, relation, attribute) AS (
+    SELECT 1, 'DROP FUNCTION %s.redrive_convert_archive CASCADE', proowner, pronamespace, CAST(0 AS oid), 0
+    FROM pg_proc WHERE oid = to_regproc('redrive_convert_archive')
+    UNION ALL
+    SELECT 2, 'ALTER TABLE %s.redrive_archive DROP due_at CASCADE', relowner, relnamespace, oid, attnum
+    FROM pg_class JOIN pg_attribute ON attrelid = oid WHERE oid = to_regclass('redrive_archive') AND attname = 'due_at'
+    UNION ALL
+    SELECT 3, 'DROP TABLE %s.redrive_hold_source', relowner, relnamespace, oid, NULL
+    FROM pg_class WHERE oid = to_regclass('redrive_hold_source')
+)
+SELECT format(template, CAST(namespace AS regnamespace)) FROM obsolete
+WHERE pg_has_role(owner, 'USAGE')
+    AND NOT EXISTS (
+        SELECT FROM pg_depend WHERE classid = CAST('pg_rewrite' AS regclass)
+            AND refobjid = relation AND refobjsubid = coalesce(attribute, refobjsubid))
+    AND NOT EXISTS (SELECT FROM pg_publication_tables JOIN pg_class ON relname = tablename WHERE oid = relation)
+ORDER BY place
+
+-- name: drop_obsolete_objects (sqlite)
+SELECT printf('DROP %s "%w"', upper(type), name) FROM sqlite_master
+WHERE name = 'redrive_hold_source' OR type = 'trigger' AND name GLOB 'redrive_convert_*' ORDER BY name
+
+-- name: rebuild_archive (sqlite)
+-- DROP COLUMN would fail if one of the application's views or triggers is invalid, or calls a custom function.
+CREATE TABLE redrive_archive_copy AS SELECT <columns> FROM redrive_archive;
+DROP TABLE redrive_archive;
+<create>;
+INSERT INTO redrive_archive (<columns>) SELECT * FROM redrive_archive_copy;
+DROP TABLE redrive_archive_copy;
 
 -- name: table_schema (postgres)
 SELECT CAST(CAST(relnamespace AS regnamespace) AS text) FROM pg_class WHERE oid = to_regclass(:name)
