@@ -45,7 +45,7 @@ SELECT DISTINCT grantee::regrole::text FROM (
     SELECT (aclexplode(nspacl)).grantee FROM pg_namespace WHERE nspname LIKE 'redrive%'
     UNION ALL
     SELECT (aclexplode(relacl)).grantee FROM pg_class
-    WHERE relnamespace::regnamespace::text LIKE 'redrive%' AND relname NOT IN ('redrive_policy', 'redrive_hold_source')
+    WHERE relnamespace::regnamespace::text LIKE 'redrive%' AND relname <> 'redrive_policy'
 ) AS grants WHERE grantee <> current_user::regrole"""
 
 

@@ -174,7 +174,7 @@ def archives(scene):
     app.sweeps.install()
     app.sweeps.run("notes")
     app.run(burst=True)
-    swept.do("UPDATE redrive_archive SET expires_at = 1, due_at = 1")
+    swept.do("UPDATE redrive_archive SET expires_at = 1, erase_at = 1")
     return lambda: swept.count("redrive_archive_part") == 0
 
 
