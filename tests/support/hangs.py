@@ -26,6 +26,7 @@ def stage_stuck_job(app: Redrive, handler: str) -> None:
     ledger, routes = app.ledger, [(handler, 1)]
     worker = asyncio.run(ledger.register_worker("stuck", routes))
     (lease,) = asyncio.run(ledger.claim(worker, routes, LaneDemand(1), HOUR)).leases
+    asyncio.run(ledger.retire_worker(worker))  # or other handlers would seem to lack a worker
     sample = AttemptSample(
         key=lease_key(lease), handler=handler, activity=AttemptActivity.PAST_TIMEOUT, active_us=0, stack=STACK
     )
