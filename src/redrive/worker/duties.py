@@ -103,11 +103,10 @@ class FunctionDuty(Duty):
         every_s: float,
         function: Callable[[], Awaitable[object]],
         *,
-        subject: str | None = None,
         signal: WorkSignal | None = None,
         urgent: asyncio.Event | None = None,
     ) -> None:
-        super().__init__(kind, every_s, subject=subject, signal=signal, urgent=urgent)
+        super().__init__(kind, every_s, signal=signal, urgent=urgent)
         self._function = function
 
     async def _run(self, final: bool) -> DutyResult:

@@ -13,7 +13,6 @@ from redrive.domain.delivery import Disposition
 from redrive.domain.ordering import BLOCKED_OFFSET_US
 from redrive.ledger.limits import gates, pauses
 from redrive.ledger.limits.pauses import DeadlineExtension, DeadlineRow, age_stopping_pauses, uncredited_pause_us
-from redrive.ledger.records import PauseView
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Row, Tx
 
@@ -42,13 +41,10 @@ def ensure_deadlines(tx: Tx, now: int, earliest: Mapping[int, int]) -> None:
     extend_deadlines(tx, now, {row: max(amount, owed_us[row.seq]) for row, amount in missing_us.items()})
 
 
-def credit_paused_time(tx: Tx, now: int, seq: int, pauses: Sequence[PauseView] | None = None) -> bool:
-    """Extend a waiting delivery's deadline by its paused time. Return False if it would still be expired.
-
-    ``pauses`` defaults to the delivery's own.
-    """
+def credit_paused_time(tx: Tx, now: int, seq: int) -> bool:
+    """Extend a waiting delivery's deadline by its paused time. Return False if it would still be expired."""
     row = _read_deadline_rows(tx, [seq])[seq]
-    extension_us = uncredited_pause_us(row, age_stopping_pauses(tx, row.scopes) if pauses is None else pauses, now)
+    extension_us = uncredited_pause_us(row, age_stopping_pauses(tx, row.scopes), now)
     if not extension_us or row.deadline_at + extension_us <= now:
         return False
     extend_deadlines(tx, now, {row: extension_us})
