@@ -13,9 +13,9 @@ from tests.support.reads_support import BUSY, OK, REFUSED, UNSURE, LedgerHarness
 from tests.support.wording import mentions
 
 from redrive.app import Redrive
-from redrive.cli.explain import ExplanationInput, explain
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.units import HOUR, SECOND
+from redrive.insight.explanation import ExplanationInput, describe
 from redrive.ledger.queries import timeline
 
 RULED_OUT = Outcome(OutcomeKind.PERMANENT, Category.HTTP_4XX, status=400, flags=Flag.RULED_OUT)
@@ -128,7 +128,7 @@ def explanation(desk: LedgerHarness, seq: int) -> str:
         lambda tx: (timeline.load_delivery(tx, seq), timeline.load_attempts(tx, seq), timeline.timeline(tx, seq))
     )
     assert view.disposition == "dead"
-    text = explain(ExplanationInput(view, attempts, entries, {"dst_1": "orders"}, desk.now))
+    text = str(describe(ExplanationInput(view, attempts, entries, {"dst_1": "orders"}, desk.now)))
     assert text.count(" | ") == 1
     assert f"redrive recover {view.id}" in text or f"redrive cancel {view.id} --resolved applied" in text
     return text

@@ -37,7 +37,7 @@ from tests.support.redrive_support import (
 from tests.support.waiting import DEADLINE_S, NEVER_S
 
 from redrive import Redrive
-from redrive.cli.explain import explain_status
+from redrive.cli.health_output import progress_headline
 from redrive.doctor.ledger import examine_ledger
 from redrive.domain.delivery import CompletionStatus, Disposition, Lease
 from redrive.domain.gates import Gate, GateKind, Rate
@@ -249,7 +249,7 @@ def test_stopping_a_replay_marks_a_delivery_held_by_an_operator_as_skipped(
             action(waiting[0], reason="looked")
     assert harness.reserve(10) == []
     assert [(reason.state, reason.why) for reason in releases.reasons(view.id)] == [("skipped", "held")]
-    assert explain_status(app.operations.status()).startswith("idle: no pending deliveries; 4 ")
+    assert progress_headline(app.operations.status()).startswith("idle: no pending deliveries; 4 ")
     assert_consistent(harness)
 
 

@@ -1,34 +1,22 @@
-"""Terminal formatting of the ledger's status, pauses and timeline entries."""
+"""Terminal formatting of failure groups, pauses and timeline entries."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Mapping
 from typing import Final
 
 from rich.text import Text
 
 from redrive.cli.gates import gate_text
-from redrive.cli.health_output import headline, progress_headline
-from redrive.cli.output import escape_controls, format_ago, format_count, format_utc
+from redrive.cli.output import escape_controls, format_ago, format_utc
 from redrive.domain.outcome import OutcomeKind
-from redrive.insight import capacity
-from redrive.insight.explanation import ExplanationInput as ExplanationInput
-from redrive.insight.explanation import describe, last_result
-from redrive.insight.explanation import format_attempt_result as format_attempt_result
 from redrive.insight.failures.records import FailureGroup, FailureReport
-from redrive.insight.reasons import StateReason
 from redrive.ledger.records import (
     Count,
-    DeadLetterView,
-    DeliveryView,
     PauseView,
-    StatusView,
     TimelineEntry,
 )
 
-_NAMED_FAILURES: Final = 3
-"""Number of failures that the first line of ``redrive status`` names."""
 _STALE_US: Final = 1_000_000
 _STYLES: Final = {
     "dead_letter": "bold red",
@@ -43,21 +31,6 @@ _STYLES: Final = {
 }
 
 
-def explain(known: ExplanationInput) -> str:
-    """Explain a delivery's state as ``cause | next step``."""
-    reasons = [StateReason("paused", pause_text(pause, known.names, known.now)) for pause in known.paused]
-    if known.served is False:
-        reasons.append(
-            StateReason("no_worker", f"no worker runs handler {known.view.handler}; start one with redrive up")
-        )
-    return str(describe(replace(known, reasons=known.reasons or reasons)))
-
-
-def format_last_result(view: DeliveryView | DeadLetterView) -> str:
-    """Format the last attempt's result for a list."""
-    return last_result(view)
-
-
 def pause_text(pause: PauseView, names: Mapping[str, str], now: int) -> str:
     """Format a pause: ``destination orders is paused by ada since ... until ...: reason``."""
     subject = gate_text(pause.kind, pause.name, names)
@@ -65,47 +38,6 @@ def pause_text(pause: PauseView, names: Mapping[str, str], now: int) -> str:
     since = f"{format_utc(pause.paused_at)} ({format_ago(pause.paused_at, now)})"
     age = "; expiry is suspended" if pause.age == "stop" else ""
     return f'{subject} is paused by {pause.actor} since {since} until {until}: "{pause.reason}"{age}'
-
-
-def explain_status(view: StatusView, names: Mapping[str, str] | None = None, closed: Sequence[str] = ()) -> str:
-    """Summarize a status without its blockers, as ``cause | next step``. API servers before 0.7.0 provide no more.
-
-    ``names`` maps destination IDs to names. ``closed`` has one description per blocked scope in ``view.closed``.
-    """
-    problem = describe_status_problem(view, names or {}, closed)
-    return progress_headline(view) if problem is None else headline(view, problem, "see why: redrive why")
-
-
-def describe_status_problem(view: StatusView, names: Mapping[str, str], closed: Sequence[str]) -> str | None:
-    """Return the first problem that the fields of a status show, for :func:`explain_status`."""
-    if not view.workers and (view.due.count or view.expired_leases):
-        return "stopped: no worker is running"
-    held = view.held.count - view.held_in_order.count
-    problems = [
-        *(f"partly stopped: no running worker executes {item.handler}" for item in view.unclaimed if view.workers),
-        *(
-            f"{'partly ' * (pause.kind != 'all')}stopped: {pause_text(pause, names, view.now_at)}"
-            for pause in view.pauses
-        ),
-        *(f"partly stopped: stuck past the timeout: {handler}" for handler in view.stuck_handlers),
-        *map(capacity.describe_overload, view.overloads),
-        *([f"partly held: {held:,} on hold"] if held and (view.disabled or view.held_singly.count) else []),
-        *(f"partly stopped: {text}" for text in closed if view.due.count),
-    ]
-    return next(iter(problems), None)
-
-
-def explain_failures(report: FailureReport, view: StatusView) -> str:
-    """Summarize the failing and stuck groups, of which there must be one, as ``cause | next step``."""
-    active = [group for group in report.groups if group.state.is_active][:_NAMED_FAILURES]
-    text = "; ".join(f"{group.subject} {group.cause}" for group in active)
-    if report.active > len(active):
-        text += f"; and {report.active - len(active):,} more"
-    if view.dead_letters_open.count:
-        text += f"; {format_count(view.dead_letters_open, 'open dead letter')}"
-    if view.dispositions["waiting"].count and not view.workers:
-        text += "; no worker is running"
-    return f"failing: {text} | see why: redrive failures{f' {active[0].id}' if report.active == 1 else ''}"
 
 
 def failure_state(group: FailureGroup) -> str:

@@ -7,7 +7,7 @@ from typing import Final
 
 from redrive.cli.output import format_ago, format_count, plural
 from redrive.cli.session import CliSession
-from redrive.errors import Forbidden, NotFound
+from redrive.errors import Forbidden
 from redrive.insight.health.records import BlockerCode, BlockerSeverity, HealthReport, WorkBlocker
 from redrive.ledger.records import StatusView, format_span
 
@@ -25,10 +25,10 @@ _CONDITIONS: Final = {
 
 
 def read_health(session: CliSession, tenant: str | None = None) -> HealthReport | None:
-    """Return the health report, or None if the API server is too old or the user is limited to some event types."""
+    """Return the health report, or None if the user is limited to some event types."""
     try:
         return session.backend().insight.health(tenant=tenant)
-    except (NotFound, Forbidden):
+    except Forbidden:
         return None
 
 

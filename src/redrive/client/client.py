@@ -501,7 +501,7 @@ def _encode_job(spec: JobSpec) -> dict[str, Any]:
 
 
 def _ordering_fields(lock: OrderKey | None, sequence: OrderKey | None, on_dead: OnDead | None) -> dict[str, Any]:
-    """Encode the ordering options, omitting defaults so that older servers accept unordered work."""
+    """Validate and encode the ordering options."""
     if (ordering := parse_ordering(lock, sequence, on_dead)) is None:
         return {}
     return {"lock": ordering.lock, "sequence": ordering.sequence, "on_dead": on_dead}

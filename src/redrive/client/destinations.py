@@ -65,9 +65,7 @@ class RemoteDestinations(RemoteService):
             require_tenant(tenant, "add a destination")
         owner = None if tenant == "default" else _tenant_param(tenant)
         encoded = _encode_settings(internal_settings(settings) if internal else settings)
-        body: dict[str, Any] = {"name": name, "tenant": owner, "settings": encoded, "reason": reason}
-        if internal:  # older servers reject this field
-            body["internal"] = True
+        body = {"name": name, "tenant": owner, "settings": encoded, "reason": reason, "internal": internal}
         return _decode_destination(self._http.acting_as(actor).post("/destinations", body))
 
     def update(
@@ -83,13 +81,9 @@ class RemoteDestinations(RemoteService):
         """Replace a destination's settings. Raises :class:`Conflict` if they differ from ``current``."""
         if isinstance(settings.url, MaskedUrl) and settings.url.destination_id != name:
             check_source(settings.url, self.get(name, tenant=tenant, actor=actor).destination_id)
-        encoded = _encode_settings(settings)
-        # Older servers reject these settings, so their defaults are sent only to change them.
-        if omitted := [key for key in ("signatures", "channels", "reports_outcomes") if key not in encoded]:
-            stored = current or self.get(name, tenant=tenant, actor=actor).settings
-            for setting in omitted:
-                if getattr(stored, setting) != getattr(settings, setting):
-                    encoded[setting] = getattr(settings, setting)
+        # The server keeps a setting that the request omits, and the stored form omits these at their defaults.
+        encoded = {key: getattr(settings, key) for key in ("signatures", "channels", "reports_outcomes")}
+        encoded |= _encode_settings(settings)
         body = {"settings": encoded, "tenant": _tenant_param(tenant), "reason": reason}
         http = self._http.acting_as(actor).if_match(None if current is None else etag_of(current))
         return _decode_destination(http.post(_path(name), body, method="PATCH"))
@@ -209,7 +203,7 @@ def _decode_destination(document: dict[str, Any]) -> Destination:
     names = {field.name for field in fields(DestinationSettings)} - {"url", "scope", "event_types"}
     settings = DestinationSettings.from_json(
         json.dumps({name: value for name, value in document.items() if name in names}),
-        url=MaskedUrl.of(document["destination_id"], document["origin"], document.get("etag", "")),
+        url=MaskedUrl.of(document["destination_id"], document["origin"], document["etag"]),
         scope=document["scope"],
         event_types=tuple(pattern for pattern in document["event_types"] if pattern != "*"),
     )

@@ -85,9 +85,8 @@ class Http:
             "tenants": None if actor.tenants is None else sorted(actor.tenants),
             "event_types": None if actor.event_types is None else sorted(actor.event_types),
             "selected_tenant": actor.selected_tenant,
+            "read_only": actor.read_only,
         }
-        if actor.read_only:  # an earlier server refuses this field
-            restricted._restriction["read_only"] = True
         return restricted
 
     def if_match(self, etag: str | None) -> Http:
@@ -123,7 +122,7 @@ class Http:
         fields = {name: value for name, value in {**body, "restrict": self._restriction}.items() if value is not None}
         if (report := current_dry_run()) is None:
             return self._request(method, quote(path), canonical_json(fields), idempotent=repeat)
-        # A server without dry runs rejects an unknown field, whereas it would ignore a header and make the change.
+        # A route without dry runs rejects an unknown field, whereas it would ignore a header and make the change.
         document = self._request(method, quote(path), canonical_json({**fields, "dry_run": True}), idempotent=repeat)
         if "audit_entries" in document:
             report.audit_entries += document["audit_entries"]

@@ -32,7 +32,6 @@ from redrive.ledger.records import (
     StatusView,
     format_iso,
 )
-from redrive.ledger.stats.fleet import DueView
 from redrive.ledger.stats.load import Load
 from redrive.ledger.tables.retention import RetentionView
 from redrive.operations.hangs import Hangs
@@ -85,11 +84,6 @@ def _decode_status(document: dict[str, Any]) -> StatusView:
     return replace(status, overloads=overloads, closed=tuple(decode_record(GateView, view) for view in status.closed))
 
 
-def _decode_due(document: dict[str, Any]) -> DueView:
-    """Decode the counts of due deliveries. If ``startable`` is missing, assume that all due ones can start."""
-    return decode_record(DueView, {"startable": document["due"], **document})  # Older servers do not report startable.
-
-
 class RemoteOperations(RemoteService):
     """Blocking client for :class:`~redrive.operations.operator_api.Operations`, which documents the arguments."""
 
@@ -102,7 +96,7 @@ class RemoteOperations(RemoteService):
     progress = remote(Operations.progress)
     cancel = remote(Operations.cancel)
     status = remote(Operations.status, _decode_status)
-    due = remote(Operations.due, _decode_due)
+    due = remote(Operations.due)
     envelopes = remote(Operations.envelopes)
     workers = remote(Operations.workers)
 

@@ -59,7 +59,7 @@ def _request_body(
     return {
         **dead_query(selection.filter),
         "doubts_settled": selection.doubts_settled,
-        "include_retryable": selection.include_retryable or None,  # unknown to older servers
+        "include_retryable": selection.include_retryable,
         "generations": selection.generations,
         "rate": rate and str(rate),
         "resume": resume,

@@ -26,7 +26,7 @@ from redrive.recovery.export import ExportPage, iter_export
 from redrive.recovery.plans import Pacing, Plans, ReplayItem
 from redrive.recovery.preview import PlanPreview, Selection
 from redrive.recovery.releases import Releases
-from redrive.recovery.resend import OVERRIDES, Resend
+from redrive.recovery.resend import Resend
 
 _POLL_S: Final = 0.5
 
@@ -46,12 +46,11 @@ def _selection_params(selection: Selection | Resend) -> dict[str, Any]:
     """
     if isinstance(selection, Resend):
         times = {name: format_iso(at) for name in ("since", "until") if (at := getattr(selection, name)) is not None}
-        overrides = {name: getattr(selection, name) or None for name in OVERRIDES}  # unknown to older servers
-        return {**asdict(selection), **times, **overrides, "deliveries": list(selection.deliveries) or None}
+        return {**asdict(selection), **times, "deliveries": list(selection.deliveries) or None}
     return {
         **_filter_params(selection),
         "doubts_settled": selection.doubts_settled,
-        "include_retryable": selection.include_retryable or None,  # unknown to older servers
+        "include_retryable": selection.include_retryable,
         "generations": selection.generations,
         "to": selection.to,
     }
@@ -233,9 +232,8 @@ class RemoteDeadLetters(RemoteService):
         Raises:
             Conflict: The selection has changed since the preview passed as ``seen``.
         """
-        body = {**_filter_params(selection), "reason": reason, "digest": None if seen is None else seen.digest}
-        if expected:  # an earlier server rejects the field
-            body["expected"] = True
+        digest = None if seen is None else seen.digest
+        body = {**_filter_params(selection), "reason": reason, "digest": digest, "expected": expected}
         return int(self._http.acting_as(actor).post("/dead-letters/acknowledge", body)["acknowledged"])
 
     list_expected = remote(DeadLetters.list_expected)

@@ -24,7 +24,7 @@ from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, MAX_GENERATIONS, Ex
 from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT, ReplayState
 from redrive.domain.selectors import without_none
 from redrive.domain.text import tenants_text
-from redrive.errors import InvalidInput, NotFound
+from redrive.errors import InvalidInput
 from redrive.ledger.records import ErrorGroup, format_span
 from redrive.recovery.evidence import CELERY_SENDER, ORIGIN_DEPTH
 from redrive.recovery.preview_text import checkpoint_text, chord_text, last_replay_text, retryable_text
@@ -548,9 +548,7 @@ def _show_order_after_halt(session: CliSession, view: RedriveView) -> None:
 
 def _new_errors(session: CliSession, view: RedriveView) -> Sequence[ErrorGroup]:
     """Return the exceptions of the deliveries that failed again."""
-    with suppress(NotFound):  # an older API server lacks the route
-        return session.backend().releases.errors(view.id) if view.failed else ()
-    return ()
+    return session.backend().releases.errors(view.id) if view.failed else ()
 
 
 def _reason_text(reason: str) -> str:

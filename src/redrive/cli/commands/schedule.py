@@ -44,12 +44,11 @@ def _schedules(session: CliSession) -> SchedulesProtocol:
 def _tenant_schedules(session: CliSession) -> Iterator[TenantScheduleView]:
     """Yield the schedules that were created at run time."""
     schedules, after = session.backend(handlers=True).tenant_schedules, None
-    with contextlib.suppress(NotFound):  # an older API server has no such route
-        while True:
-            page = schedules.list(after=after, limit=250)
-            yield from page.items
-            if (after := page.next) is None:
-                return
+    while True:
+        page = schedules.list(after=after, limit=250)
+        yield from page.items
+        if (after := page.next) is None:
+            return
 
 
 def _find_tenant_schedule(session: CliSession, name: str) -> TenantScheduleView | None:

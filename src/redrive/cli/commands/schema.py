@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 from itertools import starmap
 from typing import Annotated, Any
@@ -58,8 +57,7 @@ def list_(session: CliSession) -> int | None:
     """
     destinations = session.backend().destinations
     records = [{"event_type": name, "schema": schema} for name, schema in destinations.schemas().items()]
-    with contextlib.suppress(NotFound):  # an API server before 0.8.0 has no such route
-        records += [_record(*key, schema) for key, schema in destinations.version_schemas().items()]
+    records += [_record(*key, schema) for key, schema in destinations.version_schemas().items()]
     records.sort(key=lambda record: (record["event_type"], record.get("version", 0)))
     if not session.out.is_table:
         session.out.records(records)

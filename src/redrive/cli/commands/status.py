@@ -10,21 +10,17 @@ import typer
 
 from redrive.cli.command import command
 from redrive.cli.explain import (
-    describe_status_problem,
-    explain_failures,
-    explain_status,
     failure_backlog,
     failure_caveats,
     failure_state,
 )
-from redrive.cli.health_output import blocker_rows, read_health, status_headline
+from redrive.cli.health_output import blocker_rows, status_headline
 from redrive.cli.output import format_ago, format_count, format_time, format_utc, plural
 from redrive.cli.pending_replays import all_replays
 from redrive.cli.session import CliSession
 from redrive.domain.handlers import CLEANUP
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.units import DAY
-from redrive.errors import NotFound
 from redrive.insight.failures.records import FailureGroup, FailureReport, FailureState
 from redrive.insight.health.records import BlockerCode, BlockerSeverity, HealthReport
 from redrive.insight.status_report import read_status
@@ -75,18 +71,15 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
     if due:
         _print_due(session, session.operations.due())
         return 0
-    health: HealthReport | None
     if session.api_client is None and session.selected_tenant is None:
         view, failures, health = read_status(session.app().ledger, _LISTED_FAILURES)
     else:
         view = session.operations.status()
-        failures, health = _read_failures(session, view), read_health(session)
+        failures = session.backend().failures.list(limit=_LISTED_FAILURES)
+        health = session.backend().insight.health()
     retention = session.operations.retention()
     blocks = session.backend().insight.describe_blocks(view.closed, view.now_at)
-    if health is None:
-        explanation, is_healthy = _judge_earlier_server(session, view, blocks, failures)
-    else:
-        explanation, is_healthy = status_headline(view, health), health.healthy
+    explanation, is_healthy = status_headline(view, health), health.healthy
     if any(group.state is FailureState.RECOVERED and group.waiting for group in failures.groups):
         explanation = explanation.replace("| nothing to do", "| recover the backlog: redrive failures")
     queues = session.app().queue_status() if session.api_client is None else []
@@ -99,16 +92,13 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
         retention_json = {"rules": None if rules is None else rules.as_dict(), **retention.as_dict()}
         queues_json = {"queues": [queue.as_dict() for queue in queues]} if queues else {}
         additions = {"retention": retention_json, **queues_json, "failures": failures.as_dict()}
-        session.out.document(
-            {**view.as_dict(), **additions, "health": health and health.as_dict(), "explanation": explanation}
-        )
+        session.out.document({**view.as_dict(), **additions, "health": health.as_dict(), "explanation": explanation})
         return exit_status
     output = session.out
     output.line(explanation, style="bold")
     facts = _status_rows(session, view, blocks)
-    if health is not None:
-        listed = [blocker for blocker in health.blockers if blocker.is_expected or not blocker.code.is_failure]
-        facts += blocker_rows(health, listed)
+    listed = [blocker for blocker in health.blockers if blocker.is_expected or not blocker.code.is_failure]
+    facts += blocker_rows(health, listed)
     facts += [*_failure_rows(failures, health), *_retention_rows(session, view, retention)]
     facts += [("queue", queue.summary) for queue in queues if queue is not headline_queue]
     output.print_fields(facts)
@@ -134,33 +124,13 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
     return exit_status
 
 
-def _judge_earlier_server(
-    session: CliSession, view: StatusView, blocks: Sequence[str], failures: FailureReport
-) -> tuple[str, bool]:
-    """Return the first line and the verdict for an API server that reports no blockers."""
-    names = session.operations.destination_names()
-    has_problem = describe_status_problem(view, names, blocks) is not None
-    if failures.active and not has_problem:
-        return explain_failures(failures, view), False
-    return explain_status(view, names, blocks), not (has_problem or view.dead_letters_open.count)
-
-
-def _read_failures(session: CliSession, view: StatusView) -> FailureReport:
-    try:
-        return session.backend().failures.list(limit=_LISTED_FAILURES)
-    except NotFound:  # the API server runs an earlier release
-        return FailureReport(view.now_at, view.now_at, complete=False, total=0, totals=(), groups=())
-
-
 def _format_handlers(names: list[str], limit: int = 8) -> str:
     return ", ".join(names[:limit]) + (f" and {len(names) - limit:,} more" if len(names) > limit else "")
 
 
-def _failure_rows(report: FailureReport, health: HealthReport | None) -> list[tuple[str, str]]:
+def _failure_rows(report: FailureReport, health: HealthReport) -> list[tuple[str, str]]:
     """Return a (label, text) row for each failure group, except those that retries will probably resolve."""
-    severities = {
-        total.severity for total in (health.totals if health else ()) if total.code is BlockerCode.DEAD_LETTERS
-    }
+    severities = {total.severity for total in health.totals if total.code is BlockerCode.DEAD_LETTERS}
     are_acknowledged = severities == {BlockerSeverity.INFO}
 
     def state(group: FailureGroup) -> str:
