@@ -89,7 +89,7 @@ def test_admin_from_the_resolver_acts_as_a_customer(shop):
     assert last_actor(shop) == ("root", "customer", "portal")
     (endpoint,) = shop.acme.list()
     shop.app.destinations.disable(endpoint.id, reason="abuse")
-    assert visitor.post(f"/endpoints/{endpoint.id}/enable").status_code == 409
+    assert visitor.post(f"/endpoints/{endpoint.id}/resume").status_code == 409
 
 
 def test_resolver_must_name_exactly_one_whole_tenant(shop):

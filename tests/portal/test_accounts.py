@@ -34,11 +34,7 @@ def sign_in(shop, browser, tenant, method="link"):
     if method == "token":
         token = shop.app.tokens.create("ada", Role.CUSTOMER, tenants=[tenant])[0]
         return browser.get(f"{MOUNT}/login?token={token}")
-    if method == "host":
-        browser.cookies.set("org", tenant)
-    else:  # the single cookie of release 0.6.0
-        link = shop.app.endpoints(tenant).portal_link(MOUNT).partition("token=")[2]
-        browser.cookies.set("portal_session", shop.app.tokens.sign_in(link, source="portal"), "testserver.local", MOUNT)
+    browser.cookies.set("org", tenant)
     return browser.get(f"{MOUNT}/")
 
 
@@ -65,8 +61,6 @@ def form_account(form):
     [
         ("link", "link", 200),
         ("token", "token", 200),
-        ("released", "link", 200),
-        ("released", "released", 403),
         ("link", "host", 409),
         ("host", "host", 409),
     ],
@@ -102,18 +96,6 @@ def test_url_without_an_account_offers_each_signed_in_account(shop, browser):
     pages = [browser.get(url) for url in portal_urls(choice) if "/events" in url]
     assert [account_name(page) for page in pages] == tenants
     assert not any("<b>" in page.text for page in pages)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("method", ["released", "link", "host"])
-def test_page_from_the_previous_release_does_not_act_in_a_later_account(shop, browser, method):
-    fields = {"account": form_account(open_form(browser, sign_in(shop, browser, "acme", "released")))}
-    sign_in(shop, browser, "zenith", method)
-    followed = browser.get(f"{MOUNT}/endpoints/new", headers={"referer": f"http://testserver{MOUNT}/"})
-    assert (followed.status_code, "<form" in followed.text) == (409, False)
-    browser.post(f"{MOUNT}/endpoints/new", data={**fields, "url": shop.hooks.url("/acme")})
-    assert (len(shop.acme.list()), shop.zenith.list()) == (int(method == "link"), [])
-    assert ("portal_session" in browser.cookies) is (method != "link")
 
 
 @pytest.mark.slow

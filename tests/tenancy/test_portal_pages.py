@@ -25,7 +25,6 @@ FORMS = {
     f"{DELIVERY}/resend": {},
     f"{DELIVERY}/erase": {},
     f"{ENDPOINT}/disable": {},
-    f"{ENDPOINT}/enable": {},
     f"{ENDPOINT}/resume": {},
     f"{ENDPOINT}/remove": {},
 }

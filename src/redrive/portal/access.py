@@ -25,9 +25,8 @@ if TYPE_CHECKING:
     from redrive.app import Redrive
 
 SOURCE: Final = "portal"
-COOKIE: Final = "portal_session"
-"""Prefix of each account's cookie. Release 0.6.0 set one cookie with this name, which is still accepted."""
-_COOKIE_NAME: Final = re.compile(rf"{COOKIE}(_[0-9a-f]{{32}})?")
+_COOKIE_PREFIX: Final = "portal_session_"
+_COOKIE_NAME: Final = re.compile(rf"{_COOKIE_PREFIX}[0-9a-f]{{32}}")
 MAX_ACCOUNTS: Final = 20
 """Sessions that a browser keeps. Their cookies take 2 KB, and proxies commonly refuse a header of 8 KB."""
 ACCOUNT_PARAMETER: Final = "portal_account"
@@ -97,19 +96,10 @@ class PortalAccess:
 
     def open_session(self, request: Request, response: Response, session: str, account: str) -> None:
         """Set the account's session cookie, and delete the oldest cookies if there are too many."""
-        sessions = {}
-        if COOKIE in request.cookies:
-            # A server that still runs 0.6.0 would apply this cookie to the new tab, so move it to its account's name.
-            set_cookie(request, response, COOKIE, "", 0, self.origin)
-            with suppress(Unauthenticated):
-                sessions[_cookie_name(self._session_customer(request.cookies[COOKIE]).account)] = request.cookies[
-                    COOKIE
-                ]
-        sessions[_cookie_name(account)] = session
-        for name, secret in sessions.items():
-            set_cookie(request, response, name, secret, SESSION_TTL_US // 1_000_000, self.origin)
-        other_names = [name for name in _cookie_names(request) if name not in (COOKIE, *sessions)]
-        for name in other_names[: len(sessions) - MAX_ACCOUNTS]:
+        own_name = _cookie_name(account)
+        set_cookie(request, response, own_name, session, SESSION_TTL_US // 1_000_000, self.origin)
+        other_names = [name for name in _cookie_names(request) if name != own_name]
+        for name in other_names[: 1 - MAX_ACCOUNTS]:
             set_cookie(request, response, name, "", 0, self.origin)
 
     def close_sessions(self, request: Request, response: Response, account: str | None) -> None:
@@ -121,7 +111,7 @@ class PortalAccess:
     def _sessions(self, request: Request, account: str | None) -> dict[str, Customer]:
         """Return the visitors of the valid sessions, by cookie name. The ledger decides a session's account."""
         sessions = {}
-        names = [name for name in _cookie_names(request) if account is None or name in (COOKIE, _cookie_name(account))]
+        names = [name for name in _cookie_names(request) if account is None or name == _cookie_name(account)]
         for name in names[-2 * MAX_ACCOUNTS :]:  # links that open at the same moment can exceed the limit
             with suppress(Unauthenticated):
                 sessions[name] = self._session_customer(request.cookies[name])
@@ -132,7 +122,7 @@ class PortalAccess:
 
 
 def _cookie_name(account: str) -> str:
-    return f"{COOKIE}_{account}"
+    return _COOKIE_PREFIX + account
 
 
 def _cookie_names(request: Request) -> list[str]:

@@ -31,7 +31,7 @@ def update(context: CustomerContext) -> Response:
         context.endpoint_id,
         url=fields.url,
         event_types=fields.event_types(),
-        channels=fields.channels() if "channels" in context.form else None,  # an older release's form lacks the field
+        channels=fields.channels(),
         description=fields.description,
         actor=context.actor,
     )
@@ -42,12 +42,6 @@ def disable(context: CustomerContext) -> Response:
     """Stop sending to an endpoint."""
     context.endpoints.disable(context.endpoint_id, actor=context.actor)
     return _to_endpoint(context, "disabled")
-
-
-def enable(context: CustomerContext) -> Response:
-    """Enable an endpoint. Only pages that an older release served have this form."""
-    context.endpoints.enable(context.endpoint_id, actor=context.actor)
-    return _to_endpoint(context, "enabled")
 
 
 def resume(context: CustomerContext) -> Response:

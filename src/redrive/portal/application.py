@@ -6,22 +6,21 @@ import logging
 import math
 import secrets
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import suppress
 from functools import partial
 from hashlib import sha256
 from importlib.resources import files
 from typing import TYPE_CHECKING, Final, NamedTuple
-from urllib.parse import urlencode, urlsplit
+from urllib.parse import urlencode
 
 from starlette.concurrency import run_in_threadpool
 from starlette.datastructures import Headers
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import RedirectResponse, Response
-from starlette.routing import Route, Router, compile_path
+from starlette.routing import Route, Router
 from starlette.types import Receive, Scope, Send
 
-from redrive.auth.browser import mount_path, read_form, with_security_headers
+from redrive.auth.browser import read_form, with_security_headers
 from redrive.auth.resolver import is_same_origin
 from redrive.errors import (
     ConfigError,
@@ -79,7 +78,6 @@ VIEWS: Final[Mapping[str, View]] = {
     _ENDPOINT: View(pages.show_endpoint),
     f"{_ENDPOINT}/edit": View(pages.show_endpoint, actions.update, "edit", _ENDPOINT_FIELDS),
     f"{_ENDPOINT}/disable": View(pages.show_endpoint, actions.disable, "disable"),
-    f"{_ENDPOINT}/enable": View(pages.show_endpoint, actions.enable),
     f"{_ENDPOINT}/resume": View(pages.show_endpoint, actions.resume),
     f"{_ENDPOINT}/remove": View(pages.show_endpoint, actions.remove, "remove"),
     f"{_ENDPOINT}/secret": View(pages.show_endpoint, actions.reveal_secret),
@@ -92,7 +90,6 @@ VIEWS: Final[Mapping[str, View]] = {
     f"{_DELIVERY}/resend": View(pages.show_delivery, actions.resend),
     f"{_DELIVERY}/erase": View(pages.show_delivery, actions.erase_payload, "erase"),
 }
-_VIEW_PATTERNS: Final = tuple(compile_path(path)[0] for path in VIEWS)
 
 
 @constructor_reports_wrong_types
@@ -253,9 +250,6 @@ class Portal:
 
     async def _sign_out(self, page: PageContext) -> Response:
         """End the session of the tab's account. A request that names no account ends all of the browser's."""
-        if page.account is None:
-            with suppress(InvalidInput, ClientDisconnect):
-                page.account = (await read_form(page.request)).get("account")
         response = page.redirect("/login")
         await run_in_threadpool(self._access.close_sessions, page.request, response, page.account)
         return response
@@ -274,23 +268,10 @@ class Portal:
 def _enter_account(page: PageContext, customers: Sequence[Customer]) -> Customer | None:
     """Set and return the page's visitor. Return None if the tab's account is ambiguous or not signed in."""
     matches = [customer for customer in customers if page.account in (None, customer.account)]
-    if len(matches) != 1 or (page.account is None and _is_from_portal_page(page.request)):
+    if len(matches) != 1:
         return None
     page.enter(matches[0])
     return matches[0]
-
-
-def _is_from_portal_page(request: Request) -> bool:
-    """Return whether a request follows a link in the portal. The links of release 0.6.0 name no account."""
-    try:
-        referrer = urlsplit(request.headers.get("referer", ""))
-    except ValueError:
-        return False
-    is_same_site = request.headers.get("sec-fetch-site") == "same-origin" or referrer.netloc == request.url.netloc
-    mount = mount_path(request)
-    if not is_same_site or not referrer.path.startswith(f"{mount}/"):
-        return False
-    return any(pattern.match(referrer.path.removeprefix(mount)) for pattern in _VIEW_PATTERNS)
 
 
 def _submit(view: View, context: CustomerContext) -> Response:

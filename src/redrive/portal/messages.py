@@ -47,7 +47,6 @@ _CONFIRMATIONS: Final = {
     "created": "The endpoint was added. Reveal its signing secret, then send an example to test it.",
     "updated": "Your changes were saved.",
     "updated-failing": "Your changes were saved. If they fix the endpoint, resume it next.",
-    "enabled": "The endpoint is enabled. Its waiting events are being sent.",
     "resumed": "The endpoint was resumed. Missed and waiting events are being sent, oldest first.",
     "disabled": "The endpoint was disabled.",
     "removed": "The endpoint was removed.",
