@@ -12,7 +12,7 @@ import pytest
 from redrive.domain.gates import blocks_destination
 from redrive.domain.outcome import Outcome, OutcomeKind
 from redrive.errors import InvalidInput
-from redrive.webhooks.catalog import PER_REQUEST_HEADERS, SIGNATURE
+from redrive.webhooks.compiled import PER_REQUEST_HEADERS, SIGNATURE
 from redrive.webhooks.observation import NO_SLOT, Fault, Observation, Phase, Response, TransportFailure
 from redrive.webhooks.outcomes import OutcomeTable
 from redrive.webhooks.signing import Signer, generate_secret

@@ -18,7 +18,8 @@ from redrive.domain.actor import Role
 from redrive.errors import ForbiddenAddress
 from redrive.testing import Sandbox
 from redrive.webhooks import endpoint_addresses
-from redrive.webhooks.catalog import PER_REQUEST_HEADERS, DestinationCache
+from redrive.webhooks.catalog import DestinationCache
+from redrive.webhooks.compiled import PER_REQUEST_HEADERS
 from redrive.webhooks.observation import Fault
 from redrive.webhooks.sender import Sender, dial, resolver
 

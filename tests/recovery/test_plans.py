@@ -21,6 +21,7 @@ from tests.support.redrive_support import (
 )
 
 from redrive import DestinationSettings, Redrive
+from redrive.access.lookup import can_view_replay
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
@@ -34,7 +35,6 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import append_audit
 from redrive.operations.operator_api import Operations
 from redrive.operations.pausing import Pausing
-from redrive.recovery.access import sees_redrive
 from redrive.recovery.plans import PlanDiff, Plans
 from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases
@@ -227,7 +227,7 @@ def test_partially_created_replay_plan_is_not_visible(harness: LedgerHarness) ->
     assert ([plan.id for plan in plans.list()], plans.list(actor=zac)) == ([view.id], [])
     with pytest.raises(NotFound, match="replay rdr_"):
         plans.show(abandoned)
-    assert not sees_redrive(zac, replace(view, shown={}))
+    assert not can_view_replay(zac, replace(view, shown={}))
 
 
 @pytest.mark.promise("replay-leaves-out")

@@ -1,4 +1,4 @@
-"""Static headers: refused at configuration where they could do harm, masked where they are shown."""
+"""Static headers: refused at configuration where they could do harm."""
 
 from __future__ import annotations
 
@@ -7,9 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from redrive.errors import InvalidInput
-from redrive.webhooks.catalog import PER_REQUEST_HEADERS, SIGNATURE
+from redrive.webhooks.compiled import PER_REQUEST_HEADERS, SIGNATURE
 from redrive.webhooks.headers import (
-    MASK,
     MAX_HEADERS,
     MAX_NAME,
     MAX_TOTAL,
@@ -17,7 +16,6 @@ from redrive.webhooks.headers import (
     RESERVED,
     check_headers,
     is_sensitive,
-    redact,
     resolve_headers,
 )
 from redrive.webhooks.secrets import Secret, SecretRef, SecretUnavailable
@@ -181,16 +179,14 @@ def test_credential_headers_must_use_a_secret_reference(name: str) -> None:
     assert "hunter2" not in f"{caught.value}{caught.value.hint}"
     assert check_headers({name: "env:ACME_TOKEN"}) == ((name, "env:ACME_TOKEN"),)
     assert check_headers({name: "file:/run/secrets/acme"})
-    assert redact([(name, "hunter2")]) == [(name, MASK)]
-    assert redact([(name, "env:ACME_TOKEN")]) == [(name, "env:ACME_TOKEN")]
 
 
 @pytest.mark.parametrize(
     "name", ["X-Env", "X-Author", "User-Agent", "X-Routing-Key", "Accept", "X-Keyboard", "X-Signal"]
 )
-def test_ordinary_header_names_are_not_redacted(name: str) -> None:
+def test_ordinary_header_names_are_not_sensitive(name: str) -> None:
     assert not is_sensitive(name)
-    assert redact([(name, "shown")]) == [(name, "shown")]
+    assert check_headers({name: "shown"}) == ((name, "shown"),)
 
 
 @pytest.mark.parametrize(
@@ -202,11 +198,10 @@ def test_ordinary_header_names_are_not_redacted(name: str) -> None:
         "whsk_abc",
     ],
 )
-def test_credential_like_value_is_rejected_and_redacted_under_any_header_name(value: str) -> None:
+def test_credential_like_value_is_rejected_under_any_header_name(value: str) -> None:
     with pytest.raises(InvalidInput) as caught:
         check_headers({"X-Anything": value})
     assert value not in str(caught.value)
-    assert redact([("X-Anything", value)]) == [("X-Anything", MASK)]
     assert check_headers({"X-Plan": "Basic plan"})
 
 
@@ -239,13 +234,6 @@ def test_secret_that_is_not_a_valid_header_value_is_unavailable(raw: bytes) -> N
         resolve_headers((("Authorization", "env:TOKEN"),), lambda ref: Secret(raw))
     assert "env:TOKEN" in str(caught.value)
     assert "Injected" not in str(caught.value)
-
-
-def test_sensitive_response_header_is_masked_even_if_it_looks_like_a_secret_reference() -> None:
-    assert redact([(b"Set-Cookie", b"env:LOOKS_LIKE_A_REFERENCE"), (b"server", b"nginx")]) == [
-        ("Set-Cookie", MASK),
-        ("server", "nginx"),
-    ]
 
 
 @pytest.mark.slow

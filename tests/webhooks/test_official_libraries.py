@@ -11,9 +11,10 @@ from pathlib import Path
 import pytest
 import standardwebhooks
 from tests.support.services.needs import required
+from tests.support.signing_keys import generate_keypair
 from tests.support.waiting import DEADLINE_S
 
-from redrive.webhooks.signing import SignatureInvalid, Signer, generate_keypair, generate_secret, verify
+from redrive.webhooks.signing import SignatureInvalid, Signer, generate_secret, verify
 
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGE = {"private": True, "dependencies": {"standardwebhooks": "1.4.2"}}

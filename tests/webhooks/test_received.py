@@ -7,10 +7,11 @@ from email.message import Message as EmailMessage
 from typing import Any
 
 import pytest
+from tests.support.signing_keys import generate_keypair
 
 from redrive.errors import InvalidInput
 from redrive.receiver import SignatureInvalid, sign, verify
-from redrive.webhooks.signing import Signer, generate_keypair
+from redrive.webhooks.signing import Signer
 
 SECRET, OTHER = f"whsec_{'c2Vj' * 8}", f"whsec_{'b3Ro' * 8}"
 ID, AT, BODY = "dlv_0123456789abcdefghjkmnpqrs", 1_700_000_000, '{"order":"Ä-1","n":[1,2]}\n'.encode()

@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from tests.support.signing_keys import generate_keypair
 from tests.support.waiting import DEADLINE_S
 
 from redrive.errors import InvalidInput
@@ -23,9 +24,7 @@ from redrive.webhooks.signing import (
     MAX_SECRETS,
     SignatureInvalid,
     Signer,
-    generate_keypair,
     generate_secret,
-    public_key,
     verify,
 )
 
@@ -54,8 +53,6 @@ def test_signatures_match_known_test_vectors(vector: dict[str, Any]) -> None:
     )
     key = vector.get("public", vector["secret"])
     verify(key, headers(vector["signature"], vector["id"], vector["timestamp"]), body, now=vector["timestamp"])
-    if "public" in vector:
-        assert public_key(vector["secret"]) == vector["public"]
 
 
 @pytest.mark.promise("signing-vector")
@@ -265,10 +262,6 @@ def test_generated_keys_are_fresh_and_usable() -> None:
     assert generate_secret() != generate_secret()
     assert len(base64.b64decode(generate_secret().removeprefix("whsec_"))) == 32
     private, public = generate_keypair()
-    assert public_key(private) == public
-    assert public_key(Secret(private.encode())) == public
-    with pytest.raises(InvalidInput):
-        public_key(generate_secret())
     verify(public, headers(Signer([private]).sign(ID, AT, b"x")), b"x", now=AT)
 
 

@@ -29,11 +29,12 @@ from tests.support.engine_support import (
     show_delivery,
 )
 from tests.support.policies import full_policy
+from tests.support.signing_keys import generate_keypair
 from tests.support.waiting import until_async
 
 from redrive.errors import RedriveError
 from redrive.webhooks.settings import SigningSecret
-from redrive.webhooks.signing import SignatureInvalid, generate_keypair, verify
+from redrive.webhooks.signing import SignatureInvalid, verify
 
 OTHER_SECRET = "whsec_" + "QUJDREVGR0hJSktMTU5PUFFSU1RVVldYWVphYmNkZWY="
 

@@ -181,8 +181,8 @@ def declaration_of(method: Callable[..., Any]) -> Operation:
 
 def operations_of(service: type) -> Iterator[Callable[..., Any]]:
     """Yield the declared methods of a service class, in source order and then those of its bases."""
-    for name, member in (item for base in service.__mro__ for item in vars(base).items()):
-        if isinstance(getattr(member, "operation", None), Operation) and member.__name__ == name:  # not an alias
+    for member in (member for base in service.__mro__ for member in vars(base).values()):
+        if isinstance(getattr(member, "operation", None), Operation):
             yield member
 
 

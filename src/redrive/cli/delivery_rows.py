@@ -29,7 +29,7 @@ class RowDetails:
         self._views = views
         self._summaries = session.operations.arguments(list(views), actor=session.actor) if arguments else {}
         self.headers = ("LOCK", "SEQUENCE", "ARGUMENTS") if arguments else ()
-        """The headings that a piped table gains. Scripts rely on its other columns being the last."""
+        """The headings that a piped table gains."""
         has_keyless_jobs = any(view.event_id is None and not view.display_key for view in views.values())
         if has_keyless_jobs and not arguments and not session.out.is_piped:
             session.out.note("to see each job's arguments, add --arguments")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Annotated, Any, Final
 
 import typer
@@ -65,17 +65,11 @@ LIMIT_SCOPE_OPTIONS: Final[Mapping[str, Any]] = {
         metavar="NAME",
     ),
 }
-HINT: Final = "pass one of --all, --handler, --destination, --tenant or --credential"
 
 
 def gate_from_options(session: CliSession, options: Mapping[str, Any], *, ahead: bool = False) -> tuple[Gate, bool]:
     """Return the limit scope that the options select, and whether its name is known."""
     return scopes.select_gate(verb_context(session), options, ahead=ahead)
-
-
-def resolve_gates(session: CliSession, options: Mapping[str, Any]) -> Sequence[Gate]:
-    """Return the limit scopes that the options can mean, best match first."""
-    return scopes.resolve_gates(verb_context(session), options)
 
 
 def apply_to_gate[T](session: CliSession, options: Mapping[str, Any], act: Callable[[Gate], T]) -> tuple[Gate, T]:

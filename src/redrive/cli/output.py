@@ -141,7 +141,7 @@ class Output:
 
     @property
     def is_piped(self) -> bool:
-        """Whether stdout is not a terminal. Tables then keep the columns of earlier versions, which scripts rely on."""
+        """Whether stdout is not a terminal."""
         return not self.out.is_terminal
 
     # --- suggested commands -------------------------------------------------------------------------
@@ -455,9 +455,3 @@ def _flatten_cell(cell: Cell) -> str:
     """Convert a cell to one escaped line."""
     text = cell.plain if isinstance(cell, Text) else str(cell)
     return escape_controls(text.replace("\n", " ")) if "\n" in text else escape_controls(text)
-
-
-def iter_page_items(pages: Iterator[Sequence[Any]]) -> Iterator[Any]:
-    """Yield the items of each page in order."""
-    for page in pages:
-        yield from page

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final
 from redrive.cli.session import CliSession
 
 if TYPE_CHECKING:
-    from redrive.ledger.queries.criteria import DeliveryFilter
     from redrive.ledger.tables.redrives import RedriveView
 
 _PAGE_SIZE: Final = 500
@@ -22,7 +21,3 @@ def all_replays(session: CliSession) -> Iterator[RedriveView]:
     while len(page) == _PAGE_SIZE:
         page = plans.list(after=page[-1].id, limit=_PAGE_SIZE)
         yield from page
-
-
-def warn_of_pending_replays(session: CliSession, filters: DeliveryFilter) -> None:
-    """Do nothing. Cancelling by filter includes the dead letters that a replay has yet to send."""

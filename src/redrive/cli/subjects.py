@@ -11,7 +11,6 @@ from redrive.cli.session import CliSession
 from redrive.ledger.queries.criteria import PARAMETERS
 from redrive.verbs import context
 from redrive.verbs.context import ManagementApis, VerbContext
-from redrive.verbs.context import sole_id as sole_id
 
 _FILTERS: Final = {parameter.field: parameter for parameter in PARAMETERS}
 _FLAGS: Final = {"everything": "--all", "duration": "--for"}

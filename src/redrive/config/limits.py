@@ -166,19 +166,6 @@ def _read_limit(table: Mapping[str, Any]) -> Limit:
     return Limit(**{name: value for name, value in values.items() if value is not None})
 
 
-def build_limit(
-    rate: Any = None,
-    burst: Any = None,
-    concurrency: Any = None,
-    weight: Any = None,
-    max_waiting: Any = None,
-    when_full: Any = None,
-) -> Limit:
-    """Build a limit from configuration or command-line values. Raises :class:`InvalidInput`."""
-    values = (rate, burst, concurrency, weight, max_waiting, when_full)
-    return _read_limit(dict(zip(LIMIT_OPTIONS, values, strict=False)))
-
-
 def parse_breaker(table: Mapping[str, Any]) -> BreakerRules:
     """Parse the ``breaker`` table. Raises :class:`InvalidInput`."""
     return BreakerRules(**read_table(table, BREAKER_OPTIONS, "breaker", param="breaker", listing="valid names"))

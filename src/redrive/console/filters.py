@@ -5,12 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
-from enum import Enum
 from typing import Any, Final
 
 from redrive.console.request_context import RequestContext, UserContext
 from redrive.console.search_syntax import parse_whole_number
-from redrive.domain.outcome import Category
 from redrive.domain.selectors import refuse_missing, without_none
 from redrive.domain.spelling import closest_name
 from redrive.errors import InvalidInput
@@ -21,8 +19,6 @@ from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import format_iso, read_past
 
 WINDOWS: Final[Mapping[str, str]] = {"1h": "last hour", "3h": "last 3 h", "24h": "last 24 h", "7d": "last 7 days"}
-AMBIGUITY_CHOICES: Final[Mapping[str, str]] = {"1": "possible effect", "0": "known"}
-CATEGORIES: Final = tuple(category.value for category in Category)
 _QUERY_NAMES: Final = {"event_type": "event", "ambiguous": "doubt"}
 
 
@@ -33,8 +29,6 @@ def url_name(parameter: Parameter) -> str:
 
 _PARAMETERS: Final = {url_name(parameter): parameter for parameter in PARAMETERS}
 """The filter parameters by their names in console URLs."""
-_MAIN_FILTERS: Final = ("tenant", "destination", "category", "since", "doubt")
-"""Parameters that :func:`more_fields` omits."""
 _TYPO_SIMILARITY: Final = 0.8
 """An unknown query parameter that is this similar to a filter's name is a typo. ``state`` and ``status`` are not."""
 _URL_EXPRESSIBLE_FIELDS: Final = {
@@ -81,24 +75,6 @@ def _parse_parameter(visit: UserContext, name: str) -> Any:
     return NO_DESTINATION if (name, text) == ("destination", NO_DESTINATION_LABEL) else text
 
 
-def destination_filter(visit: UserContext) -> str | None:
-    """Return the destination filter, if set."""
-    value: str | None = _parse_parameter(visit, "destination")
-    return value
-
-
-def replay_filter(visit: UserContext) -> str | None:
-    """Return the replay ID filter, if set, after checking access to the replay."""
-    value: str | None = _parse_parameter(visit, "redrive")
-    return value
-
-
-def ambiguity_filter(visit: UserContext) -> bool | None:
-    """Return the ambiguous outcome filter, if set."""
-    value: bool | None = _parse_parameter(visit, "doubt")
-    return value
-
-
 def refuse_mistyped_filters(visit: UserContext) -> None:
     """Raise :class:`InvalidInput` for a query parameter that looks like a filter, but would be ignored."""
     for name, text in visit.request.query_params.items():
@@ -128,20 +104,6 @@ def delivery_ids(visit: UserContext) -> tuple[str, ...] | None:
     if text is None:
         return None
     return tuple(visit.app.operations.show(delivery_id, actor=visit.actor).id for delivery_id in text.split(","))
-
-
-def more_fields() -> list[dict[str, Any]]:
-    """Describe the less common filters as form fields. Kept for released callers; pages use the search box."""
-    fields = []
-    for name, parameter in _PARAMETERS.items():
-        choices = (
-            [(member.value, member.value) for member in parameter.kind] if issubclass(parameter.kind, Enum) else []
-        )
-        choices = [("1", "yes"), ("0", "no")] if parameter.kind is bool else choices
-        example = "3h or 2026-08-21T03:00Z" if parameter.kind is datetime else None
-        if name not in _MAIN_FILTERS:
-            fields.append({"name": name, "label": parameter.label, "choices": choices, "example": example})
-    return fields
 
 
 def absolute_times(filters: DeadLetterFilter | DeliveryFilter) -> dict[str, str]:

@@ -6,22 +6,9 @@ import shlex
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
-from redrive.access.lookup import can_view_replay, shares_replay
 from redrive.domain.handlers import WEBHOOK, executor_of
 from redrive.errors import Conflict, Forbidden
-from redrive.ledger.tables import redrives
 from redrive.worker.context import HANDLER
-
-# Released names.
-sees_redrive = can_view_replay
-includes_own = shares_replay
-
-
-def visible(actor: str, view: redrives.RedriveView) -> redrives.RedriveView:
-    """Return the replay, or raise :class:`NotFound` if the actor may not access it. Kept for released callers."""
-    if not can_view_replay(actor, view):
-        raise redrives.not_found_error(view.id)
-    return view
 
 
 def check_person() -> None:

@@ -23,7 +23,6 @@ from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden, InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import reservations
-from redrive.ledger.lifecycle.eligibility import find_skip_reason as find_skip_reason
 from redrive.ledger.records import Record, format_iso
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import redrives

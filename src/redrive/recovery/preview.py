@@ -34,7 +34,7 @@ from redrive.domain.selectors import (
     refuse_missing_fields,
     without_none,
 )
-from redrive.errors import Forbidden, InvalidInput
+from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.eligibility import find_held, find_withdrawn
 from redrive.ledger.limits import gate_names, pauses
@@ -684,16 +684,3 @@ class PreviewBuilder:
         """Return a destination's unique display name, or the handler names for jobs without a destination."""
         handlers = sorted(self.handlers.get(destination, ()))
         return self.names.get(destination, destination) or f"handler {', '.join(handlers)}"
-
-
-def check_tenant(actor: str, letter: DeadLetterView | DeliveryView) -> None:
-    """Raise :class:`Forbidden` if the delivery is outside the actor's scope. Kept for released callers."""
-    tenant_scope = tenants_of(actor)
-    if tenant_scope is not None and letter.tenant not in tenant_scope:
-        raise Forbidden(
-            "the selection includes deliveries of other tenants",
-            param="tenant",
-            hint="filter by a tenant that you can access",
-        )
-    if not can_access(actor, letter.tenant, letter.event_type):
-        raise Forbidden("the selection includes event types that you cannot access", param="event_type")

@@ -16,7 +16,6 @@ from redrive.domain.release import ReplayProgress, ReplayState, exceeds_halt_thr
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import halt as halting
 from redrive.ledger.lifecycle import reservations
-from redrive.ledger.lifecycle.dead_letters import requeue as requeue
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.stats import replays
 from redrive.ledger.tables import counters, redrives

@@ -48,7 +48,6 @@ from redrive.webhooks.secret_checks import refuse_malformed_secrets
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 from redrive.webhooks.signing_config import SigningConfig
 from redrive.webhooks.stored_secrets import RekeyResult, rekey
-from redrive.webhooks.switching import CHUNK_SIZE as CHUNK_SIZE
 from redrive.webhooks.switching import GONE as GONE
 from redrive.webhooks.switching import SYSTEM_ACTOR as SYSTEM_ACTOR
 from redrive.worker.parent_tenant import require_tenant

@@ -150,31 +150,6 @@ def resolve_headers(
     return encoded
 
 
-def redact(headers: Iterable[tuple[str | bytes, str | bytes]]) -> list[tuple[str, str]]:
-    """Mask header values for display if the name is sensitive or the value looks like a credential.
-
-    Configured secret references are shown, since they reveal nothing.
-    """
-    redacted: list[tuple[str, str]] = []
-    for raw_name, raw_value in headers:
-        name = raw_name.decode("latin-1") if isinstance(raw_name, bytes) else raw_name
-        value = raw_value.decode("latin-1") if isinstance(raw_value, bytes) else raw_value
-        # Bytes come from the network, where an "env:" prefix does not denote a reference.
-        is_hidden = is_sensitive(name) or looks_like_literal(value)
-        if is_hidden and isinstance(raw_value, str) and _is_ref(value):
-            is_hidden = False
-        redacted.append((name, MASK if is_hidden else value))
-    return redacted
-
-
-def _is_ref(value: str) -> bool:
-    try:
-        parse_ref(value)
-    except InvalidInput:
-        return False
-    return True
-
-
 def _check_name(name: object) -> str:
     if not isinstance(name, str):
         raise _invalid_header_error(f"a header name must be text, not {type(name).__name__}")

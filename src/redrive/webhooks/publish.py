@@ -31,7 +31,6 @@ from redrive.domain.values import (
 )
 from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge
 from redrive.ledger.base import FanOutOf
-from redrive.ledger.tables.event_targets import resolve_destinations as resolve_destinations
 from redrive.ledger.tables.event_type_uses import is_private
 from redrive.ledger.tx import Tx
 from redrive.webhooks.catalog import FanOut

@@ -12,7 +12,6 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from redrive.domain.delivery import EventToInsert
-from redrive.domain.payload import MAX_LOCATION as MAX_LOCATION
 from redrive.domain.payload import MAX_SCHEMA_BYTES as MAX_SCHEMA_BYTES
 from redrive.domain.values import check_event_type
 from redrive.errors import PayloadInvalid

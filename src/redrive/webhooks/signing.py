@@ -190,23 +190,6 @@ def generate_secret() -> str:
     return HMAC_PREFIX + _b64(secrets.token_bytes(32))
 
 
-def generate_keypair() -> tuple[str, str]:
-    """Generate an Ed25519 key pair and return (``whsk_`` private key, ``whpk_`` public key), 32 bytes each."""
-    from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-
-    private = Ed25519PrivateKey.generate()
-    public = private.public_key().public_bytes_raw()
-    return PRIVATE_PREFIX + _b64(private.private_bytes_raw()), PUBLIC_PREFIX + _b64(public)
-
-
-def public_key(secret: Secret | str) -> str:
-    """Return the ``whpk_`` public key of a ``whsk_`` private key. Raises :class:`InvalidInput` for other input."""
-    text = _secret_text(secret)
-    if not text.startswith(PRIVATE_PREFIX):
-        _refuse("only a whsk_ key has a public key")
-    return PUBLIC_PREFIX + _b64(_private_key(text).public_key().public_bytes_raw())
-
-
 def hmac_key(secret: str) -> bytes:
     """Return the bytes that a ``whsec_`` secret encodes, or any other secret as it is."""
     return _hmac_key(secret) if secret.startswith(HMAC_PREFIX) else _secret_bytes(secret)

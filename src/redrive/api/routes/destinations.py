@@ -17,8 +17,7 @@ from redrive.domain.etags import schema_etag
 from redrive.domain.payload import canonical_json
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
-from redrive.webhooks.destinations import Destination
-from redrive.webhooks.destinations import Destinations as DestinationService  # Destinations is a released alias here
+from redrive.webhooks.destinations import Destination, Destinations
 from redrive.webhooks.probe import ProbeResult
 from redrive.webhooks.settings import DestinationSettings
 
@@ -277,16 +276,16 @@ def remove_schema(caller: Caller, given: RemoveSchemaRequest) -> RemoveSchemaRes
 
 
 ROUTES: Final = (
-    service_route("GET", "/destinations", list_destinations, DestinationService.list),
-    service_route("POST", "/destinations", add_destination, DestinationService.add),
-    service_route("GET", "/destinations/{destination}", show_destination, DestinationService.get),
-    service_route("PATCH", "/destinations/{destination}", change_destination, DestinationService.update, edits=True),
-    service_route("POST", "/destinations/{destination}/test", test_destination, DestinationService.test),
-    service_route("POST", "/destinations/{destination}/rotate-secret", rotate_secret, DestinationService.rotate_secret),
-    service_route("POST", "/destinations/{destination}/enable", enable_destination, DestinationService.enable),
-    service_route("POST", "/destinations/{destination}/disable", disable_destination, DestinationService.disable),
-    service_route("GET", "/schemas", list_schemas, DestinationService.schemas),
-    service_route("GET", "/schemas/versions", list_version_schemas, DestinationService.version_schemas),
-    service_route("POST", "/schemas", set_schema, DestinationService.set_schema, edits=True),
-    service_route("POST", "/schemas/remove", remove_schema, DestinationService.set_schema, edits=True),
+    service_route("GET", "/destinations", list_destinations, Destinations.list),
+    service_route("POST", "/destinations", add_destination, Destinations.add),
+    service_route("GET", "/destinations/{destination}", show_destination, Destinations.get),
+    service_route("PATCH", "/destinations/{destination}", change_destination, Destinations.update, edits=True),
+    service_route("POST", "/destinations/{destination}/test", test_destination, Destinations.test),
+    service_route("POST", "/destinations/{destination}/rotate-secret", rotate_secret, Destinations.rotate_secret),
+    service_route("POST", "/destinations/{destination}/enable", enable_destination, Destinations.enable),
+    service_route("POST", "/destinations/{destination}/disable", disable_destination, Destinations.disable),
+    service_route("GET", "/schemas", list_schemas, Destinations.schemas),
+    service_route("GET", "/schemas/versions", list_version_schemas, Destinations.version_schemas),
+    service_route("POST", "/schemas", set_schema, Destinations.set_schema, edits=True),
+    service_route("POST", "/schemas/remove", remove_schema, Destinations.set_schema, edits=True),
 )

@@ -13,8 +13,7 @@ from redrive.api.responses import PageResponse
 from redrive.api.route import service_route
 from redrive.api.routes.pagination import Limit, PageParams
 from redrive.cleanup.reports.report import SweepView, TenantView
-from redrive.cleanup.sweeps import Sweeps as SweepService  # Sweeps is a released alias here
-from redrive.cleanup.sweeps import TenantBacklog
+from redrive.cleanup.sweeps import Sweeps, TenantBacklog
 from redrive.domain.values import utc_us
 from redrive.ledger.times import format_iso
 from redrive.scheduling.schedules import OccurrenceView, Schedules
@@ -90,7 +89,7 @@ def list_sweep_tenants(caller: Caller, given: SweepTenants) -> PageResponse[Tena
 
 ROUTES: Final = (
     service_route("GET", "/schedules/{schedule}/runs", list_schedule_runs, Schedules.history),
-    service_route("GET", "/sweeps", list_sweeps, SweepService.latest),
-    service_route("GET", "/sweeps/preview", preview_sweep, SweepService.plan),
-    service_route("GET", "/sweeps/{sweep}/tenants", list_sweep_tenants, SweepService.tenants),
+    service_route("GET", "/sweeps", list_sweeps, Sweeps.latest),
+    service_route("GET", "/sweeps/preview", preview_sweep, Sweeps.plan),
+    service_route("GET", "/sweeps/{sweep}/tenants", list_sweep_tenants, Sweeps.tenants),
 )

@@ -111,7 +111,6 @@ def _print_table(session: CliSession, items: list[DeadLetterView], names: Mappin
             )
         print_filled_columns(session, ("DELIVERY", "CAUSE", "EFFECT", "TRIES", "FAILED"), rows, right=("TRIES",))
         return
-    # Scripts read columns by position, so add new ones at the end.
     headers = (
         "DELIVERY",
         "GEN",

@@ -11,7 +11,6 @@ import typer
 
 from redrive.cli.command import UnusedYes, Yes, check_reason, command
 from redrive.cli.commands import dead
-from redrive.cli.commands.delivery import Id
 from redrive.cli.commands.redrive_output import SELECTION, Ids, build_selection
 from redrive.cli.dry_run import PLACEHOLDER_REASON, check_change, run_dry
 from redrive.cli.output import plural
@@ -33,6 +32,7 @@ if TYPE_CHECKING:
     from redrive.recovery.dead_letters import DiscardPreview
     from redrive.recovery.preview import Selection
 
+Id = Annotated[str, typer.Argument(help="Delivery ID (dlv_...)", metavar="ID")]
 _IDS_PER_QUERY: Final = 100
 """Keeps the URL of a remote query short."""
 

@@ -1,4 +1,4 @@
-"""``delivery``: list, inspect, hold, release and cancel deliveries."""
+"""``delivery list``, and the parts of ``show``, ``pause``, ``resume`` and ``cancel`` that act on deliveries."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from typing import Annotated, Any
 import typer
 from rich.text import Text
 
-from redrive.cli.bulk import Ids, confirm_and_apply, is_id_file, select
-from redrive.cli.command import Reason, Yes, check_reason, command
+from redrive.cli.bulk import confirm_and_apply, is_id_file, select
+from redrive.cli.command import check_reason, command
 from redrive.cli.delivery_rows import Arguments, RowDetails, check_arguments_option, order_fields
 from redrive.cli.filters import (
     LIST_FILTERS,
@@ -38,7 +38,6 @@ from redrive.ledger.limits.pauses import ActivePauses
 from redrive.ledger.records import DeliveryView, PauseView
 
 group = typer.Typer(help="List deliveries, or skip their backoff.", no_args_is_help=True)
-Id = Annotated[str, typer.Argument(help="Delivery ID (dlv_...)", metavar="ID")]
 
 
 def list_(
@@ -135,7 +134,6 @@ def _print_table(
             rows.append((delivery_cell, state, tries, time_cell))
         output.table(("DELIVERY", "STATE", "TRIES", "WHEN"), rows)
         return
-    # Scripts read columns by position, so add new ones at the end.
     headers = ("DELIVERY", "STATE", "TRIES", "LAST", "WHAT", "TO", "TENANT", "SCOPE", "WHEN", "UTC", "EFFECT", "ERROR")
     output.table(
         (*headers, *details.headers),
@@ -202,12 +200,7 @@ def _labeled_time(view: DeliveryView) -> tuple[str, int]:
     return "accepted", view.first_queued_at
 
 
-def show(
-    session: CliSession,
-    delivery: Id,
-    payload: Annotated[bool, typer.Option("--payload", help="Print only the raw payload; the read is audited")] = False,
-    result: Annotated[bool, typer.Option("--result", help="Print only the job's result; the read is audited")] = False,
-) -> int | None:
+def show(session: CliSession, delivery: str, payload: bool = False, result: bool = False) -> int | None:
     """Show a delivery's current state."""
     if payload and result:
         raise InvalidInput("--payload and --result cannot be used together", param="result")
@@ -294,7 +287,7 @@ def _print_payload(session: CliSession, delivery: str) -> None:
     sys.stdout.buffer.write(body)
 
 
-def timeline(session: CliSession, delivery: Id) -> int | None:
+def timeline(session: CliSession, delivery: str) -> int | None:
     """Show a delivery's state, next step and full history."""
     operations, output = session.operations, session.out
     view, history, names = operations.show(delivery), operations.timeline(delivery), operations.destination_names()
@@ -319,13 +312,11 @@ def timeline(session: CliSession, delivery: Id) -> int | None:
 
 
 def cancel_selection(
-    session: CliSession, options: dict[str, Any], reason: Reason, delivery: Ids = None, yes: Yes = False
+    session: CliSession, options: dict[str, Any], reason: str, delivery: list[str] | None, yes: bool
 ) -> int | None:
     """Cancel deliveries permanently, after a preview.
 
     A running attempt is allowed to finish, unless it is isolated. If it succeeds, the delivery is not cancelled.
-
-    Example: redrive cancel --destination staging --reason 'test data'
     """
     selection = select(session, options, delivery)
     if delivery and len(delivery) == 1 and not is_id_file(delivery[0]):
@@ -336,7 +327,7 @@ def cancel_selection(
     return confirm_and_apply(session, preview, apply, reason, yes=yes)
 
 
-def cancel(session: CliSession, delivery: Id, reason: Reason, yes: Yes = False) -> int | None:
+def cancel(session: CliSession, delivery: str, reason: str, yes: bool) -> int | None:
     """Cancel one delivery, and fail if it has already succeeded or been cancelled."""
     operations = session.operations
     check_reason(reason)
@@ -355,14 +346,7 @@ def cancel(session: CliSession, delivery: Id, reason: Reason, yes: Yes = False) 
     return 0
 
 
-def hold(
-    session: CliSession,
-    delivery: Id,
-    reason: Reason,
-    wait: Annotated[
-        str, typer.Option("--wait", help="How long to wait for a running attempt to finish", metavar="TIME")
-    ] = "0s",
-) -> int | None:
+def hold(session: CliSession, delivery: str, reason: str, wait: str) -> int | None:
     """Hold one delivery, so that it is not attempted until you release it. It does not expire meanwhile."""
     check_reason(reason)
     operations = session.operations
@@ -376,7 +360,7 @@ def hold(
     return 0
 
 
-def release(session: CliSession, delivery: Id, reason: Reason) -> int | None:
+def release(session: CliSession, delivery: str, reason: str) -> int | None:
     """Remove an operator's hold from a delivery."""
     check_reason(reason)
     operations = session.operations

@@ -218,7 +218,7 @@ def _describe_events(destination: Destination, everything: str) -> str:
     return ", ".join(destination.settings.event_types) or ("addressed only" if destination.is_internal else everything)
 
 
-def show(session: CliSession, name: Name) -> int | None:
+def show(session: CliSession, name: str) -> int | None:
     """Show a destination's settings. The URL path is hidden because it may contain a token."""
     destination = session.backend().destinations.get(name)
     if not session.out.is_table:

@@ -117,7 +117,7 @@ def list_(
     return 0
 
 
-def show(session: CliSession, redrive: Redrive) -> int | None:
+def show(session: CliSession, redrive: str) -> int | None:
     """Show a replay plan as it was created, for review before approval."""
     view = session.backend().plans.show(redrive)
     if not session.out.is_table:

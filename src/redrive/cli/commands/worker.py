@@ -476,8 +476,7 @@ def list_(session: CliSession) -> int | None:
         for worker in workers
     ]
     headers = ("WORKER", "STATE", "WHERE", "VERSION", "HANDLERS", "STARTED", "SEEN", "LEASES", "SLOTS")
-    columns = slice(None if session.out.out.is_terminal else -1)  # scripts read the piped table, which has no SLOTS
-    session.out.table(headers[columns], [row[columns] for row in rows], right=("LEASES",))
+    session.out.table(headers, rows, right=("LEASES",))
     return 0
 
 

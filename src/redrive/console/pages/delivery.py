@@ -36,7 +36,6 @@ from redrive.domain.values import check_reason
 from redrive.insight.blockers import describe_ordering
 from redrive.insight.explanation import Explanation, describe, describe_failure, load, request_count
 from redrive.insight.repeated_attempts import RepeatedAttempts, attempt_numbers, attempt_result, collapse_attempts
-from redrive.insight.why import StatusExplanation
 from redrive.ledger.queries.ambiguity import IMPORTED, attempt_evidence, effect_of
 from redrive.ledger.queries.timeline import quoted_text, resolve_seq, result_text
 from redrive.ledger.records import ABSENT, AttemptView, DeliveryView, TimelineEntry
@@ -75,11 +74,7 @@ class TimelineRow(NamedTuple):
     icon: str = ""
     tone: str = ""
     lead: str = ""
-    """The row's text. The remaining fields are kept for compatibility, and are not displayed."""
-    bold: str = ""
-    code: str = ""
-    rest: str = ""
-    small: str = ""
+    """The row's text."""
 
 
 class TimelineItem(NamedTuple):
@@ -305,23 +300,11 @@ def resolve_dead_letter(visit: UserContext) -> Response:
     return visit.redirect(f"/deliveries/{view.id}")
 
 
-def headline(
-    visit: UserContext, view: DeliveryView, attempts: Sequence[AttemptView], because: StatusExplanation
-) -> Headline:
-    """Return a delivery's headline. Kept for compatibility; ``attempts`` and ``because`` are read from the ledger."""
-    return _headline(visit.app.insight.explain(view.id, actor=visit.actor), visit.now)
-
-
 def _headline(explanation: Explanation, now: int) -> Headline:
     """Lay out a delivery's explanation as the page's headline."""
     icon, tone = _ICONS.get(explanation.code, ("wait", ""))
     lead = f"{capitalize_first(explanation.state)}. {capitalize_first(explanation.next_step)}."
     return Headline(icon, tone, shorten_timestamps(explanation.summary, now), shorten_timestamps(lead, now))
-
-
-def timeline_rows(view: DeliveryView, entries: Sequence[TimelineEntry], now: int) -> Iterator[TimelineRow]:
-    """Yield a row for each timeline entry, with a heading for each replay and a marker for idle gaps."""
-    return (item.row for item in _timeline_items(view, entries, (), now))
 
 
 def _entry_row(entry: TimelineEntry, now: int) -> TimelineRow:

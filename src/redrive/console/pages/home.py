@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from datetime import UTC
 from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
 from redrive.console.blocker_table import build_rows, without_failure_rows
-from redrive.console.failure_table import build_table, receiver_hint, subject_name
+from redrive.console.failure_table import build_table, subject_name
 from redrive.console.filters import NO_DESTINATION_LABEL, WINDOWS
 from redrive.console.formatting import (
     HEALTH_BADGES,
@@ -23,7 +23,6 @@ from redrive.console.formatting import (
     format_minute,
     format_relative_time,
     plural,
-    shell_quote,
 )
 from redrive.console.pages.limits import tenant_limits
 from redrive.console.pages.redrives import count_unapproved
@@ -42,14 +41,9 @@ from redrive.ledger.records import PauseView
 from redrive.ledger.times import read_past
 
 _MAX_BLOCKERS: Final = 4
-_CATEGORY_GROUPS: Final = {
-    "Never sent": ("dns", "connect", "tls", "proxy", "timeout_unsent", "forbidden_address"),
-    "Error response": ("credential_refused", "http_4xx", "gone", "http_429", "http_5xx", "http_3xx"),
-    "No clear response": ("timeout_sent", "connection_lost", "bad_response", "http_gateway", "worker_lost", "shutdown"),
-}
-"""Failure categories grouped by the risk of replaying them. The rest go under ``_OTHER_GROUP``."""
-_OTHER_GROUP: Final = "Handler and other errors"
-_AMBIGUOUS_CATEGORIES: Final = frozenset(_CATEGORY_GROUPS["No clear response"])
+_AMBIGUOUS_CATEGORIES: Final = frozenset(
+    {"timeout_sent", "connection_lost", "bad_response", "http_gateway", "worker_lost", "shutdown"}
+)
 
 
 class Headline(NamedTuple):
@@ -153,12 +147,6 @@ def _pause_of(summary: SystemSummary, blocker: WorkBlocker | None) -> PauseView 
     return next((pause for pause in pauses if (pause.kind, pause.name) == (blocker.scope, blocker.name)), None)
 
 
-def pause_options(visit: UserContext, pause: PauseView) -> str:
-    """Return the CLI options that identify a pause's scope."""
-    tenant, name = visit.destinations.get(pause.name, (None, pause.name))
-    return f"--{pause.kind} {shell_quote(name)}" + (f" --tenant {shell_quote(tenant)}" if tenant else "")
-
-
 def destination_param(standing: DestinationSummary) -> str:
     """Return a destination's query parameter value."""
     return standing.destination or NO_DESTINATION_LABEL
@@ -178,26 +166,6 @@ def status_badge(standing: DestinationSummary) -> Badge:
     if standing.does is HealthLevel.WORKS and not standing.assessed:
         return Badge("todo", "", "not assessed")
     return HEALTH_BADGES[standing.does]
-
-
-def category_columns(standings: Sequence[DestinationSummary]) -> list[tuple[str, list[str]]]:
-    """Group the failure categories present into table columns. Kept for released callers."""
-    present_categories = {category for health in standings for category in health.dead}
-    grouped_categories = {category for members in _CATEGORY_GROUPS.values() for category in members}
-    groups = [
-        (name, [category for category in members if category in present_categories])
-        for name, members in _CATEGORY_GROUPS.items()
-    ]
-    groups.append((_OTHER_GROUP, sorted(present_categories - grouped_categories)))
-    return [(name, members) for name, members in groups if members]
-
-
-def suggest_cause(standing: DestinationSummary) -> str:
-    """Return the words that complete "Check the receiver", such as "’s URL". Kept for released callers."""
-    responses = standing.answers
-    if responses is None or responses.category is None:
-        return ""
-    return receiver_hint(responses.category, responses.status)
 
 
 def describe_last_failure(standing: DestinationSummary) -> str:

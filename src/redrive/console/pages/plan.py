@@ -75,7 +75,6 @@ class PendingPreview(NamedTuple):
     counts: Sequence[DeadLetterCount]
     frozen: Mapping[str, str]
     """The selection as query parameters, with absolute times."""
-    begun_at: int
 
 
 class PendingPlan(NamedTuple):
@@ -207,7 +206,7 @@ def preview_plan(visit: UserContext) -> Response:
         task = visit.background_queries.begin(
             [_cache_key(visit, query), _cache_key(visit, frozen_query)],
             lambda: _preview_with_consent(visit, frozen_selection).without_items(),
-            about=PendingPreview(counts, frozen_query, visit.now),
+            about=PendingPreview(counts, frozen_query),
         )
         if not visit.form:
             return visit.redirect("/redrives/new", **_preview_params(visit, query), each=1)
@@ -449,7 +448,7 @@ def _create_plan(
     ):
         if in_background:  # replace the cached preview, so that the next page shows the current selection
             query = filters.filter_params(visit)
-            preview_info = PendingPreview(_count_dead_letters(visit, selected), query, visit.now)
+            preview_info = PendingPreview(_count_dead_letters(visit, selected), query)
             visit.background_queries.begin(
                 [_cache_key(visit, query)], preview.without_items, about=preview_info, beside=False
             )
