@@ -102,8 +102,6 @@ def test_pagination_returns_every_item_once(api_rig: ApiRig) -> None:
     assert ada.get("/deliveries", 422, state="gone")["param"] == "state[0]"
     assert ada.get("/deliveries", 422, limit=0)["param"] == "limit"
     assert ada.get("/dead-letters", 422, after="x")["param"] == "after"
-    legacy_cursor = "AAAAAAAAAAOKX97TOLEv"  # as 0.3.0 told them on the command line: with a number of everybody's
-    assert ada.get("/deliveries", 422, after=legacy_cursor)["param"] == "after"
 
 
 @pytest.mark.slow

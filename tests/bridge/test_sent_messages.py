@@ -156,7 +156,7 @@ def test_routing_key_and_properties_reach_rabbitmq(request: pytest.FixtureReques
     asyncio.run(app.send_async("orders", [], key=2, routing_key="order.sent", properties={"message_id": "m"}))
     with pytest.raises(Conflict):
         app.send("orders", b"\xff", key=1, routing_key="order.sent", properties=properties)
-    assert not asyncio.run(app.ledger.outstanding([("queue.orders", 1)]))  # the only version that older workers claim
+    assert not asyncio.run(app.ledger.outstanding([("queue.orders", 1)]))
     with connect(table) as client:
         client.setup()
         app.run(burst=True)

@@ -176,9 +176,7 @@ def test_why_and_status_commands_report_open_dead_letters(folder: Path) -> None:
         assert mentions(output, "rejected"), output
         assert output.count("redrive recover") + output.count("redrive dead list") == 1, output
         explanation = ok("why", *arguments, "-o", "json").json
-        assert (explanation["code"], [cause["code"] for cause in explanation["also"]]) == ("nothing", ["dead"]), (
-            "as 0.3.0 said it"
-        )
+        assert (explanation["code"], [cause["code"] for cause in explanation["also"]]) == ("nothing", ["dead"])
     result = run("status", "--fail")
     assert (result.code, "3 open dead letters" in result.out) == (5, True)
     assert run("status").code == 0

@@ -161,7 +161,7 @@ def test_retention_deletes_the_failures_of_an_abandoned_endpoint(saas):
 
 
 @on_sqlite_by_default
-def test_disabled_event_from_an_older_worker_is_not_sent_to_an_endpoint(saas):
+def test_stored_disabled_event_is_not_sent_to_an_endpoint(saas):
     saas.acme.create(saas.hooks.url("/catch-all"))
     saas.app.publish_system_event(DISABLED, {}, [DISABLED, 1], "acme")
     saas.work()

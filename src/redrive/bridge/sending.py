@@ -17,8 +17,7 @@ from redrive.domain.payload import canonical_json
 from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge
 
 ROUTED_VERSION: Final = 2
-"""The envelope version of a message with a routing key or an expiration. Workers before 0.6.0 would not publish those,
-and do not claim this version."""
+"""The envelope version of a message with a routing key or an expiration."""
 
 
 def envelope_versions(settings: QueueSettings) -> frozenset[int]:

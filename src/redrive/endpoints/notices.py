@@ -45,7 +45,7 @@ def send_notices(ledger: Ledger, template: EndpointTemplate, handler: JobHandler
         status = _record_change(tx, endpoint, thresholds)
         if status is None:
             return False
-        # A typed task rejects unknown fields, so a new field would break released handlers.
+        # A typed task rejects unknown fields, so a new field would break applications' handlers.
         payload = {
             "status": status,
             "tenant": tenant,

@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 
 _BATCH_SIZE: Final = 200
 _EXPIRY_TURN_S: Final = 1800.0
-"""Half the interval of 0.6.0, whose workers discard blocking events and so must not get the turn."""
 _HELD_EVENTS: Final = "endpoint held events"
 
 

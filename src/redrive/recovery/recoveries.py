@@ -361,7 +361,7 @@ def _belongs_to_a_tenant(tx: Tx, destination: str) -> bool:
 def _audit_target(selection: Selection, digest: str, actor: str) -> str:
     """Identify one user's confirmation of one preview. Times are omitted, because an age such as ``3h`` moves."""
     values = {param.field: getattr(selection.filter, param.field) for param in PARAMETERS if param.kind is not datetime}
-    if values["lock"] is None and values["sequence"] is None:  # match the entries of 0.6.0, which lacks these filters
+    if values["lock"] is None and values["sequence"] is None:  # stored entries were hashed without these
         del values["lock"], values["sequence"]
     filters = [*values.values(), *(selection.deliveries or ())]
     user = (str(actor), sorted(tenants_of(actor) or ()), event_types_of(actor))

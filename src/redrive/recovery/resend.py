@@ -106,7 +106,7 @@ class Resend(RemembersArguments):
     def as_dict(self) -> dict[str, Any]:
         """Return the stored form, omitting unset fields. Delivery IDs become a count, since the plan lists them."""
         stored = {**asdict(self), "deliveries": len(self.deliveries) or None, "resend": True}
-        stored |= {name: stored[name] or None for name in OVERRIDES}  # older releases reject unknown fields
+        stored |= {name: stored[name] or None for name in OVERRIDES}
         return {name: value for name, value in stored.items() if value is not None}
 
 

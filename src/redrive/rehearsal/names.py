@@ -9,7 +9,7 @@ from redrive.domain.handlers import WEBHOOK
 from redrive.domain.rehearsal import REHEARSAL_TENANTS
 
 ENVELOPE_VERSION: Final = 32767
-"""Workers of every release claim only the envelope versions that they support. Only rehearsal workers support this one,
+"""Workers claim only the envelope versions that they support. Only rehearsal workers support this one,
 and they support no other."""
 ROUTES: Final = ((WEBHOOK, ENVELOPE_VERSION),)
 TENANTS: Final = REHEARSAL_TENANTS

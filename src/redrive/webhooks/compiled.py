@@ -142,7 +142,7 @@ class CompiledDestination:
     def subscribes_to(self, event_type: str) -> bool:
         """Return whether the destination's current filters match an event type."""
         if self.destination.is_endpoint and event_type.startswith("redrive."):
-            return False  # an older worker publishes redrive's own events to every destination
+            return False  # redrive's own events are not for customers, even if a delivery is stored
         filters = self.settings.event_types
         return not filters or any(filter_matches(event_filter, event_type) for event_filter in filters)
 

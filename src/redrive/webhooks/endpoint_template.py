@@ -311,11 +311,10 @@ class EndpointTemplate:
             | ({} if entry.example is None else {"example": json.loads(entry.example)})
             for entry in self.catalog
         }
-        # Older releases ignore an unknown option, but refuse an unknown key in the catalog.
         table["event_versions"] = {entry.name: entry.version for entry in self.catalog if entry.version is not None}
         for name in ("headers", "notify_destination", "event_versions"):
             if not table[name]:
-                del table[name]  # older workers then compute the same text and digest
+                del table[name]  # a changed digest would update every stored endpoint
         return json.dumps(table)
 
 

@@ -226,7 +226,7 @@ class DestinationSettings:
         for name in ("url", "scope", "event_types"):
             del data[name]
         if self.credential_scope is None:
-            del data["credential_scope"]  # keeps the destination readable by older versions
+            del data["credential_scope"]
         if self.signatures == _STANDARD_ONLY:
             del data["signatures"]
         if not self.channels:

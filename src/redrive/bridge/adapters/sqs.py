@@ -94,7 +94,7 @@ class SqsAdapter:
         fields: dict[str, Any] = {"MessageBody": message.body.decode(), "MessageAttributes": attributes}
         if self._settings.is_fifo:
             # Another ledger derives the same delivery ID from the same key, for what may be a different message.
-            # The checksum is left out, so that a worker of an earlier release derives the same value for a retry.
+            # The checksum is left out, so that a retry of a message first sent without one has the same value.
             headers = {name: value for name, value in message.headers.items() if name != CHECK_HEADER}
             content = encode(replace(message, headers=headers))
             fields["MessageDeduplicationId"] = hashlib.sha256(deduplication_id.encode() + content).hexdigest()

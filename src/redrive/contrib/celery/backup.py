@@ -28,8 +28,9 @@ SHARED: Final = ""
 class BrokerBackup:
     """The queue ``redrive.NAME.ID.unsaved``, and ``redrive.NAME.ID.unstorable`` for results that the ledger refuses.
 
-    All ledgers share the queues without an ID. Releases up to 0.10.0 use those, as does a worker whose broker refuses
-    the others. A name must be known while the ledger is down, so it cannot be unique, and each result names its owner.
+    All ledgers share the queues without an ID. A worker uses those if its broker refuses the others, and results from
+    before an upgrade can wait in them. A name must be known while the ledger is down, so it cannot be unique, and each
+    result names its owner.
     """
 
     def __init__(self, celery_app: Any, name: str, app: Redrive | None = None) -> None:
@@ -97,7 +98,7 @@ def _hash(*parts: object) -> str:
 
 
 def encode_result(result: TaskResult, owner: dict[str, Any] | None = None) -> bytes:
-    """Encode a result. Only add fields to this format, because 0.6.0 deletes the messages that it cannot decode."""
+    """Encode a result. Only add fields to this format, because results wait in the broker across upgrades."""
     document = {"success": result._asdict()} if isinstance(result, TaskSuccess) else {"failure": asdict(result)}
     document["owner"] = owner or {}
     return json.dumps(document, default=lambda value: {"$bytes": b64encode(value).decode()}).encode()

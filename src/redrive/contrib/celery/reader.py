@@ -91,7 +91,7 @@ class CeleryReportReader(CeleryAdapter):
                 return True
             if owner and owner["ledger"] is not None:
                 return bool(owner["ledger"] != backup.ledger_id)
-            # Its worker had not reached the ledger yet, or runs an earlier release.
+            # Its worker had not reached the ledger yet, or an earlier release wrote the result.
             if owner and owner["location"] == backup.location:
                 return False
             if not isinstance(result, TaskSuccess):

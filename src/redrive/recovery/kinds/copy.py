@@ -43,7 +43,7 @@ class CopyKind(PlanKind[Selection | Resend, CopyPlanPreview]):
         return matches and isinstance(preview, CopyPlanPreview)
 
     def stored_selection(self, selection: Selection | Resend) -> dict[str, Any]:
-        """Return the stored form without the key ``resend``, which older releases would act on."""
+        """Return the stored form, in which the key ``copies`` replaces ``resend``."""
         return {name: value for name, value in selection.as_dict().items() if name != "resend"} | {"copies": True}
 
     def store(self, tx: Tx, now: int, *, number: int, preview: CopyPlanPreview, chunk: slice) -> None:
