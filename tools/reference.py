@@ -69,7 +69,7 @@ INTERNAL = {
     "Audit": "recent_activity refuse",
     "BreakerRules": "open_for window_start",
     "CleanupPolicies": "close serve_schedules target",
-    "DestinationSettings": "allows_text_keys expiring_secrets filters from_json proxy_address table target tls to_json",
+    "DestinationSettings": "allows_text_keys expiring_secrets filters from_json table target tls to_json",
     "Destinations": "disable_automatically disable_gone reconcile record_probe",
     "EndpointTemplate": "apply digest spec",
     "Limits": "apply",

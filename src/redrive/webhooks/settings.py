@@ -24,9 +24,9 @@ from redrive.process.argument_types import constructor_reports_wrong_types
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.headers import check_headers, is_reserved
 from redrive.webhooks.outcomes import DUPLICATE_HEADER, OutcomeTable
-from redrive.webhooks.proxy_setting import ProxyConfig, storable_proxy
+from redrive.webhooks.proxy_setting import storable_proxy
 from redrive.webhooks.secrets import parse_ref
-from redrive.webhooks.sender.request import Proxy, Timeouts, Tls
+from redrive.webhooks.sender.request import Timeouts, Tls
 from redrive.webhooks.signature_formats import STANDARD, read_signatures
 from redrive.webhooks.signing import MAX_SECRETS
 from redrive.webhooks.url import ParsedUrl, parse_url
@@ -214,11 +214,6 @@ class DestinationSettings:
     def tls(self) -> Tls:
         """Return the paths of the CA bundle, client certificate and client key."""
         return Tls(self.ca_file, self.client_cert_file, self.client_key_file)
-
-    def proxy_address(self, authorization: bytes | None = None) -> Proxy | None:
-        """Return the parsed ``proxy`` setting, or None if it is not set."""
-        proxy = ProxyConfig().choose(self.proxy)
-        return proxy and replace(proxy, authorization=authorization or proxy.authorization)
 
     def to_json(self) -> str:
         """Serialize the settings for storage, except the URL, scope and event types, which are stored separately."""

@@ -109,13 +109,6 @@ SELECT coalesce(
      AND EXISTS (SELECT 1 FROM {schema}.order_queue q WHERE q.seq = t.seq AND q.key_id + 0 = t.key_id)),
   (SELECT q.seq FROM {schema}.order_queue q WHERE q.key_id = $1::bigint ORDER BY q.place, q.seq LIMIT 1))
 
--- name: order_sequences_of (postgres)
--- The sequence of each delivery that has one. $1 seqs
-SELECT seq, key_id FROM {schema}.order_member WHERE seq = ANY ($1::text::bigint[]) AND key_id & 1 = 1
-
--- name: order_sequences_of (sqlite)
-SELECT seq, key_id FROM order_member WHERE seq IN (SELECT value FROM json_each(?1)) AND key_id & 1 = 1
-
 -- name: order_replay_items (postgres)
 -- A replay's unreleased items in one sequence, in sequence order, as obstacles.ReleaseCandidate.
 -- $1 redrive $2 key_id $3 limit
