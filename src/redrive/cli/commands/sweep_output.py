@@ -17,18 +17,11 @@ if TYPE_CHECKING:
 def print_findings(out: Output, findings: Sequence[PolicyFinding], *, with_notes: bool) -> None:
     """Print a check's errors and warnings, its consequences, and its other notes or their number."""
     visible = [finding for finding in findings if with_notes or finding.is_consequence or not finding.is_note]
-    if visible and out.is_piped:
-        rows = [
-            [finding.policy, "stops it" if finding.stops else "note", finding.what, finding.hint or ""]
-            for finding in visible
-        ]
-        out.table(["POLICY", "", "WHAT", "HINT"], rows)
-    else:
-        for finding in visible:
-            level = "error" if finding.stops else "note" if finding.is_note else "warning"
-            out.line(f"{finding.policy}: {level}: {finding.what}")
-            if finding.hint:
-                out.line(f"  {finding.hint}")
+    for finding in visible:
+        level = "error" if finding.stops else "note" if finding.is_note else "warning"
+        out.line(f"{finding.policy}: {level}: {finding.what}")
+        if finding.hint:
+            out.line(f"  {finding.hint}")
     if all(finding.is_note for finding in findings):
         out.line("no problems found")
     if hidden_count := len(findings) - len(visible):
