@@ -510,7 +510,7 @@ def load(
 
     In the settings that ``resolve`` names, a reference such as ``env:DATABASE_URL`` is replaced with its value.
 
-    Raises :class:`ConfigError` for an unknown, renamed or malformed setting, an unreadable file or a missing profile.
+    Raises :class:`ConfigError` for an unknown or malformed setting, an unreadable file or a missing profile.
     The message gives the location but never the value.
     """
     env = os.environ if environ is None else environ

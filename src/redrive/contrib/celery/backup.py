@@ -85,13 +85,6 @@ class BrokerBackup:
                 queue = self.name_of(SHARED)
             yield lambda result: transport.publish(queue, encode_result(result, {**owner, "ledger": self.ledger_id}))
 
-    def restore(self, store: Callable[[TaskResult], None]) -> None:
-        """Pass each waiting result to ``store``, and then delete it. After an exception, the result stays queued."""
-        with self.connect() as transport:
-            while transport.depth(self.queue_name) and (batch := transport.receive(self.queue_name, 1)):
-                store(decode_result(transport.body(batch[0])))
-                transport.settle(self.queue_name, batch)
-
 
 def _hash(*parts: object) -> str:
     return hashlib.sha256(repr(parts).encode()).hexdigest()[:12]
