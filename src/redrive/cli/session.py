@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from redrive.cli.remote import RemoteApp
     from redrive.client.insight import RemoteHistory, RemoteInsight
     from redrive.client.operations import RemoteOperations
-    from redrive.doctor.diagnosis import Diagnosis
     from redrive.insight.why import Insight
     from redrive.operations.history import History
     from redrive.operations.operator_api import Operations
@@ -198,10 +197,6 @@ class CliSession:
     def history(self) -> History | RemoteHistory:
         """The timelines of events, destinations and replays."""
         return self.backend().history
-
-    def examine(self) -> Diagnosis:
-        """Check the ledger for retry loops."""
-        return self.backend().diagnose()
 
     @property
     def drain_s(self) -> float:
