@@ -27,10 +27,11 @@ _KWARGS: Final = "**"
 _TAGS: Final = _KWARGS
 """The payload member that holds type tags, as ``["types", {...}]``.
 
-No argument can have this name. Releases without type tags reject an array here, even for a task with ``**kwargs``, so
-they dead-letter the job instead of passing it strings.
+No argument can have this name.
 """
 _TAGS_LABEL: Final = "types"
+UNRESOLVED_ERRORS: Final = (NameError, ImportError, AttributeError)
+"""The errors of an annotation whose type is defined later, or lazily imported from a module that is still loading."""
 _NO_TAGS: Final[Mapping[str, Any]] = {}
 _VARIADIC: Final[Mapping[object, str]] = {Parameter.VAR_POSITIONAL: _ARGS, Parameter.VAR_KEYWORD: _KWARGS}
 _POSITIONAL: Final = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
@@ -63,11 +64,11 @@ class Arguments:
         self._positional = [
             (parameter.name, parameter.default) for parameter in parameters if parameter.kind in _POSITIONAL
         ]
-        with contextlib.suppress(NameError):  # forward references are resolved on first use
+        with contextlib.suppress(*UNRESOLVED_ERRORS):  # forward references are resolved on first use
             self._codecs = self._build_codecs(injected_if=(ConfigError,))
 
     def resolve(self, annotation: Any) -> Any:
-        """Evaluate an annotation in the function's module. Raises ``NameError`` if it uses an undefined name."""
+        """Evaluate an annotation in the function's module. Raises one of ``UNRESOLVED_ERRORS`` for a missing type."""
         if annotation is Parameter.empty:
             return Any
         names = {type_param.__name__: type_param for type_param in getattr(self._function, "__type_params__", ())}
@@ -182,12 +183,17 @@ class Arguments:
     @cached_property
     def _codecs(self) -> dict[str, Codec | ScalarCodec]:
         try:
-            return self._build_codecs(injected_if=(ConfigError, NameError))
+            return self._build_codecs(injected_if=(ConfigError, *UNRESOLVED_ERRORS))
         except NameError as exc:
             raise ConfigError(
                 f"an annotation of {self._function.__name__}() uses the undefined name {exc.name!r}",
                 hint="import or define the type at module level, outside if TYPE_CHECKING",
             ) from None
+        except (ImportError, AttributeError) as exc:
+            raise ConfigError(
+                f"an annotation of {self._function.__name__}() uses a type that cannot be imported: {exc}",
+                hint="correct the import, and use the task only after the type's module has finished loading",
+            ) from exc
 
     def _build_codecs(self, injected_if: tuple[type[Exception], ...]) -> dict[str, Codec | ScalarCodec]:
         """Build each parameter's codec. ``injected_if`` lists the errors that leave a parameter to a decorator."""
@@ -215,7 +221,7 @@ class Arguments:
                     f"a job cannot supply the parameter {parameter.name!r} of {self._function.__name__}()",
                     hint="a task cannot be a method; to receive the job's context, declare ctx: redrive.Context",
                 )
-            with contextlib.suppress(NameError):
+            with contextlib.suppress(*UNRESOLVED_ERRORS):
                 if (annotation := self.resolve(parameter.annotation)) in (Context, Context | None):
                     if position > 0 or parameter.kind not in _POSITIONAL:
                         raise ConfigError(

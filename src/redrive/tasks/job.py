@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, overload
 
 from redrive.errors import ConfigError, PayloadInvalid, ResultUnavailable
 from redrive.producer.results import Job, with_state_reader
+from redrive.tasks.arguments import UNRESOLVED_ERRORS
 
 if TYPE_CHECKING:
     from redrive.operations.results import Results
@@ -35,7 +36,7 @@ class ReturnValue:
 
         try:
             return Codec("result", self._annotation(), ignores_extra=True)
-        except (ConfigError, NameError):  # an unusable annotation must not stop a task whose result nobody reads
+        except (ConfigError, *UNRESOLVED_ERRORS):  # these must not stop a task whose result nobody reads
             return Codec("result", Any)
 
     @property
