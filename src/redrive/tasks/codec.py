@@ -10,13 +10,13 @@ from copy import deepcopy
 from datetime import datetime
 from io import IOBase
 from types import GenericAlias
-from typing import Any, Final
+from typing import Any, Final, get_args
 
 from redrive.domain.payload import LongDecimal, has_long_decimal
 from redrive.errors import ConfigError, PayloadInvalid
 
 try:
-    from pydantic import ConfigDict, PydanticUserError, TypeAdapter, ValidationError
+    from pydantic import MISSING, ConfigDict, PydanticUserError, TypeAdapter, ValidationError
     from pydantic_core import CoreConfig, SchemaValidator, to_json
 
     from redrive.tasks.extra_fields import forbid_extra_fields
@@ -31,6 +31,8 @@ _MAX_ERRORS: Final = 5
 _MAX_PATH: Final = 8  # a container may contain itself
 _LAZY_CLASSES: Final = ("LazyString", "_LazyString")
 _USE_AN_ID_HINT: Final = "pass the primary key and load the row in the task, because it can change before the job runs"
+_SUPPORTED_TYPE_HINT: Final = "use an ID, a dataclass, a pydantic model or another type that pydantic supports"
+_SENTINEL_HINT: Final = "replace the sentinel with pydantic.MISSING, in the annotation and as the default"
 _ANNOTATE_HINT: Final = (
     "annotate the exact type, such as set[int] or a dataclass; without an annotation, only JSON values, UUIDs, dates, "
     "times, decimals and bytes are accepted"
@@ -60,7 +62,7 @@ class Codec:
             raise ConfigError(
                 f"{name} has the type {annotation!r}, which cannot be stored as JSON",
                 param=name,
-                hint="use an ID, a dataclass, a pydantic model or another type that pydantic supports",
+                hint=_SENTINEL_HINT if _has_sentinel(annotation) else _SUPPORTED_TYPE_HINT,
             ) from exc
         schema = adapter.core_schema if ignores_extra else forbid_extra_fields(adapter.core_schema)
         # A model's prebuilt validator would take the place of its changed schema.
@@ -148,6 +150,11 @@ def _explain(error: Mapping[str, Any]) -> str:
     if "url" not in error or {"error", "tag"} & error.get("ctx", {}).keys():
         return f"invalid value ({error['type']})"
     return str(error["msg"])
+
+
+def _has_sentinel(annotation: Any) -> bool:
+    is_sentinel = isinstance(annotation, sentinel) and annotation is not MISSING
+    return is_sentinel or any(map(_has_sentinel, get_args(annotation)))
 
 
 def _is_orm_class(cls: object) -> bool:
