@@ -35,6 +35,7 @@ from redrive.runtime.queue_registry import QueueRegistry
 from redrive.runtime.task_defaults import TaskDefaults, check_task_defaults
 from redrive.runtime.task_registry import TaskRegistry
 from redrive.runtime.webhook_registry import WebhookRegistry
+from redrive.tasks.lazy_imports import calling_module, import_lazy_modules
 from redrive.verbs.entry import VerbsMixin
 from redrive.worker.context import Context
 from redrive.worker.parent_tenant import require_tenant
@@ -215,6 +216,7 @@ class Redrive(
         proxy_by_name: bool | None = None,
         log_url: str | None = None,
     ) -> None:
+        self._home_module = calling_module()
         self._is_ledger_unspecified = ledger is UNSPECIFIED_LEDGER
         self._embedded_workers: set[embedded.EmbeddedWorker] = set()
         super().__init__(
@@ -578,6 +580,18 @@ class Redrive(
 
     # Running workers.
 
+    def _import_lazy_modules(self, *modules: str) -> None:
+        """Register the tasks, hooks and schedules behind lazy imports. ``modules`` belong to the application."""
+        from redrive.worker.error_details import package_of
+
+        def application_modules() -> list[str]:
+            hooks = self.hooks.registered
+            functions = [job.function for job in self.job_handlers.values()]
+            functions += hooks.enqueue + hooks.job + hooks.dead_letter + hooks.start + hooks.stop
+            return [self._home_module, *modules, *map(package_of, functions)]
+
+        import_lazy_modules(application_modules)
+
     def run(
         self,
         *,
@@ -602,6 +616,7 @@ class Redrive(
         """
         from redrive.runtime.runner import run
 
+        self._import_lazy_modules()
         self._refuse_conflicts()
         self._register_policies()
         with selecting_pools(self, pool):
@@ -641,6 +656,7 @@ class Redrive(
             return await runner.work(self, until_idle=until_idle, burst=burst, linger=linger, stop=stop)
 
         with embedded.logging_failure(), selecting_pools(self, pool), sharing_engine():
+            self._import_lazy_modules()
             self._register_policies()
             if until_idle or burst:
                 return await work(stop)

@@ -176,6 +176,7 @@ class Sandbox(ReportsWrongTypes):
         """Switch the application to a new ledger, and add the steps that undo this to ``stack``."""
         require_unix("a sandbox")
         app = self.app
+        app._import_lazy_modules()
         self._folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="redrive-testing-")))
         database_url = re.sub(r"^sqlite\+\w+:", "sqlite:", self._given or "sqlite://")
         if is_temporary := bool(_IN_MEMORY.match(database_url)):
