@@ -40,6 +40,7 @@ class RedriveConfig(AppConfig):  # type: ignore[misc]
         set_default_program(MANAGE_COMMAND)
         app.locate()
         test_database.default_to_file()
+        test_database.keep_clones_in_files()
         checks.register(_check_database)
         checks.register(_check_driver)
         checks.register(_check_ledger_version, checks.Tags.database)

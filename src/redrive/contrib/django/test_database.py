@@ -6,6 +6,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from django.db.backends.base.creation import BaseDatabaseCreation
+
 from redrive.contrib.django.application import app
 from redrive.contrib.django.databases import is_testing, temporary_database
 from redrive.ledger import opening
@@ -16,6 +18,23 @@ def default_to_file() -> None:
     test = app.connection.settings_dict["TEST"]
     if app.connection.vendor == "sqlite" and not test["NAME"]:
         test["NAME"] = str(temporary_database())
+
+
+def keep_clones_in_files() -> None:
+    """Make each parallel test process use its SQLite clone directly, as it does after a fork.
+
+    With ``forkserver`` and ``spawn``, Django would copy the clone into memory, where the ledger cannot share it.
+    """
+    creation = app.connection.creation
+    if app.connection.vendor == "sqlite":
+        creation.setup_worker_connection = partial(_connect_to_clone, creation, creation.setup_worker_connection)
+
+
+def _connect_to_clone(creation: Any, default: Callable[[int], None], worker_id: int) -> None:
+    if creation.connection.is_in_memory_db():
+        default(worker_id)
+    else:
+        BaseDatabaseCreation.setup_worker_connection(creation, worker_id)
 
 
 def disconnect_when_needed() -> None:
