@@ -6,7 +6,6 @@ import contextlib
 import importlib
 import os
 import sys
-import traceback
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -47,6 +46,7 @@ class CliSession:
         no_input: bool = False,
         all_tenants: bool = False,
     ) -> None:
+        sys.set_lazy_imports("normal")  # SQLAlchemy fails under PYTHON_LAZY_IMPORTS=all
         self.flags = {name: value for name, value in flags.items() if value is not None}
         self.config = config
         self.profile = profile
@@ -216,6 +216,7 @@ class CliSession:
     def load_app(self, name: str) -> Redrive:
         """Import ``module:attribute`` with the working directory on the path, as ``python -m`` would."""
         from redrive.app import Redrive
+        from redrive.tasks.lazy_imports import describe_import_error, import_lazy_modules
 
         restore_collections_at_exit()
         self._share_settings()
@@ -228,6 +229,7 @@ class CliSession:
         traceback_hint = "run with -v for the traceback"
         try:
             target: Any = importlib.import_module(module_name)
+            import_lazy_modules(lambda: [module_name])  # the attribute may be one of them
         except ModuleNotFoundError as exc:
             if exc.name is None or not f"{module_name}.".startswith(f"{exc.name}."):
                 raise ConfigError(f"{app_label}: importing it needs the module {exc.name!r}", param="app") from exc
@@ -237,14 +239,8 @@ class CliSession:
         except RedriveError as exc:  # unlike the application's own exceptions, these contain no secrets
             raise ConfigError(f"{app_label}: {exc.message}", param="app", hint=exc.hint or traceback_hint) from exc
         except (Exception, SystemExit) as exc:
-            frame = traceback.extract_tb(exc.__traceback__)[-1]
-            location = f"{Path(frame.filename).name}:{frame.lineno}"
-            if isinstance(exc, SyntaxError) and exc.filename:
-                location = f"{Path(exc.filename).name}:{exc.lineno}"
             raise ConfigError(
-                f"{app_label}: importing it raised {type(exc).__name__} at {location}",
-                param="app",
-                hint=traceback_hint,
+                f"{app_label}: importing it raised {describe_import_error(exc)}", param="app", hint=traceback_hint
             ) from exc
         for part in attribute.split("."):
             if not hasattr(target, part):
@@ -252,6 +248,7 @@ class CliSession:
             target = getattr(target, part)
         if not isinstance(target, Redrive):
             raise ConfigError(f"{app_label}: it is a {type(target).__name__}, not a Redrive", param="app")
+        target._import_lazy_modules(module_name)
         return target
 
 

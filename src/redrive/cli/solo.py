@@ -80,6 +80,7 @@ def _load_application(startup_message: dict[str, Any]) -> Any:
     import_path = f"{startup_message['module'] or startup_message['file']}:{startup_message['name']}"
     if not isinstance(app, Redrive):
         raise ConfigError(f"{import_path} is a {type(app).__name__}, not a Redrive", param="solo_app")
+    app._import_lazy_modules(startup_message["module"] or _SCRIPT_MODULE)
     app._keep_settings()  # the parent has checked them, and sends its own ledger and worker settings
     app._register_policies()
     check_parent(app, adopts_ledger=True)
@@ -91,7 +92,7 @@ def _load_application(startup_message: dict[str, Any]) -> Any:
                 param="solo_app",
             )
     app.close()
-    if startup_message.get("needs_binding") and opening.get_url_source(startup_message["ledger"]) is None:
+    if startup_message["needs_binding"] and opening.get_url_source(startup_message["ledger"]) is None:
         raise ConfigError(
             f"importing {import_path} does not bind the worker's engine, whose do_connect listeners the ledger needs",
             param="solo_app",
@@ -99,10 +100,10 @@ def _load_application(startup_message: dict[str, Any]) -> Any:
         )
     # An engine that the import has bound may be on another server than the parent's.
     source = opening.get_url_source(app.url) if app._bound_engine is None else None
-    if startup_message.get("has_url_source") and source:
+    if startup_message["has_url_source"] and source:
         opening.set_url_source(startup_message["ledger"], source)  # the password in the parent's URL may have expired
     app.url, app.environment = startup_message["ledger"], startup_message["environment"]
-    app.max_payload_bytes = startup_message.get("max_payload_bytes", app.max_payload_bytes)
+    app.max_payload_bytes = startup_message["max_payload_bytes"]
     return app
 
 

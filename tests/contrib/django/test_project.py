@@ -237,7 +237,23 @@ def test_blockers_and_failure_groups_are_the_same_for_every_kind_of_job(project:
     project.test("suites.work_kinds", "--pythonpath", str(ROOT))
 
 
-@pytest.mark.full
+@pytest.mark.promise("lazy-imports")
+def test_django_worker_registers_tasks_and_middleware_behind_lazy_imports(on_sqlite: Project) -> None:
+    files = {
+        "tasks/deferred.py": "lazy import shop.mail, shop.audit",
+        "mail.py": "from django.tasks import task\n@task\ndef send(order): print('sent', order)",
+        "audit.py": "from redrive.contrib.django import app\n"
+        "@app.hooks.around_job\ndef audit(ctx, payload):\n    print('audited', ctx.handler)\n    yield",
+    }
+    for name, source in files.items():
+        (on_sqlite.folder / "shop" / name).write_text(source)
+    on_sqlite.manage("migrate")
+    on_sqlite.shell("from shop.mail import send; [send.enqueue(order) for order in range(3)]")
+    output = on_sqlite.manage("redrive", "worker", "--burst")
+    assert (output.count("sent"), output.count("audited shop.mail.send")) == (3, 3)
+
+
+@pytest.mark.full_except("sqlite")
 def test_parallel_tests_have_their_own_ledgers(project: Project) -> None:
     project.test("suites.ledger", "--parallel", "2")
 

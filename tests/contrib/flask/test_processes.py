@@ -85,6 +85,20 @@ def start(command, **options):
                 os.killpg(process.pid, signal.SIGKILL)
 
 
+@pytest.mark.promise("lazy-imports")
+def test_flask_worker_registers_middleware_behind_a_lazy_import(shop):
+    Path("shop.py").write_text(Path("shop.py").read_text() + "lazy import audit\n")
+    Path("audit.py").write_text(
+        "from shop import jobs\n@jobs.hooks.around_job\ndef audit(ctx, payload):\n"
+        "    with open('audited', 'a') as file: print(ctx.handler, file=file)\n    yield"
+    )
+    shop.jobs.init()
+    for handler in ("plain", "isolated"):
+        shop.jobs.enqueue(handler, {}, key=handler)
+    run(f"{FLASK} redrive worker --burst")
+    assert sorted(Path("audited").read_text().split()) == ["isolated", "plain"]
+
+
 def test_tests_of_the_guide_pass():
     Path("test_shop.py").write_text(examples("start/flask")[1])
     assert "2 passed" in run("env PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 PYTEST_ADDOPTS= python -m pytest").stdout

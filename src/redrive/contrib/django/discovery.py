@@ -37,11 +37,13 @@ def discover_tasks() -> None:
 
 @cache
 def import_task_modules() -> None:
-    """Import each installed app's ``tasks``, ``REDRIVE["TASK_MODULES"]`` and the URLconf."""
+    """Import each installed app's ``tasks``, ``REDRIVE["TASK_MODULES"]`` and the URLconf, with their lazy imports."""
+    modules = list(app.config.task_modules)
     for config in apps.get_app_configs():
         if module_has_submodule(config.module, "tasks"):
             try:
                 _import_tree(f"{config.name}.tasks")
+                modules.append(config.name)
             except ModuleNotFoundError as exc:
                 # Third-party apps often ship tasks for an optional dependency, such as Celery.
                 if {"site-packages", "dist-packages"}.isdisjoint(Path(config.path).parts):
@@ -51,6 +53,8 @@ def import_task_modules() -> None:
         _import_tree(name)
     if isinstance(urls := getattr(settings, "ROOT_URLCONF", None), str):
         import_module(urls)
+        modules.append(urls)
+    app._import_lazy_modules(*modules)
 
 
 def _import_tree(name: str) -> None:
