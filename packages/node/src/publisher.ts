@@ -4,6 +4,14 @@ import { encodeJson } from './json.js'
 /** An idempotency key, such as `['receipt', 1001]`. `1001` and `'1001'` are different keys. */
 export type Key = string | number | boolean | readonly Key[]
 
+// The Temporal types are structural, so that a project compiles without TypeScript's declarations for them.
+
+/** Milliseconds, a PostgreSQL interval such as `'2 days'`, or a `Temporal.Duration`. */
+type Interval = number | string | { readonly [Symbol.toStringTag]: 'Temporal.Duration'; toString(): string }
+
+/** A `Date`, a `Temporal.Instant` or a `Temporal.ZonedDateTime`. */
+type Instant = Date | { readonly epochMilliseconds: number }
+
 export interface PublisherOptions {
   /** The service that runs the jobs. Omit it to send webhooks to each tenant's endpoints. */
   destination?: string | undefined
@@ -18,16 +26,16 @@ export interface PublishOptions {
   tenant: string
   /** Unique among all of the tenant's events, whatever their type. */
   key: Key
-  /** Milliseconds, or a PostgreSQL interval such as `'2 days'`. */
-  delay?: number | string | undefined
+  /** Milliseconds, a PostgreSQL interval such as `'2 days'`, or a `Temporal.Duration`. */
+  delay?: Interval | undefined
   /** The earliest time of the first attempt. */
-  at?: Date | undefined
+  at?: Instant | undefined
   /** Merge this call into the key's pending job, if there is one. The key matches no running or finished job. */
   ifPending?: 'keep' | 'replace' | 'reschedule' | undefined
   /** Merge calls, and run the job this long after the last one. Milliseconds or an interval. */
-  debounce?: number | string | undefined
+  debounce?: Interval | undefined
   /** The longest that `debounce` postpones a job (default ten periods). Milliseconds or an interval. */
-  maxWait?: number | string | undefined
+  maxWait?: Interval | undefined
   /** From 0, the highest, to 3 (default 2). */
   priority?: number | undefined
   /** The payload's version. */
@@ -39,7 +47,7 @@ export interface PublishOptions {
   destination?: string | undefined
   channels?: readonly string[] | undefined
   scope?: string | undefined
-  occurredAt?: Date | undefined
+  occurredAt?: Instant | undefined
   /** The payload's content type (default `application/json`). With a type other than JSON, a string is sent as UTF-8. */
   contentType?: string | undefined
 }
@@ -162,7 +170,7 @@ export class Publisher<Events = Record<string, unknown>> {
       tenant: requireTenant(tenant),
       event_id: requireKey(key),
       delay: encodeInterval('delay', delay),
-      at: at?.toISOString(),
+      at: encodeInstant('at', at),
       if_pending: ifPending,
       debounce: encodeInterval('debounce', debounce),
       max_wait: encodeInterval('maxWait', maxWait),
@@ -173,7 +181,7 @@ export class Publisher<Events = Record<string, unknown>> {
       destination: destination ?? this.options.destination,
       channels,
       scope,
-      occurred_at: occurredAt?.toISOString(),
+      occurred_at: encodeInstant('occurredAt', occurredAt),
       content_type: contentType,
     }
   }
@@ -230,10 +238,27 @@ function requireTenant(tenant: unknown): string {
   throw new TypeError("tenant must be a non-empty string. Pass 'default' if your application has no tenants")
 }
 
-// PostgreSQL would read '5000' as seconds, and '5:00' as hours.
-function encodeInterval(name: string, value: number | string | undefined): string | undefined {
-  if (typeof value === 'number') return `${Math.ceil(value) / 1000} seconds`
-  if (typeof value !== 'string' || /[a-z]|:.*:/i.test(value)) return value
+// Unlike instanceof, this also recognises a polyfill's objects.
+function typeName(value: unknown): string {
+  return Object.prototype.toString.call(value).slice('[object '.length, -1)
+}
+
+function encodeInstant(name: string, value: Instant | undefined): string | undefined {
+  if (value == null) return undefined
+  const milliseconds = typeof value === 'object' && 'getTime' in value ? value.getTime() : value.epochMilliseconds
+  if (Number.isFinite(milliseconds)) return new Date(milliseconds).toISOString()
+  throw new TypeError(`${name} must be a valid Date, Temporal.Instant or Temporal.ZonedDateTime. Got: ${typeName(value)}`)
+}
+
+function encodeInterval(name: string, value: Interval | undefined): string | undefined {
+  if (value == null) return undefined
+  if (typeof value === 'number' && Number.isFinite(value)) return `${Math.ceil(value) / 1000} seconds`
+  if (typeName(value) === 'Temporal.Duration') return value.toString()
+  if (typeof value !== 'string') {
+    throw new TypeError(`${name} must be a finite number of milliseconds, a string such as '5 seconds' or a Temporal.Duration. Got: ${typeName(value)}`)
+  }
+  // PostgreSQL would read '5000' as seconds, and '5:00' as hours.
+  if (/[a-z]|:.*:/i.test(value)) return value
   throw new TypeError(`${name} '${value}' has no unit. Pass a number of milliseconds, or a string such as '5 seconds'`)
 }
 

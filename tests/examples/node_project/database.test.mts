@@ -77,13 +77,26 @@ for (const [name, pool] of Object.entries(pools)) {
       assert.deepEqual(await execute(admin, plain, options.key), [{ decided: 'duplicate' }])
       const stored = 'SELECT scope, occurred_at::float FROM queue.event ORDER BY event_seq DESC LIMIT 1'
       assert.deepEqual(await execute(admin, stored), [{ scope: 'eu', occurred_at: 1e15 }])
-      for (const timing of [{ at }, { delay: 86_400_000 }, { delay: '24 hours' }]) {
+      const instant = Temporal.Instant.fromEpochMilliseconds(at.getTime())
+      const temporal = [{ at: instant }, { at: instant.toZonedDateTimeISO('Asia/Tokyo') }, { delay: Temporal.Duration.from({ hours: 24 }) }]
+      for (const timing of [{ at }, { delay: 86_400_000 }, { delay: '24 hours' }, ...temporal]) {
         await jobs.publish(pool, 'job', {}, { ...newKey(), ...timing })
         const { rows } = await admin.query('SELECT available_at FROM queue.delivery_state ORDER BY seq DESC LIMIT 1')
         assert.ok(Math.abs(rows[0].available_at / 1000 - at.getTime()) < 3_600_000)
       }
       const elsewhere = new Publisher({ schema: 'queue', environment: 'elsewhere' })
       await assert.rejects(elsewhere.publish(pool, 'job', {}, newKey()), { code: 'RD002' })
+    })
+
+    test('a time of another type is refused, and the error names its option', async () => {
+      const times = ['2030-01-01T00:00Z', 1e12, new Date(NaN), Temporal.PlainDateTime.from('2030-01-01')]
+      const wrong = { at: times, occurredAt: times, delay: [5000n, NaN, new Date()], debounce: [5000n], maxWait: [{ seconds: 5 }] }
+      for (const [option, values] of Object.entries(wrong)) {
+        for (const value of values) {
+          const publication = jobs.publish(pool, 'job', {}, { ...newKey(), [option]: value })
+          await assert.rejects(publication, { name: 'TypeError', message: new RegExp(`^${option} `) })
+        }
+      }
     })
 
     test('publishMany equals publish, and keeps the order of its items', async () => {
