@@ -498,7 +498,7 @@ def named_types(hints: Iterable[Any]) -> Iterator[Any]:
         for part in hint.iterate(flat=True) if isinstance(hint, griffe.Expr) else ():
             path = "" if isinstance(part, str) else part.canonical_path
             path = path.replace("PolicyField", "ResolvedPolicy")  # the first exists only for type checkers
-            if path.startswith("redrive.") and ".P." not in path and source()[path].is_class:  # P is a ParamSpec
+            if path.startswith("redrive.") and "[" not in path and source()[path].is_class:  # "[" marks a type parameter
                 yield source()[path]
 
 
