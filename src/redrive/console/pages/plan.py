@@ -75,6 +75,7 @@ class PendingPreview(NamedTuple):
     counts: Sequence[DeadLetterCount]
     frozen: Mapping[str, str]
     """The selection as query parameters, with absolute times."""
+    begun_at: int
 
 
 class PendingPlan(NamedTuple):
@@ -206,7 +207,7 @@ def preview_plan(visit: UserContext) -> Response:
         task = visit.background_queries.begin(
             [_cache_key(visit, query), _cache_key(visit, frozen_query)],
             lambda: _preview_with_consent(visit, frozen_selection).without_items(),
-            about=PendingPreview(counts, frozen_query),
+            about=PendingPreview(counts, frozen_query, visit.now),
         )
         if not visit.form:
             return visit.redirect("/redrives/new", **_preview_params(visit, query), each=1)
@@ -448,7 +449,7 @@ def _create_plan(
     ):
         if in_background:  # replace the cached preview, so that the next page shows the current selection
             query = filters.filter_params(visit)
-            preview_info = PendingPreview(_count_dead_letters(visit, selected), query)
+            preview_info = PendingPreview(_count_dead_letters(visit, selected), query, visit.now)
             visit.background_queries.begin(
                 [_cache_key(visit, query)], preview.without_items, about=preview_info, beside=False
             )
