@@ -236,7 +236,7 @@ def test_worker_list_marks_a_worker_silent_then_stale_as_its_last_heartbeat_ages
         assert head.split() == ["WORKER", "STATE", "WHERE", "VERSION", "HANDLERS", "STARTED", "SEEN", "LEASES", "SLOTS"]
         decodes = "die v1, hang v1, webhook v1, work v1"
         where = rf"\S+:{process.pid} +{re.escape(__version__)}"
-        assert re.match(rf"wrk_\w+ +running +{where} +{decodes} +.+ 1 +\d+( \+ \d+ for webhooks)?$", row), row
+        assert re.match(rf"wrk_\w+ +running +{where} +{decodes} +.+ 1 +\d+ \+ [\d,]+ for webhooks$", row), row
     finally:
         process.kill()
         process.communicate()
