@@ -43,8 +43,8 @@ def create(
     """Create the ledger or migrate it to this release's schema, and return the migrations applied.
 
     This is idempotent and safe to run concurrently. Breaking migrations are always applied to a new ledger, but to an
-    existing one only with ``finish``. That raises :class:`~redrive.errors.Conflict` while workers of an older release
-    are running, unless ``force`` is set. ``clock`` (microseconds UTC) is for tests.
+    existing one only with ``finish``, except for the cutover. They raise :class:`~redrive.errors.Conflict` while
+    workers of an older release are running, unless ``force`` is set. ``clock`` (microseconds UTC) is for tests.
 
     On PostgreSQL, changing tables that a logical replication publication includes raises
     :class:`~redrive.errors.Conflict` unless ``allow_published`` is set, and ``progress`` receives an upgrade's steps.

@@ -88,7 +88,8 @@ def apply(
     """Apply pending migrations and return them. Idempotent, resumable and safe to run concurrently.
 
     The SQL functions are installed too, and are returned as a pseudo-migration if nothing else is pending. A new ledger
-    is assigned to ``environment``. Breaking migrations require ``finish``. ``now`` overrides the server's time.
+    is assigned to ``environment``. Breaking migrations after the cutover require ``finish``. ``now`` overrides the
+    server's time.
 
     Raises:
         Conflict: A breaking migration would affect running workers of an older release, and ``force`` is not set; or a

@@ -46,7 +46,7 @@ def apply(
 ) -> list[SchemaMigration]:
     """Apply pending migrations in one transaction and return them. Idempotent and safe to run concurrently.
 
-    A new ledger is assigned to ``environment``. Breaking migrations require ``finish``, and raise
+    A new ledger is assigned to ``environment``. Breaking migrations need ``finish``, except the cutover, and raise
     :class:`~redrive.errors.Conflict` while workers of an older release are running, unless ``force`` is set.
     """
     with translate_errors(path):
