@@ -1,7 +1,5 @@
 """Run benchmark scenarios. Exits with status 1 if a run fails or a row misses its limit."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

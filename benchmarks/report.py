@@ -1,7 +1,5 @@
 """Writes saved results into the manual, between ``<!-- results: NAME -->`` and ``<!-- end -->``."""
 
-from __future__ import annotations
-
 import dataclasses
 import re
 import textwrap

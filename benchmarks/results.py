@@ -1,7 +1,5 @@
 """The result format: one JSON file per scenario, with one record per row."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field

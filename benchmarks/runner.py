@@ -1,7 +1,5 @@
 """Runs a scenario's workloads in turn, and prints and saves each row as it finishes."""
 
-from __future__ import annotations
-
 import time
 import traceback
 from collections.abc import Callable, Sequence

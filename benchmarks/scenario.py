@@ -1,7 +1,5 @@
 """The interface between the runner and a scenario."""
 
-from __future__ import annotations
-
 import importlib
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Derives the manual's cost and sizing tables from the results of the production traffic scenario."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 Costs = Mapping[str, Mapping[str, float]]

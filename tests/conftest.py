@@ -1,7 +1,5 @@
 """Hooks, and the fixtures that several folders use. Each fixture imports its own helpers, to keep start-up short."""
 
-from __future__ import annotations
-
 import gc
 import logging
 import os

@@ -3,8 +3,6 @@
 The manual links to examples and source files. Each linked file becomes a page, so the site needs no repository host.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

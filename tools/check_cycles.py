@@ -3,8 +3,6 @@
 As in the import contracts, the lazy public exports of the top-level `__init__.py` are not counted.
 """
 
-from __future__ import annotations
-
 import sys
 from graphlib import CycleError, TopologicalSorter
 

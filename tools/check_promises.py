@@ -9,8 +9,6 @@ Such promises and tests are recognised by their words, so that a new one is chec
 also reveal a `slow` test that lacks the mark `critical`. Only marks decide where a test runs.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import re

@@ -4,8 +4,6 @@ A web process that only enqueues should not pay for the sender, and an optional 
 should not break an import that never needed it. Each look happens in a fresh interpreter.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys
@@ -29,7 +27,7 @@ NOT_FOR_PRODUCERS = [
     *("redrive.ledger.postgres.hot_path", "redrive.ledger.postgres.migration_plan", "pydantic_core"),
 ]
 MAX_OWN_MODULES = 179
-"""A budget for redrive's modules, at about 1 ms each. To stay within it, see redrive/process/deferred_import.py."""
+"""A budget for redrive's modules, at about 1 ms each. To stay within it, use `lazy import`."""
 PRODUCER = (
     "import redrive.ledger.postgres.ledger; redrive.Redrive().task(name='add')(lambda count, label=None: None).spec(1)"
 )

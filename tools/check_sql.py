@@ -10,8 +10,6 @@ Only ``ledger/lifecycle/`` may run a statement that writes a delivery's state or
 PostgreSQL function. The statements are found from their SQL. ``STATE_WRITERS`` lists the exceptions.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import sys

@@ -4,8 +4,6 @@ Refuses paths of a particular machine, hosts of package registries, and markers 
 line that is about such text, and not an instance of it, says so with `tree: allow`.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 

@@ -4,8 +4,6 @@ The wheel is built from the sdist, which also checks the sdist. It must contain 
 licence.
 """
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import subprocess

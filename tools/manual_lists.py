@@ -4,8 +4,6 @@
 from the code. Only their descriptions are written here, and an entry without one is an error.
 """
 
-from __future__ import annotations
-
 import ast
 import importlib
 import re

@@ -11,8 +11,6 @@ Each ``[[mutant]]`` changes one place of one file, and names the tests that must
     quick = true                            # also in one shard of CI; default false
 """
 
-from __future__ import annotations
-
 import re
 import tomllib
 from dataclasses import dataclass

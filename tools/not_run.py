@@ -3,8 +3,6 @@
 tools/not_run.py FOLDER
 """
 
-from __future__ import annotations
-
 import sys
 import xml.etree.ElementTree as ET
 from collections.abc import Mapping

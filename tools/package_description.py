@@ -3,8 +3,6 @@
 The publish workflow runs this before it builds the package. Do not commit the result.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 from pathlib import Path

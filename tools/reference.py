@@ -4,8 +4,6 @@ Replaces the text between ``<!-- generated: NAME -->`` and ``<!-- end -->`` in e
 NAME. Fails if an entry has no description.
 """
 
-from __future__ import annotations
-
 import argparse
 import dataclasses
 import enum
@@ -498,7 +496,9 @@ def named_types(hints: Iterable[Any]) -> Iterator[Any]:
         for part in hint.iterate(flat=True) if isinstance(hint, griffe.Expr) else ():
             path = "" if isinstance(part, str) else part.canonical_path
             path = path.replace("PolicyField", "ResolvedPolicy")  # the first exists only for type checkers
-            if path.startswith("redrive.") and "[" not in path and source()[path].is_class:  # "[" marks a type parameter
+            if (
+                path.startswith("redrive.") and "[" not in path and source()[path].is_class
+            ):  # "[" marks a type parameter
                 yield source()[path]
 
 

@@ -11,8 +11,6 @@ its tests, makes the exit status 1. A mutant that survives while one of its test
 run. Two run at once, each in a copy of its own.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import os

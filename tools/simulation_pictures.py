@@ -1,7 +1,5 @@
 """Regenerate the charts in docs/operate/tuning.md from the report of ``redrive policy simulate outage``."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The files of a tree that belong to the project: what git tracks or would track."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess
@@ -21,7 +19,7 @@ def project_files(root: Path) -> list[Path]:
         command = ["git", "-C", str(root), "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
         try:
             process = subprocess.run(command, capture_output=True, check=True)
-        except (OSError, subprocess.CalledProcessError):
+        except OSError, subprocess.CalledProcessError:
             pass
         else:
             names = [os.fsdecode(name) for name in process.stdout.split(b"\0") if name]

@@ -7,8 +7,6 @@ workers take turns to drain a short queue, because a machine's speed drifts by m
 then starts PostgreSQL, and waits for the same worker to store the failures.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

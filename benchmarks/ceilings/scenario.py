@@ -1,7 +1,5 @@
 """What a limit on every tenant costs, on PostgreSQL 2 ms away. No tenant reaches its limit."""
 
-from __future__ import annotations
-
 import statistics
 import time
 from functools import partial

@@ -4,8 +4,6 @@ Rows are inserted set-based, as in ``ledger_fill``. Of the tables that workers m
 failure streaks and the handler statistics are filled.
 """
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The console's pages on a large ledger: the benchmark times them, and a test counts the rows that they read."""
 
-from __future__ import annotations
-
 from urllib.parse import quote
 
 from redrive import Redrive

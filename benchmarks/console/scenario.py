@@ -1,7 +1,5 @@
 """Response times of the console on a large PostgreSQL ledger, including during a replay and an outage."""
 
-from __future__ import annotations
-
 import html
 import math
 import re

@@ -1,7 +1,5 @@
 """Response times of text searches, with the database 2 ms away."""
 
-from __future__ import annotations
-
 import time
 from statistics import median
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """How much of a large tenant's backlog delays 1,000 small tenants, and the throughput that sharing costs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

@@ -1,7 +1,5 @@
 """What limits and many handlers add to the cost of a backlog, on PostgreSQL 2 ms away."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

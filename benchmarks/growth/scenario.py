@@ -1,7 +1,5 @@
 """A worker on PostgreSQL with a large ledger, an open snapshot or outdated planner statistics."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 from contextlib import ExitStack

@@ -4,8 +4,6 @@
 has started, it writes the monotonic time of the first to the file ``first-start``.
 """
 
-from __future__ import annotations
-
 import itertools
 import logging
 import sys

@@ -1,7 +1,5 @@
 """Peak throughput for one tenant, against other queues."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

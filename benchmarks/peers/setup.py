@@ -6,8 +6,6 @@ The Python peers are packages of this environment. The Node.js peers run on the 
 ``npm ci`` installs them as package-lock.json says, into the folder and never into the tree.
 """
 
-from __future__ import annotations
-
 import hashlib
 import importlib.util
 import json

@@ -1,7 +1,5 @@
 """The same sync task in redrive and Dramatiq, at default settings."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

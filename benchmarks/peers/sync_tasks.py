@@ -1,7 +1,5 @@
 """A sync task, run by each queue's own worker command, and timed from the first task to the last."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from urllib.parse import urlsplit
 

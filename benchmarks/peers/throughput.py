@@ -1,7 +1,5 @@
 """Batch enqueue and drain of no-op jobs on a local PostgreSQL server, timed in the same way for every queue."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

@@ -3,8 +3,6 @@
 The arguments are an empty database's URL, and the number of jobs per round.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import sqlite3

@@ -3,8 +3,6 @@
 The versions alternate in rounds of about two seconds, because a virtual machine's speed drifts between longer runs.
 """
 
-from __future__ import annotations
-
 import json
 import select
 import subprocess

@@ -1,7 +1,5 @@
 """The redrive application of both producers and workers."""
 
-from __future__ import annotations
-
 from benchmarks.saas.workers import ENCRYPTION_KEY_VARIABLE
 from redrive import Redrive
 from redrive.webhooks.guard import AddressPolicy

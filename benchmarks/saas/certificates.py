@@ -1,7 +1,5 @@
 """A certificate chain like a public one: a root, an intermediate and a server certificate, all ECDSA P-256."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import NamedTuple

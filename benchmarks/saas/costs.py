@@ -1,7 +1,5 @@
 """The CPU, WAL and disk that each delivery costs."""
 
-from __future__ import annotations
-
 from benchmarks.saas.disk import bytes_per_delivery, purge, table_sizes
 from benchmarks.saas.queues import PostgresQueue, RedriveQueue
 from benchmarks.saas.rig import Rig, arrivals, batches

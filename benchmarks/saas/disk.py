@@ -1,7 +1,5 @@
 """Measures a ledger's size before and after retention."""
 
-from __future__ import annotations
-
 import time
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The cost of workers that have nothing to run."""
 
-from __future__ import annotations
-
 import time
 from contextlib import ExitStack
 

@@ -1,7 +1,5 @@
 """The throughput and latency of jobs. Each handler records when it started."""
 
-from __future__ import annotations
-
 import random
 import time
 from statistics import median, quantiles

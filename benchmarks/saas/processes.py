@@ -1,7 +1,5 @@
 """Starts worker processes and observes them from outside."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

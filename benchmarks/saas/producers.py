@@ -1,7 +1,5 @@
 """The cost of enqueuing to the application: round trips and cold starts."""
 
-from __future__ import annotations
-
 import resource
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """One interface to redrive and its peers, so that each workload is written once. The workers are in ``workers/``."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess

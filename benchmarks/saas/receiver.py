@@ -1,7 +1,5 @@
 """Runs ``receiver.mjs``, which serves every endpoint, verifies signatures and counts webhooks."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import subprocess

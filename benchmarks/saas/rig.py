@@ -1,7 +1,5 @@
 """The resources and traffic patterns that the workloads share."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -1,7 +1,5 @@
 """Production traffic at default settings: many tenants, HTTPS, and a database 2 ms away."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from benchmarks.saas import costs, idle, jobs, producers, webhooks

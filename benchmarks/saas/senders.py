@@ -1,7 +1,5 @@
 """The queues that send webhooks. Event ``n`` goes to endpoint ``n`` modulo the number of endpoints."""
 
-from __future__ import annotations
-
 import base64
 import os
 from abc import abstractmethod

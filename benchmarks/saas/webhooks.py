@@ -1,7 +1,5 @@
 """The HTTPS workloads. The receiver counts and times the webhooks."""
 
-from __future__ import annotations
-
 import time
 from typing import Literal
 

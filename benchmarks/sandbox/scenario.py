@@ -1,7 +1,5 @@
 """The time that a sandbox adds to each test on PostgreSQL, against 0.8.0, which needed ``ledger=``."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

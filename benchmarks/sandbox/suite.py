@@ -1,7 +1,5 @@
 """Runs tests of one transactional job, and prints their median times. The first test is not counted."""
 
-from __future__ import annotations
-
 import json
 import statistics
 import sys

@@ -3,8 +3,6 @@
 The arguments are an empty PostgreSQL database's URL, the number of jobs per round, and a key of ``MODES``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

@@ -1,7 +1,5 @@
 """How busy a worker keeps its slots without prefetching, against earlier releases in alternating rounds."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from benchmarks.release.scenario import Versions

@@ -1,7 +1,5 @@
 """Builds and runs ``delay_proxy.c``, a loopback TCP proxy that adds round-trip delay."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import tempfile

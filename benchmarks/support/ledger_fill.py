@@ -5,8 +5,6 @@ not derived from a key. The trigger that lets a delivery only be born waiting is
 finished already; every constraint holds.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import psycopg

@@ -23,8 +23,6 @@ CPU times are exact to the kernel's clock tick (10 ms) per process: a run should
 connection is among the backends; it costs under a millisecond.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Iterator, Sequence
@@ -54,7 +52,7 @@ TRANSACTIONS = "SELECT xact_commit + xact_rollback, 0 FROM pg_stat_database WHER
 def _fields(pid: int) -> list[int] | None:
     try:
         text = Path(f"/proc/{pid}/stat").read_text()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return None
     return [int(field) if field.lstrip("-").isdigit() else 0 for field in text.rpartition(")")[2].split()]
 

@@ -1,7 +1,5 @@
 """Enqueues and drains jobs that do nothing. It uses only the public API, so it also runs on earlier releases."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable
 from itertools import islice

@@ -8,8 +8,6 @@ Durable means that a commit is on disk when it is acknowledged: ``fsync``, ``syn
 started it, with more memory and its data on the disk under test.
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

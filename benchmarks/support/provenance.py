@@ -1,7 +1,5 @@
 """Describes the version and the machine that a result was measured on."""
 
-from __future__ import annotations
-
 import os
 import platform
 import re

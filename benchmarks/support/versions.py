@@ -1,7 +1,5 @@
 """The source of an earlier commit, to compare with the working tree in the same run."""
 
-from __future__ import annotations
-
 import compileall
 import io
 import os

@@ -1,7 +1,5 @@
 """Runs a queue's own worker command, and observes its jobs through shared memory."""
 
-from __future__ import annotations
-
 import mmap
 import os
 import signal

@@ -3,8 +3,6 @@
 As a program, it prints the figures of the redrive on ``PYTHONPATH`` as JSON. The argument is the database's URL.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import subprocess

@@ -1,7 +1,5 @@
 """A sweep, and a DELETE loop with a keyset cursor and a legal hold check, on the same table."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ Each tenant has jobs, an event, a sweep partition and an archived batch of 20 ro
 measured tenants and a fifth of the others have an endpoint. The others' archives are copies, made in SQL.
 """
 
-from __future__ import annotations
-
 import time
 from contextlib import ExitStack
 from statistics import median

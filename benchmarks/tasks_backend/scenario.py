@@ -1,7 +1,5 @@
 """Django's tasks on redrive, against ``app.task``, Celery, Procrastinate and django-tasks-db."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from benchmarks.scenario import Row, Scenario

@@ -1,7 +1,5 @@
 """Runs the Django project on each queue, against a server that requires TLS and a password."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import subprocess

@@ -4,8 +4,6 @@ The arguments are an empty database's URL, the number of tenants, and a mode: ``
 the number of throttled tenants beside which to measure ``status``.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import os

@@ -1,7 +1,5 @@
 """The cost of watching and limiting 10,000 tenants on PostgreSQL, against the last release."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from benchmarks.release.scenario import RELEASE, Versions

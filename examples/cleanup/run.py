@@ -6,8 +6,6 @@ Each command is printed before it runs. One expired note is blocked by an invoic
 sweep deletes both, after the policy declares invoice lines as children.
 """
 
-from __future__ import annotations
-
 import argparse
 import io
 import os

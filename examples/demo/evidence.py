@@ -1,7 +1,5 @@
 """Reads the ledger and the receiver's log after the demo, and checks that they agree."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -7,8 +7,6 @@
 Exits 0 only if the cross-check finds no violation.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import subprocess

@@ -3,8 +3,6 @@
 Delays are short only to keep the demo quick. Budgets, leases and deadlines work the same way at any length.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 from pathlib import Path

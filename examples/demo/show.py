@@ -1,7 +1,5 @@
 """Prints the demo's text and tables, 100 columns wide."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager

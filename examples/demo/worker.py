@@ -1,7 +1,5 @@
 """One worker process of the demo: works until nothing is left, or until it is killed."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

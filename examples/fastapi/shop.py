@@ -8,8 +8,6 @@ The customer and the job are committed in one transaction (a transactional outbo
 share a database, migrate the shop with alembic_env.py, which keeps Alembic from dropping the ledger's tables.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,5 @@
 """Example tests of tasks in a FastAPI application."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 Everything is stored in a temporary folder, and webhooks can reach only the local receiver.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import os

@@ -7,8 +7,6 @@
 In a real project, put the settings, model and view in separate files and create the tables with `manage.py migrate`.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 

@@ -5,8 +5,6 @@ export WEBHOOK_SECRET=whsec_...              # the sender's signing secret
 flask --app with_flask run --port 8000       # the webhook URL is http://127.0.0.1:8000/hooks
 """
 
-from __future__ import annotations
-
 import os
 
 from flask import Flask, Response, request

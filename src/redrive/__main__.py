@@ -1,7 +1,5 @@
 """Entry point of the ``redrive`` command and ``python -m redrive``."""
 
-from __future__ import annotations
-
 import sys
 
 

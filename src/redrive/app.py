@@ -1,19 +1,19 @@
 """The ``Redrive`` application object."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from redrive.adoption.entry import AdoptionMixin
 from redrive.config import parsers as setting_parsers
+from redrive.domain.gates import Gate, Limit
 from redrive.domain.identity import is_id
 from redrive.domain.recovery_rules import RecoveryRules
+from redrive.domain.schedule import Schedule
 from redrive.erasure.entry import EraseTenantMixin
 from redrive.errors import LedgerVersion, NotFound
 from redrive.ledger.base import PublishRequest
@@ -21,7 +21,6 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables.retention import RetentionRules, read_default_rules
 from redrive.log_redaction import redact_own_logs
 from redrive.process.argument_types import constructor_reports_wrong_types, require_type
-from redrive.process.deferred_import import DeferredModule
 from redrive.process.fork import FORK_LOCK
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB
@@ -38,47 +37,45 @@ from redrive.runtime.webhook_registry import WebhookRegistry
 from redrive.tasks.lazy_imports import calling_module, import_lazy_modules
 from redrive.verbs.entry import VerbsMixin
 from redrive.worker.context import Context
+from redrive.worker.error_details import package_of
 from redrive.worker.parent_tenant import require_tenant
 from redrive.worker.settings import WorkerSettings
-
-if TYPE_CHECKING:
-    from redrive.auth.tokens import Tokens
-    from redrive.bridge.health import QueueStatus
-    from redrive.bridge.settings import QueueSettings
-    from redrive.cleanup.policies.policy import RetentionPolicy
-    from redrive.cleanup.sweeps import Sweeps
-    from redrive.config import alert_target
-    from redrive.config import limits as limit_settings
-    from redrive.doctor.diagnosis import Diagnosis
-    from redrive.domain.gates import Gate, Limit
-    from redrive.domain.schedule import Schedule
-    from redrive.endpoints.service import Endpoints
-    from redrive.erasure.service import Erasures
-    from redrive.insight.failures.service import Failures
-    from redrive.insight.why import Insight
-    from redrive.operations.audit import Audit
-    from redrive.operations.history import History
-    from redrive.operations.limits import Limits
-    from redrive.operations.operator_api import Operations
-    from redrive.recovery.bulk import Bulk
-    from redrive.recovery.dead_letters import DeadLetters
-    from redrive.recovery.plans import Plans
-    from redrive.recovery.recoveries import Recoveries
-    from redrive.recovery.releases import Releases
-    from redrive.runtime import embedded
-    from redrive.runtime.backlog import BurstResult
-    from redrive.runtime.sweep_handlers import CleanupPolicies
-    from redrive.scheduling.schedules import Schedules
-    from redrive.scheduling.tenant_schedules import TenantSchedules
-    from redrive.webhooks.catalog import DestinationCache
-    from redrive.webhooks.destinations import Destinations
-    from redrive.webhooks.endpoint_template import EndpointTemplate
-    from redrive.webhooks.guard import AddressPolicy
-    from redrive.webhooks.publish import Event
-else:
-    alert_target = DeferredModule("redrive.config.alert_target")
-    embedded = DeferredModule("redrive.runtime.embedded")
-    limit_settings = DeferredModule("redrive.config.limits")
+lazy from redrive.auth.tokens import Tokens
+lazy from redrive.bridge.health import QueueStatus, statuses
+lazy from redrive.bridge.settings import QueueSettings
+lazy from redrive.cleanup.archives.stranded_archives import find_stranded_archives
+lazy from redrive.cleanup.policies.policy import RetentionPolicy
+lazy from redrive.cleanup.sweeps import Sweeps
+lazy from redrive.config import alert_target
+lazy from redrive.config import limits as limit_settings
+lazy from redrive.doctor.diagnosis import Diagnosis
+lazy from redrive.doctor.ledger import examine_ledger, with_stranded_archives
+lazy from redrive.endpoints.base import EndpointsConfig
+lazy from redrive.endpoints.service import Endpoints
+lazy from redrive.erasure.service import Erasures
+lazy from redrive.insight.failures.service import Failures
+lazy from redrive.insight.metrics import render_metrics
+lazy from redrive.insight.why import Insight
+lazy from redrive.operations.audit import Audit
+lazy from redrive.operations.history import History
+lazy from redrive.operations.limits import Limits
+lazy from redrive.operations.operator_api import Operations
+lazy from redrive.recovery.bulk import Bulk
+lazy from redrive.recovery.dead_letters import DeadLetters
+lazy from redrive.recovery.plans import Plans
+lazy from redrive.recovery.recoveries import Recoveries
+lazy from redrive.recovery.releases import Releases
+lazy from redrive.runtime import embedded, runner
+lazy from redrive.runtime.backlog import BurstResult
+lazy from redrive.runtime.runner import run
+lazy from redrive.runtime.sweep_handlers import CleanupPolicies
+lazy from redrive.scheduling.schedules import Schedules
+lazy from redrive.scheduling.tenant_schedules import TenantSchedules
+lazy from redrive.webhooks.catalog import DestinationCache
+lazy from redrive.webhooks.destinations import Destinations
+lazy from redrive.webhooks.endpoint_template import EndpointTemplate
+lazy from redrive.webhooks.guard import AddressPolicy
+lazy from redrive.webhooks.publish import Event
 
 __all__ = ["Context", "Job", "JobSpec", "Publication", "Redrive"]
 _RETENTION_NOTE = (
@@ -290,7 +287,7 @@ class Redrive(
         try:
             # Not cached, because a worker with explicit rules may start later.
             return self.ledger.read_sync(partial(read_default_rules, configured=rules, since=since))
-        except (NotFound, LedgerVersion):  # the ledger has yet to be created or migrated
+        except NotFound, LedgerVersion:  # the ledger has yet to be created or migrated
             return None
 
     @retention.setter
@@ -338,8 +335,6 @@ class Redrive(
         """Build a publish request. With ``check_schemas``, reject payloads that do not match their event's schema."""
         request = self._with_catalog(super()._event_request(events, connection))
         if self.check_schemas:
-            from redrive.webhooks.catalog import DestinationCache
-
             catalog = self._schema_catalog = self._schema_catalog or DestinationCache(self.ledger, self.address_policy)
             self.rejections.count_error(lambda: catalog.schemas().refuse_invalid(request.events))
         return request
@@ -350,16 +345,12 @@ class Redrive(
     def address_policy(self) -> AddressPolicy:
         """The SSRF policy: the addresses and ports that webhooks may reach."""
         if self._address_policy is None:
-            from redrive.webhooks.guard import AddressPolicy
-
             self._address_policy = AddressPolicy()
         return self._address_policy
 
     @address_policy.setter
     def address_policy(self, allowed: AddressPolicy) -> None:
         """Set the SSRF policy. Running workers keep the policy that they started with."""
-        from redrive.webhooks.guard import AddressPolicy
-
         if allowed is not None:
             require_type(allowed, AddressPolicy, "address_policy")
         self._address_policy = allowed
@@ -372,22 +363,16 @@ class Redrive(
     @endpoint_address_policy.setter
     def endpoint_address_policy(self, allowed: AddressPolicy | None) -> None:
         if allowed is not None:
-            from redrive.webhooks.guard import AddressPolicy
-
             require_type(allowed, AddressPolicy, "endpoint_address_policy")
         self._endpoint_address_policy = allowed
 
     @property
     def destinations(self) -> Destinations:
         """The registry of webhook destinations."""
-        from redrive.webhooks.destinations import Destinations
-
         return Destinations(self.ledger, self.address_policy, self.signing, self.endpoint_address_policy)
 
     def endpoints(self, tenant: str | int) -> Endpoints:
         """Return the API with which one tenant manages its own webhook endpoints. It requires ``secret_keys``."""
-        from redrive.endpoints.base import EndpointsConfig
-        from redrive.endpoints.service import Endpoints
 
         def read_config() -> EndpointsConfig:
             return EndpointsConfig(
@@ -403,50 +388,35 @@ class Redrive(
     @property
     def limits(self) -> Limits:
         """API to set, clear and list rate, concurrency and queue depth limits."""
-        from redrive.operations.limits import Limits
-
         return Limits(self.ledger, self.configured_limits)
 
     @property
     def operations(self) -> Operations:
         """Operator API to search, inspect and cancel deliveries, get status and verify the ledger."""
-        from redrive.operations.operator_api import Operations
-
         return Operations(self.ledger, self.recovery)
 
     @property
     def audit(self) -> Audit:
         """API to list, export, verify and checkpoint the audit log."""
-        from redrive.operations.audit import Audit
-
         return Audit(self.ledger)
 
     @property
     def insight(self) -> Insight:
         """Explanations of deliveries and blocked work, and worker statistics."""
-        from redrive.insight.why import Insight
-
         return Insight(self.ledger)
 
     @property
     def failures(self) -> Failures:
         """API to list current failures, grouped by destination, handler or tenant and by cause."""
-        from redrive.insight.failures.service import Failures
-
         return Failures(self.ledger)
 
     @property
     def history(self) -> History:
         """Timelines of events, destinations and replays."""
-        from redrive.operations.history import History
-
         return History(self.ledger)
 
     def diagnose(self) -> Diagnosis:
         """Search for endless retry loops and for sweep archives that will not be erased, as ``redrive doctor`` does."""
-        from redrive.cleanup.archives.stranded_archives import find_stranded_archives
-        from redrive.doctor.ledger import examine_ledger, with_stranded_archives
-
         findings = find_stranded_archives(self.cleanup_policies.known)
         problems = ((finding.policy, finding.what, finding.hint or "") for finding in findings if finding.stops)
         return with_stranded_archives(examine_ledger(self.ledger), problems)
@@ -456,8 +426,6 @@ class Redrive(
 
         Every process returns the same values, so scrape only one.
         """
-        from redrive.insight.metrics import render_metrics
-
         backlogs = dict if self._cleanup_policies is None and not self._pending_policies else self.sweeps.backlogs
         return render_metrics(self.ledger, backlogs, self.queue_status, self.retention)
 
@@ -465,29 +433,21 @@ class Redrive(
         """Return the depth and state of each configured queue. Blocks while querying the brokers."""
         if not self.queues:
             return []
-        from redrive.bridge.health import statuses
-
         return statuses(self.ledger, self.queues.values())
 
     @property
     def tokens(self) -> Tokens:
         """API to create, list and revoke access tokens for the console and REST API."""
-        from redrive.auth.tokens import Tokens
-
         return Tokens(self.ledger)
 
     @property
     def bulk(self) -> Bulk:
         """API to retry or cancel many unfinished deliveries at once."""
-        from redrive.recovery.bulk import Bulk
-
         return Bulk(self.ledger, self.recovery)
 
     @property
     def recoveries(self) -> Recoveries:
         """API to retry waiting deliveries and replay dead letters in one action."""
-        from redrive.recovery.recoveries import Recoveries
-
         return Recoveries(
             self.ledger, self.recovery, resume=self.operations.pausing.resume, enable=self.destinations.enable
         )
@@ -495,36 +455,27 @@ class Redrive(
     @property
     def plans(self) -> Plans:
         """API to plan and approve replays of dead letters."""
-        from redrive.recovery.plans import Plans
-
         return Plans(self.ledger, self.recovery, queues=self._describe_queues)
 
     @property
     def releases(self) -> Releases:
         """API to start, halt and resume planned replays of dead letters."""
-        from redrive.recovery.releases import Releases
-
         return Releases(self.ledger)
 
     @property
     def schedules(self) -> Schedules:
         """API to list, trigger and pause schedules, and to view their history."""
-        from redrive.scheduling.schedules import Schedules
-
         self._register_policies()
         return Schedules(self.ledger, self.known_schedules, lambda policy: self.sweeps.describe_problem(policy))
 
     @property
     def dead_letters(self) -> DeadLetters:
         """API to list, discard or export dead letters, or resend them with a corrected payload."""
-        from redrive.recovery.dead_letters import DeadLetters
-
         return DeadLetters(self.ledger, self.correction, self.recovery, queues=self._describe_queues)
 
     @property
     def tenant_schedules(self) -> TenantSchedules:
         """API to create, change, list and delete each tenant's schedules at run time."""
-        from redrive.scheduling.tenant_schedules import TenantSchedules
 
         def check_job(schedule: Schedule, allow_unknown: bool, actor: str) -> None:
             self._require_message_permission(actor, schedule.handler, schedule.payload)
@@ -574,15 +525,12 @@ class Redrive(
     @property
     def erasures(self) -> Erasures:
         """API to preview, start and follow the erasure of a tenant. See also :meth:`erase_tenant`."""
-        from redrive.erasure.service import Erasures
-
         return Erasures(self.cleanup_policies.tenant_eraser(), self.cleanup_policies.known)
 
     # Running workers.
 
     def _import_lazy_modules(self, *modules: str) -> None:
         """Register the tasks, hooks and schedules behind lazy imports. ``modules`` belong to the application."""
-        from redrive.worker.error_details import package_of
 
         def application_modules() -> list[str]:
             hooks = self.hooks.registered
@@ -614,8 +562,6 @@ class Redrive(
         Returns:
             With ``burst``, a :class:`BurstResult` that tells when the next delivery is due. Otherwise None.
         """
-        from redrive.runtime.runner import run
-
         self._import_lazy_modules()
         self._refuse_conflicts()
         self._register_policies()
@@ -650,8 +596,6 @@ class Redrive(
         """
 
         async def work(stop: asyncio.Event | None) -> BurstResult | None:
-            from redrive.runtime import runner  # slow, so a sandbox in another thread must already see the worker
-
             self._refuse_conflicts()
             return await runner.work(self, until_idle=until_idle, burst=burst, linger=linger, stop=stop)
 

@@ -34,8 +34,6 @@
         └── LedgerCorrupt         the ledger's data is inconsistent
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import ClassVar
 

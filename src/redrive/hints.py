@@ -1,7 +1,5 @@
 """The hint builder of this process, for the commands in its console pages, alert notices, logs and tracebacks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final

@@ -1,7 +1,5 @@
 """Removes credentials from log records before any handler receives them, including the host application's."""
 
-from __future__ import annotations
-
 import logging
 import traceback
 from typing import Any, Final, cast

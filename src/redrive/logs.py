@@ -1,7 +1,5 @@
 """Structured JSON logging that identifies the current delivery and omits user data."""
 
-from __future__ import annotations
-
 import json
 import logging
 import re

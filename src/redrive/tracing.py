@@ -9,20 +9,19 @@ Tracing is off, and OpenTelemetry is not imported, until :func:`enable` is calle
 Attributes follow https://opentelemetry.io/docs/specs/semconv/messaging/ (in development).
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Iterable
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
+lazy from opentelemetry import context, trace
+lazy from opentelemetry.context import Context
+lazy from opentelemetry.trace import Link, Span, StatusCode, Tracer, TracerProvider
+
+import redrive
 from redrive.domain.delivery import AcceptResult, EnqueueResult, Lease
 from redrive.domain.identity import replay_id, to_text
 from redrive.domain.outcome import SUCCESS, Flag, Outcome
 from redrive.errors import ConfigError
-
-if TYPE_CHECKING:
-    from opentelemetry.context import Context
-    from opentelemetry.trace import Link, Span, Tracer, TracerProvider
 
 HEADER: Final = b"Traceparent"
 """The W3C Trace Context request header, which lets the receiver's spans join the trace."""
@@ -78,11 +77,7 @@ class Tracing:
         """A dedicated tracer with a custom ID generator. Created lazily, since the provider may be set later."""
         if self._cached_tracer is not None:
             return self._cached_tracer
-        from opentelemetry import trace
-
-        from redrive import __version__
-
-        tracer: Any = trace.get_tracer("redrive", __version__, self._provider)
+        tracer: Any = trace.get_tracer("redrive", redrive.__version__, self._provider)
         if hasattr(tracer, "id_generator"):  # only SDK tracers have one
             tracer.id_generator = _IdGenerator(tracer.id_generator)
             self._cached_tracer = tracer
@@ -90,8 +85,6 @@ class Tracing:
 
     def accepted(self, made: Iterable[tuple[str, EnqueueResult]], begun_ns: int) -> None:
         """Emit a ``send`` span for each new delivery, named after its event type or handler."""
-        from opentelemetry import trace
-
         caller_span = trace.get_current_span()
         links = [trace.Link(caller_span.get_span_context())] if caller_span.get_span_context().is_valid else []
         for name, result in made:
@@ -102,8 +95,6 @@ class Tracing:
 
     def replayed(self, replays: Iterable[tuple[bytes, int] | tuple[bytes, int, str]]) -> None:
         """Emit a span for each replayed (delivery ID, generation, optional handler), linked to its original trace."""
-        from opentelemetry import trace
-
         for replay in replays:
             delivery_id, generation = replay[:2]
             handler = replay[2] if len(replay) == 3 else ""
@@ -113,8 +104,6 @@ class Tracing:
 
     async def process(self, lease: Lease, work: Awaitable[Outcome | None]) -> Outcome | None:
         """Await an attempt inside a ``process`` span, which becomes the parent of the handler's spans."""
-        from opentelemetry import trace
-
         root_identity = replay_id(lease.delivery_id, lease.generation) if lease.generation else lease.delivery_id
         attributes = _messaging_attributes("process", lease.delivery_id, lease.handler)
         attributes |= {
@@ -136,8 +125,6 @@ class Tracing:
 
     def call(self, address: str, port: int) -> RequestSpan:
         """Start the span for an outgoing HTTP request."""
-        from opentelemetry import trace
-
         attributes: dict[str, Any] = {"http.request.method": "POST", "server.address": address, "server.port": port}
         return RequestSpan(self._tracer.start_span("POST", kind=trace.SpanKind.CLIENT, attributes=attributes))
 
@@ -145,8 +132,6 @@ class Tracing:
         self, identity: bytes, name: str, attributes: dict[str, Any], links: list[Link], started_ns: int | None = None
     ) -> Span:
         """Emit a trace's root span, ending now. Its IDs are derived from ``identity``, a delivery ID or replay ID."""
-        from opentelemetry import context, trace
-
         token = _identity.set(identity)
         try:
             span = self._tracer.start_span(
@@ -159,8 +144,6 @@ class Tracing:
 
     def _root_context(self, identity: bytes) -> Context:
         """Reconstruct the context and sampling decision of a root span, which another process may have created."""
-        from opentelemetry import context, trace
-
         trace_id, flags = _trace_id_of(identity), trace.TraceFlags(trace.TraceFlags.SAMPLED)
         sampler = getattr(self._tracer, "sampler", None)
         if sampler is not None:
@@ -233,8 +216,6 @@ def _record_outcome(span: Span, outcome: Outcome | None) -> None:
     """Record an outcome in the span's attributes and status."""
     if outcome is None:
         return
-    from opentelemetry.trace import StatusCode
-
     span.set_attributes({"redrive.outcome": str(outcome.kind), "redrive.category": str(outcome.category)})
     if outcome.kind not in SUCCESS and Flag.SNOOZED not in outcome.flags:
         span.set_attribute("error.type", str(outcome.category))

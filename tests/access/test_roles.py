@@ -1,7 +1,5 @@
 """Who may do what: tokens and sessions, roles, and tenants, in the use-cases that every face stands on."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Who may do what at the API: a table of every route, role and tenant, made from the table of routes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path

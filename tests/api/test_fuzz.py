@@ -1,7 +1,5 @@
 """Requests made up from the OpenAPI description, good and bad ones: each is answered, and as it is described."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The OpenAPI file in the repository is the one that the table of routes makes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

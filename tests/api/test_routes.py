@@ -1,7 +1,5 @@
 """The API as programs use it: publish, enqueue, look, and bring dead work back."""
 
-from __future__ import annotations
-
 import base64
 import json
 import tomllib

@@ -1,7 +1,5 @@
 """Hosting providers' URLs and settings. Their host names are only parsed: all connections go to private servers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import psycopg

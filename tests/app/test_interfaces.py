@@ -1,7 +1,5 @@
 """The library, client, CLI and console agree on filters and explanations."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator

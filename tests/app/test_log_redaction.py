@@ -1,7 +1,5 @@
 """No log has a credential, whichever handler writes it."""
 
-from __future__ import annotations
-
 import io
 import json
 import logging

@@ -1,7 +1,5 @@
 """The log as JSON lines: which delivery each is about, and nothing of anybody's data."""
 
-from __future__ import annotations
-
 import io
 import json
 import logging

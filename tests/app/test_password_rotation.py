@@ -1,7 +1,5 @@
 """Processes keep working when the database password changes, on a server that checks passwords."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import shutil

@@ -1,7 +1,5 @@
 """What ``from redrive import ...`` gives, and what its errors carry along."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import pickle
@@ -16,11 +14,11 @@ from redrive.app import _PLUMBING
 
 
 @pytest.mark.promise("package-names")
-def test_lazy_exports_match_the_type_checking_imports() -> None:
+def test_exports_match_the_lazy_imports() -> None:
     tree = ast.parse(Path(redrive.__file__).read_text(encoding="utf-8"))
     typed = {name.name for node in ast.walk(tree) if isinstance(node, ast.ImportFrom) for name in node.names}
     exported = set(redrive.__all__)
-    assert typed - {"annotations", "TYPE_CHECKING", "import_module"} == exported - {"__version__"}
+    assert typed == exported - {"__version__"}
     for name in exported:
         value = getattr(redrive, name)
         assert not inspect.isclass(value) or value.__name__ == name

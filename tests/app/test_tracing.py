@@ -1,7 +1,5 @@
 """OpenTelemetry: one trace from what was published to the receiver's request, and another for what came back."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from importlib.metadata import entry_points

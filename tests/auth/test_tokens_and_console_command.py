@@ -1,7 +1,5 @@
 """``redrive up`` beside its console, and tokens on the command line."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pty

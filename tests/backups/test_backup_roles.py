@@ -1,7 +1,5 @@
 """Which roles get access to the tables that ``init``, ``ledger migrate`` and ``sweep install`` add."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 

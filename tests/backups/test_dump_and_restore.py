@@ -1,7 +1,5 @@
 """The usual backup roles and forms of ``pg_dump`` restore every row of a database that uses every feature."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from fnmatch import fnmatch
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``init`` completes a ledger that was loaded from a schema-only dump, such as Rails's ``structure.sql``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A Celery application whose task fails until the file ``fixed`` exists. It reads its settings from celery.json."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The headers, raw bodies, SNS notifications and FIFO order that a consuming handler sees."""
 
-from __future__ import annotations
-
 import base64
 import json
 import sqlite3

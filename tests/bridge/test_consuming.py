@@ -1,7 +1,5 @@
 """Consuming and operating queues on real RabbitMQ and Redis servers and an SQS emulator."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shlex

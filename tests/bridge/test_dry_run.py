@@ -1,7 +1,5 @@
 """Dry runs of the commands that change a broker."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

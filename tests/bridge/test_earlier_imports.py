@@ -1,7 +1,5 @@
 """Letters that an earlier release imported with a guessed origin."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The exception, failure time and ID that are read from each framework's dead letters."""
 
-from __future__ import annotations
-
 import json
 import traceback
 from datetime import UTC, datetime

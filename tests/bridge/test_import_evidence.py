@@ -1,7 +1,5 @@
 """The errors, times, IDs and order of dead letters that real consumers leave in real brokers."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import sys

@@ -1,7 +1,5 @@
 """The failures of imported messages on each ledger: groups, times, search, redaction, order and Celery's results."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Imported dead letters on each ledger: identity, eligibility, lineage and the watch. The test moves the clock."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Importing and replaying the dead letters of real brokers, with a configuration file and no application code."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

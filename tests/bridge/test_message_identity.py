@@ -1,7 +1,5 @@
 """Which consumed messages are duplicates, and which only look alike."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The rules that find the queue in which a broker's dead letter failed."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """An imported message returns to the queue whose consumer failed it, or is left out, on real retry topologies."""
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections.abc import Iterator

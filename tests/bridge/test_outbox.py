@@ -1,7 +1,5 @@
 """``app.send`` and the built-in queue handlers, from the ledger to a real broker."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

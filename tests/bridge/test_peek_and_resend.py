@@ -1,7 +1,5 @@
 """Peeking, limited imports, corrections, resends and replays to another queue, on real brokers."""
 
-from __future__ import annotations
-
 import json
 import re
 import secrets

@@ -1,7 +1,5 @@
 """Queue settings and message limits, which are checked without a broker."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A replay waits for its consumer. The brokers are real, and the tests advance the ledger's clock."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import secrets

@@ -1,7 +1,5 @@
 """Routing keys, properties and FIFO order of the messages that ``app.send`` publishes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterator

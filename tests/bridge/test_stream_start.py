@@ -1,7 +1,5 @@
 """The position at which redrive creates its consumer group on a Redis stream that already has entries."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """One open dead letter per Celery task or BullMQ job, whatever the order and number of reports."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import shlex

@@ -1,7 +1,5 @@
 """A help desk whose accounts have 54 child tables without foreign keys, after Chatwoot's schema."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import psycopg

@@ -1,7 +1,5 @@
 """Helpers for tests of sweep archives and ``after_delete``."""
 
-from __future__ import annotations
-
 import re
 import secrets
 import sqlite3

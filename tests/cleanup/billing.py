@@ -1,7 +1,5 @@
 """A billing application whose invoices inherit their customers' legal holds by 32 paths."""
 
-from __future__ import annotations
-
 import tomllib
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Databases to sweep."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

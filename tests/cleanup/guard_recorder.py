@@ -1,7 +1,5 @@
 """Record what batches on PostgreSQL do while new legal holds must wait for them."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Small tables and policies for sweeps of ordinary schemas."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from typing import Any
 

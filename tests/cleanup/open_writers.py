@@ -1,7 +1,5 @@
 """Commit a PostgreSQL transaction in the middle of a statement of a batch."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

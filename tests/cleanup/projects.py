@@ -1,7 +1,5 @@
 """An application whose projects cascade to 52 tables by 124 paths, and have one child without a foreign key."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import psycopg

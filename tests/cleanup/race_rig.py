@@ -1,7 +1,5 @@
 """A shop whose application writes while a sweep's batch runs."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Notes whose deletion a trigger rejects."""
 
-from __future__ import annotations
-
 from tests.support.swept_support import Swept
 
 

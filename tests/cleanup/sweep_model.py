@@ -1,7 +1,5 @@
 """Reference model of a cleanup sweep: the documented rules applied to lists of rows, without SQL or redrive's code."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta

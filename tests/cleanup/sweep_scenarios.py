@@ -4,8 +4,6 @@ All tables share column names and key values, so a condition or join that is app
 result instead of raising an error.
 """
 
-from __future__ import annotations
-
 import enum
 import itertools
 import random

@@ -1,7 +1,5 @@
 """Cleanup sweeps of a small SaaS database, on SQLite and PostgreSQL: what is old goes, and what is held stays."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

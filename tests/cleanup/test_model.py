@@ -1,7 +1,5 @@
 """Sweeps over ordinary schemas: conditions, hold sources, tenants, keys, periods and foreign-key graphs."""
 
-from __future__ import annotations
-
 import threading
 from datetime import UTC, datetime, timedelta
 from typing import Any

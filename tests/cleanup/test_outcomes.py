@@ -1,7 +1,5 @@
 """Expired rows that a scheduled sweep leaves without an open hold are an incident until a sweep is complete."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Work in and its history out: enqueue, publish, delivery, dead, status, verify, and what their sentences say."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """The demo: it ends well and quickly, shows what it should, and can fail."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

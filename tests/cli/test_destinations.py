@@ -1,7 +1,5 @@
 """``destination`` and ``schema``: what is registered, what is refused, and that no secret is ever printed."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import hmac

@@ -1,7 +1,5 @@
 """Every command that changes something has a dry run, which makes the command's checks and changes nothing."""
 
-from __future__ import annotations
-
 import logging
 import shlex
 import tomllib

@@ -1,7 +1,5 @@
 """The command line as people meet it: their files, their pods, a full disk, an impatient Ctrl-C."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging.config

@@ -1,7 +1,5 @@
 """A new user's first commands name their subject, omit what does not apply, and suggest commands that work."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Help sections, examples and flag aliases of the command line."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from typing import Any

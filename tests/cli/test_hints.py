@@ -1,7 +1,5 @@
 """What the faces say unasked: of a destination that is gone, of a dead delivery, of attempts, of what was mistyped."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Files of delivery IDs, as people save them."""
 
-from __future__ import annotations
-
 from dataclasses import fields
 
 import pytest

@@ -1,7 +1,5 @@
 """Short commands import only the modules that they use. Each runs in a new interpreter."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

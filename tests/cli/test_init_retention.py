@@ -1,7 +1,5 @@
 """``redrive init`` gives a new project a retention period, and changes nothing for an existing one."""
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The tree of commands, and the filters in the help."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from typing import Any

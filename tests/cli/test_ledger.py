@@ -1,7 +1,5 @@
 """``init``, ``migrate``, ``check`` and ``config`` on a PostgreSQL ledger; a password is never shown."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socketserver

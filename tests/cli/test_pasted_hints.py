@@ -1,7 +1,5 @@
 """Printed commands reach the ledger of the command that printed them, and ``init`` records its options."""
 
-from __future__ import annotations
-
 import html
 import logging
 import os

@@ -1,7 +1,5 @@
 """The verbs on a PostgreSQL ledger: destinations, schemas, deliveries and dead letters, from one to the next."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The command line at a server's API: every command there is either works, or says what it needs."""
 
-from __future__ import annotations
-
 import json
 import logging
 import re

@@ -1,7 +1,5 @@
 """``redrive show`` accepts every kind of ID."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

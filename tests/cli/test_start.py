@@ -1,7 +1,5 @@
 """The command itself: init, migrate, config, usage, exit codes, JSON purity, completion, the application."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The application that loads commands on demand behaves like the complete one."""
 
-from __future__ import annotations
-
 import shlex
 from typing import Any
 

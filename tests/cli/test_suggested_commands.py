@@ -1,7 +1,5 @@
 """Commands that redrive suggests can be copied: all of them parse, and those shown during an incident run."""
 
-from __future__ import annotations
-
 import ast
 import html
 import re

@@ -1,7 +1,5 @@
 """The six verbs cover an operator's everyday actions, and the hints that lead to them work."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """``why``, ``figures``, and what ``status`` says of a load above the ceiling, on both kinds of ledger."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import time

@@ -1,7 +1,5 @@
 """The Python client and the command line at a server's API: the same calls, records and errors as at the ledger."""
 
-from __future__ import annotations
-
 import socket
 import threading
 import time

@@ -1,7 +1,5 @@
 """Connections across a fork, and the API client behind a proxy."""
 
-from __future__ import annotations
-
 import json
 import os
 import threading

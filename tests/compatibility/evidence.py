@@ -1,7 +1,5 @@
 """All that a ledger says of its work, as any release reads it: ``python -m tests.compatibility.evidence URL``."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

@@ -5,8 +5,6 @@
 Runs the sample programs with the source of the version's commit in ``releases.toml``, on SQLite and PostgreSQL.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import sqlite3

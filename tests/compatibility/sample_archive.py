@@ -3,8 +3,6 @@
 Notes 1 to 3 have expired, and note 1 is held. Notes 4 and 5 are live, so the archive can sample their tenants.
 """
 
-from __future__ import annotations
-
 import sys
 from datetime import UTC, datetime
 from pathlib import Path

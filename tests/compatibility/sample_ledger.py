@@ -3,8 +3,6 @@
 Arguments that decide how stored work behaves are explicit, so that every release records the same situation.
 """
 
-from __future__ import annotations
-
 import sys
 from datetime import UTC, datetime
 from typing import Any

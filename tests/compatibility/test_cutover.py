@@ -1,7 +1,5 @@
 """The upgrade of an earlier release's ledger needs its workers stopped, and locks that release out."""
 
-from __future__ import annotations
-
 import re
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """PostgreSQL roles keep working after a migration with the grants that earlier releases documented."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """The stored ledger of every release and baseline migrates, verifies, deduplicates and finishes its work."""
 
-from __future__ import annotations
-
 import re
 import sqlite3
 from collections.abc import Iterator

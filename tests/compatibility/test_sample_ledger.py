@@ -1,7 +1,5 @@
 """The work that ``sample_ledger.py`` left behaves after an upgrade as it would have without one."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterator

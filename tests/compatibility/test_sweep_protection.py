@@ -1,7 +1,5 @@
 """With the same rows and policies, a sweep deletes nothing that an earlier release's sweep kept."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any

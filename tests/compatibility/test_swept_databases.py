@@ -1,7 +1,5 @@
 """After an upgrade, the archives that ``sample_archive.py`` left restore exactly, and its legal holds still protect."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The current code takes over the replays, schedules, sweeps and tokens that the first builds with sweeps left."""
 
-from __future__ import annotations
-
 import pytest
 from tests.compatibility.upgrades import ROUTES, check_upgrade, load_ledger
 

@@ -1,7 +1,5 @@
 """The current code takes over the checkpoint, limits, expected cause, services and archive that 0.10.0 left."""
 
-from __future__ import annotations
-
 import json
 import runpy
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The current code finishes the sequences, batches, schedules and webhooks in the ledgers that 0.6.0 wrote."""
 
-from __future__ import annotations
-
 import hmac
 import json
 import runpy

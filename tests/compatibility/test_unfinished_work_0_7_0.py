@@ -1,7 +1,5 @@
 """The current code takes over the events, alerts, archives, erasures and parked jobs that 0.7.0 left."""
 
-from __future__ import annotations
-
 import json
 import runpy
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The current code takes over the job types, channels, version schemas, endpoint keys and links that 0.8.0 left."""
 
-from __future__ import annotations
-
 import json
 import runpy
 from dataclasses import replace

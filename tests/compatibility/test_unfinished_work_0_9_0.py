@@ -1,7 +1,5 @@
 """The current code takes over the service, private types, acknowledgements and withheld job that 0.9.0 left."""
 
-from __future__ import annotations
-
 import runpy
 
 import pytest

@@ -1,7 +1,5 @@
 """The current code takes over the jobs, schedules, alert, holds and message tombstone that 1.0.0rc1 left."""
 
-from __future__ import annotations
-
 import runpy
 import time
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Restores the ledgers of earlier releases, and checks them after an upgrade."""
 
-from __future__ import annotations
-
 import asyncio
 import runpy
 import time

@@ -1,7 +1,5 @@
 """Limits on the size and nesting of configuration files."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

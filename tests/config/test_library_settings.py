@@ -1,7 +1,5 @@
 """``Redrive()`` loads the same settings as the command."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import sqlite3

@@ -1,7 +1,5 @@
 """Each setting is declared once, and its parser, option and reference entry agree with the declaration."""
 
-from __future__ import annotations
-
 import inspect
 import re
 import tomllib

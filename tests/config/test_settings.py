@@ -1,7 +1,5 @@
 """Settings: the layers in their order, every setting in every layer, and errors that name the place."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Callable

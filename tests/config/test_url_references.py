@@ -1,7 +1,5 @@
 """The ledger and the mechanism can be references, such as ``env:DATABASE_URL``."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

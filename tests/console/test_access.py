@@ -1,7 +1,5 @@
 """Console authentication, authorization and tenant isolation."""
 
-from __future__ import annotations
-
 import contextlib
 import html
 import re

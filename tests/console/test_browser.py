@@ -1,7 +1,5 @@
 """The console in Chromium: mouse, keyboard, no JavaScript, accessibility and responsive layout."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The arguments, keys and columns of listed deliveries, in the console and the CLI."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

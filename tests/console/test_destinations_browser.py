@@ -1,7 +1,5 @@
 """Resending, backfilling and removing a destination in Chromium."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

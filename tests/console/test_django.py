@@ -1,7 +1,5 @@
 """The console beside a Django application, with the asgi.py that docs/operate/access.md has."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterator

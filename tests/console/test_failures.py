@@ -1,7 +1,5 @@
 """Failure groups in the console: where they are listed, and the actions that end them."""
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Rows read per page do not grow with the ledger. The console benchmark measures time on a million deliveries."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Statistics by handler, and the console pages that show them."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import statistics

@@ -1,7 +1,5 @@
 """An operator handles an incident in Chromium."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

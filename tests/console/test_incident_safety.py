@@ -1,7 +1,5 @@
 """Consent, empty filters and destination health during an incident."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

@@ -4,8 +4,6 @@ To cover a new page, add a line to ``VIEWS``, and any data that it needs to ``se
 at both sizes in both themes, set ``CONSOLE_SCREENSHOTS`` to a directory.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

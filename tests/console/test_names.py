@@ -1,7 +1,5 @@
 """Element IDs and labels are unique on each page, so that screen readers and label clicks find the right field."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from pathlib import Path

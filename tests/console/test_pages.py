@@ -1,7 +1,5 @@
 """Console pages and forms, without JavaScript."""
 
-from __future__ import annotations
-
 import csv
 import html
 import re

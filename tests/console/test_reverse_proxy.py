@@ -1,7 +1,5 @@
 """The console and API work behind a real nginx that is configured as in the deployment manual."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

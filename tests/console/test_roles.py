@@ -1,7 +1,5 @@
 """Every console form, submitted by each role with each kind of access restriction."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final

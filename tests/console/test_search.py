@@ -1,7 +1,5 @@
 """The console's search box, chips and paginated lists, without JavaScript."""
 
-from __future__ import annotations
-
 import html
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Alembic's autogenerate in a database that an application shares with redrive."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The Sentry integration, with real SDKs and an in-memory transport."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

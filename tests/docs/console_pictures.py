@@ -4,8 +4,6 @@ Run ``make pictures``. With a directory, as in ``python -m tests.docs.console_pi
 captures every page at desktop and phone widths, in light and dark themes.
 """
 
-from __future__ import annotations
-
 import sys
 import tempfile
 from pathlib import Path

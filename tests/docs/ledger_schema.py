@@ -3,8 +3,6 @@
 The output of ``pg_dump`` varies with its version and scatters a table's parts, so this reads the catalogs instead.
 """
 
-from __future__ import annotations
-
 import re
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The page that says where each thing lives says it of files that are there, and leaves no room out."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

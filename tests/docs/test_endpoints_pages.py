@@ -1,7 +1,5 @@
 """Run the examples in the pages about customers' endpoints and signature formats."""
 
-from __future__ import annotations
-
 import hmac
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The Python examples in the guides behave as described."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import ModuleType

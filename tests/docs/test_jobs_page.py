@@ -1,7 +1,5 @@
 """The task guide's first job runs, and the tests in the testing guide pass against it."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

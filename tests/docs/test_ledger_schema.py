@@ -1,7 +1,5 @@
 """The documented schema is the one that the migrations create. `make check` keeps the legend's values current."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Check the defaults and calculations in the guide and reference for limits against the code."""
 
-from __future__ import annotations
-
 import tomllib
 from pathlib import Path
 

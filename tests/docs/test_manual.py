@@ -1,7 +1,5 @@
 """The links that redrive prints lead to a page."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Whoever copies a command from a page, an example or a message has one that exists."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Run the examples in the retention, monitoring and access pages."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The README and the tutorial run from top to bottom, each in one empty directory."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

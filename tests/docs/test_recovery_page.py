@@ -1,7 +1,5 @@
 """The examples in the incidents guide work as written."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import signal

@@ -1,7 +1,5 @@
 """The references cover the public interface, and the documentation build rejects broken links."""
 
-from __future__ import annotations
-
 import importlib
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The documented retry and concurrency defaults match the code."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Each guide runs from top to bottom in an empty directory, and prints the output that it shows."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The tables, headers and verification example of the webhook protocol match the code."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from itertools import product

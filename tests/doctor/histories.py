@@ -1,7 +1,5 @@
 """Job histories for the doctor's rules."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from redrive.doctor.diagnosis import Diagnosis

@@ -1,7 +1,5 @@
 """What the doctor advises on a ledger is a command that there is, with the names filled in."""
 
-from __future__ import annotations
-
 import pytest
 from tests.doctor.histories import HOOK, job
 from tests.support.commands import unknown_commands

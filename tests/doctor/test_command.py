@@ -1,7 +1,5 @@
 """The command `redrive doctor`, as somebody with another queue uses it."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The doctor on the ledger's own rows, on both kinds of ledger."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from pathlib import Path

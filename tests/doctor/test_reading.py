@@ -1,7 +1,5 @@
 """Reading the logs of other queues, as those write them and as people save them."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

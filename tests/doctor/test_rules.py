@@ -1,7 +1,5 @@
 """The doctor's rules: each planted loop is found, and ordinary traffic is not suspected."""
 
-from __future__ import annotations
-
 import random
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Whole logs of each queue, as it would write them: with a loop among ordinary work, and without one."""
 
-from __future__ import annotations
-
 import json
 import random
 import re

@@ -1,7 +1,5 @@
 """For the tests of ``decide``: some rows and outcomes, and every row and outcome."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Any
 

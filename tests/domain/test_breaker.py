@@ -1,7 +1,5 @@
 """What attempts say of a destination, and when its breaker opens and closes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Weighted round robin: exact over any sequence of claims."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

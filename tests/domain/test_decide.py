@@ -1,7 +1,5 @@
 """``decide``: the named rules as tables, the promises as properties over every input."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

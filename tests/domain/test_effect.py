@@ -1,7 +1,5 @@
 """Whether an effect may exist: the rule that every replay is judged by."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Envelopes: an old and a new decoder side by side, corruption, and what an error may not say."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import traceback

@@ -1,7 +1,5 @@
 """Jain's index and the W x R ceiling, as arithmetic."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

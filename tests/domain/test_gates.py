@@ -1,7 +1,5 @@
 """Rates, buckets and limits as numbers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

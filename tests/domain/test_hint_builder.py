@@ -1,7 +1,5 @@
 """The hint builder adds connection options to commands, and changes no other text."""
 
-from __future__ import annotations
-
 import shlex
 
 import pytest

@@ -4,8 +4,6 @@
 ``identity_reference.py``, which also says how a vector is added.
 """
 
-from __future__ import annotations
-
 import enum
 import hashlib
 import unicodedata

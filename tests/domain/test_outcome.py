@@ -1,7 +1,5 @@
 """Words that are stored by value or number: what is on a ledger today must read the same tomorrow."""
 
-from __future__ import annotations
-
 import dataclasses
 import re
 

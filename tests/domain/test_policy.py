@@ -1,7 +1,5 @@
 """Retry policy: the named schedules, the bounds of every delay, Retry-After, and the stored form."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections import Counter

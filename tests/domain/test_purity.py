@@ -4,8 +4,6 @@ import-linter forbids a list of modules; this allows a list of names, so that a 
 (or ``datetime.now``, inside a module that is fine otherwise) is seen too.
 """
 
-from __future__ import annotations
-
 import ast
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """When a release halts itself."""
 
-from __future__ import annotations
-
 import pytest
 
 from redrive.domain.release import HALT_SAMPLE, ReplayProgress, exceeds_halt_threshold

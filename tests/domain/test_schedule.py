@@ -1,7 +1,5 @@
 """Which due times run, and which do not, and why."""
 
-from __future__ import annotations
-
 import pytest
 
 from redrive.domain.schedule import CatchUp, Overlap, Schedule, decide_due_times, format_due_time, starts_at

@@ -1,7 +1,5 @@
 """What a handler may raise, and what the signals refuse."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Any
 

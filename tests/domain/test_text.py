@@ -1,7 +1,5 @@
 """Text files are UTF-8, and any other encoding is refused by name."""
 
-from __future__ import annotations
-
 import pytest
 
 from redrive.domain.identity import delivery_id, look_alikes

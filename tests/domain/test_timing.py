@@ -1,7 +1,5 @@
 """When schedules are due, against a scan of every minute."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from itertools import islice, takewhile

@@ -1,7 +1,5 @@
 """Arguments that are kept in microseconds refuse a number that could be in another unit."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

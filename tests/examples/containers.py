@@ -4,8 +4,6 @@ A folder stands for each container's file system, and this machine's Python and 
 Every address becomes a loopback one. Users, capabilities and networks are not reproduced.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The example applications' own tests pass, as a user would run them."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

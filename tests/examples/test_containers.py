@@ -1,7 +1,5 @@
 """The Dockerfiles and compose.yaml, as far as they can be tested without a container engine."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """The commands of the deployment examples start a worker that ends cleanly when it is told to as they would."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

@@ -1,7 +1,5 @@
 """The alerts and dashboards of ``examples/monitoring``: they fire, and they ask for what is there."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

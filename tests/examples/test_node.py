@@ -1,7 +1,5 @@
 """The Node.js example, as a user runs it."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The packed Node package and the manual's recipes, in real ORMs and frameworks."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The packed Node package, in the strict TypeScript project ``node_project``."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The examples for receivers, each as a user starts it, behind a line that loses an answer; redrive sends."""
 
-from __future__ import annotations
-
 import http.client
 import re
 import sqlite3

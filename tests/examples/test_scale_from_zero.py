@@ -1,7 +1,5 @@
 """The commands and the Lambda handler in examples/scale-from-zero. The test plays the autoscaler."""
 
-from __future__ import annotations
-
 import json
 import re
 import runpy

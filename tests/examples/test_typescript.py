@@ -1,7 +1,5 @@
 """The TypeScript example: a client generated from the OpenAPI file passes its type check, and works."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

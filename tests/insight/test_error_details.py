@@ -1,7 +1,5 @@
 """Exception details, error groups, payload access and duplicate warnings, through every interface."""
 
-from __future__ import annotations
-
 import html
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Current failures: grouping, states, stuck tenants, scope, and large backlogs."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import threading

@@ -1,7 +1,5 @@
 """What Prometheus is told: from the ledger alone, with few labels, in a few statements."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from pathlib import Path

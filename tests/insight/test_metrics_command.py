@@ -1,7 +1,5 @@
 """``redrive status metrics``: printed once, or served to Prometheus."""
 
-from __future__ import annotations
-
 import re
 import signal
 import urllib.error

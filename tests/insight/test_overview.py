@@ -1,7 +1,5 @@
 """The fleet in one look: the worst that is true comes first, and of one tenant nothing of others is counted."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

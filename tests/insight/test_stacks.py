@@ -1,7 +1,5 @@
 """Stacks of failed attempts and collapsed attempts, through every interface."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from dataclasses import replace

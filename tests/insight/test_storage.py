@@ -1,7 +1,5 @@
 """The ledger's size, growth and eventual size, and the holders of old snapshots."""
 
-from __future__ import annotations
-
 import math
 import secrets
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ The ledger is on PostgreSQL, with 10,000 tenants and destinations and 50 handler
 rules are the defaults. Run with ``-s`` to see the times.
 """
 
-from __future__ import annotations
-
 import html
 import json
 import random

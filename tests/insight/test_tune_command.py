@@ -1,7 +1,5 @@
 """``redrive policy tune`` and the console's recovery curve, on ledgers with known answers."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The tuning statistics, on histories whose answers can be calculated by hand."""
 
-from __future__ import annotations
-
 import random
 import re
 import tomllib

@@ -1,7 +1,5 @@
 """Why nothing is happening, and figures: on every ledger, from what claims and operators left there."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import replace

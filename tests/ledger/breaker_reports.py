@@ -1,7 +1,5 @@
 """Worker reports that drive a circuit breaker."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

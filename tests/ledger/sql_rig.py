@@ -1,7 +1,5 @@
 """What the tests of the SQL functions share: a ledger, and the session of a program that is not Python's."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

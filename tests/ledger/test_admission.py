@@ -1,7 +1,5 @@
 """Ceilings on what may wait: what counts, what is refused or flagged, and that a refusal leaves nothing behind."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

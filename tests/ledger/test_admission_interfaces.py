@@ -1,7 +1,5 @@
 """Ceilings as producers meet them: the library, a caller's transaction, the SQL functions, the command line."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """After retention, nothing is left of keyless work, or of old workers, replays and pauses."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterator
 from contextlib import closing

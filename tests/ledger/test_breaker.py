@@ -1,7 +1,5 @@
 """What workers report, what breakers make of it, and what an answer that names a time does to a gate."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import threading

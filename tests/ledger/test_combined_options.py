@@ -1,7 +1,5 @@
 """Locks, sequences, pools and job options together, in batches, schedules and merges, on both ledgers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """``redrive ledger copy`` and ``redrive ledger reopen``."""
 
-from __future__ import annotations
-
 import secrets
 import signal
 import sqlite3

@@ -1,7 +1,5 @@
 """Whether effects may exist, and which exceptions ended attempts, wherever deliveries are shown and searched."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Worker processes run through a promotion or a restore. Their handlers' own log shows which jobs ran."""
 
-from __future__ import annotations
-
 import subprocess
 from collections import Counter
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A failure recorded in bulk leaves the same history as one recorded singly."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import asdict, is_dataclass, replace
 

@@ -1,7 +1,5 @@
 """A fleet on one ledger, on both kinds: the register, what is due, decoders, newer schemas, many idle workers."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

@@ -1,7 +1,5 @@
 """An outcome passes on its lock or sequence itself, without further statements or timers."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import statistics

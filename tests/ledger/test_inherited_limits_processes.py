@@ -1,7 +1,5 @@
 """Inherited limits with real worker processes, judged from the lines that the jobs append to one file."""
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from functools import partial

@@ -1,7 +1,5 @@
 """What must be attempted alone: who is suspected, who claims it, and how long the suspicion lasts (contract 6)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

@@ -4,8 +4,6 @@ The ledger itself keeps watch. A trigger counts, in the transaction of each clai
 run out by that claim's own time; on SQLite, where transactions follow each other, at each extension too.
 """
 
-from __future__ import annotations
-
 import contextlib
 import random
 import signal

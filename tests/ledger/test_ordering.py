@@ -1,7 +1,5 @@
 """Locks and sequences on both ledgers, with a manual clock. Every test ends with a consistent ledger."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Showing and selecting deliveries by lock and sequence."""
 
-from __future__ import annotations
-
 import html
 import re
 from collections.abc import Iterator

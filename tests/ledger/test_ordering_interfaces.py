@@ -1,7 +1,5 @@
 """Locks and sequences through workers, callers' transactions, the API, the console and the CLI."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterator

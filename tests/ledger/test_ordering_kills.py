@@ -3,8 +3,6 @@
 Handlers record their effects in a file. They detect an overlap with ``flock``, which the kernel releases on a kill.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import subprocess

@@ -1,7 +1,5 @@
 """Jobs that handlers enqueue record their parent, which reveals re-enqueue loops."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 from pathlib import Path

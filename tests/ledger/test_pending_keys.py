@@ -1,7 +1,5 @@
 """Unique while pending, replacing, rescheduling and debouncing. Every test ends with a consistent ledger."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

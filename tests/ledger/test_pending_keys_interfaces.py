@@ -1,7 +1,5 @@
 """Uniqueness options in the caller's transaction, through the API, and on tasks in a sandbox."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Uniqueness with concurrent producers and killed workers, in real processes."""
 
-from __future__ import annotations
-
 import random
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A prefetching claim leases only work that can afford to wait, and a refused one changes nothing."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What people see: one delivery and its timeline, searches and counts, the status of a ledger."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

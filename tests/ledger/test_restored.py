@@ -1,7 +1,5 @@
 """A restored ledger reissues delivery numbers, fencing tokens and worker numbers."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 import threading

@@ -1,7 +1,5 @@
 """Retention: what has ended goes in its own time, whole, and what is left keeps duplicates out, on both ledgers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """``purge``, and what ``check``, ``status`` and ``config`` say of retention."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Named statements: which text each dialect is given."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The properties that replacements, corrections and copies inherit, and the jobs that batches share."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import replace

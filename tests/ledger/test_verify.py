@@ -1,7 +1,5 @@
 """``verify``: clean whatever happened, also while it happens, and exact about each thing that is wrong."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

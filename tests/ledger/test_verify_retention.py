@@ -1,7 +1,5 @@
 """``verify`` and what retention leaves behind: of a delivery its identity, of an event all but its payload."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Helpers for tests of batches."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

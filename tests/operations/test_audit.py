@@ -1,7 +1,5 @@
 """The audit trail: what it says of each decision, how it is searched, and that no change to it goes unnoticed."""
 
-from __future__ import annotations
-
 import codecs
 import csv
 import io

@@ -1,7 +1,5 @@
 """`redrive ledger audit`: what an operator and a cron job see of it."""
 
-from __future__ import annotations
-
 import csv
 import os
 import sqlite3

@@ -1,7 +1,5 @@
 """Batches with real worker processes: killed workers, an older release, a failover and a copied ledger."""
 
-from __future__ import annotations
-
 import json
 import random
 import subprocess

@@ -1,7 +1,5 @@
 """Open batches cost an idle worker nothing, and every change of a watched member still reaches its batch."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """Batches on both ledgers and through every interface."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,7 +1,5 @@
 """Pauses and limits that name a destination, from the library and the client."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from pathlib import Path

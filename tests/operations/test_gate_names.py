@@ -1,7 +1,5 @@
 """Which gate an operator's names mean, on both kinds of ledger: never one over which nothing stands, unnoticed."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 

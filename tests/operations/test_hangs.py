@@ -1,7 +1,5 @@
 """Reading and ending the hangs that workers have reported."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Switching a destination while it is being switched back, and conflicts that have no delivery to be listed with."""
 
-from __future__ import annotations
-
 import threading
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """``limit``, limits in a file, and workers that keep to them, on both kinds of ledger."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -1,7 +1,5 @@
 """Limits as operators and the configuration set them: what holds, whose word counts, and that places are exact."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -1,7 +1,5 @@
 """``pause``, ``resume``, ``pause`` and ``resume``, and every face that shows what they did."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Pauses of a gate, ages that stand still under them, and holds of one delivery, on every ledger."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

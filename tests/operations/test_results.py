@@ -1,7 +1,5 @@
 """Job results, progress, snoozing and cancellation checks, on both ledgers and through every interface."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Every enqueue that returned is printed, by whichever process it returned in: ``K
 longer than its time is killed, and is an error. Arguments: the scenario, the ledger's URL, and a number.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ctypes

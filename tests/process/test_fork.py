@@ -1,7 +1,5 @@
 """Processes that fork while they use a ledger: what an enqueue returned for is there, in parent and child."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sqlite3

@@ -1,7 +1,5 @@
 """Applications that gevent has patched, before or after they imported redrive."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

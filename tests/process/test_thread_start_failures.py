@@ -1,7 +1,5 @@
 """Threads that cannot be started: what needed one fails, and nothing waits for it afterwards."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

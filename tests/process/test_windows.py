@@ -1,7 +1,5 @@
 """redrive without the modules and functions that Python lacks on Windows."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """PostgreSQL merges, orders and batches jobs in SQL functions, and SQLite in Python. Both must store the same rows."""
 
-from __future__ import annotations
-
 import json
 import random
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Enqueue and publish as their users call them, on both ledgers: any iterable, any session, any role that may."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Iterable, Iterator

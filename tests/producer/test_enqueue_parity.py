@@ -4,6 +4,7 @@ import asyncio
 import dataclasses
 import inspect
 import json
+from annotationlib import Format, get_annotations
 from contextlib import closing
 
 import pytest
@@ -21,7 +22,7 @@ from redrive.producer.job_spec import EnqueueOptions
 
 OPTIONS = {
     name: parameter
-    for name, parameter in inspect.signature(Redrive.enqueue).parameters.items()
+    for name, parameter in inspect.signature(Redrive.enqueue, annotation_format=Format.STRING).parameters.items()
     if parameter.kind is parameter.KEYWORD_ONLY and name not in ("connection", "allow_unknown")
 }
 """The options of one job. The other two apply to a whole call."""
@@ -29,15 +30,18 @@ OPTIONS = {
 
 def test_python_signatures_have_the_same_types_and_defaults():
     for function, others in [(JobSpec, set()), (Client.enqueue, {"self", "allow_unknown"})]:
-        parameters = inspect.signature(function).parameters
+        parameters = inspect.signature(function, annotation_format=Format.STRING).parameters
         assert parameters.keys() - {"handler", "payload", *others} == OPTIONS.keys()
         for name, option in OPTIONS.items():
             annotation = parameters[name].annotation.replace("_Tenant", "str | int")
             assert (annotation, parameters[name].default) == (option.annotation, option.default), (function, name)
-    types = {name: hint.__forward_arg__ for name, hint in EnqueueOptions.__annotations__.items()}
+    types = get_annotations(EnqueueOptions, format=Format.STRING)
     assert types == {"connection": "Any", **{name: option.annotation for name, option in OPTIONS.items()}}
     for function in (Redrive.enqueue_async, Task.using):
-        assert list(inspect.signature(function).parameters.values())[-1].annotation == "Unpack[EnqueueOptions]"
+        assert (
+            list(inspect.signature(function, annotation_format=Format.STRING).parameters.values())[-1].annotation
+            == "Unpack[EnqueueOptions]"
+        )
 
 
 def test_api_and_cli_have_every_option():

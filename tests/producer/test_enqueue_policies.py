@@ -1,7 +1,5 @@
 """A retry policy overlays the one that would otherwise apply."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What is refused is counted on the ledger, by whichever write comes next."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from pathlib import Path

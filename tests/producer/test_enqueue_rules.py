@@ -1,7 +1,5 @@
 """Enqueue: identity, duplicates and conflicts, delays, and input that is refused."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import uuid

@@ -1,7 +1,5 @@
 """Enqueue and publish inside the caller's own transaction, and from many tasks, threads and processes at once."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

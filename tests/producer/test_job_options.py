@@ -1,7 +1,5 @@
 """Task defaults, and a job's own timeout, retried exceptions and metadata."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The network round trips of each producer call on PostgreSQL, counted on all of the process's connections."""
 
-from __future__ import annotations
-
 import inspect
 import itertools
 from collections.abc import Callable, Iterator

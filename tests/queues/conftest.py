@@ -1,7 +1,5 @@
 """Fixtures for each ledger and each mechanism."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """The broker adapters, against RabbitMQ, Redis, moto and Node BullMQ workers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """TLS, credentials, lost responses and broker restarts."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

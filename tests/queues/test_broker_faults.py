@@ -1,7 +1,5 @@
 """Failovers, full brokers, trimmed streams and unsupported Redis deployments."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

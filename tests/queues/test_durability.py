@@ -1,7 +1,5 @@
 """Messages that the ledger records as delivered survive a broker restart, or ``check`` says why they may not."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Worker processes under SIGKILLs, duplicate tickets, a ticket wipe and broker restarts."""
 
-from __future__ import annotations
-
 import contextlib
 import runpy
 import subprocess

@@ -1,7 +1,5 @@
 """Behaviour that is the same on all four mechanisms and both ledgers."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

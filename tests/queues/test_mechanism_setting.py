@@ -1,7 +1,5 @@
 """Validation, display and checking of the ``mechanism`` setting."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Ticket queues, the relay role, scaling from zero and switching between mechanisms."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -1,7 +1,5 @@
 """The receiver's inbox, on every connection that it takes: one effect for a message, with the receiver's own commit."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import threading

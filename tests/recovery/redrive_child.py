@@ -1,7 +1,5 @@
 """A process that releases a redrive and is killed at its n-th statement: ``redrive_child URL CLOCK REDRIVE N``."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

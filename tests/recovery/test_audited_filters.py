@@ -1,7 +1,5 @@
 """The audit entry of each way to send deliveries again records its filters, until the tenant is erased."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A backfill excludes the events that its receiver got through another destination of the tenant."""
 
-from __future__ import annotations
-
 import html
 import re
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Rescheduling, bulk retries and bulk cancellation. Every test ends with a consistent ledger."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Bulk actions through the CLI, the REST API and the console."""
 
-from __future__ import annotations
-
 import html
 import re
 from pathlib import Path

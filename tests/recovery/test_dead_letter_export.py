@@ -1,7 +1,5 @@
 """Exporting dead letters with their payloads."""
 
-from __future__ import annotations
-
 import json
 import tracemalloc
 from collections.abc import Iterator

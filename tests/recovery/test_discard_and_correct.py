@@ -1,7 +1,5 @@
 """Dead letters that are not to come back as they are: closed with a reason, or corrected under a new ID."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """JSON output, dry runs and ID files of ``cancel --dead``, ``dead approve-discard`` and ``correct``."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Every export parses back to the stored values, including text that a spreadsheet would run as a formula."""
 
-from __future__ import annotations
-
 import base64
 import csv
 import io

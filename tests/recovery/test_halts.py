@@ -2,8 +2,6 @@
 befalls it, and only a release brings it back.
 """
 
-from __future__ import annotations
-
 import contextlib
 import random
 import threading

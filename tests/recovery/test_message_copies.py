@@ -1,7 +1,5 @@
 """Replays to another queue, resends and corrections of imported messages. The test plays the worker and the broker."""
 
-from __future__ import annotations
-
 import contextvars
 import json
 from collections.abc import Iterator

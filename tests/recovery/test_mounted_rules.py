@@ -1,7 +1,5 @@
 """A mounted console or API enforces the replay rules that the command line shows."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Every kind of plan obeys the same approval, canary, rate, halt and resume rules."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

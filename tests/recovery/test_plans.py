@@ -1,7 +1,5 @@
 """What a plan goes by besides the dead letters themselves: proof that something has changed, and what receivers do."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 from collections.abc import Iterator

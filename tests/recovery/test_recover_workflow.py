@@ -1,7 +1,5 @@
 """Recoveries on both ledgers. Effects are counted by the handler and the receiver, not by the ledger."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """`redrive replay`, `plan` and `release`: from dead letters to delivered ones."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import signal

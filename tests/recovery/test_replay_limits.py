@@ -1,7 +1,5 @@
 """A release beside what holds for all work: limits, pauses, the audit; and its rate over thousands of deliveries."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

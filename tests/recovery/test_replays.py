@@ -1,7 +1,5 @@
 """Dead deliveries come back as planned: the same ID, a budget of their own, at a bounded rate, each once."""
 
-from __future__ import annotations
-
 import json
 import signal
 import sys

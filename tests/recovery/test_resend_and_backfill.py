@@ -1,7 +1,5 @@
 """Resending events, backfilling and removing destinations, and replays with a blocked destination."""
 
-from __future__ import annotations
-
 import html
 import re
 from collections.abc import Iterator

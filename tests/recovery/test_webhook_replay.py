@@ -1,7 +1,5 @@
 """A payment webhook that dies, and how an operator has it delivered: over a real receiver, on both ledgers."""
 
-from __future__ import annotations
-
 import re
 from base64 import b64encode
 from collections.abc import Iterator, Mapping

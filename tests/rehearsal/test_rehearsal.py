@@ -1,7 +1,5 @@
 """``redrive ledger rehearse`` with real processes: beside a fleet, with planted faults, and when interrupted."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

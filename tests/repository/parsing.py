@@ -3,8 +3,6 @@
 `test_parsing.py` feeds them random text.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import tempfile

@@ -1,7 +1,5 @@
 """The benchmark runner's verdicts and saved results, and the report that publishes them."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import ExitStack
 from functools import partial

@@ -1,7 +1,5 @@
 """Programs from the tests' fork server behave like those of ``subprocess``."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

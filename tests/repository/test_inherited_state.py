@@ -1,7 +1,5 @@
 """Tests and their child processes behave the same however pytest was started."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

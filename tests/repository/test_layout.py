@@ -1,7 +1,5 @@
 """Tests are in the folder of their source package, and share code only through helper modules."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The assertion helper for messages tolerates rewording and rejects wrong facts."""
 
-from __future__ import annotations
-
 import pytest
 from tests.support.wording import mentions
 

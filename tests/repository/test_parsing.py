@@ -1,7 +1,5 @@
 """Whatever text comes in, a parser answers, or says what is wrong with an error of ours."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st

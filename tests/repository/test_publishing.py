@@ -1,7 +1,5 @@
 """The publish workflow releases only a tested commit whose versions match its tag, with working links."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

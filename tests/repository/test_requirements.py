@@ -1,7 +1,5 @@
 """A test that lacks a requirement is reported as not run, and fails in CI."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

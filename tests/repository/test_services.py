@@ -1,7 +1,5 @@
 """The services that other tests lean on do what they say: a proxy that did not cut would prove nothing."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

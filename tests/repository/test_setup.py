@@ -1,7 +1,5 @@
 """The scripts that find an interpreter and install the development environment."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """tools/test puts each test in one stage, and reports each stage's result."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The repository's own tools: each check turns red on a planted violation, and is green without it."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Only a release commit has a release version, so pip treats every later build as an upgrade."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from pathlib import Path

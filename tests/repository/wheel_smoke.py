@@ -1,7 +1,5 @@
 """End-to-end test of an installed package. `tools/check_wheel.py` runs it outside the checkout."""
 
-from __future__ import annotations
-
 import html
 import platform
 import re

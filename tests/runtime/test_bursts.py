@@ -1,7 +1,5 @@
 """Bursts: workers that end when nothing is due, and say when the next delivery is."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable

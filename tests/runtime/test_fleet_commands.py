@@ -1,7 +1,5 @@
 """``worker --burst``, ``worker list``, ``status --due`` and ``worker versions``, on both kinds of ledger."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """Middleware, hooks and handler selection in embedded workers."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 import threading

@@ -1,7 +1,5 @@
 """Handlers with ``isolate=True``, in real worker processes and in the sandbox."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import json

@@ -1,7 +1,5 @@
 """An isolated process waits for its turn at a full concurrency limit."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing
 from typing import Any

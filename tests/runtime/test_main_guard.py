@@ -1,7 +1,5 @@
 """What importing a script would do a second time."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from types import ModuleType

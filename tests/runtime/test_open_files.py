@@ -1,7 +1,5 @@
 """An embedded worker's idle connections leave file descriptors for the application."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Named pools: selection, priority across tasks, fairness among tenants, and reports of pools without a worker."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

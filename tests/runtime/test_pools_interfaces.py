@@ -1,7 +1,5 @@
 """Pools and job options through the CLI, the API, the caller's transaction and isolated processes."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing
 from pathlib import Path

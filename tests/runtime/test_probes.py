@@ -1,7 +1,5 @@
 """``--probe`` reports the worker's own liveness and readiness."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import os

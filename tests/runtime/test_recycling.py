@@ -1,7 +1,5 @@
 """Recycling of real worker processes and isolated children, and cancellation of isolated jobs."""
 
-from __future__ import annotations
-
 import fcntl
 import runpy
 import subprocess

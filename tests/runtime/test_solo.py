@@ -1,7 +1,5 @@
 """A payload that kills its worker: who pays for it, and how often."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """The children of the solo lane: how many, when, and what becomes of those that are of no use."""
 
-from __future__ import annotations
-
 import importlib
 import logging
 import os

@@ -1,7 +1,5 @@
 """Every way to run a worker drains under repeated SIGTERMs to all of its processes, and exits on a second SIGINT."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """``up`` and ``worker`` as real processes: signals, supervision, crashes, orphans, logs."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """Dedicated pools, reloading, application logs and hooks in real worker processes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Worker processes: the spreading of long jobs, and the open-file limit."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A schedule that misses its runs is an incident, and ordinary waits are not."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Schedules on every ledger: each due time is decided once, whoever looks, and has its row."""
 
-from __future__ import annotations
-
 import random
 import threading
 from collections.abc import Iterator

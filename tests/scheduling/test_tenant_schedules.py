@@ -1,7 +1,5 @@
 """Schedules that are created at run time, enqueue middleware for scheduled runs, and the check for missing handlers."""
 
-from __future__ import annotations
-
 import json
 import sys
 import threading
@@ -33,7 +31,7 @@ from redrive.ledger.integrity.verify import verify
 from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.ledger.tables import tenant_schedules
 from redrive.ledger.tables.retention import RetentionRules
-from redrive.runtime.runner import create_scheduler
+from redrive.runtime.periodic import create_scheduler
 from redrive.scheduling.tenant_scheduler import BATCH_SIZE, CLAIM_US, TenantScheduler
 from redrive.testing import Sandbox
 

@@ -1,7 +1,5 @@
 """Schedules of real workers: once for each due time, whatever restarts and however many there are."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess

@@ -4,8 +4,6 @@ Both meet the same arrivals and the same destination. The real side has its own 
 so that the machine's load cannot change the result.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import ExitStack
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``redrive policy simulate`` and its HTML report, in a directory without a ledger."""
 
-from __future__ import annotations
-
 import re
 import sys
 from pathlib import Path

@@ -5,8 +5,6 @@ Three workers share one limit on the ledger. The dependency keeps its own count,
 one call too many leaves a dead letter.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import ExitStack, contextmanager

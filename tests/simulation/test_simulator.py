@@ -1,7 +1,5 @@
 """The simulator on scenarios whose results can be worked out by hand."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

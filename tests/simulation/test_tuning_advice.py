@@ -1,7 +1,5 @@
 """Follows the advice of ``redrive policy tune``, and checks that it loses nothing."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from functools import cache

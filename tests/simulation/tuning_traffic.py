@@ -1,7 +1,5 @@
 """Plays faults against a retry policy with the ledger's retry rule, to build histories and to follow advice."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from typing import NamedTuple

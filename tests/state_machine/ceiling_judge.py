@@ -1,7 +1,5 @@
 """Judges limits from the starts and ends that jobs record. It imports nothing from redrive, and reads no ledger."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Histories of inherited and named limits, in which stepped workers record each start and end for the judge."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Compares the model with the application's jobs, batches and replays."""
 
-from __future__ import annotations
-
 from tests.state_machine.model import Batch, Job, Model, Replay
 from tests.state_machine.system import HandlerCall, SteppedWorker
 

@@ -4,8 +4,6 @@ Its search index deduplicates by delivery ID, its attempts can commit and then t
 at random checkpoints.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter, defaultdict
 

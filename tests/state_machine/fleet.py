@@ -1,7 +1,5 @@
 """Stepped workers that serve different routes. They poll, claim and report through the same calls as real workers."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Histories with routes, webhooks, limits and circuit breakers, in which no work may wait without a reason."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from unittest import mock

@@ -1,7 +1,5 @@
 """Random steps, each applied to both the application and the model."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Callable, Iterable

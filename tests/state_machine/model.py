@@ -4,8 +4,6 @@ The model predicts every job's state. Where the manual leaves a choice, such as 
 queues a dead letter, an ``observe`` method checks that redrive's choice is allowed, and adopts it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 
 MAX_ATTEMPTS = 2

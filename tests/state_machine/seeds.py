@@ -1,7 +1,5 @@
 """Chooses the seeds to run. ``TEST_SEEDS=3,17`` repeats two of them, and ``0-999`` runs a thousand on each ledger."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Mapping
 

@@ -1,7 +1,5 @@
 """The system under test: an application in a sandbox, and a worker whose every step the test chooses."""
 
-from __future__ import annotations
-
 import json
 from functools import lru_cache, partial
 from types import SimpleNamespace

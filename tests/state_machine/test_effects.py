@@ -4,8 +4,6 @@ Real handlers run instead of a model, and only their effects count. The receiver
 commit and then time out, and deploys stop jobs at random checkpoints.
 """
 
-from __future__ import annotations
-
 import pytest
 from tests.state_machine.effects import MAX_ATTEMPTS, Shop
 from tests.state_machine.seeds import cases

@@ -4,8 +4,6 @@ Each seed is a history of enqueues, attempts, lost workers, batches, replays and
 step, the ledger must match ``model.py``. A real worker must then finish the remaining work.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from pathlib import Path
 

@@ -14,8 +14,6 @@ The ceiling test mixes inherited and named limits, pauses, new tenants and kille
 every limit from the jobs' starts and ends, and fails if a job starts too early or waits without a reason.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from datetime import UTC, datetime

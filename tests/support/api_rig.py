@@ -1,7 +1,5 @@
 """People with tokens at the API of a ledger: every answer is held to what the OpenAPI description says of it."""
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import copy

@@ -1,7 +1,5 @@
 """Sample requests for every API route, and the work that they refer to."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

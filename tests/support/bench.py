@@ -1,7 +1,5 @@
 """A process at a ledger, in plain calls: the vocabulary of the conformance suite."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Queues on the test brokers, a synchronous view of their adapters, and a Node BullMQ worker."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

@@ -1,7 +1,5 @@
 """A ledger behind a running server, for actions through the CLI, the REST API and the console."""
 
-from __future__ import annotations
-
 import html
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Runs the Django project ``billing`` with Celery workers, on a broker and a database that a test can disrupt."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

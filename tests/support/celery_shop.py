@@ -1,7 +1,5 @@
 """Runs a Celery application with real Celery and redrive workers."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import shutil

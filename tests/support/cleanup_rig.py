@@ -1,7 +1,5 @@
 """A small SaaS database with notes and legal holds, and a folder with the settings that sweep it."""
 
-from __future__ import annotations
-
 import random
 import threading
 import time

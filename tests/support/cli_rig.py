@@ -1,7 +1,5 @@
 """What the command-line tests share: a folder with an application, ways to run the command, a receiver."""
 
-from __future__ import annotations
-
 import contextlib
 import http.server
 import json

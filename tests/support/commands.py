@@ -1,7 +1,5 @@
 """The tree of CLI commands, and a check for commands that do not exist."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import cache

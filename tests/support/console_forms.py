@@ -1,7 +1,5 @@
 """Reads console pages and submits their forms, without a browser."""
 
-from __future__ import annotations
-
 import html
 import re
 import threading

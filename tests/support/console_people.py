@@ -1,7 +1,5 @@
 """Playwright helpers for console tests."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Console test fixtures: a ledger, destinations with simulated responses, and signed-in users."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import tomllib

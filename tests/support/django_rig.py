@@ -1,7 +1,5 @@
 """Runs a copy of the Django project in ``django_project``."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

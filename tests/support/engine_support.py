@@ -1,7 +1,5 @@
 """What the in-process tests of the engine share: applications on files of their own, clocks, a receiver, the fold."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

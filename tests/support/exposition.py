@@ -1,7 +1,5 @@
 """Reads Prometheus' text format, strictly: what it does not know is an error."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 

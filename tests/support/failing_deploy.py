@@ -1,7 +1,5 @@
 """A deploy whose jobs fail with several exceptions, and an API on its ledger."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Jobs that fail in known ways, on a ledger with a manual clock."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.support.console_rig import ConsoleRig

@@ -1,7 +1,5 @@
 """Databases that go back in time: promoted standbys and restored backups."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager

@@ -1,7 +1,5 @@
 """What the tests of fair claims and gates say: work by tenant and destination, claims, gates as rows."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """The sender's HTTP protocol on a transport without a socket."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """What the tests of a fleet share: both kinds of ledger by URL, rows planted as another release would."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets

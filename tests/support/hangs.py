@@ -1,7 +1,5 @@
 """Stages a hang in the ledger, as a worker would report it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

@@ -5,8 +5,6 @@ look at it and to abuse it) and by a :class:`Factory` in ``ledger_kinds.LEDGERS`
 :class:`tests.support.bench.Bench`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol

@@ -1,7 +1,5 @@
 """Reads the repository's history, which a shallow clone or a source archive lacks."""
 
-from __future__ import annotations
-
 import subprocess
 
 from tests.support.services.needs import ROOT, required

@@ -3,8 +3,6 @@
 Every host has a private PostgreSQL, whose owner is no superuser and must log in with a password over TLS.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager

@@ -9,8 +9,6 @@ repository's root. It appends what the file does not have, from this implementat
 is there: a changed ID would make every delivery already on a ledger a different one.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Dead-letter queues filled and read with clients other than redrive's, and a project that has only a configuration."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import subprocess

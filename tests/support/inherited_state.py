@@ -1,7 +1,5 @@
 """Makes the tests independent of how pytest was started: from a terminal, as a background job or by a CI service."""
 
-from __future__ import annotations
-
 import os
 import signal
 

@@ -1,7 +1,5 @@
 """The ways to postpone the evaluation of annotations, as a test parameter ``header`` to put at the top of a module."""
 
-from __future__ import annotations
-
 import pytest
 
 _HEADERS = {"future": "from __future__ import annotations\n", "lazy": ""}

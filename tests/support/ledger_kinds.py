@@ -1,7 +1,5 @@
 """The kinds of ledger that the ``ledger`` fixture runs a test on."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

@@ -5,8 +5,6 @@ new SQLite file or an untouched ``database``. Each copy gets its own environment
 the real migrations, and so does every test marked ``real_migrations``.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import threading

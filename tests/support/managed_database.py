@@ -1,7 +1,5 @@
 """A database as a hosting provider offers it: its owner is no superuser, and cannot bypass row-level security."""
 
-from __future__ import annotations
-
 import secrets
 import subprocess
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Ticket queues, and workers that run in threads of the test process."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets

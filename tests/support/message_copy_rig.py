@@ -1,7 +1,5 @@
 """Imported messages on a ledger for which the test plays the worker and the broker."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Projects in which the packed Node package is installed."""
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """Extraction of code examples, sections and tables from the manual."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Complete retry policies, for tests that bypass the producer or need the same policy for any kind of delivery."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from redrive import Redrive

@@ -3,8 +3,6 @@
 The coroutines of a synchronous way never wait, and run without an event loop: Django refuses to work inside one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """Schemas for the ledgers under test: each is made once, and emptied for a later test instead of being made again."""
 
-from __future__ import annotations
-
 import itertools
 import os
 from collections.abc import Callable

@@ -4,8 +4,6 @@ A closed ledger's sessions are reset, and stay open for the next ledger at the s
 knows what the server has read of its catalog and its functions.
 """
 
-from __future__ import annotations
-
 import os
 from collections import defaultdict
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The PostgreSQL ledger under test."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Reads and changes a database without going through redrive."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 

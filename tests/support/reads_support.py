@@ -1,7 +1,5 @@
 """A ledger that a test fills by hand, through the same functions as workers and callers, on a clock it moves."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

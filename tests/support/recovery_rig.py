@@ -1,7 +1,5 @@
 """Failing jobs and webhooks, and the steps that run a recovery to its end."""
 
-from __future__ import annotations
-
 import html
 import re
 import time

@@ -1,7 +1,5 @@
 """Deliveries that died, and releases that bring them back, on a ledger that a test fills by hand."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.support.reads_support import OK, REFUSED, LedgerHarness

@@ -5,8 +5,6 @@ the n-th script, later ones the last. When a script is done the connection is dr
 closes it, so that :attr:`ScriptedServer.requests` counts what a sender wrote, not what a script read.
 """
 
-from __future__ import annotations
-
 import socket
 import ssl
 import struct

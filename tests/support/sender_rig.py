@@ -1,7 +1,5 @@
 """What the sender's acceptance tests share: endpoints, fake names, both event loops."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable, Coroutine

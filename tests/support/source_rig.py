@@ -1,7 +1,5 @@
 """Queues that tests fill and inspect with other clients, as a producer without redrive would."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import io

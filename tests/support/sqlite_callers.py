@@ -1,7 +1,5 @@
 """Every kind of SQLite connection that a caller may enqueue on."""
 
-from __future__ import annotations
-
 import contextlib
 import sqlite3
 from collections.abc import Callable, Iterator

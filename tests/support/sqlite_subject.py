@@ -1,7 +1,5 @@
 """The SQLite ledger under test."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Loads the databases that earlier releases wrote, which ``tests/compatibility`` stores as SQL."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Databases with notes and legal holds that are made as a test wants them, and swept."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """pytest plugin that adds the marks by which tools/test selects tests. docs/contributing/testing.md describes them."""
 
-from __future__ import annotations
-
 import re
 import zlib
 from collections.abc import Generator

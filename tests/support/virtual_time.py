@@ -5,8 +5,6 @@ one piece at a time, after a delay that the seed draws, and stands still until i
 pieces, and never meanwhile. So a minute takes seconds, and workers still meet each other in every order.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

@@ -4,8 +4,6 @@ The deadline only ends a test that is already failing, so it is generous, and it
 something happens *before* a timeout or a periodic poll, set that interval to :data:`NEVER_S`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Callable

@@ -16,8 +16,6 @@ A command that ends in `&` runs in the background until the test ends, and one w
 repeated until its output matches. The arguments `dlv_...` and `rdr_...` stand for the last such ID printed.
 """
 
-from __future__ import annotations
-
 import doctest
 import importlib
 import os

@@ -1,7 +1,5 @@
 """Check the facts in a message without depending on the sentence around them."""
 
-from __future__ import annotations
-
 import re
 
 _GAP = r"(?:(?!\b(?i:no|not|cannot|never)\b).){0,60}?"

@@ -1,7 +1,5 @@
 """Clocks and spies for tests of real workers, whose results must not depend on the speed of the machine."""
 
-from __future__ import annotations
-
 import math
 import threading
 import time

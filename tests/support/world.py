@@ -1,7 +1,5 @@
 """A ledger in which two tenants have an object of every kind, served by every interface."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json

@@ -1,7 +1,5 @@
 """A task that records the arguments that it receives."""
 
-from __future__ import annotations
-
 
 def recorder(app, annotation):
     """Register a task with one parameter, and return it with the list of values that it receives."""

@@ -1,7 +1,5 @@
 """Decorators below ``@app.task`` that supply arguments."""
 
-from __future__ import annotations
-
 import functools
 import io
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """An application's annotations can use names that are defined later, or only for type checkers."""
 
-from __future__ import annotations
-
 import importlib
 import sys
 from decimal import Decimal

@@ -1,7 +1,5 @@
 """Scalar arguments skip pydantic without any change in behaviour."""
 
-from __future__ import annotations
-
 import math
 from http import HTTPStatus
 from itertools import product

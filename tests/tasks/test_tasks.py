@@ -1,7 +1,5 @@
 """Typed tasks, from registration to the arguments that a worker restores."""
 
-from __future__ import annotations
-
 import asyncio
 import enum
 import functools

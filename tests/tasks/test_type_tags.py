@@ -1,7 +1,5 @@
 """Values whose type no annotation names."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import UserString, defaultdict

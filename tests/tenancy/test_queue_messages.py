@@ -1,7 +1,5 @@
 """A message's body can name a tenant, so a restricted user must not reach other tenants through a consumed queue."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

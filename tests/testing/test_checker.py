@@ -1,7 +1,5 @@
 """The offline checker: clean on a real run, and on each planted fault exactly the rule that names it turns red."""
 
-from __future__ import annotations
-
 import copy
 import json
 import sqlite3

@@ -1,7 +1,5 @@
 """The oracle receiver: evidence first, then the answer that its script says."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import http.client

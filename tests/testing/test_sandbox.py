@@ -1,7 +1,5 @@
 """`redrive.testing`: what users test their own handlers with."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 

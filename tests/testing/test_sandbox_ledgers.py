@@ -1,7 +1,5 @@
 """Each sandbox starts with an empty ledger, and a test run leaves none behind."""
 
-from __future__ import annotations
-
 import secrets
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The event loop of a sandbox."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 

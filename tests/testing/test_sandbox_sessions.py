@@ -1,7 +1,5 @@
 """A sandbox beside the SQLAlchemy fixtures that applications already have."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sqlite3

@@ -1,7 +1,5 @@
 """A test sandbox keeps an application away from its brokers."""
 
-from __future__ import annotations
-
 import pytest
 import redis
 from tests.support.broker_rig import new_queue

@@ -1,7 +1,5 @@
 """The whole public API, used as its users do. It is type-checked (mypy --strict) and never run."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Type checks for tasks, which are never run. mypy --strict fails if an ignored error does not occur."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from datetime import date
 from typing import Any, assert_type

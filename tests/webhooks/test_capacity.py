@@ -1,7 +1,5 @@
 """A worker's webhook slots: receivers that never respond delay neither other webhooks nor jobs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading

@@ -1,7 +1,5 @@
 """Destinations that ask for a rest, fail, or are gone: blocked, broken off, disabled, and how they come back."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

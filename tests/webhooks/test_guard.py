@@ -1,7 +1,5 @@
 """The address guard: every row of the tables, both edges, the neighbours outside, and the known traps."""
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 

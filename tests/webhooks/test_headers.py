@@ -1,7 +1,5 @@
 """Static headers: refused at configuration where they could do harm."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The cost of looking up destinations, counted in reads, statements and objects."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Both official libraries of Standard Webhooks verify what redrive signs."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import time

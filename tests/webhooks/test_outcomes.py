@@ -1,7 +1,5 @@
 """The outcome table: complete, total, and honest about what may have happened."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

@@ -1,7 +1,5 @@
 """Publish: who gets an event, and that it stays so; what is held; what cannot be published."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -1,7 +1,5 @@
 """Verifying as a receiver does: headers and bodies as frameworks hand them over, and why a request is refused."""
 
-from __future__ import annotations
-
 import json
 from email.message import Message as EmailMessage
 from typing import Any

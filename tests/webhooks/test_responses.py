@@ -1,7 +1,5 @@
 """What each answer, or none, means: budgets, Retry-After, acknowledgements, ambiguity, and what is never sent."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Retry-After: the grammar of RFC 9110 and nothing else; never raises."""
 
-from __future__ import annotations
-
 import email.utils
 from datetime import UTC, datetime, timedelta
 

@@ -1,7 +1,5 @@
 """JSON Schemas per event type: clear at registration, bounded and valueless at check, never a fetch."""
 
-from __future__ import annotations
-
 import json
 import socket
 import urllib.request

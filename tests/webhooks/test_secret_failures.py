@@ -1,7 +1,5 @@
 """A protection that cannot be applied stops the request, and malformed secrets are rejected when they are saved."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Secrets are references, and what they refer to never shows."""
 
-from __future__ import annotations
-
 import copy
 import logging
 import os

@@ -1,7 +1,5 @@
 """What earlier releases stored of a destination, read by this one."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Standard Webhooks signatures: the published vectors, rotation, and the traps of other libraries."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

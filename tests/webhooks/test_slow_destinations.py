@@ -1,7 +1,5 @@
 """A slow destination with more work than the worker has slots, and those that are beside it."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections import Counter

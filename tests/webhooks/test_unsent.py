@@ -1,7 +1,5 @@
 """What is never sent, what certainly was not, and the whole default schedule."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections import Counter

@@ -1,7 +1,5 @@
 """URLs are parsed once and strictly, and a refused one is never repeated."""
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 from urllib.parse import urlsplit

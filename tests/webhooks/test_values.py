@@ -1,7 +1,5 @@
 """Names, payloads, instants, durations and event filters at the edge."""
 
-from __future__ import annotations
-
 import enum
 import itertools
 import json

@@ -1,7 +1,5 @@
 """What goes over the wire: the bytes, the signatures, the headers, and no secret anywhere else."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import json

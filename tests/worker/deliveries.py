@@ -1,7 +1,5 @@
 """Counts of deliveries, on either database."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from redrive import Redrive

@@ -1,7 +1,5 @@
 """Exceptions raised from modules with known source."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

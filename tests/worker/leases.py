@@ -1,7 +1,5 @@
 """Leases for tests that need no ledger."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from redrive.domain.delivery import Lease

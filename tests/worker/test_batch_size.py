@@ -1,7 +1,5 @@
 """The size and pace of claims under a backlog."""
 
-from __future__ import annotations
-
 import itertools
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Blocks and breakers as a worker meets them: what it counts, what it gives back, what it reports."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sqlite3

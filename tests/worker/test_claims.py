@@ -1,7 +1,5 @@
 """A claim whose answer comes late: the worker lives and nothing has begun, so nothing is charged."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sqlite3

@@ -1,7 +1,5 @@
 """Closing in batches: one forms while the one before it is in flight."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from typing import Any

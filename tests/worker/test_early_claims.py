@@ -1,7 +1,5 @@
 """A worker with many free slots sends its next claim before it starts the last claim's jobs."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Iterator

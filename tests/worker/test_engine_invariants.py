@@ -1,7 +1,5 @@
 """What a worker knows is not lost, what has started is not refunded, and nothing spins."""
 
-from __future__ import annotations
-
 import asyncio
 import queue
 import sqlite3

@@ -1,7 +1,5 @@
 """Promises of the contract that no other test shows by itself."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """The location and message of an exception."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """Faults that must not stop a worker: rows that cannot be closed, and a ledger that refuses for a while."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sqlite3

@@ -1,7 +1,5 @@
 """Real workers with hung handlers: detection, overflow slots and interruption."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """When leases are extended, and when one that has run out tells of a lost worker."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

@@ -1,7 +1,5 @@
 """What a worker that has nothing to do asks of its ledger, counted by the database."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sqlite3

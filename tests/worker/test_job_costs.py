@@ -1,7 +1,5 @@
 """No job API sends a ledger statement or opens a connection for each job."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import time

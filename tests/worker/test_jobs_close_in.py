@@ -1,7 +1,5 @@
 """``ctx.complete_in``: effect and outcome in one transaction on the ledger's own file."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sqlite3

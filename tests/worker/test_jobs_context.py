@@ -1,7 +1,5 @@
 """What a handler is told, how handlers are registered, and work that a worker does not know or cannot read."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What a handler returns or raises, and what becomes of the delivery."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import threading

@@ -1,7 +1,5 @@
 """What a handler and a confirm function return: results, and mistakes that must not count as one."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import logging

@@ -1,7 +1,5 @@
 """Whose claim it is, over many claims of any size."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

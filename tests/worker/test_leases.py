@@ -1,7 +1,5 @@
 """Leases: kept while work runs, lost without harm, and given back or left to expire at the end."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

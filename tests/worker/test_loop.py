@@ -1,7 +1,5 @@
 """The worker's loop: slots, idleness, faults that must not stop it, several workers, and what it leaves behind."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import sqlite3

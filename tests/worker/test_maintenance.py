@@ -1,7 +1,5 @@
 """Background jobs of a real worker: each one survives what nobody expected."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Background jobs in virtual time: when they run, what a failure changes, and how they end."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging

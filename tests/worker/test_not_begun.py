@@ -1,7 +1,5 @@
 """What a fault of our own or a pause keeps from beginning costs no attempt, and leaves nothing in doubt."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import threading

@@ -1,7 +1,5 @@
 """How a worker with default slots claims a backlog, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from pathlib import Path

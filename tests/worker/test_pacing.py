@@ -1,7 +1,5 @@
 """A worker pauses between the claims of a failing backlog while other tenants are active."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Workers with the ``prefetch`` setting."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import time

@@ -1,7 +1,5 @@
 """How much of its time a worker gives to waiting until nothing else runs in it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

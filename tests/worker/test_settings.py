@@ -1,7 +1,5 @@
 """How a worker is told to behave."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

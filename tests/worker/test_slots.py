@@ -1,7 +1,5 @@
 """A slot is free again when its work is over, however that ended."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The stack of an exception: its frames, its chain and its size."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

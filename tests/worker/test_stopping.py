@@ -1,7 +1,5 @@
 """How a worker ends: soon after its drain, with every outcome that the ledger takes."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """What a worker counts, what of it is worth a report, and whom a block reaches before claims know of it."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The applications that the measured workers run. Each records its jobs in files in its working directory."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

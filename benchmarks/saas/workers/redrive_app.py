@@ -1,7 +1,5 @@
 """The applications for ``redrive worker``: ``app`` has async tasks, and ``sync_app`` has sync ones."""
 
-from __future__ import annotations
-
 import os
 import socket
 import time

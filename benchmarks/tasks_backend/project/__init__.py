@@ -1,7 +1,5 @@
 """A Django project that runs the same two tasks on any of the compared queues."""
 
-from __future__ import annotations
-
 import json
 import os
 from dataclasses import asdict, dataclass

@@ -1,7 +1,5 @@
 """Calls one of this module's functions, and prints its result as JSON. Usage: ``producer.py FUNCTION [TASK JOBS]``"""
 
-from __future__ import annotations
-
 import json
 import sys
 import time

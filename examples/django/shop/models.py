@@ -1,7 +1,5 @@
 """The shop's own tables."""
 
-from __future__ import annotations
-
 from django.db import models
 
 

@@ -1,7 +1,5 @@
 """The shop's background tasks."""
 
-from __future__ import annotations
-
 from redrive import Context, Retry
 from redrive.contrib.django import app
 from shop.models import Customer

@@ -1,7 +1,5 @@
 """Example tests of tasks in a Django application."""
 
-from __future__ import annotations
-
 from unittest.mock import patch
 
 from django.test import TransactionTestCase

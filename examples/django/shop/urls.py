@@ -1,7 +1,5 @@
 """The sign-up page, and the console for users created with `manage.py createsuperuser`."""
 
-from __future__ import annotations
-
 from django.contrib import admin
 from django.db import transaction
 from django.http import HttpRequest, JsonResponse

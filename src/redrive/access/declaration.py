@@ -12,17 +12,14 @@ An operation is closed to restricted actors unless it declares a :class:`AccessP
 ID, name and filter through :mod:`redrive.access.lookup`.
 """
 
-from __future__ import annotations
-
 import enum
 import functools
 import inspect
 import re
+from annotationlib import Format, get_annotations
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, get_type_hints
-
-from annotationlib import Format, get_annotations
 
 from redrive.access.transactions import require_no_transaction
 from redrive.domain.actor import Actor, Role, require_permission

@@ -4,8 +4,6 @@ A webhook destination's scope is stored under its ID, and a job destination's un
 endpoints, so an endpoint never takes a name from a job destination or from the operator's own webhook destination.
 """
 
-from __future__ import annotations
-
 import logging
 
 from redrive.access import lookup

@@ -1,7 +1,5 @@
 """The REST route of each method of ``app.endpoints(tenant)``. The API and the client derive theirs from this table."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

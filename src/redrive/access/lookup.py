@@ -4,8 +4,6 @@ An object outside the scope raises the same :class:`NotFound` as one that does n
 outside the scope raises :class:`Forbidden`, whether or not it exists.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Collection, Sequence
 from dataclasses import replace
@@ -35,6 +33,7 @@ from redrive.ledger.tables import destinations, redrives
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Tx, int_array
+lazy from redrive.ledger.queries import search
 
 MAX_LISTED: Final = 100
 """Maximum number of tenants, and of event types, that a replay plan records."""
@@ -101,8 +100,6 @@ def resolve_delivery(tx: Tx, actor: str, delivery_id: str) -> int:
 
 def resolve_deliveries(tx: Tx, actor: str, delivery_ids: Sequence[str], tenant: str | None = None) -> list[int]:
     """Resolve delivery IDs to distinct row numbers (seqs). With ``tenant``, all must belong to that tenant."""
-    from redrive.ledger.queries import search  # importing SQLAlchemy doubles CLI startup time
-
     seqs = search.known_seqs(tx, delivery_ids)
     known_seqs = [seq for seq in seqs.values() if seq is not None]
     visible_seqs = (

@@ -1,7 +1,5 @@
 """Permission to choose the content of a queue's message, which can decide the tenant of the job that consumes it."""
 
-from __future__ import annotations
-
 from redrive.domain.actor import Actor
 from redrive.domain.message import QueueMessage
 from redrive.domain.message_copy import ConfiguredQueue

@@ -4,8 +4,6 @@ A management call commits on its own connection, so a rollback would not undo it
 because it would hold the audit log's lock, which all tenants share, until the commit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from redrive.errors import InvalidInput

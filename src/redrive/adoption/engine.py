@@ -4,8 +4,6 @@ The environment changes in the last transaction. Until then, no process of the n
 an interrupted adoption is harmless, and repeating it finishes the work.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from contextlib import closing

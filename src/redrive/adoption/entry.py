@@ -1,18 +1,14 @@
 """The application's methods that change its ledger's environment."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from redrive.access.transactions import require_no_transaction
 from redrive.producer.producer import Producer
-
-if TYPE_CHECKING:
-    from redrive.adoption.engine import EnvironmentChanger
-    from redrive.adoption.records import EnvironmentChange
+lazy from redrive.adoption.engine import EnvironmentChanger
+lazy from redrive.adoption.records import EnvironmentChange
 
 _log = logging.getLogger("redrive.ledger")
 
@@ -81,8 +77,6 @@ class AdoptionMixin(Producer):
     def _environment_changer(
         self, from_environment: str, reason: str | None, progress: Callable[[str], None] | None, actor: str
     ) -> EnvironmentChanger:
-        from redrive.adoption.engine import EnvironmentChanger
-
         require_no_transaction("change the ledger's environment")
         return EnvironmentChanger(
             url=self.place,

@@ -1,7 +1,5 @@
 """The checks that precede a change of the environment. They only read, and accept a ledger of any earlier release."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The report of a change of a ledger's environment."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

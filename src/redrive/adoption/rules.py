@@ -1,7 +1,5 @@
 """The steps of an adoption, and the rule for every ledger table. A test fails for a table without a rule."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, NamedTuple
 

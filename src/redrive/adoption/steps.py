@@ -1,7 +1,5 @@
 """The steps that stop the work which a copied ledger has inherited. Each can be interrupted and repeated."""
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections.abc import Callable, Sequence

@@ -3,8 +3,6 @@
 It reaches only the ledger's own database and those of configured policies, never a location that the ledger has stored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Checks of the alert receiver: a test notice, and the notices that it has refused."""
 
-from __future__ import annotations
-
 import json
 import uuid
 from contextlib import closing

@@ -4,8 +4,6 @@ A condition is that one incident or one surge exists. Incidents with the same co
 a large group is a single condition.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final

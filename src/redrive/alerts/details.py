@@ -3,8 +3,6 @@
 Neither is stored with the alert, so erasure and retention apply to a message in its attempt only.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The daily digest of the causes that are known and still open, without I/O."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Container, Sequence
 from dataclasses import replace

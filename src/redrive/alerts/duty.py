@@ -1,7 +1,5 @@
 """The background duty that surveys the ledger's health and sends notices, in one worker at a time."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Callable

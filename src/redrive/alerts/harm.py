@@ -1,7 +1,5 @@
 """The work that an incident has harmed, which keeps its alert open after the health report stops listing it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """The unauthenticated health URL of the console and API. Its responses contain no names or counts."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import threading

@@ -1,7 +1,5 @@
 """The content of alert notices, as JSON and as Slack messages."""
 
-from __future__ import annotations
-
 import html
 import re
 from collections.abc import Sequence

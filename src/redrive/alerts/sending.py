@@ -1,7 +1,5 @@
 """Sends notices to a handler or URL, outside the worker's slots, threads and connection pool."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import json

@@ -1,7 +1,5 @@
 """Sends a worker's alerts from another thread while a job blocks its event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import threading

@@ -5,8 +5,6 @@ it. One more row has the tracker. The times of the digest and of the search for 
 maintenance jobs.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from functools import partial

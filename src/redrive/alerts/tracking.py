@@ -5,8 +5,6 @@ new when it opened, and later ones about the same work. It resolves when all of 
 only when the work that it harmed is settled. All these notices share one budget.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence

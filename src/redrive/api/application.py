@@ -1,7 +1,5 @@
 """The ASGI application: authentication, request parsing, routing and error responses."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -10,7 +8,7 @@ import secrets
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import cache
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from starlette.concurrency import run_in_threadpool
 from starlette.requests import ClientDisconnect, Request
@@ -45,9 +43,7 @@ from redrive.errors import (
 )
 from redrive.process.argument_types import constructor_reports_wrong_types
 from redrive.process.dry_run import dry_run
-
-if TYPE_CHECKING:
-    from redrive.app import Redrive
+lazy from redrive.app import Redrive
 
 _log = logging.getLogger("redrive.api")
 _DENIAL_COST: Final = 50

@@ -4,13 +4,11 @@ The services authorize every call (see :mod:`redrive.access`), so a view only ha
 Publishing and enqueuing take no actor, so their parameter types below consult the same lookups.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 from redrive.access import lookup
 from redrive.api.requests import FieldFormat, RequestSchemas, field_doc, read_text
@@ -19,9 +17,7 @@ from redrive.domain.gates import Gate, GateKind, LiteralGate
 from redrive.domain.identity import from_text, to_text
 from redrive.domain.values import check_label, tenant_name
 from redrive.errors import Forbidden, InvalidInput
-
-if TYPE_CHECKING:
-    from redrive.app import Redrive
+lazy from redrive.app import Redrive
 
 RESTRICT_PARAMETER: Final = "restrict"
 """A parameter of every route, with which a request gives up some of its token's access."""

@@ -1,7 +1,5 @@
 """Errors as customers see them: without the server's settings, commands, addresses or key names."""
 
-from __future__ import annotations
-
 import logging
 import secrets
 

@@ -4,8 +4,6 @@ A route that must convert its arguments or result is written by hand in ``routes
 wording does not suit HTTP, ``descriptions.toml`` replaces it.
 """
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -9,8 +9,6 @@ string in its JSON. A field's description is the first of:
 3. Its entry in the ``common`` table.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cache
 from importlib.resources import files

@@ -1,7 +1,5 @@
 """The rule for durations in requests: they are strings, because a number does not show its unit."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from redrive.errors import InvalidInput

@@ -1,7 +1,5 @@
 """Routes for the endpoints that customers manage, derived from the methods of ``app.endpoints(tenant)``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import MISSING, field, make_dataclass
 from typing import Annotated, Any, Final, get_origin

@@ -1,7 +1,5 @@
 """API-specific exceptions and the JSON error format."""
 
-from __future__ import annotations
-
 import contextlib
 import inspect
 import math

@@ -1,7 +1,5 @@
 """Generation of the OpenAPI 3.1 document from the route table."""
 
-from __future__ import annotations
-
 import inspect
 import json
 from typing import Any, Final

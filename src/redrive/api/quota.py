@@ -1,7 +1,5 @@
 """The API's overall concurrency limit and per-caller rate limit."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Hashable, Iterator

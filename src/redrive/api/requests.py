@@ -1,7 +1,5 @@
 """Request validation. The annotations of a request's dataclass define both its parser and its JSON Schema."""
 
-from __future__ import annotations
-
 import enum
 import json
 import math

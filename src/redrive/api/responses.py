@@ -4,8 +4,6 @@ Records have the same JSON as in the CLI, except that ledger-wide sequence numbe
 reveal other tenants' volume.
 """
 
-from __future__ import annotations
-
 import enum
 import types
 from collections.abc import Mapping, Sequence

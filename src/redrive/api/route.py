@@ -1,7 +1,5 @@
 """One route of the API."""
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """The route table, shared by the server, the OpenAPI document and the authorization tests."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Final
 

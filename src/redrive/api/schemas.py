@@ -1,7 +1,5 @@
 """Schemas of responses whose JSON differs from their dataclass fields."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 

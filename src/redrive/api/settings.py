@@ -1,7 +1,5 @@
 """Parsing and applying partial updates of a destination's settings."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import fields, replace

@@ -3,8 +3,6 @@
 Requires the ``redrive[console]`` extra. The CSRF check is :func:`redrive.auth.resolver.is_same_origin`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 from urllib.parse import parse_qsl, quote

@@ -1,17 +1,13 @@
 """Audit logging of denied requests, rate limited so that a flood cannot fill the ledger."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import Counter
 from collections.abc import Hashable
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import Final, Protocol
 
 from redrive.domain.actor import budget_key
-
-if TYPE_CHECKING:
-    from redrive.operations.audit import Audit
+lazy from redrive.operations.audit import Audit
 
 MAX_RECORDED_DENIALS: Final = 60
 _MAX_TRACKED_ACTORS: Final = 10_000

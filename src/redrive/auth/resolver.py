@@ -1,11 +1,11 @@
 """Authentication through the host application, and the same-origin check for browser requests."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 from urllib.parse import urlsplit
+
+lazy from starlette.concurrency import run_in_threadpool
 
 from redrive.domain.actor import Actor
 
@@ -15,8 +15,6 @@ ResolveActor = Callable[[Any], "Actor | Awaitable[Actor | None] | None"]
 
 async def resolve_actor(resolve: ResolveActor, request: object) -> Actor | None:
     """Return the request's user. A synchronous resolver runs in a thread, so that it can query a database."""
-    from starlette.concurrency import run_in_threadpool  # requires the console extra
-
     actor = resolve(request) if inspect.iscoroutinefunction(resolve) else await run_in_threadpool(resolve, request)
     return await actor if inspect.isawaitable(actor) else actor
 

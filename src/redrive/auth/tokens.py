@@ -3,8 +3,6 @@
 A secret is returned only on creation. The ledger stores its SHA-256 hash, which is sufficient for 256 random bits.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import secrets

@@ -1,7 +1,5 @@
 """Backpressure in both directions: workers that leave messages in a broker, and brokers that accept no messages."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, Literal
 

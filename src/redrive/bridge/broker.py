@@ -1,7 +1,5 @@
 """The interface that each broker adapter implements."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Moves messages from a broker into the ledger: receive a batch, commit it, and only then acknowledge it."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

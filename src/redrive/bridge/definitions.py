@@ -1,7 +1,5 @@
 """Queue definitions and IAM policies for teams that provision brokers themselves. Nothing here contacts a broker."""
 
-from __future__ import annotations
-
 import shlex
 from typing import Any
 from urllib.parse import unquote, urlsplit

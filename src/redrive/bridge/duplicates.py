@@ -1,7 +1,5 @@
 """Finds the job that a consumed message duplicates, and tells a copy from another event with its key and body."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The state of configured queues, for ``check``, ``status``, ``why``, the console and the metrics."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -1,7 +1,5 @@
 """Reads a job's payload, idempotency key, tenant and sequence from a broker message."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import logging

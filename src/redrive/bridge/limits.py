@@ -1,7 +1,5 @@
 """Each broker's rules for messages. Producers check them before enqueuing, without the broker's client library."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The built-in ``queue.NAME`` handlers, which publish concurrent attempts in batches."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

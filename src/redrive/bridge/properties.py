@@ -1,7 +1,5 @@
 """Validation of the standard AMQP properties that ``send`` accepts."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from datetime import datetime, timedelta

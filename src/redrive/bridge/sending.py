@@ -1,7 +1,5 @@
 """Conversion of outgoing messages to deliveries."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from dataclasses import replace

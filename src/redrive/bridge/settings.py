@@ -1,12 +1,11 @@
 """The ``[queues.NAME]`` tables. Errors never quote a value, which may contain a credential."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import MISSING, dataclass
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
+lazy import ssl
 
 from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.options import boolean, errors_at, integer_in, one_of, option, options_of, read_table
@@ -16,9 +15,6 @@ from redrive.domain.values import check_label, check_slug, duration_us
 from redrive.errors import ConfigError, InvalidInput
 from redrive.queues.url import SINGLE_REDIS_HINT, unsupported_redis_topology
 from redrive.webhooks.secrets import SecretUnavailable, looks_like_ref, parse_ref, resolve
-
-if TYPE_CHECKING:
-    import ssl
 
 
 class BrokerKind(NamedTuple):
@@ -248,8 +244,6 @@ class QueueSettings:
 
     def tls_context(self) -> ssl.SSLContext:
         """Return a TLS context that verifies the broker. Raises :class:`ConfigError` if a file is unusable."""
-        import ssl
-
         failed_key = "ca_file"
         try:
             context = ssl.create_default_context(cafile=self.ca_file)

@@ -1,7 +1,5 @@
 """The JSON envelope in which Amazon SNS delivers a notification to an SQS queue without raw message delivery."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 from collections.abc import Sequence

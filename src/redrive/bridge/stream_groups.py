@@ -1,7 +1,5 @@
 """The ledger's part in a Redis stream's consumer group."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from functools import partial

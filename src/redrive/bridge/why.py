@@ -1,7 +1,5 @@
 """Adds the state of configured queues to the explanations of ``redrive why``."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

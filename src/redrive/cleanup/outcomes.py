@@ -1,7 +1,5 @@
 """Follow each scheduled sweep until it, or a later one, is complete, and keep its outcome on the ledger."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final

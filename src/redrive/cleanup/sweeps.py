@@ -1,7 +1,5 @@
 """The operator interface to sweeps: check, plan, run, confirm and report."""
 
-from __future__ import annotations
-
 import json
 import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The workers' periodic task that erases expired archives and history, and relays ``after_delete`` jobs."""
 
-from __future__ import annotations
-
 import logging
 import threading
 import time

@@ -1,7 +1,5 @@
 """The parts of ``redrive check`` that concern alerts."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Final

@@ -1,7 +1,5 @@
 """Sends the application's own log records to the worker's log."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import sys

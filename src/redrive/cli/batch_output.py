@@ -1,7 +1,5 @@
 """The output of ``redrive show`` for a batch."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from redrive.cli.output import format_time

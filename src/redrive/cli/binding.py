@@ -1,7 +1,5 @@
 """Passes a command's actor to every operation that it calls, so that no command can ignore the tenant setting."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 from typing import Any, Final, cast

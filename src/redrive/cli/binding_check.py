@@ -1,13 +1,7 @@
 """Detects an application whose factory or lifespan may call ``bind()``, which a command does not run."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from redrive.ledger.checks import CheckResult, warning
-
-if TYPE_CHECKING:
-    from redrive.cli.session import CliSession
+lazy from redrive.cli.session import CliSession
 
 
 def check_binding(session: CliSession) -> list[CheckResult]:

@@ -1,10 +1,8 @@
 """Delivery ID lists, and the preview and confirmation of bulk retries and cancellations."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -19,10 +17,8 @@ from redrive.domain.text import event_types_text, tenants_text
 from redrive.errors import InvalidInput
 from redrive.process.dry_run import describe_change
 from redrive.verbs.selection import require_ids_or_filters
-
-if TYPE_CHECKING:
-    from redrive.recovery.bulk_report import BulkReport
-    from redrive.recovery.bulk_selection import Deliveries
+lazy from redrive.recovery.bulk_report import BulkReport
+lazy from redrive.recovery.bulk_selection import Deliveries
 
 _MAX_FILE_BYTES: Final = 32 << 20
 """Enough for a million IDs."""

@@ -4,8 +4,6 @@
 registered.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import functools
@@ -15,7 +13,7 @@ import os
 import sys
 import traceback
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Annotated, Any, Final, get_args
+from typing import Annotated, Any, Final, get_args
 
 import typer
 from typer.core import TyperCommand, TyperGroup
@@ -25,12 +23,13 @@ from redrive.cli.filter_help import HelpAll
 from redrive.cli.help_text import GLOBAL_PANEL, SETTINGS_PANEL, format_help
 from redrive.cli.output import Output, OutputMode
 from redrive.domain.selectors import refuse_missing, without_none
+from redrive.domain.spelling import close_names
 from redrive.errors import CREATE_LEDGER_HINT, RUN_INIT_HINT, InvalidInput, NotFound, RedriveError
 from redrive.hints import use_hints
 from redrive.log_redaction import format_traceback
-
-if TYPE_CHECKING:
-    from redrive.cli.session import CliSession
+lazy from redrive.cli.session import CliSession
+lazy from redrive.config.settings import DECLARATIONS, flag_name
+lazy from redrive.ledger.queries.criteria import PARAMETERS
 
 EXIT_INTERRUPTED: Final = 130
 _FLAG_ALIASES: Final = {"--slots": ("--concurrency",)}
@@ -51,8 +50,6 @@ def _setting_option(flag: str, text: str, metavar: str, cli_type: Any = str) -> 
 @functools.cache
 def setting_options() -> Mapping[str, Any]:
     """Return the option of each setting that has one, by setting name."""
-    from redrive.config.settings import DECLARATIONS, flag_name
-
     return {
         name: _setting_option(
             flag_name(name),
@@ -158,8 +155,6 @@ class CliGroup(_Presentation, TyperGroup):
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         """Return the command that ``args`` starts with, or fail with a suggestion."""
         if args and args[0] not in self.commands and not args[0].startswith("-") and not ctx.resilient_parsing:
-            from redrive.domain.spelling import close_names
-
             matches = [repr(name) for name in close_names(args[0], self.commands)]
             ctx.fail(f"No such command {args[0]!r}." + (f" Did you mean {', '.join(matches)}?" if matches else ""))
         return super().resolve_command(ctx, args)
@@ -183,7 +178,6 @@ def command(
     ``changes`` adds ``--dry-run``, under which the function runs up to its first change. See
     :mod:`redrive.process.dry_run` for effects outside the ledger.
     """
-    from redrive.ledger.queries.criteria import PARAMETERS
 
     def attach(function: Callable[..., int | None]) -> Callable[..., None]:
         function_params = dict(inspect.signature(function, eval_str=True).parameters)  # noqa: TID251
@@ -301,8 +295,6 @@ def _build_session(ctx: typer.Context, arguments: dict[str, Any], flags: Mapping
 
     An option given before the command name applies unless it is also given after it.
     """
-    from redrive.cli.session import CliSession
-
     del arguments["help_all"]
     root_options: dict[str, Any] = ctx.obj or {}
     option_values = {name: arguments.pop(name) for name in (*flags, *GLOBAL_OPTIONS)}

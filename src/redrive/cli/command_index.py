@@ -1,7 +1,5 @@
 """The layout of the commands, so that ``--help`` and shell completion can list them without importing their modules."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 

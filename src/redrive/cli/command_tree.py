@@ -1,7 +1,5 @@
 """Joins commands with the subcommands that other modules define, as listed in :mod:`redrive.cli.command_index`."""
 
-from __future__ import annotations
-
 import copy
 import functools
 from collections.abc import Callable
@@ -9,6 +7,7 @@ from typing import Any
 
 from redrive.cli.command import OPTIONS_WITH_VALUE, CliGroup
 from redrive.cli.command_index import SUBCOMMAND_MODULES, SUMMARIES
+from redrive.domain.spelling import closest_name
 
 
 class LazySubcommand:
@@ -68,8 +67,6 @@ class DefaultCommandGroup(CliGroup):
             return None
         if args[position] in self.commands:
             return position
-        from redrive.domain.spelling import closest_name
-
         return position if args[position].isalpha() and closest_name(args[position], self.commands) else None
 
     def _takes_value(self, flag: str) -> bool:

@@ -1,7 +1,5 @@
 """Serves the console, the API and the customer portal for ``redrive up``."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from collections.abc import Iterator

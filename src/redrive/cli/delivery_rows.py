@@ -1,7 +1,5 @@
 """The parts of a table that identify a delivery or dead letter: its key, arguments, lock and sequence."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Annotated, Final
 

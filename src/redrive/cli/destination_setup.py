@@ -1,7 +1,5 @@
 """Address checks, warnings and secret generation for adding or changing a destination."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The ``--dry-run`` option and its report."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Annotated
 

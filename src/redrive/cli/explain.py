@@ -1,7 +1,5 @@
 """Terminal formatting of failure groups, pauses and timeline entries."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

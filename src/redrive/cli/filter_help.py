@@ -1,7 +1,5 @@
 """The ``--help-all`` option, and the filters that only it lists."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from typing import Annotated, Any, Final

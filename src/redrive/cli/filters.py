@@ -1,7 +1,5 @@
 """Filter options, pagination and JSON output shared by the list commands."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime
 from typing import Annotated, Any, Final

@@ -3,8 +3,6 @@
 Most objects of a short command belong to imported modules. Scanning them would be a sixth of the command's time.
 """
 
-from __future__ import annotations
-
 import atexit
 import gc
 

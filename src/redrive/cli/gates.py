@@ -1,7 +1,5 @@
 """Options that select a limit scope (:class:`Gate`), and formatting of scopes."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Annotated, Any, Final

@@ -1,7 +1,5 @@
 """``worker stacks`` and ``worker interrupt``: inspect and end hung attempts."""
 
-from __future__ import annotations
-
 import shlex
 from typing import Annotated
 
@@ -11,6 +9,8 @@ from redrive.cli.command import Reason, UnusedYes, check_reason
 from redrive.cli.output import format_time, plural
 from redrive.cli.session import CliSession
 from redrive.domain.selectors import without_none
+lazy from redrive.cli.timeline_output import print_frames
+lazy from redrive.ledger.stats.hangs import end_command
 
 OnlyTenant = Annotated[str | None, typer.Option("--tenant", help="Only this tenant's attempts", metavar="NAME")]
 
@@ -28,9 +28,6 @@ def stacks(
 
     Example: redrive worker stacks --handler export
     """
-    from redrive.cli.timeline_output import print_frames
-    from redrive.ledger.stats.hangs import end_command
-
     groups = session.operations.hangs.stacks(handler=handler, tenant=tenant)
     if not session.out.is_table:
         session.out.records(group.as_dict() for group in groups)

@@ -1,7 +1,5 @@
 """Terminal formatting of the health report."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

@@ -3,8 +3,6 @@
 Typer's own layout cuts option names at 80 columns.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import textwrap

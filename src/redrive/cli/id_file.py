@@ -1,7 +1,5 @@
 """Reads delivery IDs from a list or a table, as editors, spreadsheets and redrive's CSV export save them."""
 
-from __future__ import annotations
-
 import csv
 import io
 import re
@@ -10,6 +8,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from redrive.errors import InvalidInput
+lazy from redrive.doctor.rows import decode_file
 
 _ID: Final = re.compile(r"dlv_[0-7ilo][0-9a-tv-z]{25}", re.IGNORECASE | re.ASCII)
 _DAMAGED_ID: Final = re.compile(r"^dlv_(?!ids?$)|[0-9][0-9a-z]{15}", re.IGNORECASE)
@@ -41,8 +40,6 @@ def parse_ids(content: bytes, filename: str) -> list[str]:
     Raises:
         InvalidInput: A value is not an ID, or several columns have IDs. The message names the line.
     """
-    from redrive.doctor.rows import decode_file  # slow to load, and few commands need it
-
     try:
         text = decode_file(content)
     except InvalidInput as error:

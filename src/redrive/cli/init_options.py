@@ -1,7 +1,5 @@
 """Records the connection options of ``redrive init`` in the configuration file, so that later commands need none."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any, Final

@@ -1,17 +1,13 @@
 """Runs the CLI as a subcommand of a framework's own command, such as ``manage.py`` or ``flask``."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from redrive.cli.main import first_word, lazy_application
 from redrive.cli.session import LAUNCHER_VARIABLE
-
-if TYPE_CHECKING:
-    from redrive.app import Redrive
+lazy from redrive.app import Redrive
 
 loaded_apps: Final[dict[str, Redrive]] = {}
 """The application that the framework has already loaded, by its import path. A reloader does not import one itself."""

@@ -1,7 +1,5 @@
 """Warnings about limits that have other effects than their users expect."""
 
-from __future__ import annotations
-
 import math
 import shlex
 from collections.abc import Iterator, Mapping
@@ -12,6 +10,12 @@ from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.gates import EACH, Gate, GateKind, Limit
 from redrive.domain.handlers import ALERT_TENANT, WEBHOOK
 from redrive.ledger.checks import CheckResult, warning
+from redrive.ledger.tx import Tx
+lazy from redrive.ledger.limits.gate_names import ScopeFormatter, pattern_error
+lazy from redrive.ledger.limits.inheritance import list_templates
+lazy from redrive.ledger.limits.stored_gates import load_rows
+lazy from redrive.ledger.queries.criteria import DeliveryFilter
+lazy from redrive.operations.limits import Limits, list_overridden, read_limits
 
 _SAMPLE_SIZE: Final = 200
 """The number of the newest deliveries to examine."""
@@ -20,9 +24,6 @@ _NEARLY_ALL: Final = 0.95
 
 def check_templates(session: CliSession) -> Iterator[CheckResult]:
     """Warn if a limit named ``*`` covers hardly any work."""
-    from redrive.ledger.limits.inheritance import list_templates
-    from redrive.ledger.limits.stored_gates import load_rows
-
     app = session.app()
     rows = app.ledger.read_sync(lambda tx: load_rows(tx, list_templates(tx)))
     templates = sorted(gate for gate, row in rows.items() if not row.limit.empty)
@@ -32,10 +33,6 @@ def check_templates(session: CliSession) -> Iterator[CheckResult]:
 
 def check_overrides(session: CliSession) -> Iterator[CheckResult]:
     """Warn of each configured limit that does not apply, because an operator has overridden it."""
-    from redrive.ledger.limits.gate_names import ScopeFormatter
-    from redrive.ledger.tx import Tx
-    from redrive.operations.limits import Limits, list_overridden
-
     app = session.app()
     limits = Limits(app.ledger, app.configured_limits or session.settings.limits)
 
@@ -55,10 +52,6 @@ def check_overrides(session: CliSession) -> Iterator[CheckResult]:
 
 def check_limits(session: CliSession) -> Iterator[CheckResult]:
     """Warn of each stored or configured limit that is a pattern, and if webhooks can fill a tenant's limit."""
-    from redrive.ledger.limits.gate_names import ScopeFormatter, pattern_error
-    from redrive.ledger.tx import Tx
-    from redrive.operations.limits import Limits, read_limits
-
     app = session.app()
 
     def query(tx: Tx) -> list[CheckResult]:
@@ -101,8 +94,6 @@ def _check_webhook_concurrency(limits: Mapping[Gate, Limit]) -> Iterator[CheckRe
 
 def newest_tenants(session: CliSession) -> list[str]:
     """Return the tenant of each of the newest deliveries, except alerts."""
-    from redrive.ledger.queries.criteria import DeliveryFilter
-
     backend = session.api_client or session.app()  # not confined to the tenant of --tenant
     newest = backend.operations.search(DeliveryFilter(), limit=_SAMPLE_SIZE).items
     return [delivery.tenant for delivery in newest if delivery.tenant != ALERT_TENANT]

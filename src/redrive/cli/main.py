@@ -5,8 +5,6 @@ ledger belongs to another environment, 5 work is blocked or failed again, 6 conf
 progress, 130 interrupted.
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import os
@@ -98,7 +96,7 @@ class RootGroup(CliGroup):
         except BrokenPipeError:
             silence_stdout()
             status = 0
-        except (KeyboardInterrupt, typer.Abort):
+        except KeyboardInterrupt, typer.Abort:
             status = EXIT_INTERRUPTED
         except OSError as exc:
             status = (

@@ -1,7 +1,5 @@
 """Destination and retry policy options, and their conversion to settings."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import fields, replace
 from typing import Annotated, Any, Final

@@ -1,7 +1,5 @@
 """Command output. Data goes to stdout as a table, JSON or JSON Lines. Messages go to stderr."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import enum
@@ -10,11 +8,13 @@ import logging
 import sys
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rich.console import Console
 from rich.table import Table
 from rich.text import Text
+lazy from rich.progress import BarColumn, MofNCompleteColumn, TextColumn, TimeRemainingColumn
+lazy from rich.progress import Progress as Bar
 
 from redrive.domain.hints import HintBuilder, find_commands
 from redrive.domain.redaction import redact_credentials
@@ -22,15 +22,13 @@ from redrive.domain.text import escape_controls as escape_controls
 from redrive.domain.text import indent_escaped
 from redrive.domain.text import plural as plural
 from redrive.errors import RedriveError
-from redrive.ledger.times import format_ago as format_ago
-from redrive.ledger.times import format_utc as format_utc
 from redrive.log_redaction import LOGGERS, redact_own_logs, redact_traceback
 from redrive.process.dry_run import current_dry_run, describe_change
 from redrive.process.running_job import running_job
-
-if TYPE_CHECKING:
-    from redrive.ledger.records import Count
-    from redrive.logs import JsonFormatter
+lazy from redrive.ledger.records import Count
+lazy from redrive.ledger.times import format_ago as format_ago
+lazy from redrive.ledger.times import format_utc as format_utc
+lazy from redrive.logs import JsonFormatter, may_suggest_commands
 
 _ATTEMPT_LOGGER: Final = "redrive.worker.attempts"
 _STYLES: Final = {
@@ -157,8 +155,6 @@ class Output:
 
     def _complete_record(self, record: logging.LogRecord) -> bool:
         """Complete the commands in one of redrive's own log records."""
-        from redrive.logs import may_suggest_commands
-
         if may_suggest_commands(record):
             with contextlib.suppress(Exception):  # the handler reports a record that cannot be formatted
                 message = self._json_formatter.message_of(record) if self._json_formatter else record.getMessage()
@@ -371,8 +367,6 @@ class Output:
     def set_log_format(self, form: str) -> None:
         """Set the format of logs and other stderr messages: ``text``, or ``json`` for one object per line."""
         if form == "json":
-            from redrive.logs import JsonFormatter
-
             self._json_formatter = JsonFormatter()
             self.set_up_logging()
 
@@ -426,9 +420,6 @@ class ProgressReporter:
     def __enter__(self) -> ProgressReporter:
         is_visible = self._output.is_table and self._output.verbosity >= 0
         if is_visible and self._output.err.is_terminal:
-            from rich.progress import BarColumn, MofNCompleteColumn, TextColumn, TimeRemainingColumn
-            from rich.progress import Progress as Bar
-
             columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
             self._bar = Bar(*columns, console=self._output.err, transient=True)
             self._task = self._bar.add_task(self._label, total=None)

@@ -1,14 +1,10 @@
 """List the replays that may still send dead letters."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from redrive.cli.session import CliSession
-
-if TYPE_CHECKING:
-    from redrive.ledger.tables.redrives import RedriveView
+lazy from redrive.ledger.tables.redrives import RedriveView
 
 _PAGE_SIZE: Final = 500
 

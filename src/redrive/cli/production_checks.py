@@ -1,7 +1,5 @@
 """The items of the production checklist that ``redrive check`` can see."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

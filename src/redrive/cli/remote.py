@@ -1,10 +1,7 @@
 """Runs commands over the REST API when the ledger URL is an HTTP URL."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 from redrive.client import Client
 from redrive.client.records import decode_record
@@ -12,10 +9,8 @@ from redrive.domain.actor import Actor
 from redrive.errors import ConfigError
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.producer.rejections import RejectionCounter
-
-if TYPE_CHECKING:
-    from redrive.config.settings import Settings
-    from redrive.worker.jobs import JobHandler
+from redrive.worker.jobs import JobHandler
+lazy from redrive.config.settings import Settings
 
 
 class RemoteApp(Client):

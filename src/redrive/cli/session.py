@@ -1,14 +1,12 @@
 """The state of one command invocation: its settings, application and output."""
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import os
 import sys
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from redrive.cli.binding import bind
 from redrive.cli.garbage import restore_collections_at_exit
@@ -18,15 +16,15 @@ from redrive.domain.actor import Actor, Role
 from redrive.domain.hints import HintBuilder
 from redrive.domain.options import errors_at
 from redrive.errors import ConfigError, Conflict, RedriveError
-
-if TYPE_CHECKING:
-    from redrive.app import Redrive
-    from redrive.cli.remote import RemoteApp
-    from redrive.client.insight import RemoteHistory, RemoteInsight
-    from redrive.client.operations import RemoteOperations
-    from redrive.insight.why import Insight
-    from redrive.operations.history import History
-    from redrive.operations.operator_api import Operations
+from redrive.ledger import opening
+lazy from redrive.app import Redrive
+lazy from redrive.cli.remote import RemoteApp
+lazy from redrive.client.insight import RemoteHistory, RemoteInsight
+lazy from redrive.client.operations import RemoteOperations
+lazy from redrive.insight.why import Insight
+lazy from redrive.operations.history import History
+lazy from redrive.operations.operator_api import Operations
+lazy from redrive.tasks.lazy_imports import describe_import_error, import_lazy_modules
 
 LAUNCHER_VARIABLE: Final = "_REDRIVE_LAUNCHER"
 """Set by a framework's command for itself and its children: the ``--app`` that it adds, a space, and its program."""
@@ -115,9 +113,6 @@ class CliSession:
         if self._is_remote:
             hint = "run it with a database URL: --ledger sqlite:///... or postgresql://..."
             raise ConfigError("this command needs direct database access", param="ledger", hint=hint)
-        from redrive.app import Redrive
-        from redrive.ledger import opening
-
         needs_app = handlers or not all(map(settings.is_set, ("ledger", "environment", *ADDRESS_SETTINGS)))
         has_default_retention = settings.default_retention is not None and not settings.is_set("retention")
         is_framework = (settings.app or "").startswith("redrive.contrib.")  # already loaded, and perhaps under test
@@ -173,8 +168,6 @@ class CliSession:
     def api_client(self) -> RemoteApp | None:
         """The API client if the ledger URL points to an API server, otherwise None."""
         if self._remote is None and self._is_remote:
-            from redrive.cli.remote import RemoteApp
-
             self._remote = RemoteApp(self.settings, self.actor)
         return self._remote
 
@@ -215,9 +208,6 @@ class CliSession:
 
     def load_app(self, name: str) -> Redrive:
         """Import ``module:attribute`` with the working directory on the path, as ``python -m`` would."""
-        from redrive.app import Redrive
-        from redrive.tasks.lazy_imports import describe_import_error, import_lazy_modules
-
         restore_collections_at_exit()
         self._share_settings()
         module_name, _, attribute = name.partition(":")

@@ -5,8 +5,6 @@ settings over the descriptor, which keeps them out of the process list. The chil
 stops when the parent exits and the descriptor closes.
 """
 
-from __future__ import annotations
-
 import importlib
 import importlib.util
 import json
@@ -25,6 +23,7 @@ from redrive.runtime.parent_check import check_parent
 from redrive.runtime.runner import run
 from redrive.runtime.supervisor import stop_with_parent
 from redrive.worker.settings import WorkerSettings
+lazy from redrive.app import Redrive
 
 _SCRIPT_MODULE: Final = "__redrive_main__"
 """Module name for the parent's script. It must not be ``__main__`` or collide with a real module."""
@@ -69,8 +68,6 @@ def _read_startup_message(fd: int) -> dict[str, Any] | None:
 
 def _load_application(startup_message: dict[str, Any]) -> Any:
     """Load the parent's application with the parent's ledger. Raise :class:`ConfigError` if it is not the same."""
-    from redrive.app import Redrive
-
     sys.path[:] = startup_message["path"]
     app: Any = _import_once(startup_message["module"], startup_message["file"])
     for module, file in startup_message["homes"]:

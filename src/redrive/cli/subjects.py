@@ -1,7 +1,5 @@
 """The context in which commands call :mod:`redrive.verbs`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final, cast

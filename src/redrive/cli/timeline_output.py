@@ -1,7 +1,5 @@
 """The table form of a delivery's timeline, with identical attempts collapsed and the stacks of failed attempts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

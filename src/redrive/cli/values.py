@@ -1,7 +1,5 @@
 """Parsing of payload, file and duration arguments, and shell completion of names."""
 
-from __future__ import annotations
-
 import errno
 import re
 import sys
@@ -15,6 +13,8 @@ from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, PayloadTooLarge
 from redrive.ledger import times
 from redrive.ledger.times import read_past as read_past
+lazy from redrive.cli.session import CliSession
+lazy from redrive.webhooks.publish import is_json_type
 
 _JSON_START: Final = re.compile(
     rb"""\s*(?:[\[{"0-9]|[+-]\s*(?:[0-9]|Inf)|(?:true|false|null|none|undefined|nan|infinity)\s*\Z)""", re.IGNORECASE
@@ -67,8 +67,6 @@ def read_event(text: str, limit: int, content_type: str) -> bytes:
 
     JSON loses its UTF-8 byte-order mark (RFC 8259, 8.1). Other content types are left unchanged.
     """
-    from redrive.webhooks.publish import is_json_type  # slow to load, and few commands need it
-
     body = read_payload(text, limit)
     return strip_bom(body) if is_json_type(content_type) else body
 
@@ -99,8 +97,6 @@ def complete_handler(incomplete: str) -> list[str]:
 
 
 def _completion_names(kind: str) -> list[str]:
-    from redrive.cli.session import CliSession
-
     session = CliSession({})
     try:
         if kind == "handlers":

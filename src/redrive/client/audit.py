@@ -1,7 +1,5 @@
 """Read access to the audit log over the REST API."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

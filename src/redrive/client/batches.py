@@ -1,7 +1,5 @@
 """Batches over the REST API."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 

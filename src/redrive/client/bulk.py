@@ -1,7 +1,5 @@
 """Bulk retries and cancellations over the REST API."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from redrive.client.operations import delivery_query

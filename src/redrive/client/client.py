@@ -1,7 +1,5 @@
 """The REST API client's entry point."""
 
-from __future__ import annotations
-
 import base64
 import json
 import secrets
@@ -9,7 +7,7 @@ import time
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 from redrive.client.http import Http
 from redrive.domain.actor import DEFAULT_TENANT
@@ -31,25 +29,23 @@ from redrive.producer.results import Job, Publication, with_state_reader
 from redrive.tasks.scalar_codec import dump_object
 from redrive.verbs.entry import VerbsMixin
 from redrive.worker.parent_tenant import parent_tenant, require_tenant
-
-if TYPE_CHECKING:
-    from redrive.client.audit import RemoteAudit
-    from redrive.client.batches import RemoteBatch, RemoteBatches
-    from redrive.client.bulk import RemoteBulk
-    from redrive.client.destinations import RemoteDestinations
-    from redrive.client.endpoints import RemoteEndpoints
-    from redrive.client.erasures import RemoteErasures
-    from redrive.client.gates import RemoteLimits, RemoteSchedules
-    from redrive.client.insight import RemoteFailures, RemoteHistory, RemoteInsight
-    from redrive.client.operations import RemoteOperations
-    from redrive.client.recoveries import RemoteRecoveries
-    from redrive.client.recovery import RemoteDeadLetters, RemotePlans, RemoteReleases
-    from redrive.client.sweeps import RemoteSweeps
-    from redrive.client.tenant_schedules import RemoteTenantSchedules
-    from redrive.client.tokens import RemoteTokens
-    from redrive.doctor.diagnosis import Diagnosis
-    from redrive.webhooks.proxy_setting import ProxySetting
-    from redrive.webhooks.publish import Event
+lazy from redrive.client.audit import RemoteAudit
+lazy from redrive.client.batches import RemoteBatch, RemoteBatches
+lazy from redrive.client.bulk import RemoteBulk
+lazy from redrive.client.destinations import RemoteDestinations
+lazy from redrive.client.endpoints import RemoteEndpoints
+lazy from redrive.client.erasures import RemoteErasures
+lazy from redrive.client.gates import RemoteLimits, RemoteSchedules
+lazy from redrive.client.insight import RemoteFailures, RemoteHistory, RemoteInsight, fetch_diagnosis
+lazy from redrive.client.operations import RemoteOperations
+lazy from redrive.client.recoveries import RemoteRecoveries
+lazy from redrive.client.recovery import RemoteDeadLetters, RemotePlans, RemoteReleases
+lazy from redrive.client.sweeps import RemoteSweeps
+lazy from redrive.client.tenant_schedules import RemoteTenantSchedules
+lazy from redrive.client.tokens import RemoteTokens
+lazy from redrive.doctor.diagnosis import Diagnosis
+lazy from redrive.webhooks.proxy_setting import ProxySetting
+lazy from redrive.webhooks.publish import Event
 
 
 @constructor_reports_wrong_types
@@ -142,8 +138,6 @@ class Client(EraseTenantMixin, VerbsMixin):
             Conflict: The event ID was already published with a different type, payload or option.
             NotFound: The tenant has no such ``destination``.
         """
-        from redrive.webhooks.publish import Event
-
         event = Event(
             event_type,
             payload,
@@ -275,8 +269,6 @@ class Client(EraseTenantMixin, VerbsMixin):
         allow_unknown: bool = False,
     ) -> RemoteBatch:
         """Create a batch of up to 500 jobs atomically. See :meth:`redrive.Redrive.batch` for the arguments."""
-        from redrive.client.batches import RemoteBatch
-
         members, callbacks = list(specs), {"on_success": on_success, "on_complete": on_complete}
         check_callback_keys(key, **callbacks)  # the server sees only the random keys that replace missing ones
         tenant = None if tenant is None else tenant_name(tenant)
@@ -298,16 +290,12 @@ class Client(EraseTenantMixin, VerbsMixin):
 
     def get_batch(self, batch_id: str) -> RemoteBatch:
         """Return the batch with this ``bch_`` ID. Raises :class:`NotFound` if there is none."""
-        from redrive.client.batches import RemoteBatch
-
         view = self.batches.show(batch_id)
         return RemoteBatch(self._http, _encode_member, view.id, view.tenant)
 
     @property
     def batches(self) -> RemoteBatches:
         """The interface for listing, inspecting and cancelling batches."""
-        from redrive.client.batches import RemoteBatches
-
         return RemoteBatches(self._http)
 
     # Operator interfaces
@@ -315,132 +303,94 @@ class Client(EraseTenantMixin, VerbsMixin):
     @property
     def operations(self) -> RemoteOperations:
         """The interface for deliveries, dead letters, pauses, workers and ledger status."""
-        from redrive.client.operations import RemoteOperations
-
         return RemoteOperations(self._http)
 
     @property
     def destinations(self) -> RemoteDestinations:
         """The registry of webhook destinations."""
-        from redrive.client.destinations import RemoteDestinations
-
         return RemoteDestinations(self._http)
 
     def endpoints(self, tenant: str | int | None = None) -> RemoteEndpoints:
         """Return the API for one tenant's webhook endpoints. ``tenant`` defaults to the token's only tenant."""
-        from redrive.client.endpoints import RemoteEndpoints
-
         return RemoteEndpoints(self._http, tenant)
 
     @property
     def plans(self) -> RemotePlans:
         """The interface for previewing, creating and approving replay plans."""
-        from redrive.client.recovery import RemotePlans
-
         return RemotePlans(self._http)
 
     @property
     def releases(self) -> RemoteReleases:
         """The interface for starting, halting and resuming replays."""
-        from redrive.client.recovery import RemoteReleases
-
         return RemoteReleases(self._http)
 
     @property
     def bulk(self) -> RemoteBulk:
         """The interface for retrying or cancelling many unfinished deliveries."""
-        from redrive.client.bulk import RemoteBulk
-
         return RemoteBulk(self._http)
 
     @property
     def recoveries(self) -> RemoteRecoveries:
         """The interface for retrying waiting deliveries and replaying dead letters in one action."""
-        from redrive.client.recoveries import RemoteRecoveries
-
         return RemoteRecoveries(self._http)
 
     @property
     def dead_letters(self) -> RemoteDeadLetters:
         """The interface for listing, discarding and correcting dead letters."""
-        from redrive.client.recovery import RemoteDeadLetters
-
         return RemoteDeadLetters(self._http)
 
     @property
     def limits(self) -> RemoteLimits:
         """The interface for rate, concurrency and queue depth limits."""
-        from redrive.client.gates import RemoteLimits
-
         return RemoteLimits(self._http)
 
     @property
     def schedules(self) -> RemoteSchedules:
         """The interface for listing, running and pausing schedules."""
-        from redrive.client.gates import RemoteSchedules
-
         return RemoteSchedules(self._http)
 
     @property
     def tenant_schedules(self) -> RemoteTenantSchedules:
         """The interface for creating, changing, listing and deleting each tenant's schedules."""
-        from redrive.client.tenant_schedules import RemoteTenantSchedules
-
         return RemoteTenantSchedules(self._http)
 
     @property
     def erasures(self) -> RemoteErasures:
         """The interface for previewing, starting and following the erasure of a tenant."""
-        from redrive.client.erasures import RemoteErasures
-
         return RemoteErasures(self._http)
 
     @property
     def tokens(self) -> RemoteTokens:
         """The interface for revoking sign-in links and sessions."""
-        from redrive.client.tokens import RemoteTokens
-
         return RemoteTokens(self._http)
 
     @property
     def sweeps(self) -> RemoteSweeps:
         """The interface for previewing, running and inspecting cleanup sweeps."""
-        from redrive.client.sweeps import RemoteSweeps
-
         return RemoteSweeps(self._http)
 
     @property
     def insight(self) -> RemoteInsight:
         """The interface for explaining delays and reading worker statistics."""
-        from redrive.client.insight import RemoteInsight
-
         return RemoteInsight(self._http)
 
     @property
     def failures(self) -> RemoteFailures:
         """The interface for listing current failures."""
-        from redrive.client.insight import RemoteFailures
-
         return RemoteFailures(self._http)
 
     @property
     def history(self) -> RemoteHistory:
         """The interface for timelines of events, destinations and replays."""
-        from redrive.client.insight import RemoteHistory
-
         return RemoteHistory(self._http)
 
     def diagnose(self) -> Diagnosis:
         """Check recent deliveries for retry loops and report their causes, like ``redrive doctor``."""
-        from redrive.client.insight import fetch_diagnosis
-
         return fetch_diagnosis(self._http)
 
     @property
     def audit(self) -> RemoteAudit:
         """The interface for searching the audit log."""
-        from redrive.client.audit import RemoteAudit
-
         return RemoteAudit(self._http)
 
 

@@ -1,12 +1,12 @@
 """Webhook destinations over the REST API."""
 
-from __future__ import annotations
+from __future__ import annotations  # otherwise a method named list hides the builtin in annotations
 
 import json
 from collections.abc import Callable
 from dataclasses import fields
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from redrive.client.http import format_path
 from redrive.client.remote import RemoteService, remote
@@ -23,9 +23,7 @@ from redrive.webhooks.masking import MaskedUrl, check_source, etag_of
 from redrive.webhooks.observation import Fault, Phase, Response, TransportFailure
 from redrive.webhooks.settings import DEFAULT_ACKNOWLEDGE, DestinationSettings
 from redrive.worker.parent_tenant import require_tenant
-
-if TYPE_CHECKING:
-    from redrive.webhooks.probe import ProbeResult
+lazy from redrive.webhooks.probe import ProbeResult
 
 
 class RemoteDestinations(RemoteService):
@@ -133,8 +131,6 @@ class RemoteDestinations(RemoteService):
         self, name: str, *, tenant: str = DEFAULT_TENANT, actor: str = "", reason: str | None = None
     ) -> ProbeResult:
         """Have the server send one signed event of type ``redrive.test`` now."""
-        from redrive.webhooks.probe import ProbeResult
-
         document = self._post_action(name, tenant, actor, "test", {"reason": reason})
         status, fault = document["status"], document["fault"]
         observation = (

@@ -1,7 +1,5 @@
 """The endpoints that customers manage, over the REST API."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta

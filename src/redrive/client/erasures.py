@@ -1,7 +1,5 @@
 """Erasing tenants over the REST API."""
 
-from __future__ import annotations
-
 from redrive.client.remote import RemoteService, remote
 from redrive.erasure.service import Erasures
 

@@ -1,6 +1,6 @@
 """Limits and schedules over the REST API."""
 
-from __future__ import annotations
+from __future__ import annotations  # otherwise a method named list hides the builtin in annotations
 
 import time
 from collections.abc import Sequence

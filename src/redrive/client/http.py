@@ -1,7 +1,5 @@
 """HTTP transport: retries idempotent requests, honours Retry-After, and maps error responses to exceptions."""
 
-from __future__ import annotations
-
 import copy
 import json
 import ssl
@@ -21,6 +19,8 @@ from redrive.domain.identity import from_text, is_id
 from redrive.domain.payload import canonical_json
 from redrive.errors import ConfigError, LedgerUnavailable, NotFound, RedriveError, TooMuchWaiting
 from redrive.process.dry_run import current_dry_run, stop_if_dry_run
+lazy from redrive.client.proxy import ClientProxy
+lazy from redrive.webhooks.proxy_setting import proxy_variable
 
 API_PREFIX: Final = "/api/v1"
 _ID_PREFIXES: Final = {"delivery": "dlv", "redrive": "rdr"}
@@ -64,8 +64,6 @@ class Http:
         """The server's scheme, host and port, without credentials, so that errors can quote it."""
         self._proxy = None
         if proxy is not None:
-            from redrive.client.proxy import ClientProxy  # slow to load
-
             self._proxy = ClientProxy(proxy)
         self._pool = ClientConnectionPool(self.where, timeout_s, self._proxy)
         self._base_path = parts.path.rstrip("/") + API_PREFIX
@@ -180,8 +178,6 @@ def format_path(template: str, **values: str) -> str:
 
 
 def _ignored_proxy_hint() -> str | None:
-    from redrive.webhooks.proxy_setting import proxy_variable  # slow to load
-
     name = proxy_variable()
     return name and f"{name} is ignored; to use it, set REDRIVE_PROXY=env:{name}, or pass Client(proxy='env:{name}')"
 
@@ -190,7 +186,7 @@ def _parse_body(response: BaseHTTPResponse) -> Any:
     """Return the parsed body, or None if it is not JSON."""
     try:
         return json.loads(response.data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

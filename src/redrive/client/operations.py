@@ -1,7 +1,5 @@
 """Deliveries, dead letters and pauses over the REST API."""
 
-from __future__ import annotations
-
 import base64
 import time
 from collections.abc import Callable, Iterable, Sequence

@@ -1,10 +1,8 @@
 """A urllib3 connection pool that is never shared with a forked child."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from urllib.parse import urlsplit
 
 from urllib3 import BaseHTTPResponse, HTTPResponse, PoolManager, ProxyManager
@@ -13,9 +11,7 @@ from urllib3.exceptions import LocationValueError
 
 from redrive.errors import ConfigError
 from redrive.process import fork
-
-if TYPE_CHECKING:
-    from redrive.client.proxy import ClientProxy
+lazy from redrive.client.proxy import ClientProxy
 
 _MAX_IDLE: Final = 256
 _IDLE_S: Final = 2.0

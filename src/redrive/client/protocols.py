@@ -4,80 +4,76 @@ The library's classes document each method. These protocols are a stable subset:
 arguments, annotate with ``Redrive | Client``.
 """
 
-from __future__ import annotations
+from __future__ import annotations  # otherwise a method named list hides the builtin in annotations
 
-from typing import TYPE_CHECKING, Any, Protocol
+import threading
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from datetime import datetime, timedelta
+from typing import Any, Protocol
 
-from redrive.domain.identity import UNIQUE
-
-if TYPE_CHECKING:
-    import threading
-    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-    from datetime import datetime, timedelta
-
-    from redrive.cleanup.checks.check import PolicyFinding
-    from redrive.cleanup.reports.forecast import Forecast
-    from redrive.cleanup.reports.report import ReceiptVerification, SweepView, TenantView
-    from redrive.cleanup.restores.restore import RestoreReport
-    from redrive.cleanup.selection.impact import Impact
-    from redrive.cleanup.setup.rehearsal import PolicyRehearsal
-    from redrive.cleanup.sweeps import TenantBacklog
-    from redrive.doctor.diagnosis import Diagnosis
-    from redrive.domain.gates import Gate, Rate
-    from redrive.domain.identity import Key, Unique
-    from redrive.domain.policy import Policy
-    from redrive.domain.recovery_rules import RecoveryRules
-    from redrive.domain.results import JobProgress
-    from redrive.domain.timing import Timing
-    from redrive.errors import NotFound
-    from redrive.insight.explanation import Explanation
-    from redrive.insight.failures.records import FailureGroup, FailureReport
-    from redrive.insight.situation import FailingDestination
-    from redrive.insight.why import StatusExplanation
-    from redrive.ledger.lifecycle.expected_causes import ExpectedCause
-    from redrive.ledger.limits.gates import GateView
-    from redrive.ledger.limits.pauses import ActivePauses
-    from redrive.ledger.queries.filters import AuditFilter, DeadLetterFilter, DeliveryFilter
-    from redrive.ledger.queries.search import Page
-    from redrive.ledger.records import (
-        AttemptView,
-        Count,
-        DeadLetterCount,
-        DeadLetterView,
-        DeliveryView,
-        ErrorGroup,
-        PauseView,
-        SearchPage,
-        StatusView,
-        TimelineEntry,
-    )
-    from redrive.ledger.stats.fairness import FleetStatistics
-    from redrive.ledger.stats.fleet import DueView, Envelopes, ListedWorker
-    from redrive.ledger.tables.batches import BatchView
-    from redrive.ledger.tables.redrives import RedriveView
-    from redrive.ledger.tables.retention import RetentionView
-    from redrive.operations.audit_descriptions import AuditChange
-    from redrive.operations.batches import BatchMemberPage
-    from redrive.operations.hangs import Interruption, LiveStack
-    from redrive.operations.naming import ResolvedScopes
-    from redrive.operations.results import JobResult
-    from redrive.producer.job_spec import JobSpec
-    from redrive.producer.results import Job, Publication
-    from redrive.recovery.bulk_report import BulkReport
-    from redrive.recovery.bulk_selection import Deliveries
-    from redrive.recovery.dead_letters import DiscardPreview
-    from redrive.recovery.obstacles import Obstacle
-    from redrive.recovery.plans import Pacing, PlanDiff, ReplayItem
-    from redrive.recovery.preview import PlanPreview, Selection
-    from redrive.recovery.recovery_report import RecoveryPreview, RecoveryReport
-    from redrive.recovery.releases import ReplayReasonCount
-    from redrive.recovery.resend import Resend
-    from redrive.scheduling.schedules import OccurrenceView, ScheduleView
-    from redrive.webhooks.destinations import Destination
-    from redrive.webhooks.probe import ProbeResult
-    from redrive.webhooks.publish import Event
-    from redrive.webhooks.removal import RemovalImpact
-    from redrive.webhooks.settings import DestinationSettings
+from redrive.domain.gates import Gate, Rate
+from redrive.domain.identity import UNIQUE, Key, Unique
+from redrive.domain.policy import Policy
+from redrive.domain.results import JobProgress
+from redrive.domain.timing import Timing
+from redrive.errors import NotFound
+from redrive.producer.job_spec import JobSpec
+from redrive.producer.results import Job, Publication
+lazy from redrive.cleanup.checks.check import PolicyFinding
+lazy from redrive.cleanup.reports.forecast import Forecast
+lazy from redrive.cleanup.reports.report import ReceiptVerification, SweepView, TenantView
+lazy from redrive.cleanup.restores.restore import RestoreReport
+lazy from redrive.cleanup.selection.impact import Impact
+lazy from redrive.cleanup.setup.rehearsal import PolicyRehearsal
+lazy from redrive.cleanup.sweeps import TenantBacklog
+lazy from redrive.doctor.diagnosis import Diagnosis
+lazy from redrive.domain.recovery_rules import RecoveryRules
+lazy from redrive.insight.explanation import Explanation
+lazy from redrive.insight.failures.records import FailureGroup, FailureReport
+lazy from redrive.insight.situation import FailingDestination
+lazy from redrive.insight.why import StatusExplanation
+lazy from redrive.ledger.lifecycle.expected_causes import ExpectedCause
+lazy from redrive.ledger.limits.gates import GateView
+lazy from redrive.ledger.limits.pauses import ActivePauses
+lazy from redrive.ledger.queries.filters import AuditFilter, DeadLetterFilter, DeliveryFilter
+lazy from redrive.ledger.queries.search import Page
+lazy from redrive.ledger.records import (
+    AttemptView,
+    Count,
+    DeadLetterCount,
+    DeadLetterView,
+    DeliveryView,
+    ErrorGroup,
+    PauseView,
+    SearchPage,
+    StatusView,
+    TimelineEntry,
+)
+lazy from redrive.ledger.stats.fairness import FleetStatistics
+lazy from redrive.ledger.stats.fleet import DueView, Envelopes, ListedWorker
+lazy from redrive.ledger.tables.batches import BatchView
+lazy from redrive.ledger.tables.redrives import RedriveView
+lazy from redrive.ledger.tables.retention import RetentionView
+lazy from redrive.operations.audit_descriptions import AuditChange
+lazy from redrive.operations.batches import BatchMemberPage
+lazy from redrive.operations.hangs import Interruption, LiveStack
+lazy from redrive.operations.naming import ResolvedScopes
+lazy from redrive.operations.results import JobResult
+lazy from redrive.recovery.bulk_report import BulkReport
+lazy from redrive.recovery.bulk_selection import Deliveries
+lazy from redrive.recovery.dead_letters import DiscardPreview
+lazy from redrive.recovery.obstacles import Obstacle
+lazy from redrive.recovery.plans import Pacing, PlanDiff, ReplayItem
+lazy from redrive.recovery.preview import PlanPreview, Selection
+lazy from redrive.recovery.recovery_report import RecoveryPreview, RecoveryReport
+lazy from redrive.recovery.releases import ReplayReasonCount
+lazy from redrive.recovery.resend import Resend
+lazy from redrive.scheduling.schedules import OccurrenceView, ScheduleView
+lazy from redrive.webhooks.destinations import Destination
+lazy from redrive.webhooks.probe import ProbeResult
+lazy from redrive.webhooks.publish import Event
+lazy from redrive.webhooks.removal import RemovalImpact
+lazy from redrive.webhooks.settings import DestinationSettings
 
 
 class NamingProtocol(Protocol):

@@ -1,7 +1,5 @@
 """The API client's egress proxy."""
 
-from __future__ import annotations
-
 import socket
 from ipaddress import ip_address
 
@@ -23,6 +21,6 @@ class ClientProxy:
         """Return whether the host is reached through the proxy. A host with a private address is not."""
         try:
             addresses = [ip_address(info[4][0]) for info in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)]
-        except (OSError, UnicodeError):  # on some networks, only the proxy can resolve public names
+        except OSError, UnicodeError:  # on some networks, only the proxy can resolve public names
             return True
         return not any(is_direct(self._proxy, address) for address in addresses)

@@ -1,7 +1,5 @@
 """Decoding of API responses into records, the inverse of :meth:`~redrive.ledger.records.Record.as_dict`."""
 
-from __future__ import annotations
-
 import enum
 import types
 from collections.abc import Callable, Mapping, Sequence

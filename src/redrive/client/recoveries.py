@@ -1,7 +1,5 @@
 """Recoveries over the REST API."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from redrive.client.operations import dead_query

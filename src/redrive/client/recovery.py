@@ -1,7 +1,5 @@
 """Replaying, discarding and correcting dead letters over the REST API."""
 
-from __future__ import annotations
-
 import base64
 import threading
 import time

@@ -1,7 +1,5 @@
 """Client methods derived from the service methods that declare an endpoint."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Sequence
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """Cleanup sweeps over the REST API. Policies are defined on the server."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 

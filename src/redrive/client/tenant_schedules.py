@@ -1,7 +1,5 @@
 """Tenants' schedules over the REST API."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from typing import Any

@@ -1,7 +1,5 @@
 """Revoking sign-in links and sessions over the REST API."""
 
-from __future__ import annotations
-
 from redrive.auth.tokens import Tokens
 from redrive.client.remote import RemoteService, remote
 

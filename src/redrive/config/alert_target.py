@@ -1,7 +1,5 @@
 """The ``alerts`` setting: the handler or webhook URL that receives notices."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from dataclasses import dataclass, field
@@ -15,7 +13,7 @@ from redrive.ledger.checks import CheckResult, check_from_error, ok
 from redrive.webhooks.secrets import SecretRef, SecretUnavailable, parse_ref, read_value
 from redrive.webhooks.url import ParsedUrl, parse_url
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # defining a field would trigger a lazy import
     from redrive.webhooks.proxy_setting import ProxyConfig
 
 _SLACK_PREFIX: Final = "slack+"

@@ -1,7 +1,5 @@
 """Maps each setting to the attribute of ``Redrive`` that stores it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import datetime
 from typing import Any, Final, NamedTuple
@@ -9,6 +7,7 @@ from typing import Any, Final, NamedTuple
 from redrive.config.settings import ADDRESS_SETTINGS, DECLARATIONS, ENDPOINT_ADDRESS_SETTINGS, Settings
 from redrive.domain.values import utc_us
 from redrive.worker.settings import WorkerSettings
+lazy from redrive.webhooks.secret_keys import SecretKeys
 
 _ATTRIBUTES: Final = {
     "environment": "environment",
@@ -64,8 +63,6 @@ def assignments(settings: Settings) -> Iterator[Assignment]:
         elif name in (*ADDRESS_SETTINGS, *ENDPOINT_ADDRESS_SETTINGS):
             yield _address_rule(settings, name)
         elif name == "secret_keys":
-            from redrive.webhooks.secret_keys import SecretKeys
-
             yield Assignment(name, name, "_secret_keys", SecretKeys(value))
         elif name == "default_retention":
             since = settings.default_retention_since

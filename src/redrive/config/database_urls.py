@@ -1,7 +1,5 @@
 """Builds a ledger's URL from the connection parameters of Django or SQLAlchemy."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping

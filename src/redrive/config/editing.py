@@ -1,7 +1,5 @@
 """Adds settings to a configuration file without changing its other content."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile
@@ -31,7 +29,7 @@ def add_settings(path: Path, values: Mapping[str, str], profile: str | None = No
         if parse_toml(new_text, str(path)) != expected:  # tomlkit can misplace values among dotted keys
             return False
         _write(path.resolve(), new_text.encode())
-    except (OSError, ValueError, TOMLKitError, InvalidInput):
+    except OSError, ValueError, TOMLKitError, InvalidInput:
         return False
     return True
 

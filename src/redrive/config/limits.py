@@ -1,7 +1,5 @@
 """Parsing of limits and circuit breaker settings from configuration tables."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

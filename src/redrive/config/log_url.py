@@ -1,7 +1,5 @@
 """The ``log_url`` template, which links an attempt to the application's own logs."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime
 from typing import Final

@@ -1,12 +1,10 @@
 """The types of the top-level settings. :mod:`redrive.config.settings` declares the settings themselves."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import field
 from ipaddress import ip_network
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from redrive.domain.options import Option, Reader, boolean, integer, integer_in, one_of, optional, string
 from redrive.domain.pools import check_pool
@@ -16,21 +14,11 @@ from redrive.errors import InvalidInput
 from redrive.ledger.opening import check_url
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.times import read_instant
-from redrive.process.deferred_import import DeferredModule
 from redrive.queues.url import check_mechanism, redacted
 from redrive.worker.settings import WorkerSettings
-
-if TYPE_CHECKING:
-    from redrive.config import alert_target, limits, log_url, portal
-    from redrive.webhooks import guard, secrets
-else:
-    alert_target = DeferredModule("redrive.config.alert_target")
-    guard = DeferredModule("redrive.webhooks.guard")
-    limits = DeferredModule("redrive.config.limits")
-    log_url = DeferredModule("redrive.config.log_url")
-    portal = DeferredModule("redrive.config.portal")
-    secrets = DeferredModule("redrive.webhooks.secrets")
-
+lazy from redrive.config import alert_target, limits, log_url, portal
+lazy from redrive.webhooks import guard, secrets
+lazy from redrive.webhooks.proxy_setting import parse_proxy
 
 MIB: Final = 1024 * 1024
 MAX_PROCESSES: Final = 256
@@ -223,7 +211,7 @@ def _parse_ports(raw: Any, name: str) -> tuple[int, ...]:
 def _parse_fraction(raw: Any, name: str) -> float:
     try:
         return float(raw)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise InvalidSetting("a number from 0 to 1") from None
 
 
@@ -261,8 +249,6 @@ def _parse_proxies(raw: Any, name: str) -> tuple[str, ...]:
 
 
 def _parse_egress_proxy(raw: Any, name: str) -> object:
-    from redrive.webhooks.proxy_setting import parse_proxy  # slow to load
-
     return parse_proxy(raw)
 
 

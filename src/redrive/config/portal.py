@@ -1,7 +1,5 @@
 """The ``portal_options`` table, for the portal that ``redrive up`` serves."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from redrive.domain.options import Option, read_table, string

@@ -18,8 +18,6 @@ in the ledger URL are never displayed.
 
 # ruff: noqa: RUF009 - setting() declares a field, as dataclasses.field() does
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
@@ -29,6 +27,7 @@ from dataclasses import KW_ONLY, dataclass, field, fields, replace
 from functools import reduce
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
+lazy import getpass
 
 import redrive.config.parsers as types
 from redrive.config.parsers import MIB, InvalidSetting, Setting, setting
@@ -41,28 +40,28 @@ from redrive.domain.text import decode_text
 from redrive.domain.values import check_label
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.tables.retention import RetentionRules
-from redrive.process.deferred_import import DeferredModule
 from redrive.process.unix import IS_UNIX
 from redrive.queues.url import DATABASE
 from redrive.worker.settings import MAX_DRAIN_S, WorkerSettings
+lazy from redrive.bridge.settings import parse_queues
+lazy from redrive.cleanup.policies.options import parse_policies
+lazy from redrive.config import limits as limit_tables
+lazy from redrive.domain import toml
+lazy from redrive.domain.services import DEFAULT_TIMEOUT_S
+lazy from redrive.scheduling.definition import parse_schedules
+lazy from redrive.webhooks import guard, secrets
+lazy from redrive.webhooks.service_options import parse_services
+lazy from redrive.webhooks.signature_formats import parse_formats
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # defining a field would trigger a lazy import
     from redrive.bridge.settings import QueueSettings
     from redrive.cleanup.policies.policy import RetentionPolicy
-    from redrive.config import limits as limit_tables
     from redrive.config.alert_target import AlertTarget
-    from redrive.domain import toml
     from redrive.domain.schedule import Schedule
-    from redrive.webhooks import guard, secrets
     from redrive.webhooks.endpoint_template import EndpointTemplate
     from redrive.webhooks.proxy_setting import ProxySetting
     from redrive.webhooks.service_options import ServiceDeclaration
     from redrive.webhooks.signature_formats import SignatureFormat
-else:
-    guard = DeferredModule("redrive.webhooks.guard")
-    limit_tables = DeferredModule("redrive.config.limits")
-    secrets = DeferredModule("redrive.webhooks.secrets")
-    toml = DeferredModule("redrive.domain.toml")
 
 FILE: Final = "redrive.toml"
 DEFAULT: Final = "default"
@@ -106,41 +105,29 @@ _SYNONYMS: Final = {
 
 def default_actor() -> str:
     """Return this process's ``user@host``, for the audit log."""
-    import getpass
-
     try:
         return check_label(f"{getpass.getuser()}@{socket.gethostname()}", "actor")
-    except (InvalidInput, ImportError, KeyError, OSError):  # no such account, or an unprintable name
+    except InvalidInput, ImportError, KeyError, OSError:  # no such account, or an unprintable name
         return f"uid-{os.getuid()}@localhost" if IS_UNIX else "unknown@localhost"
 
 
 def _parse_schedules(table: Mapping[str, Any]) -> Mapping[str, Schedule]:
-    from redrive.scheduling.definition import parse_schedules
-
     return parse_schedules(table)
 
 
 def _parse_policies(table: Mapping[str, Any]) -> Mapping[str, RetentionPolicy]:
-    from redrive.cleanup.policies.options import parse_policies
-
     return parse_policies(table)
 
 
 def _parse_queues(table: Mapping[str, Any]) -> Mapping[str, QueueSettings]:
-    from redrive.bridge.settings import parse_queues
-
     return parse_queues(table)
 
 
 def _parse_services(table: Mapping[str, Any]) -> Mapping[str, ServiceDeclaration]:
-    from redrive.webhooks.service_options import parse_services
-
     return parse_services(table)
 
 
 def _parse_formats(table: Mapping[str, Any]) -> Mapping[str, SignatureFormat]:
-    from redrive.webhooks.signature_formats import parse_formats
-
     return parse_formats(table)
 
 
@@ -439,8 +426,6 @@ class Settings:
         """Return the worker settings of a project without an application."""
         values = {attribute: getattr(self, name) for name, attribute in _WORKER_ATTRIBUTES.items() if self.is_set(name)}
         if self.services:
-            from redrive.domain.services import DEFAULT_TIMEOUT_S
-
             longest_s = max(service.longest_timeout_s for service in self.services.values())
             if longest_s > DEFAULT_TIMEOUT_S:  # so that a deploy does not repeat long jobs
                 values.setdefault("drain_s", min(longest_s, MAX_DRAIN_S))

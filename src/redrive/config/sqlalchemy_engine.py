@@ -1,7 +1,5 @@
 """Reads a SQLAlchemy engine's database and pool size, without connecting."""
 
-from __future__ import annotations
-
 import inspect
 import ssl
 import sys

@@ -1,7 +1,5 @@
 """The configuration file that ``redrive init`` writes for a new project."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final

@@ -1,12 +1,10 @@
 """Console security: sessions and CSRF protection."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import time
 from collections import Counter
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
@@ -22,9 +20,7 @@ from redrive.auth.tokens import SESSION_TTL_US
 from redrive.domain.actor import Actor, Role, role_of
 from redrive.errors import Forbidden, LedgerError, TooMuchWaiting, Unauthenticated
 from redrive.ledger import opening
-
-if TYPE_CHECKING:
-    from redrive.app import Redrive
+lazy from redrive.app import Redrive
 
 TOKEN_FIELD: Final = "token"  # noqa: S105 - a name
 """Name of the sign-in form's token field."""

@@ -1,10 +1,8 @@
 """The console's ASGI application: routing, sign-in and error handling."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable, Mapping
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
@@ -54,9 +52,7 @@ from redrive.domain.actor import Actor, Role, require_permission
 from redrive.errors import Forbidden, LedgerError, NotFound, RedriveError, Unauthenticated
 from redrive.log_redaction import redact_access_logs
 from redrive.process.argument_types import constructor_reports_wrong_types
-
-if TYPE_CHECKING:
-    from redrive.app import Redrive
+lazy from redrive.app import Redrive
 
 _YEAR_S: Final = 31_536_000
 Page = Callable[[UserContext], Response]
@@ -413,7 +409,7 @@ def _run_view(visit: UserContext, page: Page, action: Action | None) -> Response
                 return _permission_denied_page(visit, exc, action, entry)
             visit.error = exc  # the user can correct this field
             return action.page(visit)
-        except (LedgerError, NotFound):
+        except LedgerError, NotFound:
             raise
         except RedriveError as exc:
             if action is None:

@@ -1,7 +1,5 @@
 """Jobs' arguments on pages. They are payload data, so an operator must turn them on, and each page is audited."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
@@ -41,7 +39,7 @@ def load_arguments(visit: UserContext, job_ids: Sequence[str]) -> ListedArgument
         return ListedArguments({})
     try:
         return ListedArguments(visit.app.operations.arguments(job_ids, actor=visit.actor), is_on=True)
-    except (LedgerError, NotFound):  # the database is read-only, or retention has just deleted a listed job
+    except LedgerError, NotFound:  # the database is read-only, or retention has just deleted a listed job
         return ListedArguments({}, is_on=True, has_failed=True)
 
 

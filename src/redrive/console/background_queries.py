@@ -1,7 +1,5 @@
 """Background execution of queries too slow for a page load. Identical concurrent requests share one task."""
 
-from __future__ import annotations
-
 import sys
 import threading
 import time

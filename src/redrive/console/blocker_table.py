@@ -1,7 +1,5 @@
 """The console's titles and links for blockers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Chart geometry, expressed as SVG attributes because the Content Security Policy forbids inline styles."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

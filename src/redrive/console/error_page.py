@@ -1,7 +1,5 @@
 """Error pages. During a ledger outage they render without the ledger and still offer to halt replays."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import secrets

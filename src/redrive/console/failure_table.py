@@ -1,7 +1,5 @@
 """The table of failure groups that several pages show. The macros in ``failure_table.html`` draw it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from http import HTTPStatus
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Filters and time ranges, kept in the query string so that every view can be shared as a link."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from datetime import UTC, datetime

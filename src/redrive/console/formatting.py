@@ -1,7 +1,5 @@
 """Display formatting for times, counts and status badges."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Lookups of a whole idempotency key or event ID, which find deliveries too old for one page of a text search."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import Final

@@ -1,9 +1,5 @@
 """The Prometheus ``/metrics`` endpoint, which requires access to all tenants."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
@@ -14,9 +10,7 @@ from redrive.domain.actor import Actor, Role, require_permission
 from redrive.errors import Forbidden, RedriveError, Unauthenticated
 from redrive.insight.exporter import ScrapeQueue
 from redrive.insight.metrics import CONTENT_TYPE
-
-if TYPE_CHECKING:
-    from redrive.app import Redrive
+lazy from redrive.app import Redrive
 
 
 class MetricsEndpoint:

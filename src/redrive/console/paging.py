@@ -1,7 +1,5 @@
 """Numbered pages, for lists that are sorted in memory."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final

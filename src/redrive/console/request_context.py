@@ -1,7 +1,5 @@
 """Request context: parameters, the current user, URL building and template rendering."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections import Counter
@@ -9,7 +7,7 @@ from collections.abc import Collection, Iterable, Mapping
 from functools import cache, cached_property
 from hashlib import sha256
 from importlib.resources import files
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from urllib.parse import quote, urlencode, urlsplit
 
 from jinja2 import Environment, PackageLoader, StrictUndefined
@@ -20,7 +18,9 @@ from starlette.responses import HTMLResponse, RedirectResponse
 from redrive import __version__
 from redrive.alerts.details import find_page, read_open_alerts
 from redrive.alerts.notices import AlertNotice
+from redrive.auth.denials import DenialRecorder
 from redrive.console import formatting
+from redrive.console.background_queries import BackgroundQueries
 from redrive.domain.actor import Actor, Role, event_types_of, tenants_of
 from redrive.domain.gates import GateKind, LiteralGate
 from redrive.domain.hints import HintBuilder
@@ -30,11 +30,7 @@ from redrive.hints import current_hints
 from redrive.insight.bounded_queries import BoundedQueries
 from redrive.ledger.records import Count, PauseView
 from redrive.ledger.tables.redrives import RedriveView
-
-if TYPE_CHECKING:
-    from redrive.app import Redrive
-    from redrive.auth.denials import DenialRecorder
-    from redrive.console.background_queries import BackgroundQueries
+lazy from redrive.app import Redrive
 
 _ALL_MEANS_UNSET: Final = frozenset(
     {"state", "category", "cause", "status", "generation", "doubt", "response_lost", "settled", "redrive"}

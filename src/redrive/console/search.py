@@ -1,7 +1,5 @@
 """The search box: converts a typed search to a page's query parameters, and displays those as removable chips."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass

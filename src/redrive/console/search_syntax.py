@@ -1,7 +1,5 @@
 """The search box's syntax: ``key:value`` terms and bare words, either of which can be quoted."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

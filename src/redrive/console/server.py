@@ -1,19 +1,15 @@
 """Runs the console and API, or the portal, in a background thread of the worker process."""
 
-from __future__ import annotations
-
 import errno
 import socket
 import threading
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import uvicorn
+from starlette.types import ASGIApp, Receive, Scope, Send
 
 from redrive.errors import ConfigError
-
-if TYPE_CHECKING:
-    from starlette.types import ASGIApp, Receive, Scope, Send
 
 _SHUTDOWN_TIMEOUT_S: Final = 3
 _BACKLOG: Final = 1024

@@ -1,7 +1,5 @@
 """Charts of attempts over time, with a labelled scale. The macros in ``time_charts.html`` draw them."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime

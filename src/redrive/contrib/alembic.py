@@ -1,7 +1,5 @@
 """Keeps Alembic's autogenerate from dropping redrive's tables in a database that your application shares with it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache

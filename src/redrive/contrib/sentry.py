@@ -1,7 +1,5 @@
 """Reports job exceptions and dead letters to Sentry. Requires version 2 or 3 of ``sentry-sdk``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
@@ -13,10 +11,10 @@ from sentry_sdk.utils import current_stacktrace
 from redrive.domain.redaction import redact_credentials
 from redrive.domain.signals import Signal
 from redrive.worker.context import HANDLER, Context
+lazy from redrive.ledger.records import DeadLetterView
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # defining a field would trigger a lazy import
     from redrive.app import Redrive
-    from redrive.ledger.records import DeadLetterView
 
 __all__ = ["instrument"]
 

@@ -1,7 +1,5 @@
 """Builds the commands suggested for findings in the ledger."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """Converts a Celery worker log or the output of ``celery events --dump`` to Celery task events."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Examines a log, groups its deliveries by finding, and picks the worst example of each group."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ The ledger does not store the producer of a delivery. It does store the producer
 and payload hash of each delivery. That is enough, because ordinary work does not regularly arrive twice within seconds.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """A queue-independent representation of a log entry."""
 
-from __future__ import annotations
-
 import enum
 from dataclasses import dataclass
 from typing import Final

@@ -4,8 +4,6 @@ A *delivery* is one event at one destination, and should take effect once. A *jo
 *budget* is a series of attempts numbered from 1. A new job ID, a replay or a counter reset starts a new budget.
 """
 
-from __future__ import annotations
-
 import enum
 import itertools
 import statistics

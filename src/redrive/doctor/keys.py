@@ -1,7 +1,5 @@
 """Detects timestamps and random parts in job IDs, which give the same work a new retry budget each time."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Decodes JSON piece by piece, because a decoded document can need 20 times as much memory as its text."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import re
@@ -61,7 +59,7 @@ class JsonMembers:
             raise
         except TooLarge:
             raise self._error(f"an entry is larger than {WINDOWS[-1] >> 20} MiB") from None
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise self._error("the JSON document is invalid or cut off") from None
 
     def _iter_container(self, depth: int) -> Iterator[Any]:

@@ -1,7 +1,5 @@
 """Converts ledger rows to log entries, so that the same rules apply to redrive's own deliveries."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Iterable, Iterator, Sequence

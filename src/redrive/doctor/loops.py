@@ -1,7 +1,5 @@
 """Detects jobs that keep enqueuing themselves, directly or through other handlers."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple

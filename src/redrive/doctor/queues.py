@@ -1,7 +1,5 @@
 """Converts the log formats of BullMQ, Celery, Sidekiq, SQS and their usual tools to entries."""
 
-from __future__ import annotations
-
 import enum
 import itertools
 import re

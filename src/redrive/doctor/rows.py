@@ -1,7 +1,5 @@
 """Reads CSV, JSON Lines, a JSON document or a worker's text log, detecting the format and the separator."""
 
-from __future__ import annotations
-
 import csv
 import functools
 import itertools

@@ -1,7 +1,5 @@
 """Pure rules that detect problems with a delivery or destination, with evidence and advice."""
 
-from __future__ import annotations
-
 import enum
 import itertools
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Reads Sidekiq's text log, and unwraps the logs of Docker's ``json-file`` driver."""
 
-from __future__ import annotations
-
 import io
 import json
 import re
@@ -28,7 +26,7 @@ def unwrap(text: str, notes: list[str]) -> str:
         for line in re.finditer(r"\S.*", text):
             try:
                 output.write(json.loads(line[0])["log"].replace("\r\n", "\n"))  # long lines span several records
-            except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
+            except ValueError, LookupError, TypeError, AttributeError, RecursionError:
                 skipped_count += 1
         if skipped_count:
             notes.append(f"skipped lines that are not Docker log records ({skipped_count:,})")

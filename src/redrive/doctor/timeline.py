@@ -1,7 +1,5 @@
 """Formats a delivery's history: each retry budget, its cause and its attempts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

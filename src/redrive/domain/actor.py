@@ -1,7 +1,5 @@
 """Actors, roles and permission checks. The audit log records the actor of every change."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Collection, Hashable, Iterable
 from typing import Final, Self

@@ -1,7 +1,5 @@
 """One-line summaries of jobs' arguments, for lists."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final
 
@@ -18,7 +16,7 @@ def summarize_arguments(prefix: bytes) -> str:
     text = prefix.decode("utf-8", "ignore")
     try:
         arguments = [_format_argument(name, value) for name, value in split_arguments(json.loads(text))]
-    except (ValueError, RecursionError):  # the payload is longer than the prefix
+    except ValueError, RecursionError:  # the payload is longer than the prefix
         return _shorten(_redact(text) + "…", MAX_LENGTH)
     if len(arguments) > 1:
         arguments = [_shorten(argument, _MAX_ARGUMENT_LENGTH) for argument in arguments]

@@ -5,8 +5,6 @@ other work is or may be healthy, only a tenant's first few failures count agains
 several newly failing tenants to open its circuit breaker, and tenants that stay broken never do.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass

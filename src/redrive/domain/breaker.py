@@ -1,7 +1,5 @@
 """State transitions of the per-destination circuit breaker."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 

@@ -5,8 +5,6 @@ probe succeeds while other types are failing, the destination is up, so their fa
 the breaker again, and only their retry policies pace them.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterable
 from dataclasses import asdict, dataclass, field

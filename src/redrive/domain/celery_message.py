@@ -1,7 +1,5 @@
 """The stored form of a captured Celery task, and the rules for correcting its body."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Any, Final
@@ -68,5 +66,5 @@ def correct_task(message: QueueMessage, body: bytes) -> QueueMessage:
 def _parse(body: bytes) -> Any:
     try:
         return json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None

@@ -1,7 +1,5 @@
 """Channels: names, such as a project's ID, by which a destination restricts itself to some of a tenant's events."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

@@ -4,8 +4,6 @@ The ledger calls :func:`decide` with the current row and the ledger's clock, so 
 affect the result. Outcomes recorded in bulk follow the same rule (``ledger/lifecycle/failure_batches.py``).
 """
 
-from __future__ import annotations
-
 import enum
 from dataclasses import dataclass, replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Delivery states, and the records exchanged between the ledger and workers."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Determines from a delivery's attempts and late results whether it may already have taken effect."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple, Protocol

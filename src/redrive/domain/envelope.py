@@ -5,8 +5,6 @@ newer format waits for a newer worker without using attempts, and is dead-letter
 maximum age first. A payload that cannot be decoded despite a known version is corrupt and is dead-lettered immediately.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Instructions for storing exception messages, which redrive omits unless it is configured to keep them."""
 
-from __future__ import annotations
-
 from redrive.domain.handlers import QUEUE_PREFIX, SWEEPS, WEBHOOK, is_http_job
 from redrive.domain.outcome import Category
 

@@ -1,7 +1,5 @@
 """The ETags of settings that have no digest of their own. The API issues them, and the client recomputes them."""
 
-from __future__ import annotations
-
 import hashlib
 
 from redrive.domain.payload import canonical_json

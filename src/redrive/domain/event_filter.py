@@ -1,7 +1,5 @@
 """Wildcard matching of event types."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import lru_cache

@@ -3,8 +3,6 @@
 A cause has no line number, so it stays the same when a deployment moves the ``raise``.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

@@ -5,8 +5,6 @@ most ``min(R, W / S)`` in any scheduling order. If A deliveries arrive per secon
 offered load is A E[k], and a backlog of N drains in N E[k] / (min(R, W / S) - A E[k]) seconds.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 from collections.abc import Iterable

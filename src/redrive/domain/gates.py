@@ -8,8 +8,6 @@ be full again. At most ``burst + rate * t`` attempts start in any ``t`` seconds 
 updates the bucket when it grants a lease.
 """
 
-from __future__ import annotations
-
 import enum
 import hashlib
 import math

@@ -1,7 +1,5 @@
 """Names and properties of the built-in handlers."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from redrive.domain.outcome import Category

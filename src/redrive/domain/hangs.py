@@ -1,7 +1,5 @@
 """The rules that tell a hung attempt from a long one."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ Code writes a plain command, such as ``redrive why``, and the interface that sho
 options go before the command name, where every command accepts them.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence

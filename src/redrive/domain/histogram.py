@@ -1,7 +1,5 @@
 """Sparse histograms of durations. Buckets grow by 19%, so a quantile is within 10% of the true value."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
 from typing import Final

@@ -24,8 +24,6 @@ tag     type       content
 The type is part of the value: ``1``, ``"1"`` and ``True`` are three different keys.
 """
 
-from __future__ import annotations
-
 import enum
 import hashlib
 import itertools

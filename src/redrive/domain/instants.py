@@ -1,7 +1,5 @@
 """The parser of dates and times. :mod:`redrive.ledger.times` supplies it with the host's time zone database."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from contextlib import suppress

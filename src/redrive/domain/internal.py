@@ -4,8 +4,6 @@ An internal destination has no tenant, so every lookup within a tenant's scope m
 tenant of their event.
 """
 
-from __future__ import annotations
-
 import shlex
 from typing import Final
 

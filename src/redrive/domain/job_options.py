@@ -3,8 +3,6 @@
 The headers of a consumed broker message are stored here too, so that they take no part in the payload's hash.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache

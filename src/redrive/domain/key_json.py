@@ -1,7 +1,5 @@
 """JSON representation of idempotency keys."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Any
 from uuid import UUID

@@ -8,8 +8,6 @@ one of two forms that an application's own key cannot have:
   therefore gets the same ID from a server of any release.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Final

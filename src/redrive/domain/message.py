@@ -1,7 +1,5 @@
 """Broker messages, and the JSON document in which the ledger stores them without losing types."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import math
@@ -106,7 +104,7 @@ def encode_metadata(fields: Mapping[str, Any]) -> str:
     """Encode fields of :class:`MessageMetadata` as JSON, without losing the types of header values."""
     try:
         return json.dumps(_tag(fields), separators=(",", ":"))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise PayloadInvalid("a header is nested too deeply", param="headers") from None
 
 
@@ -132,7 +130,7 @@ def encode(message: QueueMessage) -> bytes:
         if message.routing_key is not None:
             document["routing_key"] = message.routing_key
         return json.dumps(document, ensure_ascii=False, sort_keys=True, separators=(",", ":")).encode()
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise PayloadInvalid("a header is not valid Unicode or is nested too deeply", param="headers") from None
 
 

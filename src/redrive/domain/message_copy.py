@@ -1,7 +1,5 @@
 """Copies of imported messages. A correction, a resend and a replay to another queue each publish a new delivery."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Counter names and histogram buckets for metrics."""
 
-from __future__ import annotations
-
 import enum
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence

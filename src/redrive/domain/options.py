@@ -3,8 +3,6 @@
 An option is declared once. Its parsing, its command-line help and its reference entry all come from the declaration.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager

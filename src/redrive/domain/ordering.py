@@ -1,7 +1,5 @@
 """Lock and sequence keys, which let only one delivery of a key run at a time."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from typing import Final, Literal, NamedTuple, get_args

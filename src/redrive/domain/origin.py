@@ -4,8 +4,6 @@ The result depends only on the message and the :class:`Topology`. Plans and work
 stored message, and never rely on the conclusion that an importer reached.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -229,7 +227,7 @@ def _json_field(document: Any, *path: str) -> str | None:
         value = json.loads(document)
         for name in path:
             value = value[name]
-    except (ValueError, TypeError, KeyError, RecursionError):
+    except ValueError, TypeError, KeyError, RecursionError:
         return None
     return _header_text(value)
 

@@ -4,8 +4,6 @@ An attempt returns only an :class:`Outcome`. Its ``category`` comes from a fixed
 or an exception message.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

@@ -3,8 +3,6 @@
 An invalid payload raises :class:`~redrive.errors.PayloadInvalid`, which gives the location but never the value.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import math

@@ -1,7 +1,5 @@
 """Rules for merging an enqueue into a pending job that has the same key. Times are in microseconds."""
 
-from __future__ import annotations
-
 import enum
 from typing import Final, Literal, NamedTuple
 

@@ -1,7 +1,5 @@
 """The words with which errors, the CLI and the console describe each kind of plan."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 

@@ -3,8 +3,6 @@
 Callers pass in the random number ``u`` in [0, 1) that is used for jitter.
 """
 
-from __future__ import annotations
-
 import enum
 import hashlib
 import json

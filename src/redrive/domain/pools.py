@@ -8,8 +8,6 @@ Each of Django's task queues is a pool named ``django.QUEUE``, which is also the
 of the queue's tasks. Wherever that name is used as a handler's, it therefore includes the jobs of the pool.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from functools import lru_cache

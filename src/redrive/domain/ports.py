@@ -1,7 +1,5 @@
 """Protocols between the layers. ``redrive.runtime.runner`` assembles a worker from their implementations."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The parsers of durations, rates and sizes. Errors never quote the text, which may be a misplaced secret."""
 
-from __future__ import annotations
-
 import math
 import re
 from typing import Final

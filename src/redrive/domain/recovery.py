@@ -1,7 +1,5 @@
 """Eligibility rules and retry budgets for replaying dead letters."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Sequence
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Size limits, rate limits and approval rules for replays."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Self

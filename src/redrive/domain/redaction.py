@@ -1,7 +1,5 @@
 """Best-effort removal of secrets from response bodies, exception messages, logs and listed arguments."""
 
-from __future__ import annotations
-
 import re
 
 _CONTROLS = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]+")

@@ -1,7 +1,5 @@
 """Pacing and automatic halting of a running replay."""
 
-from __future__ import annotations
-
 import enum
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """The results, progress and checkpoints of jobs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Final

@@ -5,8 +5,6 @@ HTTP-date forms of section 5.6.7. Everything else is malformed, and the caller f
 backoff. Lenient date parsers read ``1.5`` as a year and ``+3`` as a zone, so none is used here.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, date, datetime, timedelta
 

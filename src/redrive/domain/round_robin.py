@@ -1,7 +1,5 @@
 """Weighted round robin that keeps its position between claims."""
 
-from __future__ import annotations
-
 
 def allocate_leases(
     weights: dict[int, int], last: int, left: int, count: int

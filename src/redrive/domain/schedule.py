@@ -4,8 +4,6 @@ Each due time is decided once, in order. With ``buffer_one``, a due time can sta
 ends. It then counts as missed, as it would after an outage, and ``catch_up`` applies.
 """
 
-from __future__ import annotations
-
 import enum
 import hashlib
 from collections.abc import Mapping, Sequence

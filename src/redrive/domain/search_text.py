@@ -1,7 +1,5 @@
 """The rules by which searched text matches a delivery's key and payload."""
 
-from __future__ import annotations
-
 import json
 import re
 import unicodedata
@@ -98,7 +96,7 @@ def _members(content_type: str, text: str) -> Iterator[tuple[str | None, str]]:
                 return
             text = body
             document = _JSON.decode(text)
-    except (ValueError, RecursionError):  # not JSON, or truncated
+    except ValueError, RecursionError:  # not JSON, or truncated
         yield _NO_NAME, text
         yield from ((name, quoted or bare) for name, quoted, bare in _SCALAR_MEMBER.findall(text))
         return

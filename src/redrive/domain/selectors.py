@@ -4,8 +4,6 @@ An omitted selector matches everything. None or a blank string is usually a fail
 action refuses it instead of treating it as omitted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import fields
 from typing import Any, Self

@@ -4,8 +4,6 @@ It is stored in the destination's settings, under a key that only ``webhooks/ser
 ``functions/publish.sql`` reads the retry policies from there.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict, dataclass, field
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Exceptions that a handler raises to report the outcome of a job."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from redrive.domain.outcome import Category

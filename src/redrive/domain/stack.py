@@ -3,8 +3,6 @@
 Nothing here needs a live traceback, so a stack can also describe a failure in another process or system.
 """
 
-from __future__ import annotations
-
 import enum
 import hashlib
 import json

@@ -3,8 +3,6 @@
 A task ID is not enough, because applications choose and reuse IDs, and can name the tenant in a header or a queue.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re
@@ -103,7 +101,7 @@ def unwrap_celery_task(message: QueueMessage) -> QueueMessage | None:
         body = envelope.get("body", "").encode()
         is_encoded = envelope.get("properties", {}).get("body_encoding") == "base64"
         return QueueMessage(b64decode(body) if is_encoded else body, {**message.headers, **envelope["headers"]})
-    except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+    except ValueError, TypeError, KeyError, AttributeError, RecursionError:
         return None
 
 

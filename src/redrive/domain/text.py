@@ -1,7 +1,5 @@
 """Decodes text files, and formats text for people."""
 
-from __future__ import annotations
-
 import codecs
 import re
 from collections.abc import Collection

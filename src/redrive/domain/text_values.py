@@ -1,7 +1,5 @@
 """Values that JSON lacks and that have a standard text form: UUIDs, decimals, dates and times."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, MutableSequence, Set
 from datetime import date, time
 from decimal import Decimal

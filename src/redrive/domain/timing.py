@@ -5,8 +5,6 @@ skipped time runs in the first minute after the gap, and a repeated time runs at
 hour begins with ``*``, every matching minute that occurs is due, including repeated ones.
 """
 
-from __future__ import annotations
-
 import copy
 import itertools
 import re

@@ -1,7 +1,5 @@
 """Parsing of TOML files."""
 
-from __future__ import annotations
-
 import re
 from tomllib import loads
 from typing import Any, Final

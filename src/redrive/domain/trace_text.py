@@ -3,8 +3,6 @@
 The text comes from other systems, so it may be cut short or malformed. A parser then returns what it recognized.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """The idempotency keys that a person may mean by the text of a search."""
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import suppress

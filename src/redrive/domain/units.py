@@ -1,7 +1,5 @@
 """Durations in microseconds, the unit of all stored times."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from redrive.errors import InvalidInput

@@ -4,8 +4,6 @@ Names are never normalized. An invalid value raises :class:`~redrive.errors.Inva
 never includes the value.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from datetime import UTC, datetime, timedelta

@@ -3,8 +3,6 @@
 Brokers reveal counts, not the position of a message, so each checkpoint tracks the backlog that was ahead of it.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Statistics that workers report about once a second, for circuit breakers, metrics and fairness."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The state and checks that all methods of :class:`~redrive.endpoints.service.Endpoints` share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

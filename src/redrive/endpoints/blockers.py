@@ -1,7 +1,5 @@
 """The health model's blockers of one endpoint, in words for its customer."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

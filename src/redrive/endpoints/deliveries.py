@@ -1,7 +1,5 @@
 """The methods of ``app.endpoints(tenant)`` that concern deliveries and events."""
 
-from __future__ import annotations
-
 import json
 import re
 import secrets
@@ -52,6 +50,7 @@ from redrive.ledger.tx import Tx
 from redrive.recovery.renewals import automatic_caller
 from redrive.webhooks.endpoint_template import CatalogEntry
 from redrive.webhooks.publish import Event
+lazy from redrive.ledger.queries import search
 
 
 class EndpointDeliveries(TenantService):
@@ -86,8 +85,6 @@ class EndpointDeliveries(TenantService):
             limit: Page size, from 1 to 100.
             actor: User whose permissions apply.
         """
-        from redrive.ledger.queries import search  # importing SQLAlchemy doubles CLI startup time
-
         integer_in(1, 100)(limit, "limit")
         states = None if status is None else one_of(STATUSES, STATUSES.get)(status, "status")
         if event_type is not None:

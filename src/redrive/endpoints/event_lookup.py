@@ -1,7 +1,5 @@
 """Find an endpoint's deliveries by an ID that a customer typed, with index lookups of the IDs derived from it."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Limits on an endpoint's backlog: held events fail at their maximum age, and old failed events are discarded."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Validation of the values that customers enter. None of them is ever read as a secret reference."""
 
-from __future__ import annotations
-
 import re
 from base64 import b64encode
 from collections.abc import Iterable, Mapping, Sequence

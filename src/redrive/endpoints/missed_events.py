@@ -1,7 +1,5 @@
 """The failed events that resuming an endpoint sends, and those that it must leave out."""
 
-from __future__ import annotations
-
 import json
 from functools import cache
 from typing import NamedTuple

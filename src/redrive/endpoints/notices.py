@@ -1,12 +1,10 @@
 """The jobs or events that tell the application when an endpoint's health changes."""
 
-from __future__ import annotations
-
 import logging
 import secrets
 import threading
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from redrive.domain.values import duration_us
 from redrive.endpoints.store import StoredEndpoint, list_endpoints
@@ -19,9 +17,7 @@ from redrive.ledger.tx import Tx
 from redrive.producer.notices import enqueue_notice, publish_notice
 from redrive.webhooks.endpoint_template import EndpointTemplate
 from redrive.webhooks.publish import Event
-
-if TYPE_CHECKING:
-    from redrive.worker.jobs import JobHandler
+from redrive.worker.jobs import JobHandler
 
 HEALTH_EVENT_PREFIX: Final = "redrive.endpoint."
 """A notice's event type is this prefix and its status."""

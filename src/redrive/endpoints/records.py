@@ -1,7 +1,5 @@
 """Endpoints, deliveries and attempts as a customer sees them. Fields named ``..._at`` are Unix microseconds."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Final
 

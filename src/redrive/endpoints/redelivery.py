@@ -4,8 +4,6 @@ These use the same transitions as an operator's retry, replay and resend. The cu
 limit bounds the calls, so they need no plan or approval. Only jobs and hooks have a limit on the number of replays.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -38,6 +36,8 @@ from redrive.ledger.tx import Row, Tx, int_array
 from redrive.recovery.dead_letters import DISCARDED, close_dead_letters
 from redrive.recovery.renewals import REMEDY, automatic_caller, check_renewable, find_exhausted
 from redrive.webhooks.removal import cancel_deliveries
+lazy from redrive.ledger.queries.filters import keys_between
+lazy from redrive.ledger.queries.schema import delivery
 
 MAX_RECOVERED: Final = 10_000
 """Maximum number of deliveries that one call of ``recover`` schedules."""
@@ -251,9 +251,6 @@ def _recovery_candidates(
     tx: Tx, endpoint_id: str, since: int, until: int | None, now: int, caller: str | None
 ) -> Iterator[RecoveryCandidate]:
     """Yield an endpoint's open dead letters and future retries that were published in a time range, oldest first."""
-    from redrive.ledger.queries.filters import keys_between  # importing SQLAlchemy doubles CLI startup time
-    from redrive.ledger.queries.schema import delivery
-
     prefer_index_scans(tx)
     first_seq, _ = keys_between(tx, delivery.c.seq, delivery.c.first_queued_at, since, None)
     after = (first_seq or 0) - 1

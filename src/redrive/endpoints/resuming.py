@@ -1,7 +1,5 @@
 """Scheduling an endpoint's whole backlog, oldest first, before the endpoint is enabled."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """``app.endpoints(tenant)``: everything that a customer can do with its webhooks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta

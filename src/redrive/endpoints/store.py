@@ -1,7 +1,5 @@
 """Reading and writing one tenant's endpoints in the caller's transaction."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import math
@@ -219,7 +217,7 @@ def find_delivery(tx: Tx, tenant: str, delivery_id: str | EndpointDelivery) -> t
         view = timeline.load_delivery(tx, seq)
         if view.event_id is not None and view.tenant == tenant:
             return seq, view, find_endpoint(tx, tenant, view.destination)
-    except (NotFound, InvalidInput):
+    except NotFound, InvalidInput:
         pass
     raise NotFound("there is no such delivery", param="delivery", hint="it may be too old, or its endpoint was removed")
 

@@ -1,12 +1,10 @@
 """The workers' tasks for endpoints: applying the template, sending health notices and expiring old events."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from redrive.domain.values import duration_us
 from redrive.endpoints import expiry, store
@@ -19,9 +17,7 @@ from redrive.ledger.tx import Tx
 from redrive.webhooks.endpoint_template import DEFAULT_TEMPLATE, EndpointTemplate, stored_template
 from redrive.webhooks.signature_formats import Scheme, check_known
 from redrive.webhooks.switching import SYSTEM_ACTOR
-
-if TYPE_CHECKING:
-    from redrive.worker.jobs import JobHandler
+from redrive.worker.jobs import JobHandler
 
 _BATCH_SIZE: Final = 200
 _EXPIRY_TURN_S: Final = 1800.0

@@ -1,7 +1,5 @@
 """The step of a tenant's erasure that covers redrive's tables in the swept databases."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """The steps that delete a tenant's tokens, destinations and limits."""
 
-from __future__ import annotations
-
 import json
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ delete yet, such as a running delivery, so they delay nothing else. Each transac
 the progress with its deletions. Any number of processes can therefore share an erasure, or continue it after a crash.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import math

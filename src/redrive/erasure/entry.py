@@ -1,20 +1,16 @@
 """``erase_tenant``, which the application and the API client share."""
 
-from __future__ import annotations
-
 import logging
 import math
 import time
 from collections.abc import Callable
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from redrive.domain.units import SECOND
 from redrive.domain.values import duration_us, tenant_name
 from redrive.process.argument_types import ReportsWrongTypes
-
-if TYPE_CHECKING:
-    from redrive.erasure.records import TenantErasure
+lazy from redrive.erasure.records import TenantErasure
 
 _POLL_S: Final = 1.0
 _log = logging.getLogger("redrive.erasure")

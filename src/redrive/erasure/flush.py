@@ -4,8 +4,6 @@ New rows reuse the old IDs. A remaining job would act on them, its idempotency k
 customer's endpoint or token would pass to the next customer with that ID.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from typing import Final

@@ -1,7 +1,5 @@
 """The step that removes a tenant from statistics and alerts."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

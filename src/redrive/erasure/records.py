@@ -1,7 +1,5 @@
 """The preview, progress and report of a tenant's erasure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal, Protocol

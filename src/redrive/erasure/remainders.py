@@ -1,7 +1,5 @@
 """The kinds of ledger data that an erasure cannot remove, with their reasons."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Final

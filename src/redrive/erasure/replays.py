@@ -3,8 +3,6 @@
 A shared replay continues, and skips the tenant's items as it does after ledger retention.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """The operator interface to erasing tenants."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The stored progress of an erasure."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict, dataclass, field
 from typing import Final, Self

@@ -1,7 +1,5 @@
 """The steps that stop and delete a tenant's schedules, batches, deliveries and events."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

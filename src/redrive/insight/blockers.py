@@ -1,7 +1,5 @@
 """The lock and sequence of a delivery, and the delivery that blocks it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from redrive.domain.delivery import Disposition

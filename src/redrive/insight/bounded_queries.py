@@ -1,7 +1,5 @@
 """Time-limited lists and counts for interactive pages. Searches scan in chunks and can return a partial page."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Messages that compare load with maximum throughput, name the bottleneck and suggest remedies."""
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Destination health from recent attempts: when failures began, and outcomes over time."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass

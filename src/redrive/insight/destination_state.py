@@ -1,7 +1,5 @@
 """A destination's health level, from its settings, pause, circuit breaker and current failures."""
 
-from __future__ import annotations
-
 import enum
 import json
 from collections.abc import Iterable

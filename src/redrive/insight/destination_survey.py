@@ -1,7 +1,5 @@
 """The health and backlog of destinations. Classifying is cheap, and only those to display are summarized."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
@@ -31,6 +29,7 @@ from redrive.ledger.stats import load
 from redrive.ledger.stats.load import WaitCondition
 from redrive.ledger.tables.destinations import REMOVED_SUFFIX
 from redrive.ledger.tx import Tx
+lazy from redrive.ledger.queries import search
 
 _SAMPLE: Final = 50
 """Number of newest deliveries sampled for a destination's attempt duration and last success."""
@@ -68,8 +67,6 @@ class DestinationSurvey:
     def __init__(
         self, tx: Tx, now: int, tenant: str | None, since: int, only: str | None = None, *, skips_idle: bool = False
     ) -> None:
-        from redrive.ledger.queries import search
-
         self.tx, self.now, self.tenant, self.since = tx, now, tenant, since
         self.skips_idle = skips_idle and tenant is None and only is None
         self.rows = {} if self.skips_idle else read_destinations(tx, tenant, only)
@@ -177,8 +174,6 @@ class DestinationSurvey:
         return [*map(self._add_sample, summaries[:MAX_SAMPLED]), *summaries[MAX_SAMPLED:]]
 
     def _count_effects(self) -> _Effects | None:
-        from redrive.ledger.queries import search
-
         if self.dead_count > _MAX_INSPECTED:
             return None
         unknown = _sum_by_destination(search.count_dead(self.tx, replace(self.dead_letter_filter, ambiguous=True)))

@@ -1,7 +1,5 @@
 """The explanation of a delivery's state that the library, the CLI, the API and the console all show."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final

@@ -1,11 +1,10 @@
 """Prometheus scrape handling, and a small metrics server for deployments without the console."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Final
+lazy import socket
 
 from redrive.errors import RedriveError
 from redrive.insight.metrics import CONTENT_TYPE
@@ -54,8 +53,6 @@ class Exporter(ThreadingHTTPServer):
 
     def __init__(self, host: str, port: int, render: Callable[[], str]) -> None:
         if ":" in host:
-            import socket
-
             self.address_family = socket.AF_INET6
         self._scrapes = ScrapeQueue(render)
         super().__init__((host, port), _MetricsHandler)

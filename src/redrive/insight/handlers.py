@@ -1,7 +1,5 @@
 """Statistics, backlog and workers by handler. They cover all tenants, so restricted actors cannot read them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 

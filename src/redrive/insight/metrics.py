@@ -4,8 +4,6 @@ One exporter covers all workers. Counters are stored in the ledger, where worker
 survive restarts.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections import Counter

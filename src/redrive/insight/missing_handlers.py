@@ -1,7 +1,5 @@
 """The check for jobs and schedules whose task or handler was renamed or removed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 
 from redrive.domain.handlers import ALERT, QUEUE_PREFIX, SWEEPS, WEBHOOK, executor_of

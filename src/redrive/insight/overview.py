@@ -3,8 +3,6 @@
 All queries are bounded and use one snapshot. If a tenant is given, other tenants' work is neither read nor counted.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
@@ -39,6 +37,7 @@ from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.failures import latest_success_at
 from redrive.ledger.stats.load import WaitCondition
 from redrive.ledger.tx import Tx
+lazy from redrive.ledger.queries import search
 
 _HISTORY: Final = 3_000
 """Number of deliveries sampled for a history chart."""
@@ -244,8 +243,6 @@ class _Snapshot:
 
     def brief(self) -> SystemSummary:
         """Build the summary that the overview page shows."""
-        from redrive.ledger.queries import search
-
         dead = search.count_bounded(self.tx, DeadLetterFilter(tenant=self.tenant), _MAX_DEAD).count
         summary = self._summarize(CurrentFailures(self.tx, self.now, self.tenant), dead)
         is_fine = summary.cause is OverallStatus.FINE
@@ -253,8 +250,6 @@ class _Snapshot:
 
     def with_destinations(self, limit: int | None) -> SystemSummary:
         """Build the summary with up to ``limit`` unhealthy destinations."""
-        from redrive.ledger.queries import search
-
         survey = DestinationSurvey(self.tx, self.now, self.tenant, self.since, skips_idle=limit is not None)
         ranked = survey.rank(survey.known)
         listed = [standing for standing in ranked if standing.has_problem][:limit]

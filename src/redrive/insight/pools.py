@@ -1,7 +1,5 @@
 """Reports of pools that have waiting deliveries and no worker."""
 
-from __future__ import annotations
-
 from redrive.errors import RedriveError
 from redrive.insight.health.wording import worker_command
 from redrive.ledger.base import Ledger

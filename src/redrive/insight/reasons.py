@@ -1,7 +1,5 @@
 """Reasons that a delivery is not being attempted, most important first."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final

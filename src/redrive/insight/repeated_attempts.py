@@ -1,7 +1,5 @@
 """Grouping of consecutive identical attempts, so that a long retry history stays readable."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import groupby

@@ -1,7 +1,5 @@
 """Status records for the whole system, one tenant or one destination."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 from dataclasses import dataclass

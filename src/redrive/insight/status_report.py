@@ -1,7 +1,5 @@
 """The parts of ``redrive status``, read from one snapshot so that they share their queries."""
 
-from __future__ import annotations
-
 from redrive.insight.failures.records import FailureReport
 from redrive.insight.failures.snapshot import CurrentFailures
 from redrive.insight.health.records import HealthReport

@@ -1,7 +1,5 @@
 """The ledger's size, retention periods and old snapshots, for ``redrive check`` and the console."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from redrive.ledger import checks

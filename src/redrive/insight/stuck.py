@@ -1,7 +1,5 @@
 """A delivery that does not start, and the handlers without a worker."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from redrive.domain.handlers import executor_of

@@ -4,8 +4,6 @@ Queries are read-only and use one snapshot. They use indexes on unfinished deliv
 ledgers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
@@ -42,6 +40,7 @@ from redrive.ledger.stats.load import MAX_SCANNED, WINDOW_US, Live, Load, LoadMe
 from redrive.ledger.stats.throttled import free_capacities
 from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
+lazy from redrive.ledger.queries.search import DeadLetterFilter, count_dead
 
 MAX_WINDOW_US: Final = 6 * 3_600_000_000
 """Retention period of statistics."""
@@ -463,11 +462,6 @@ def _blocker_reason(blocker: WorkBlocker) -> StateReason:
 
 def _dead_letter_reason(tx: Tx, now: int, gate: Gate, names: ScopeFormatter) -> StateReason | None:
     """Summarize a target's dead letters: count, main cause and a command to list them. Return None if none exist."""
-    from redrive.ledger.queries.search import (  # importing SQLAlchemy takes longer than most queries
-        DeadLetterFilter,
-        count_dead,
-    )
-
     dead_filter = {
         GateKind.ALL: DeadLetterFilter(),
         GateKind.DESTINATION: DeadLetterFilter(destination=gate.name),

@@ -1,7 +1,5 @@
 """The interface that the SQLite and PostgreSQL ledgers implement."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol

@@ -3,8 +3,6 @@
 Connections are recognised by class name, so no driver has to be imported.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from redrive.errors import InvalidInput

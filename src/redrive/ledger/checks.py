@@ -1,7 +1,5 @@
 """Results of ``redrive check``, and the checks that both databases share."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final, Literal, NamedTuple
 

@@ -12,8 +12,6 @@ The breaking migration named ``cutover`` is the exception. No release runs both 
 worker stopped instead of ``--finish``.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import shlex
@@ -23,6 +21,7 @@ from functools import cache
 from importlib.resources import files
 from typing import Any, Final, NamedTuple
 
+import redrive
 from redrive.domain.ports import LIVE_US
 from redrive.errors import RUN_INIT_HINT, Conflict, EnvironmentMismatch, LedgerCorrupt, LedgerVersion
 from redrive.ledger.statements import sql
@@ -200,8 +199,6 @@ def environment_mismatch(stored: str, configured: str, where: str) -> Environmen
 
 def refuse_older(workers: Iterable[RunningWorker], todo: Sequence[SchemaMigration], where: str) -> None:
     """Raise :class:`Conflict`, naming the workers, if the ``todo`` migrations would lock out any of these workers."""
-    from redrive import __version__
-
     if cutover_version(todo):
         # No worker of this release starts before the cutover, so each one is older, whatever version it reports.
         if old_workers := list(workers):
@@ -212,9 +209,9 @@ def refuse_older(workers: Iterable[RunningWorker], todo: Sequence[SchemaMigratio
                 hint="stop every process that uses this ledger, run this command again, then start the new release; "
                 f"a killed worker counts as running for {LIVE_US // 1_000_000} s after its last heartbeat",
             )
-    elif old_workers := [worker for worker in workers if is_older(worker.version, __version__)]:
+    elif old_workers := [worker for worker in workers if is_older(worker.version, redrive.__version__)]:
         raise Conflict(
-            f"ledger {where}: cannot finish migrating while workers older than {__version__} are running: "
+            f"ledger {where}: cannot finish migrating while workers older than {redrive.__version__} are running: "
             f"{_name_workers(old_workers)}",
             param="finish",
             hint="stop or upgrade these workers and try again; --force migrates anyway, which stops them",

@@ -3,28 +3,36 @@
 An invalid URL raises :class:`~redrive.errors.ConfigError`. Error messages never contain a password.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from urllib.parse import quote
+
+lazy import psycopg
 
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.migrate import PendingMigrations, Progress, SchemaMigration
-from redrive.ledger.statements import sql
+from redrive.ledger.statements import load_statements, sql
+from redrive.ledger.tx import Tx
 from redrive.process.fork import FORK_LOCK
-
-if TYPE_CHECKING:
-    import psycopg
-
-    from redrive.ledger.base import Ledger
-    from redrive.ledger.checks import CheckResult
-    from redrive.ledger.postgres.connect import PostgresUrl
-    from redrive.ledger.tx import Tx
+lazy from redrive.ledger.base import Ledger
+lazy from redrive.ledger.checks import CheckResult
+lazy from redrive.ledger.postgres import migrate as postgres
+lazy from redrive.ledger.postgres.connect import PostgresUrl, url_sources
+lazy from redrive.ledger.postgres.ledger import PostgresLedger
+lazy from redrive.ledger.postgres.statements import get_statement
+lazy from redrive.ledger.postgres.tx import PsycopgTx
+lazy from redrive.ledger.sqlite import migrate as sqlite
+lazy from redrive.ledger.sqlite.backup import backup as copy_sqlite
+lazy from redrive.ledger.sqlite.clock import LedgerClock, wall_us
+lazy from redrive.ledger.sqlite.connect import connect, path_of, read_schema_version, translate_errors
+lazy from redrive.ledger.sqlite.inherited import hold_inherited_locks, is_open
+lazy from redrive.ledger.sqlite.ledger import SqliteLedger, check_directory
+lazy from redrive.ledger.sqlite.ledger import create as create_sqlite
+lazy from redrive.ledger.sqlite.tx import RawTx
 
 IN_MEMORY_URL: Final = "sqlite:///:memory:"
 _SCHEME: Final = re.compile(r"postgres(?:ql)?(?:\+\w+)?://")
@@ -50,8 +58,6 @@ def create(
     :class:`~redrive.errors.Conflict` unless ``allow_published`` is set, and ``progress`` receives an upgrade's steps.
     """
     if is_postgres(url):
-        from redrive.ledger.postgres import migrate as postgres
-
         with _postgres_connection(url) as (conn, parsed):
             now = None if clock is None else clock()
             return postgres.apply(
@@ -64,23 +70,15 @@ def create(
                 allow_published=allow_published,
                 progress=progress,
             )
-    from redrive.ledger.sqlite.clock import LedgerClock
-    from redrive.ledger.sqlite.ledger import create as create_sqlite
-
     return create_sqlite(url, environment, LedgerClock(clock), finish=finish, force=force)
 
 
 def check_creation(url: str, environment: str, *, allow_published: bool = False) -> bool:
     """Make the checks of :func:`create` without changing anything, and return whether the ledger already exists."""
     if is_postgres(url):
-        from redrive.ledger.postgres import migrate as postgres
-
         with _postgres_connection(url) as (conn, parsed):
             postgres.script(conn, parsed, environment, allow_published=allow_published)
             return postgres.read_schema_version(conn, parsed) > 0
-    from redrive.ledger.sqlite.connect import connect, path_of, read_schema_version
-    from redrive.ledger.sqlite.ledger import check_directory
-
     file = path_of(url)
     check_directory(file)
     if not file.exists():
@@ -97,13 +95,8 @@ def pending_migrations(url: str) -> PendingMigrations:
     the database is not a ledger or its schema is too new.
     """
     if is_postgres(url):
-        from redrive.ledger.postgres import migrate as postgres
-
         with _postgres_connection(url) as (conn, parsed):
             return postgres.pending(conn, parsed)
-    from redrive.ledger.sqlite import migrate as sqlite
-    from redrive.ledger.sqlite.connect import connect, path_of
-
     file = path_of(url)
     with FORK_LOCK, closing(connect(file)) as connection:
         return sqlite.pending(connection, file)
@@ -123,8 +116,6 @@ def migration_script(
     With ``for_subscriber``, return only the schema changes, for a logical replica of a PostgreSQL ledger.
     """
     if is_postgres(url):
-        from redrive.ledger.postgres import migrate as postgres
-
         with _postgres_connection(url) as (conn, parsed):
             return postgres.script(
                 conn,
@@ -137,10 +128,6 @@ def migration_script(
             )
     if for_subscriber:
         raise InvalidInput("--for-subscriber requires a PostgreSQL ledger", param="for_subscriber")
-    from redrive.ledger.sqlite import migrate as sqlite
-    from redrive.ledger.sqlite.clock import wall_us
-    from redrive.ledger.sqlite.connect import connect, path_of
-
     file = path_of(url)
     with FORK_LOCK, closing(connect(file)) as connection:
         return sqlite.script(connection, file, wall_us(), environment, finish=finish, force=force)
@@ -149,14 +136,9 @@ def migration_script(
 def drop(url: str) -> None:
     """Drop a ledger's tables (on PostgreSQL, its whole schema) without confirmation. Intended for tests."""
     if is_postgres(url):
-        from redrive.ledger.postgres.statements import get_statement
-
         with _postgres_connection(url) as (conn, parsed):
             conn.execute(get_statement("schema_drop", parsed.schema).dollar)
         return
-    from redrive.ledger.sqlite.connect import connect, path_of, read_schema_version
-    from redrive.ledger.statements import load_statements
-
     file = path_of(url)
     with FORK_LOCK, closing(connect(file)) as connection:
         if read_schema_version(connection, file):  # otherwise, tables with these names belong to the application
@@ -183,8 +165,6 @@ def backup(url: str, environment: str, copy: Path) -> None:
             param="ledger",
             hint=f"on PostgreSQL: pg_dump --format=custom --schema={schema} --file={copy} and the database's URL",
         )
-    from redrive.ledger.sqlite.backup import backup as copy_sqlite
-
     copy_sqlite(url, environment, copy)
 
 
@@ -193,14 +173,10 @@ def unchecked_reader(url: str) -> Iterator[Tx]:
     """Connect to an existing ledger of any environment and schema version. Each query sees the latest commits."""
     if is_postgres(url):
         from redrive.ledger.postgres import connect as postgres
-        from redrive.ledger.postgres.tx import PsycopgTx
 
         with _postgres_connection(url) as (conn, parsed), postgres.translate_errors(parsed.where):
             yield PsycopgTx(conn, parsed.schema)
         return
-    from redrive.ledger.sqlite.connect import connect, path_of, translate_errors
-    from redrive.ledger.sqlite.tx import RawTx
-
     file = path_of(url)
     with FORK_LOCK, closing(connect(file)) as connection, translate_errors(file):
         yield RawTx(connection)
@@ -216,12 +192,7 @@ def open_ledger(url: str, environment: str, clock: Callable[[], int] | None = No
     """Open the existing ledger at ``url``. It must belong to ``environment`` and be compatible with this release."""
     if is_postgres(url):
         check_url(url)
-        from redrive.ledger.postgres.ledger import PostgresLedger
-
         return PostgresLedger(url, environment, clock)
-    from redrive.ledger.sqlite.clock import LedgerClock
-    from redrive.ledger.sqlite.ledger import SqliteLedger
-
     return SqliteLedger(url, environment, LedgerClock(clock))
 
 
@@ -238,8 +209,6 @@ def check_url(url: str) -> None:
     if is_postgres(url):
         _parse_url(url)
         return
-    from redrive.ledger.sqlite.connect import path_of
-
     path_of(url)
 
 
@@ -249,8 +218,6 @@ def set_url_source(url: str, source: Callable[[], str]) -> None:
     This applies in every schema, but not to other URLs of the database, which may log in as another role. Any thread
     may call ``source``, which returns the URL with its current credentials.
     """
-    from redrive.ledger.postgres.connect import PostgresUrl, url_sources
-
     url_sources[PostgresUrl.parse(url).conninfo] = source
 
 
@@ -258,8 +225,6 @@ def get_url_source(url: str) -> Callable[[], str] | None:
     """Return the function that :func:`set_url_source` registered for the URL, or None."""
     if not is_postgres(url):
         return None
-    from redrive.ledger.postgres.connect import PostgresUrl, url_sources
-
     return url_sources.get(PostgresUrl.parse(url).conninfo)
 
 
@@ -269,8 +234,6 @@ def redact_url(url: str) -> str:
         return f"{url.partition('://')[0]}://{url.partition('://')[2].partition('/')[0].rpartition('@')[2]}"
     if not is_postgres(url):
         return url if url.startswith("sqlite:") else "(invalid ledger URL)"
-    from redrive.ledger.postgres.connect import PostgresUrl
-
     try:
         return PostgresUrl.parse(url).where
     except ConfigError:
@@ -281,8 +244,6 @@ def path(url: str) -> str | None:
     """Return the file path of a SQLite ledger, or None for PostgreSQL."""
     if is_postgres(url):
         return None
-    from redrive.ledger.sqlite.connect import path_of
-
     return str(path_of(url))
 
 
@@ -290,8 +251,6 @@ def with_absolute_path(url: str) -> str:
     """Return the URL with a relative SQLite path resolved against the working directory. Never raises."""
     if is_postgres(url):
         return url
-    from redrive.ledger.sqlite.connect import path_of
-
     with suppress(ConfigError, OSError):  # an invalid URL or missing working directory is reported on open
         return f"sqlite:///{quote(str(path_of(url).absolute()))}"
     return url
@@ -306,8 +265,6 @@ def locate_ledger(url: str, before: str) -> str:
     absolute_url = with_absolute_path(url)
     if absolute_url == before or is_postgres(url):
         return absolute_url
-    from redrive.ledger.sqlite.connect import path_of
-
     with suppress(ConfigError, OSError):
         if Path.cwd() == Path("/") and not path_of(absolute_url).exists() and path_of(before).exists():
             return before
@@ -320,9 +277,6 @@ def reset_after_fork(url: str) -> None:
     This is needed even if the ledger was never opened, because the application may have its own connections.
     """
     if not is_postgres(url):
-        from redrive.ledger.sqlite.connect import path_of
-        from redrive.ledger.sqlite.inherited import hold_inherited_locks
-
         with suppress(ConfigError):
             hold_inherited_locks(path_of(url))
 
@@ -330,9 +284,6 @@ def reset_after_fork(url: str) -> None:
 def has_open_file(url: str) -> bool:
     """Return whether the URL names a SQLite file to which redrive or the application has a connection open."""
     if not is_postgres(url):
-        from redrive.ledger.sqlite.connect import path_of
-        from redrive.ledger.sqlite.inherited import is_open
-
         with suppress(ConfigError):
             return is_open(path_of(url))
     return False
@@ -347,14 +298,10 @@ def canonical_location(url: str) -> str:
     """Return the real path of a SQLite file, or ``HOSTS/DATABASE SCHEMA`` on PostgreSQL."""
     if is_postgres(url):
         return _parse_url(url).place
-    from redrive.ledger.sqlite.connect import path_of
-
     return os.path.realpath(path_of(url))
 
 
 def _parse_url(url: str) -> PostgresUrl:
-    from redrive.ledger.postgres.connect import PostgresUrl
-
     parsed = PostgresUrl.parse(url)
     parsed.check()
     return parsed

@@ -1,7 +1,5 @@
 """The base class of records, for modules that a producer loads. See :mod:`redrive.ledger.records`."""
 
-from __future__ import annotations
-
 from dataclasses import asdict, fields
 from typing import Any
 

@@ -6,8 +6,6 @@ durations unchanged. IDs and policy versions are strings, so no integer exceeds 
 a header or a response body.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, Self

@@ -11,8 +11,6 @@ version per dialect, under ``-- name: x (postgres)`` and ``-- name: x (sqlite)``
 To decide by a row's reason, compare its code, such as ``{transition_code}``. See ``templates/reason_codes.sql``.
 """
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from importlib.resources import files

@@ -1,7 +1,5 @@
 """Formatting of timestamps and durations, and parsing of times with this host's time zone database."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta, tzinfo
 from functools import partial
 from typing import Final
@@ -73,7 +71,7 @@ def time_zone(name: str) -> tzinfo:
         return UTC
     try:
         return ZoneInfo(name)
-    except (ValueError, OSError, LookupError):  # also covers paths and files that are not zone data
+    except ValueError, OSError, LookupError:  # also covers paths and files that are not zone data
         raise InvalidInput(
             f"unknown time zone {name!r}", param="timezone", hint="use an IANA name such as Europe/Berlin"
         ) from None

@@ -1,7 +1,5 @@
 """The interface between a ledger and the duty that advances its locks and sequences."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

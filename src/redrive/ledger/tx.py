@@ -1,7 +1,5 @@
 """The transaction interface shared by all databases and drivers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager
 from typing import Any, Literal, Protocol

@@ -1,7 +1,5 @@
 """The audited read of the arguments of a page of jobs."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import Final

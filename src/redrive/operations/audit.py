@@ -1,7 +1,5 @@
 """Searching, exporting and verifying the audit log."""
 
-from __future__ import annotations
-
 import csv
 import io
 import re

@@ -1,7 +1,5 @@
 """Human-readable descriptions of audit entries."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping

@@ -1,10 +1,8 @@
 """Listing, inspecting and cancelling batches."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from redrive.access.declaration import BY_TENANT, get, operation, post
 from redrive.domain.actor import Role, can_access
@@ -20,12 +18,7 @@ from redrive.ledger.tables import batches
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.batches import BatchMember, BatchRow, BatchView, MemberResult
 from redrive.ledger.tx import Tx
-from redrive.process.deferred_import import DeferredModule
-
-if TYPE_CHECKING:
-    from redrive.access import lookup
-else:
-    lookup = DeferredModule("redrive.access.lookup")
+lazy from redrive.access import lookup
 
 MEMBER_STATES: Final = {state.label: state for state in Disposition}
 _MAX_PAGE: Final = 1000

@@ -1,7 +1,5 @@
 """The view of a ledger that services get during a dry run."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """Inspecting and interrupting long-running attempts."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections import defaultdict

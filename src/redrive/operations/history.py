@@ -1,7 +1,5 @@
 """Timelines of events, destinations and replays."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from typing import Final

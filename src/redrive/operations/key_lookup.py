@@ -5,8 +5,6 @@ would have. It scans the tenants' deliveries instead if there are too many IDs t
 ledger does not remember a handler that never ran.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Sequence
 from typing import Final

@@ -1,6 +1,6 @@
 """Changing rate, concurrency and queue depth limits while workers run."""
 
-from __future__ import annotations
+from __future__ import annotations  # otherwise a method named list hides the builtin in annotations
 
 import logging
 from collections.abc import Mapping, Sequence, Set

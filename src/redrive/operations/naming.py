@@ -1,7 +1,5 @@
 """Conversion between the names that operators type and limit scopes."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 from weakref import WeakKeyDictionary

@@ -1,11 +1,9 @@
 """Operator queries on the ledger and actions on individual deliveries."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, get, operation, post
@@ -43,15 +41,19 @@ from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
 from redrive.operations.arguments import read_arguments
 from redrive.operations.results import JobResult, read_result
-
-if TYPE_CHECKING:
-    from redrive.domain.recovery_rules import RecoveryRules
-    from redrive.ledger.integrity.verify import ClockRepair, IntegrityReport
-    from redrive.ledger.queries.search import Page
-    from redrive.ledger.tables.retention import PurgeCounts, RetentionRules, RetentionView
-    from redrive.operations.hangs import Hangs
-    from redrive.operations.naming import Naming
-    from redrive.operations.pausing import Pausing
+lazy from redrive.domain.recovery_rules import RecoveryRules
+lazy from redrive.ledger.integrity.verify import ClockRepair, IntegrityReport, repair_clock, verify
+lazy from redrive.ledger.maintenance.purge import purge
+lazy from redrive.ledger.queries import search
+lazy from redrive.ledger.queries.error_groups import error_groups
+lazy from redrive.ledger.queries.search import Page
+lazy from redrive.ledger.stats.status import status
+lazy from redrive.ledger.tables.retention import PurgeCounts, RetentionRules, RetentionView, read_progress
+lazy from redrive.operations.hangs import Hangs
+lazy from redrive.operations.key_lookup import find_seqs
+lazy from redrive.operations.naming import Naming
+lazy from redrive.operations.pausing import Pausing
+lazy from redrive.operations.text_search import find_deliveries
 
 PAGE_SIZE = 50
 MAX_PAGE = 1000
@@ -85,7 +87,6 @@ class Operations:
             limit: Page size, from 1 to 1,000.
             actor: User whose permissions apply.
         """
-        from redrive.ledger.queries import search
 
         def query(tx: Tx) -> Page[DeliveryView]:
             start = lookup.resolve_cursor(tx, actor, after)
@@ -120,8 +121,6 @@ class Operations:
             actor: User who will see the result. A viewer searches only keys. Each search of payloads by an ``actor``
                 is recorded in the audit log.
         """
-        from redrive.operations.text_search import find_deliveries
-
         limit = _check_page_size(limit)
         return find_deliveries(self._ledger, text, filters or DeliveryFilter(), after, limit, keys_only, actor)
 
@@ -187,8 +186,6 @@ class Operations:
     def _find_by_key(
         self, text: str, tenants: Collection[str] | None, actor: str, *, scans_if_missing: bool
     ) -> Sequence[DeliveryView]:
-        from redrive.operations.key_lookup import find_seqs
-
         allowed_tenants = (
             tenants_of(actor) if tenants is None else [lookup.resolve_owner(actor, tenant) for tenant in tenants]
         )
@@ -452,22 +449,16 @@ class Operations:
     @property
     def hangs(self) -> Hangs:
         """The interface for inspecting and interrupting hung attempts."""
-        from redrive.operations.hangs import Hangs
-
         return Hangs(self._ledger)
 
     @property
     def pausing(self) -> Pausing:
         """The interface for pausing scopes and holding individual deliveries."""
-        from redrive.operations.pausing import Pausing
-
         return Pausing(self._ledger)
 
     @property
     def naming(self) -> Naming:
         """The interface for resolving scope names."""
-        from redrive.operations.naming import Naming
-
         return Naming(self._ledger)
 
     @operation(Role.VIEWER, "view dead letters", BY_EVENT_TYPE)
@@ -487,7 +478,6 @@ class Operations:
             limit: Page size, from 1 to 1,000.
             actor: User whose permissions apply.
         """
-        from redrive.ledger.queries import search
 
         def query(tx: Tx) -> Page[DeadLetterView]:
             start = lookup.resolve_cursor(tx, actor, after)
@@ -502,8 +492,6 @@ class Operations:
         self, filters: DeadLetterFilter | None = None, *, actor: str = "library"
     ) -> Sequence[DeadLetterCount]:
         """Count the dead letters that :meth:`dead_letters` would list, grouped by destination, cause and category."""
-        from redrive.ledger.queries import search
-
         return self._ledger.read_sync(
             lambda tx: search.count_dead(tx, lookup.search_filters(tx, actor, filters or DeadLetterFilter()))
         )
@@ -513,8 +501,6 @@ class Operations:
         self, filters: DeadLetterFilter | None = None, *, actor: str = "library"
     ) -> Sequence[ErrorGroup]:
         """Group the dead letters that :meth:`dead_letters` would list by handler, exception class and location."""
-        from redrive.ledger.queries.error_groups import error_groups
-
         return self._ledger.read_sync(
             lambda tx: error_groups(tx, lookup.search_filters(tx, actor, filters or DeadLetterFilter()))
         )
@@ -527,8 +513,6 @@ class Operations:
     @operation(Role.VIEWER, "view the ledger's status", endpoint=get("/status", "show_status"))
     def status(self, *, actor: str = "library") -> StatusView:
         """Return a summary of the ledger: delivery counts, due work and anything that blocks it."""
-        from redrive.ledger.stats.status import status
-
         now = self._ledger.estimate()
         return self._ledger.read_sync(lambda tx: status(tx, now))
 
@@ -562,8 +546,6 @@ class Operations:
     @operation(Role.VIEWER, "view ledger retention")
     def retention(self, *, actor: str = "library") -> RetentionView:
         """Return the progress of ledger retention."""
-        from redrive.ledger.tables.retention import read_progress
-
         return self._ledger.read_sync(read_progress)
 
     @operation(Role.OPERATOR, "purge the ledger")
@@ -585,15 +567,11 @@ class Operations:
             dry_run: Count the deliveries without deleting them.
             reason: Explanation for the audit log.
         """
-        from redrive.ledger.maintenance.purge import purge
-
         return purge(self._ledger, rules, actor=actor, limit=limit, dry_run=dry_run, reason=reason)
 
     @operation(Role.VIEWER, "verify the ledger")
     def verify(self, progress: Callable[[int, int], None] | None = None, *, actor: str = "library") -> IntegrityReport:
         """Recompute every delivery's state from its history and report mismatches. Safe while workers run."""
-        from redrive.ledger.integrity.verify import verify
-
         return verify(self._ledger, progress)
 
     @operation(Role.OPERATOR, "repair the clock")
@@ -607,8 +585,6 @@ class Operations:
         Raises:
             Conflict: A worker is running on this host and would restore the incorrect time.
         """
-        from redrive.ledger.integrity.verify import repair_clock
-
         return repair_clock(self._ledger, actor, reason)
 
 

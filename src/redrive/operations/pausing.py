@@ -1,7 +1,5 @@
 """Pausing all work or one handler, destination, tenant or credential scope, and holding individual deliveries."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Final
@@ -149,7 +147,7 @@ class Pausing:
         def query(tx: Tx) -> Count | None:
             try:
                 scope = lookup.resolve_gate(tx, actor, gate)
-            except (Forbidden, NotFound):
+            except Forbidden, NotFound:
                 return None
             if scope.handler is not None:
                 refuse_limit_only_scope(tx, scope)

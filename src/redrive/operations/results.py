@@ -1,7 +1,5 @@
 """Reading and waiting for the results of jobs."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math

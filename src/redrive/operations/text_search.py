@@ -1,7 +1,5 @@
 """The authorized and audited search of keys and payloads."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

@@ -1,13 +1,11 @@
 """Identification of the portal's visitors, by the host application's login or by a single-use link."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
+from typing import Any, Final, NamedTuple, cast
 
 from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
@@ -20,9 +18,7 @@ from redrive.domain.actor import Actor, Role, tenants_of
 from redrive.domain.options import errors_at
 from redrive.domain.values import check_label
 from redrive.errors import ConfigError, Unauthenticated
-
-if TYPE_CHECKING:
-    from redrive.app import Redrive
+lazy from redrive.app import Redrive
 
 SOURCE: Final = "portal"
 _COOKIE_PREFIX: Final = "portal_session_"

@@ -1,7 +1,5 @@
 """The handlers of the portal's forms. Each change ends in a redirect, so that a reload does not repeat it."""
 
-from __future__ import annotations
-
 from starlette.responses import Response
 
 from redrive.errors import InvalidInput

@@ -1,7 +1,5 @@
 """The portal's ASGI application: routing, sign-in and error handling."""
 
-from __future__ import annotations
-
 import logging
 import math
 import secrets
@@ -9,7 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from hashlib import sha256
 from importlib.resources import files
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 from urllib.parse import urlencode
 
 from starlette.concurrency import run_in_threadpool
@@ -41,9 +39,7 @@ from redrive.portal.brand import DEFAULT_COLOR, Brand
 from redrive.portal.context import CustomerContext, FormError, PageContext
 from redrive.portal.embedding import Embedding, is_framed
 from redrive.process.argument_types import constructor_reports_wrong_types
-
-if TYPE_CHECKING:
-    from redrive.app import Redrive
+lazy from redrive.app import Redrive
 
 _log = logging.getLogger("redrive.portal")
 _MAX_FIELDS: Final = 2_000

@@ -1,7 +1,5 @@
 """The product's name, logo and links, and a readable palette derived from its colour."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from importlib.resources.abc import Traversable

@@ -1,10 +1,8 @@
 """The state of one portal request, and the rendering of its response."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import cache
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 from urllib.parse import quote, urlencode
 
 from jinja2 import Environment, PackageLoader, StrictUndefined
@@ -16,9 +14,7 @@ from redrive.portal import formatting, messages
 from redrive.portal.access import ACCOUNT_PARAMETER, Customer
 from redrive.portal.brand import Brand
 from redrive.portal.embedding import is_framed
-
-if TYPE_CHECKING:
-    from redrive.endpoints.service import Endpoints
+lazy from redrive.endpoints.service import Endpoints
 
 
 @cache

@@ -1,7 +1,5 @@
 """The pages that may show the portal in a frame."""
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Template filters for times, durations, HTTP statuses and payloads."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator, Mapping
@@ -47,7 +45,7 @@ def pretty_json(text: str) -> Markup:
         return escape(text[:MAX_SHOWN_CHARS])
     try:
         json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return escape(text)
     return Markup("".join(_json_fragments(text)))  # noqa: S704 - each fragment is escaped
 

@@ -1,7 +1,5 @@
 """Conversion between form fields and the arguments of ``app.endpoints(tenant)``."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -90,7 +88,7 @@ def read_since(form: Mapping[str, str]) -> datetime | str:
     try:
         zone = timezone(-timedelta(minutes=int(form.get("utc_offset") or 0)))
         since = read_instant(form.get("since", ""), "since", zone=zone).astimezone(UTC)
-    except (InvalidInput, ValueError, OverflowError):
+    except InvalidInput, ValueError, OverflowError:
         raise InvalidInput("enter a complete date and time", param="since") from None
     if since > datetime.now(UTC):
         raise InvalidInput("enter a time in the past", param="since")

@@ -1,7 +1,5 @@
 """Text for customers: confirmations, error pages, and the library's errors rewritten as sentences."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Mapping

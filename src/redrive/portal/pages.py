@@ -1,7 +1,5 @@
 """The portal's four pages."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Sequence
 from typing import Final

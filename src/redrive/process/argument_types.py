@@ -5,18 +5,14 @@ database driver has rejected a statement. A call that works therefore pays for n
 arguments differ from their annotations.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import inspect
 import re
-import sys
+from annotationlib import Format, ForwardRef, get_annotations
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from types import CodeType, FunctionType, GeneratorType, UnionType
 from typing import Any, Final, NamedTuple, Union, cast, get_args, get_origin
-
-from annotationlib import Format
 
 from redrive.errors import InvalidInput
 
@@ -34,9 +30,9 @@ def read_signature(function: Callable[..., Any], *, follow_wrapped: bool = True)
 
 
 def parameter_names(function: Callable[..., Any]) -> tuple[str, ...]:
-    """Return the names of a function's positional parameters. Unlike a signature, this triggers no lazy import."""
+    """Return a function's parameter names, except variadic ones. Unlike a signature, this triggers no import."""
     code: CodeType = inspect.unwrap(function).__code__
-    return code.co_varnames[: code.co_argcount]
+    return code.co_varnames[: code.co_argcount + code.co_kwonlyargcount]
 
 
 class WrongArgumentType(InvalidInput, TypeError):
@@ -118,11 +114,12 @@ def _blame_argument(function: Any, args: tuple[Any, ...], kwargs: dict[str, Any]
         bound = read_signature(function).bind(*args, **kwargs)
     except TypeError:  # Python has reported a missing or unknown argument
         return
+    texts = get_annotations(function, format=Format.STRING)
     for name, value in bound.arguments.items():
         parameter = bound.signature.parameters[name]
         values = value if parameter.kind is parameter.VAR_POSITIONAL else (value,)
         for argument in values if parameter.kind is not parameter.VAR_KEYWORD else ():
-            for mismatch in _mismatches(name, parameter.annotation, function.__module__, argument, error):
+            for mismatch in _mismatches(name, texts.get(name), function.__module__, argument, error):
                 is_not_text = mismatch.value is not None and _TEXT.fullmatch(mismatch.annotation)
                 lacks_attribute = mismatch.value is not None and getattr(error, "obj", None) is mismatch.value
                 if is_not_text or lacks_attribute or f"{type(mismatch.value).__name__}'" in str(error):
@@ -134,9 +131,9 @@ def _is_rejected_statement(error: Exception) -> bool:
     return any(base.__name__ == "ProgrammingError" for link in (error, error.__cause__) for base in type(link).__mro__)
 
 
-def _mismatches(name: str, annotation: object, module: str, value: object, error: Exception) -> Iterator[_Mismatch]:
+def _mismatches(name: str, annotation: str | None, module: str, value: object, error: Exception) -> Iterator[_Mismatch]:
     """Yield the parts of a value that differ from an annotation, including the fields of redrive's records."""
-    if not isinstance(annotation, str):
+    if annotation is None:
         return
 
     def compare(hint: Any, member: Any) -> Iterator[_Mismatch]:
@@ -145,15 +142,16 @@ def _mismatches(name: str, annotation: object, module: str, value: object, error
         if not matches:
             yield _Mismatch(name, annotation, member, is_member=member is not value)
         container = matches[-1] if matches else options[0]  # a list often works in place of a tuple
-        if dataclasses.is_dataclass(member) and (home := type(member).__module__).startswith("redrive."):
-            for field in dataclasses.fields(member):
-                yield from _mismatches(field.name, field.type, home, getattr(member, field.name, None), error)
+        if dataclasses.is_dataclass(member) and type(member).__module__.startswith("redrive."):
+            for cls in reversed(type(member).__mro__):
+                for field, text in get_annotations(cls, format=Format.STRING).items():
+                    yield from _mismatches(field, text, cls.__module__, getattr(member, field, None), error)
         elif isinstance(member, Iterable) and (item_hints := get_args(container)):
             is_mapping = get_origin(container) in (dict, Mapping) and isinstance(member, Mapping)
             for item in cast("Mapping[Any, Any]", member).values() if is_mapping else _items(member, error):
                 yield from compare(item_hints[-1 if is_mapping else 0], item)
 
-    yield from compare(_resolve(annotation, module), value)
+    yield from compare(ForwardRef(annotation, module=module).evaluate(format=Format.FORWARDREF), value)
 
 
 def _items(iterable: Iterable[Any], error: Exception) -> Iterable[Any]:
@@ -169,29 +167,7 @@ def _items(iterable: Iterable[Any], error: Exception) -> Iterable[Any]:
 
 def _may_be(value: object, expected: Any) -> bool:
     """Return False only if the value is certainly no instance of ``expected``."""
-    if isinstance(expected, type) and expected.__base__ is _Unimported:
-        return any(base.__name__ == expected.__name__ for base in type(value).__mro__)
     try:
         return isinstance(value, int | float if expected is float else expected)
-    except TypeError:  # Any, a literal, a protocol or a type variable
+    except TypeError:  # Any, a literal, a protocol or an unresolved name
         return True
-
-
-class _Unimported:
-    """Base of the placeholders for classes that a module imports only for type checkers."""
-
-    def __class_getitem__(cls, item: object) -> type:
-        return cls
-
-
-@functools.cache
-def _resolve(annotation: str, module: str) -> Any:
-    """Evaluate an annotation in its module, or return ``Any`` if that is impossible."""
-    placeholders: dict[str, type] = {}
-    while True:
-        try:
-            return eval(annotation, vars(sys.modules[module]), placeholders)  # noqa: S307 - redrive's own source
-        except NameError as error:
-            placeholders[str(error.name)] = type(str(error.name), (_Unimported,), {})
-        except _SYMPTOMS:
-            return Any

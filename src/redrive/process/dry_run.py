@@ -4,8 +4,6 @@ The ledger and the swept databases handle their own transactions. Code with any 
 file, must call :func:`stop_if_dry_run` after its checks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

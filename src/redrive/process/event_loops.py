@@ -1,7 +1,5 @@
 """Starting asyncio event loops, also in a process that gevent has patched."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from importlib import import_module

@@ -4,8 +4,6 @@
 instead, and ``name:n:stop`` sends SIGSTOP. If the variable is unset, a failpoint costs one empty function call.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable

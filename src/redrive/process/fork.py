@@ -1,24 +1,24 @@
 """Fork safety. A forked child has only one thread and cannot use the other threads' locks or connections.
 
-A fork waits until no other thread is inside :data:`FORK_LOCK`. Objects that own threads, connections or locks register
-a reset method with :func:`register_after_fork`.
+A fork waits until no other thread is inside :data:`FORK_LOCK` or is importing one of redrive's modules. Objects that
+own threads, connections or locks register a reset method with :func:`register_after_fork`.
 """
-
-from __future__ import annotations
 
 import _thread
 import concurrent.futures.thread  # noqa: F401 - registers its fork hooks before the first fork
 import contextlib
 import os
 import select
+import sys
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
+from importlib import _bootstrap
 from typing import Any, Final, Protocol
 from weakref import WeakKeyDictionary
 
 from redrive.errors import LedgerError
-from redrive.process.greenlets import unpatched
+from redrive.process.greenlets import is_patched, unpatched
 from redrive.process.unix import IS_UNIX
 
 FORK_TIMEOUT_S: Final = 10.0
@@ -29,6 +29,7 @@ _CHILD_WAIT_MS: Final = 1000
 """Milliseconds that the parent waits for the child's fork hooks to finish."""
 _inherited_objects: list[object] = []
 _current_pid = os.getpid()
+_module_locks: Final[dict[str, Any]] = vars(_bootstrap)["_module_locks"]
 _get_ident: Final[Callable[[], int]] = unpatched("_thread", "get_ident")
 _sleep: Final[Callable[[float], None]] = unpatched("time", "sleep")
 _close: Final[Callable[[int], None]] = unpatched("os", "close")
@@ -100,9 +101,9 @@ class ForkLock:
         while not self._begin_fork(thread_id):
             _sleep(_LOCK_POLL_S)
         deadline = time.monotonic() + FORK_TIMEOUT_S
-        while (is_held := self._is_held_by_others(thread_id)) and time.monotonic() < deadline:
+        while (self._is_held_by_others(thread_id) or _imports_in_other_threads()) and time.monotonic() < deadline:
             _sleep(_LOCK_POLL_S)
-        if not is_held:
+        if not self._is_held_by_others(thread_id):
             self.before_forks.call()
         pipe = None
         if any(self.open_sqlite_checks.call()):
@@ -212,9 +213,26 @@ def wait_for_result[T](future: Future[T]) -> T:
                 ) from None
 
 
+def _imports_in_other_threads() -> list[str]:
+    """Return the modules that other threads are importing as, or on behalf of, one of redrive's modules.
+
+    Any use of a lazy name can start an import. Python locks the module meanwhile, and a forked child that used the same
+    name would wait forever. Only importlib's private table shows those locks.
+    """
+    if is_patched():  # greenlets survive a fork, and finish their imports in the child
+        return []
+    locks = [reference() for reference in _module_locks.copy().values()]
+    owners = {lock.name: lock.owner for lock in locks if lock is not None}
+    threads = {owner for name, owner in owners.items() if name.startswith("redrive.")} - {None, _get_ident()}
+    return [name for name, owner in owners.items() if owner in threads]
+
+
 def _after_fork_in_child() -> None:
     global _current_pid
     _current_pid = os.getpid()
+    for name in _imports_in_other_threads():  # it began just before the fork, or timed out: let the child start again
+        _module_locks.pop(name, None)
+        sys.modules.pop(name, None)
     FORK_LOCK.reset_after_fork()
     _child_callbacks.call()
     FORK_LOCK.signal_child_ready()

@@ -3,8 +3,6 @@
 An application can patch before or after it imports redrive, so nothing here is decided at import time.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

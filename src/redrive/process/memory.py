@@ -1,7 +1,5 @@
 """Measurement of this process's memory."""
 
-from __future__ import annotations
-
 import mmap
 import sys
 from pathlib import Path

@@ -10,8 +10,6 @@ Any other task, thread or process that an owner starts or submits a call to has 
 nothing to do with an owner, such as a web request, has none.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

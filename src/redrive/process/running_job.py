@@ -1,7 +1,5 @@
 """The job or hook that the current task or thread is running, for code below the worker layer."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any, Final

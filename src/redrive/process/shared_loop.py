@@ -4,8 +4,6 @@ It lasts as long as the process, as a worker's loop does, because connection poo
 loop that opened them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import contextvars

@@ -1,7 +1,5 @@
 """Inspection and interruption of another thread, or of the greenlet that gevent runs in its place."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 import threading

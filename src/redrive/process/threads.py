@@ -1,7 +1,5 @@
 """Daemon threads and executors. Unlike ``ThreadPoolExecutor`` threads, they do not block process exit."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

@@ -1,7 +1,5 @@
 """The platform limit: everything that opens a ledger needs a Unix system."""
 
-from __future__ import annotations
-
 import os
 from typing import Final
 

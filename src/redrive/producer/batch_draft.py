@@ -7,8 +7,6 @@ On PostgreSQL, a batch is first offered to the ledger as one request. The operat
 SQLite, when it is too large to hold in memory, and in the rare cases that the ledger declines.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import io
@@ -48,6 +46,7 @@ from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB, Producer, webhook_targets
 from redrive.producer.results import created_jobs, to_jobs
 from redrive.worker.parent_tenant import parent_tenant
+lazy from redrive.ledger.postgres.connect import PostgresUrl
 
 CHUNK_SIZE: Final = 1000
 _MAX_JOINED_MIB: Final = 2
@@ -385,11 +384,8 @@ class BatchDraft:
         def run(tx: Tx, now: int) -> int:
             with tx.savepoint():
                 result = operation(tx, now)
-            if tx.dialect == "postgres":
-                from redrive.ledger.postgres.connect import PostgresUrl
-
-                if PostgresUrl.parse(self._producer.url).notify:
-                    tx.rows(sql("batch_notify"))
+            if tx.dialect == "postgres" and PostgresUrl.parse(self._producer.url).notify:
+                tx.rows(sql("batch_notify"))
             return result
 
         return run

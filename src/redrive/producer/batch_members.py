@@ -1,7 +1,5 @@
 """Record the jobs that an enqueue created or matched as the members of a batch."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import NamedTuple

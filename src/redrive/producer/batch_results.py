@@ -1,14 +1,10 @@
 """The selection of members' return values, shared by the library and the API client."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from redrive.errors import JobCancelled, JobFailed, ResultTimeout, ResultUnavailable
-
-if TYPE_CHECKING:
-    from redrive.ledger.tables.batches import MemberResult
+lazy from redrive.ledger.tables.batches import MemberResult
 
 
 def return_values(results: Iterable[MemberResult], handler: str | None, only_successful: bool) -> Iterator[Any]:

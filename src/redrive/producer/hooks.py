@@ -1,21 +1,17 @@
 """Registration of an application's middleware and hooks."""
 
-from __future__ import annotations
-
 import contextlib
 import inspect
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from redrive.errors import ConfigError
 from redrive.process.argument_types import read_signature
+from redrive.worker.context import Context
 from redrive.worker.middleware import Middleware, name_of
-
-if TYPE_CHECKING:
-    from redrive.ledger.records import DeadLetterView
-    from redrive.producer.job_spec import JobSpec
-    from redrive.worker.context import Context
+lazy from redrive.ledger.records import DeadLetterView
+lazy from redrive.producer.job_spec import JobSpec
 
 Hook = Callable[..., object]
 

@@ -1,7 +1,5 @@
 """The tenant of work that is created without one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

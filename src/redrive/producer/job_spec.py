@@ -1,7 +1,5 @@
 """Job specifications, which are fully validated before the ledger is accessed."""
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Enqueuing a large batch in parts, so that jobs are prepared while the ledger writes the previous part."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 

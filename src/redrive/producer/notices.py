@@ -1,7 +1,5 @@
 """Durable notices, which report changes in endpoints' health and in alerts."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from redrive.domain.identity import UNIQUE

@@ -1,7 +1,5 @@
 """Enqueuing and publishing, in a separate transaction or in the caller's (the outbox pattern)."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy
@@ -15,10 +13,11 @@ from datetime import datetime, timedelta
 from functools import partial
 from operator import attrgetter
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, Final, Protocol, Self, Unpack, cast
+from typing import Any, Final, Protocol, Self, Unpack, cast
 
 from redrive import tracing
 from redrive.domain.actor import DEFAULT_TENANT
+from redrive.domain.delivery import EnqueueResult, NewDelivery, PublishResult
 from redrive.domain.identity import UNIQUE, Key, Unique, from_text
 from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn
 from redrive.domain.ordering import OnDead, OrderKey
@@ -32,7 +31,6 @@ from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.sqlite.clock import wall_us
 from redrive.process import fork
 from redrive.process.argument_types import ReportsWrongTypes
-from redrive.process.deferred_import import DeferredModule
 from redrive.process.dry_run import current_dry_run
 from redrive.process.greenlets import PatchSafeLock
 from redrive.process.ownership import own_job
@@ -44,18 +42,15 @@ from redrive.producer.large_batch import LARGE_BATCH, LargeBatch
 from redrive.producer.registered_policies import preload_policies, registered_policy
 from redrive.producer.rejections import RejectionCounter
 from redrive.producer.results import Job, Publication, has_conflict, to_jobs, to_publications, with_state_reader
+from redrive.worker.jobs import JobHandler
 from redrive.worker.middleware import Chain
 from redrive.worker.parent_tenant import require_tenant
-
-if TYPE_CHECKING:
-    from redrive.domain.delivery import EnqueueResult, NewDelivery, PublishResult
-    from redrive.domain.policy import Policy
-    from redrive.ledger.lifecycle import unset_fields
-    from redrive.ledger.records import DeliveryView
-    from redrive.webhooks.publish import Event
-    from redrive.worker.jobs import JobHandler
-else:
-    unset_fields = DeferredModule("redrive.ledger.lifecycle.unset_fields")
+lazy from redrive.ledger.lifecycle import unset_fields
+lazy from redrive.ledger.records import DeliveryView
+lazy from redrive.operations.dry_run import DryRunLedger
+lazy from redrive.operations.results import read_state
+lazy from redrive.webhooks.publish import Event
+lazy from redrive.webhooks.secrets import resolve_setting
 
 MIB: Final = 1024 * 1024
 FAST_CLOSE_TIMEOUT_S: Final = 0.5
@@ -279,8 +274,6 @@ class Producer(ReportsWrongTypes):
         """Replace a reference with the URL that it contains. A plain URL needs no import of the webhook package."""
         if not str(value).startswith(("env:", "file:")):
             return value
-        from redrive.webhooks.secrets import resolve_setting
-
         return resolve_setting(value, name)
 
     def _refuse_conflicts(self) -> None:
@@ -311,8 +304,6 @@ class Producer(ReportsWrongTypes):
                     self._ledger = ledger
                     self._place, self._in_use = resolved_url, True
         if (report := current_dry_run()) is not None:
-            from redrive.operations.dry_run import DryRunLedger
-
             return cast("Ledger", DryRunLedger(ledger, report))
         return ledger
 
@@ -530,8 +521,6 @@ class Producer(ReportsWrongTypes):
 
     def _read_state(self, delivery_id: str) -> str:
         """Return a job's current state, as the framework's open transaction sees it. Raises :class:`NotFound`."""
-        from redrive.operations.results import read_state
-
         return self.ledger.lookup_sync(partial(read_state, delivery_id), self.current_transaction())
 
     def _job_request(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> EnqueueRequest:

@@ -1,7 +1,5 @@
 """The retry policies of other applications' handlers, cached so that a busy producer makes no extra round trips."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable
 from functools import partial

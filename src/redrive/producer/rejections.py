@@ -1,7 +1,5 @@
 """In-memory counts of rejected calls, flushed to the ledger with a later write."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections.abc import Callable, Iterator, Mapping

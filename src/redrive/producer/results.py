@@ -1,7 +1,5 @@
 """Return values and errors of enqueuing and publishing."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final

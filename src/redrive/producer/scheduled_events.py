@@ -1,7 +1,5 @@
 """The runs of schedules that publish an event. Each run is one delivery to the schedule's destination."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

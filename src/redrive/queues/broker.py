@@ -1,7 +1,5 @@
 """Access to a ticket queue with the same timeouts and errors on every broker."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import importlib
@@ -44,7 +42,7 @@ class TicketBroker:
         try:
             queue_class = getattr(adapter, _QUEUE_CLASSES[url.kind])
             self._queue: TicketQueue = queue_class(url.address, url.queue or f"redrive.tickets.{environment}")
-        except (ValueError, TypeError, SyntaxError, OSError):  # the message may quote a secret
+        except ValueError, TypeError, SyntaxError, OSError:  # the message may quote a secret
             raise ConfigError(
                 f"mechanism {url.where} has an option that the {url.kind} client rejects",
                 param="mechanism",

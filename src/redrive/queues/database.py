@@ -4,8 +4,6 @@ An idle worker wakes on a commit in this process, a change by another process, t
 does not guarantee that work is available.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -1,7 +1,5 @@
 """Tickets in a RabbitMQ queue."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Tickets in a Redis or Valkey list."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from redis.asyncio import Redis

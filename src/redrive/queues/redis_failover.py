@@ -4,8 +4,6 @@ A demoted primary keeps its clients connected and refuses their writes. Only a n
 through the host name or proxy in the URL.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from redis.exceptions import ReadOnlyError, ResponseError

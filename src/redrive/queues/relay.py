@@ -1,7 +1,5 @@
 """The relay, which watches the ledger on behalf of idle workers and sends tickets when work is due."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

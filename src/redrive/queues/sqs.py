@@ -1,7 +1,5 @@
 """Tickets in an SQS standard queue."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from typing import Any, Final

@@ -4,8 +4,6 @@ A ticket means "one worker, claim now". It names no delivery, so a lost ticket o
 causes an empty claim.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

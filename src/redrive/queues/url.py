@@ -1,7 +1,5 @@
 """Parsing of the ``mechanism`` setting."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from typing import Final

@@ -12,22 +12,8 @@
 Works with any Standard Webhooks sender and needs no ledger. SQLAlchemy is imported only when you use ``Inbox``.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from redrive.receiver.message import DUPLICATE, Message, sign, verify
 from redrive.webhooks.signing import SignatureInvalid
-
-if TYPE_CHECKING:
-    from redrive.receiver.inbox import Inbox
+lazy from redrive.receiver.inbox import Inbox
 
 __all__ = ["DUPLICATE", "Inbox", "Message", "SignatureInvalid", "sign", "verify"]
-
-
-def __getattr__(name: str) -> object:
-    if name != "Inbox":
-        raise AttributeError(f"module 'redrive.receiver' has no attribute {name!r}")
-    from redrive.receiver.inbox import Inbox
-
-    return Inbox

@@ -4,8 +4,6 @@ Each message ID is inserted under a unique constraint. If two copies arrive at o
 transaction. It is a duplicate if that transaction commits, and is processed if it rolls back.
 """
 
-from __future__ import annotations
-
 import itertools
 import time
 from collections.abc import Callable, Iterator
@@ -33,6 +31,7 @@ from redrive.ledger.callers import (
 from redrive.process.argument_types import constructor_reports_wrong_types
 from redrive.receiver.message import ReusableId
 from redrive.webhooks.signing import TOLERANCE_S
+lazy from redrive.ledger.postgres.connect import get_sqlstate
 
 TABLE: Final = "redrive_inbox"
 KEEP: Final = "365d"
@@ -243,8 +242,6 @@ def _explain_missing_table() -> Iterator[None]:
     try:
         yield
     except Exception as exc:
-        from redrive.ledger.postgres.connect import get_sqlstate
-
         if get_sqlstate(exc) == "42P01" or f"no such table: {TABLE}" in str(exc):
             exc.add_note(
                 f"hint: create {TABLE} with inbox.create(connection), with your own tables by Inbox(metadata=...), or "

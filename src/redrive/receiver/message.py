@@ -1,7 +1,5 @@
 """Verification of webhook requests from any web framework, and signing of requests for tests."""
 
-from __future__ import annotations
-
 import json
 import re
 import time
@@ -144,7 +142,7 @@ def _relevant_headers(headers: Any) -> dict[str, str]:
             (_header_name(name), value) for name, value in (headers.items() if hasattr(headers, "items") else headers)
         ]
         return {name: _to_text(value) for name, value in pairs if name in _RELEVANT_HEADERS}
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise InvalidInput(
             "headers must be a mapping of names to text, or pairs", param="headers", hint="pass request.headers"
         ) from None

@@ -1,7 +1,5 @@
 """Checks for starting and resuming a replay."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any

@@ -4,8 +4,6 @@ A recovery lifts only the scopes that its filters name. Recovering one handler t
 paused for another reason, and recovering one tenant never ends a pause of all work.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple, Self
@@ -104,5 +102,5 @@ def resume_commands(tx: Tx, blocking: Iterable[PauseView], actor: str) -> Iterat
 def _may_control(tx: Tx, actor: str, gate: Gate) -> bool:
     try:
         return lookup.resolve_gate(tx, actor, gate) == gate
-    except (Forbidden, NotFound):
+    except Forbidden, NotFound:
         return False

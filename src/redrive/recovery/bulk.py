@@ -1,7 +1,5 @@
 """Retry or cancel many unfinished deliveries. A preview runs the same rules as the action, without writing."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """The preview or result of a bulk retry or cancellation, and its description for the CLI and the console."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final

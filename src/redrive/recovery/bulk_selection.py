@@ -1,7 +1,5 @@
 """Select unfinished deliveries for a bulk action, in batches of bounded size."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import fields, replace
 from functools import partial
@@ -23,6 +21,7 @@ from redrive.ledger.queries.criteria import (
 )
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Tx, int_array
+lazy from redrive.ledger.queries.builder import oldest_seqs
 
 Deliveries = DeliveryFilter | Sequence[str]
 """A filter, or a list of delivery IDs."""
@@ -133,8 +132,6 @@ def batches(
             sorted(ledger.read_sync(partial(lookup.resolve_deliveries, actor=actor, delivery_ids=deliveries)))
         )
         return
-    from redrive.ledger.queries.builder import oldest_seqs
-
     until = deliveries.accepted_until
     filters = replace(
         deliveries,

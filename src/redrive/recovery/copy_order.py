@@ -1,7 +1,5 @@
 """Order a plan's originals by their sequences, so that each sequence's copies are created in order."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from itertools import batched

@@ -1,7 +1,5 @@
 """Planning the replays and resends that publish copies of imported messages. ``copy_release.py`` runs them."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

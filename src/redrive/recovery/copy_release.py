@@ -4,8 +4,6 @@ Closing a dead letter is final, and a halt cancels the copies that have not star
 original open, and out of other plans, until its copy has a result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 

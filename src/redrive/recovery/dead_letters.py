@@ -1,7 +1,5 @@
 """Handling dead letters without a replay: acknowledging, discarding, correcting and exporting them."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -55,6 +53,7 @@ from redrive.recovery.preview import (
     selection_digest,
 )
 from redrive.recovery.renewals import automatic_caller, count_correction
+lazy from redrive.ledger.queries import search
 
 DISCARDED: Final = "discarded"
 CORRECTED: Final = "corrected"
@@ -124,7 +123,6 @@ class DeadLetters:
             limit: Maximum number to return, from 1 to 1,000.
             actor: User whose permissions apply.
         """
-        from redrive.ledger.queries import search
 
         def query(tx: Tx) -> Sequence[DeadLetterView]:
             key = destination and lookup.destination_key(tx, actor, destination, tenant, handler)

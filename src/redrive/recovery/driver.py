@@ -1,7 +1,5 @@
 """Steps all live replays, each when its next step is due."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import NamedTuple
 

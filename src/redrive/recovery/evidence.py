@@ -1,7 +1,5 @@
 """Pre-flight checks that search the ledger for evidence that the cause of a failure was fixed."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Reading dead letters together with their payloads, one bounded page at a time."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Callable, Iterator
@@ -15,6 +13,7 @@ from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import DeadLetterView, Record
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
+lazy from redrive.ledger.queries import search
 
 PAGE_SIZE: Final = 500
 PAGE_BYTES: Final = 4 * 2**20
@@ -43,8 +42,6 @@ def iter_export(read_page: Callable[[str | None], ExportPage]) -> Iterator[dict[
 
 def read_page(tx: Tx, filters: DeadLetterFilter, after: str | None, actor: str) -> ExportPage:
     """Read the matching dead letters that follow the cursor ``after``, newest first."""
-    from redrive.ledger.queries import search  # importing SQLAlchemy doubles CLI startup time
-
     filters, after = lookup.search_filters(tx, actor, filters), lookup.resolve_cursor(tx, actor, after)
     page, next_cursor = search.search_dead_with_seqs(tx, filters, after, PAGE_SIZE)
     items: list[dict[str, Any]] = []

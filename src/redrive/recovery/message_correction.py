@@ -1,7 +1,5 @@
 """Correcting the body of an imported message. Its headers, properties, routing key and group stay unchanged."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The reasons that a running replay cannot proceed at its rate, and the sequences that a stopped one keeps waiting."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final

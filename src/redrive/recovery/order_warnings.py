@@ -1,7 +1,5 @@
 """A preview's warnings about deliveries that would run out of their sequence's order."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

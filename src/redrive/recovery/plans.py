@@ -1,7 +1,5 @@
 """Replay plans. A plan is an immutable set of dead letters, so an approval covers exactly the author's selection."""
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Replay previews: eligible dead letters, reasons for exclusion, and pre-flight checks."""
 
-from __future__ import annotations
-
 import hashlib
 import shlex
 from collections import Counter
@@ -60,6 +58,7 @@ from redrive.recovery.evidence import FailureBaseline, PreflightResult, collect_
 from redrive.recovery.order_warnings import OrderWarnings
 from redrive.recovery.renewals import count_replays
 from redrive.recovery.task_duplicates import TaskDuplicates
+lazy from redrive.ledger.queries import search
 
 MAX_PLAN_SIZE: Final = 1_000_000
 """Maximum number of dead letters in a plan."""
@@ -287,8 +286,6 @@ def restrict_selection(tx: Tx, selection: Selection, actor: str) -> Selection:
 
 def selected_pages(tx: Tx, selection: Selection, actor: str = "library") -> Iterator[list[tuple[int, DeadLetterView]]]:
     """Yield pages of (delivery seq, dead letter) for a result of :func:`restrict_selection`, newest first."""
-    from redrive.ledger.queries import search
-
     after: str | None = None
     while True:
         page, after = search.search_dead_with_seqs(tx, selection.filter, after, _PAGE_SIZE)
@@ -309,8 +306,6 @@ def non_dead_deliveries(
 
     The delivery is None if ledger retention has deleted it.
     """
-    from redrive.ledger.queries import search
-
     for seq in search.resolve_seqs(tx, selection.deliveries or ()):
         if seq in dead:
             continue

@@ -1,7 +1,5 @@
 """Sentences about a replay preview that the CLI and the console share."""
 
-from __future__ import annotations
-
 from redrive.domain.recovery import MAX_GENERATIONS
 
 

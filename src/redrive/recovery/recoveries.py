@@ -3,8 +3,6 @@
 The rules are those of ``bulk`` and ``plans``. This module only fixes the selection in time and orders the steps.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import time

@@ -1,7 +1,5 @@
 """The preview and the result of a recovery."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Operators start, halt, resume and end a replay. Workers, and any process that wa
 transaction at a time (see ``steps.py``).
 """
 
-from __future__ import annotations
-
 import shlex
 import threading
 import time
@@ -146,7 +144,7 @@ class Releases:
             if state == ReplayState.RELEASING:
                 try:
                     halted[redrive_id] = self._stop(redrive_id, reason, actor)
-                except (Conflict, NotFound):
+                except Conflict, NotFound:
                     continue  # already ended or halted, or outside the actor's scope
                 except LedgerBusy as exc:
                     busy_error = exc

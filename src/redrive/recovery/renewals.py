@@ -4,8 +4,6 @@ Replays, endpoints' recoveries and corrections that keep the payload all count t
 exceed it without evidence of a fix, because they would otherwise retry a failure forever.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection
 from typing import Final

@@ -3,8 +3,6 @@
 A resend is a replay whose items are events instead of dead letters. It shares the plan, approval and pacing code.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -45,6 +43,7 @@ from redrive.recovery.copy_order import sort_original_ids
 from redrive.recovery.obstacles import ReleaseCandidate
 from redrive.recovery.order_warnings import RESEND_WARNING
 from redrive.recovery.preview import MAX_LISTED, MAX_PLAN_SIZE, PlanPreview, PreviewGroup, selection_digest
+lazy from redrive.ledger.queries import events, search
 
 FILTERS: Final = ("tenant", "destination", "event_type", "event_id", "since", "until")
 OVERRIDES: Final = ("include_received", "doubts_settled")
@@ -273,8 +272,6 @@ def _copies_in_order(tx: Tx, matches: Sequence[_Match]) -> tuple[ResendItem, ...
 
 def _matches(tx: Tx, now: int, selection: Resend, actor: str) -> Iterator[_Match]:
     """Yield the selected deliveries, or the selected events of a backfill."""
-    from redrive.ledger.queries import events, search  # importing SQLAlchemy doubles CLI startup time
-
     if selection.deliveries:
         for delivery_id in dict.fromkeys(selection.deliveries):
             yield _match_from_delivery(timeline.load_delivery(tx, lookup.resolve_delivery(tx, actor, delivery_id)))

@@ -3,8 +3,6 @@
 The threshold is stored only in the audit log, where the newest entry applies, so it cannot change without a record.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Final

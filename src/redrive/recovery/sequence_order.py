@@ -1,7 +1,5 @@
 """Compare a replay's unreleased items with the order of their sequences."""
 
-from __future__ import annotations
-
 from redrive.errors import Conflict
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.redrives import RedriveView

@@ -4,8 +4,6 @@ Each step locks the single row that stores the replay's progress, so a crash los
 twice.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Finds the dead letters in a preview whose Celery task or BullMQ job runs through another dead letter."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from redrive.ledger.tables import redrives

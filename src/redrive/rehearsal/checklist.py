@@ -1,7 +1,5 @@
 """The rehearsal's checklist, and the loop that runs it."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterable
 from functools import partial

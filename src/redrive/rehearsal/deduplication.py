@@ -1,7 +1,5 @@
 """The test of a real receiver: one event, sent twice."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from redrive.app import Redrive

@@ -1,7 +1,5 @@
 """Checks of single deliveries: success, rejection, lost responses and worker failures. Each yields its evidence."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from typing import Final

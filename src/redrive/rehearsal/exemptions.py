@@ -1,7 +1,5 @@
 """Exemption of the rehearsal's tenants and destinations from the limits named ``*``, which could stall its checks."""
 
-from __future__ import annotations
-
 from redrive.app import Redrive
 from redrive.domain.gates import inheriting_scopes
 from redrive.domain.handlers import WEBHOOK

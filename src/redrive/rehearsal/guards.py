@@ -1,7 +1,5 @@
 """Guards for a running rehearsal: one run per ledger, and no interruption halfway through a step."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import threading

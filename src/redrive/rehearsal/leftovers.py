@@ -1,7 +1,5 @@
 """Cleanup after a rehearsal. It relies only on the ledger, so it also works for a run that was killed."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from functools import partial

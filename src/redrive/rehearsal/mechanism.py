@@ -1,7 +1,5 @@
 """The check of the worker mechanism, on a ticket queue that real workers do not use."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator

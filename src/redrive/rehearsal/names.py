@@ -1,7 +1,5 @@
 """The reserved names that separate a rehearsal from real work."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from redrive.domain.actor import Actor, Role

@@ -1,7 +1,5 @@
 """Checks of the metrics and logs that a rehearsal produces. Each yields its evidence."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The checks that follow one outage from its first failure to a completed replay, in order."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Starting, stopping and killing a rehearsal's worker processes."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """A loopback webhook receiver that deduplicates by delivery ID and fails on request."""
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import json

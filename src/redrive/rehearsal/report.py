@@ -1,7 +1,5 @@
 """The results of a rehearsal, as JSON and JUnit XML."""
 
-from __future__ import annotations
-
 import enum
 import time
 from collections.abc import Callable, Iterable, Sequence

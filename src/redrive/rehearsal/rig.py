@@ -1,7 +1,5 @@
 """The receiver, destinations and workers that a rehearsal's checks share."""
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Callable

@@ -4,8 +4,6 @@ The process runs no ledger-wide maintenance, such as schedules, replays, retenti
 from stdin and stops when stdin closes, so it also stops if the rehearsal is killed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

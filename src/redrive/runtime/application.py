@@ -1,37 +1,34 @@
 """The interface that the worker runtime needs from an application."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from threading import Event
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
-if TYPE_CHECKING:
-    from redrive.bridge.settings import QueueSettings
-    from redrive.cleanup.runs.late_jobs import LateJobs
-    from redrive.config.alert_target import AlertTarget
-    from redrive.domain.delivery import NewDelivery
-    from redrive.domain.gates import Gate, Limit
-    from redrive.domain.policy import Policy
-    from redrive.domain.schedule import Schedule
-    from redrive.erasure.engine import TenantEraser
-    from redrive.ledger.base import Ledger
-    from redrive.ledger.tables.retention import RetentionRules
-    from redrive.operations.limits import Limits
-    from redrive.operations.operator_api import Operations
-    from redrive.producer.hooks import Hooks
-    from redrive.producer.results import Job, Publication
-    from redrive.recovery.releases import Releases
-    from redrive.scheduling.runs import InsertRuns, ScheduledRun
-    from redrive.webhooks.destinations import Destinations
-    from redrive.webhooks.endpoint_template import EndpointTemplate
-    from redrive.webhooks.guard import AddressPolicy
-    from redrive.webhooks.handler import Confirm
-    from redrive.webhooks.service_options import ServiceDeclaration
-    from redrive.webhooks.signing_config import SigningConfig
-    from redrive.worker.jobs import JobHandler
-    from redrive.worker.settings import WorkerSettings
+lazy from redrive.bridge.settings import QueueSettings
+lazy from redrive.cleanup.runs.late_jobs import LateJobs
+lazy from redrive.config.alert_target import AlertTarget
+lazy from redrive.domain.delivery import NewDelivery
+lazy from redrive.domain.gates import Gate, Limit
+lazy from redrive.domain.policy import Policy
+lazy from redrive.domain.schedule import Schedule
+lazy from redrive.erasure.engine import TenantEraser
+lazy from redrive.ledger.base import Ledger
+lazy from redrive.ledger.tables.retention import RetentionRules
+lazy from redrive.operations.limits import Limits
+lazy from redrive.operations.operator_api import Operations
+lazy from redrive.producer.hooks import Hooks
+lazy from redrive.producer.results import Job, Publication
+lazy from redrive.recovery.releases import Releases
+lazy from redrive.scheduling.runs import InsertRuns, ScheduledRun
+lazy from redrive.webhooks.destinations import Destinations
+lazy from redrive.webhooks.endpoint_template import EndpointTemplate
+lazy from redrive.webhooks.guard import AddressPolicy
+lazy from redrive.webhooks.handler import Confirm
+lazy from redrive.webhooks.service_options import ServiceDeclaration
+lazy from redrive.webhooks.signing_config import SigningConfig
+lazy from redrive.worker.jobs import JobHandler
+lazy from redrive.worker.settings import WorkerSettings
 
 
 class SweepScheduleHost(Protocol):

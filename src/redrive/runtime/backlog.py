@@ -1,9 +1,6 @@
 """Queries about an application's remaining work. All of them block."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from redrive.domain.envelope import CURRENT_VERSION
 from redrive.ledger.records import NONE, Count, Record
@@ -13,9 +10,7 @@ from redrive.ledger.tx import Tx
 from redrive.process.event_loops import run_coroutine
 from redrive.webhooks.handler import WebhookHandler
 from redrive.worker.pool_routes import PoolRoutes
-
-if TYPE_CHECKING:
-    from redrive.runtime.application import Application
+lazy from redrive.runtime.application import Application
 
 
 @dataclass(frozen=True, slots=True)

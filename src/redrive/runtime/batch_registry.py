@@ -1,26 +1,19 @@
 """The application's methods that create and find batches."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterable, Iterable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from redrive.domain.identity import UNIQUE, Key, Unique, from_text, to_text
 from redrive.errors import NotFound
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.batches import PREFIX, get_batch
 from redrive.operations.batches import Batches
-from redrive.process.deferred_import import DeferredModule
 from redrive.producer.job_spec import JobSpec, check_callback_keys
 from redrive.producer.producer import Producer
 from redrive.tasks.batch import Batch
 from redrive.worker.context import current_context
-
-if TYPE_CHECKING:
-    from redrive.producer import batch_draft
-else:
-    batch_draft = DeferredModule("redrive.producer.batch_draft")
+lazy from redrive.producer import batch_draft
 
 
 class BatchRegistry(Producer):

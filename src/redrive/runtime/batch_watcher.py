@@ -1,7 +1,5 @@
 """The duty that advances batches whose watched member has changed, which enqueues their callbacks."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -1,7 +1,5 @@
 """Saves and loads the checkpoints of running jobs."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Keeps the leases of an isolated child that cannot send heartbeats, as while its job holds the GIL."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import logging

@@ -1,7 +1,5 @@
 """A worker's requests to the process of a running ``isolate=True`` job: for a sample of its stack, or to stop."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socket

@@ -1,23 +1,19 @@
 """The isolated child processes of one run of a worker."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from redrive.domain.handlers import WEBHOOK
 from redrive.errors import LedgerError
 from redrive.ledger.stats.startable import is_isolated_work_paused
 from redrive.process.threads import to_daemon_thread
 from redrive.runtime import isolation
-
-if TYPE_CHECKING:
-    from redrive.runtime.application import Application
-    from redrive.worker.engine import Worker
+lazy from redrive.runtime.application import Application
+lazy from redrive.worker.engine import Worker
 
 _PAUSE_CHECK_S: Final = 1.0
 """Minimum seconds between checks of whether the deliveries that need isolation are paused."""

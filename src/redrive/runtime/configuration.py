@@ -4,8 +4,6 @@ The settings can change after the application is created: ``manage.py redrive`` 
 them. So the application records the values that the settings have replaced, and restores them first.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Callable, Iterator, Mapping

@@ -1,29 +1,25 @@
 """Starts and stops a worker's queue consumers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from redrive.bridge.adapters import open_broker
+from redrive.bridge.broker import ReceivedMessage
 from redrive.bridge.consumer import Consumer
 from redrive.bridge.health import statuses
 from redrive.bridge.incoming import MessageReader
+from redrive.bridge.settings import QueueSettings
+from redrive.domain.delivery import NewDelivery
 from redrive.errors import RedriveError
 from redrive.ledger.maintenance.queue_stops import StopRecorder
 from redrive.process.threads import to_daemon_thread
 from redrive.producer.job_spec import JobSpec, prepare_job
+from redrive.worker.jobs import JobHandler
 from redrive.worker.registration import run_unless_stopped
-
-if TYPE_CHECKING:
-    from redrive.bridge.broker import ReceivedMessage
-    from redrive.bridge.settings import QueueSettings
-    from redrive.domain.delivery import NewDelivery
-    from redrive.runtime.application import Application
-    from redrive.worker.jobs import JobHandler
+lazy from redrive.runtime.application import Application
 
 _WAIT_S: Final = 20.0
 """Seconds that a receive waits for a message. This is the longest poll that SQS allows."""

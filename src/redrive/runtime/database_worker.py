@@ -1,20 +1,15 @@
 """How a worker without a broker learns of new work. :class:`TicketWorker` is its counterpart with one."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
 
 from redrive.ledger.maintenance.signals import read_signals
 from redrive.ledger.opening import is_postgres
 from redrive.queues.database import DatabaseMechanism
 from redrive.worker.maintenance import MaintenanceTask, on_signals
-
-if TYPE_CHECKING:
-    from redrive.runtime.application import Application
-    from redrive.worker.engine import Worker
+lazy from redrive.runtime.application import Application
+lazy from redrive.worker.engine import Worker
 
 
 class DatabaseWorker:

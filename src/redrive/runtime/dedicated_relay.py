@@ -1,12 +1,9 @@
 """``redrive worker relay``: the relay role in a process that runs no deliveries, so that workers can scale to zero."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets
 from functools import partial
-from typing import TYPE_CHECKING
 
 from redrive.errors import ConfigError, LedgerError, RedriveError
 from redrive.ledger.migrate import check_running
@@ -14,6 +11,7 @@ from redrive.ledger.stats.duties import DutyRole
 from redrive.process.threads import to_daemon_thread
 from redrive.queues.broker import TicketBroker
 from redrive.queues.url import DATABASE
+from redrive.runtime.application import Application
 from redrive.runtime.hook_runner import HookRunner
 from redrive.runtime.periodic import DutyHost, check_schedules, create_duties
 from redrive.runtime.probe_reports import ProbeReporter
@@ -27,9 +25,6 @@ from redrive.worker.heartbeat import Heartbeat
 from redrive.worker.reaper import reap
 from redrive.worker.registration import Registration
 from redrive.worker.tally import WorkerStatistics
-
-if TYPE_CHECKING:
-    from redrive.runtime.application import Application
 
 
 def run(app: Application, probe_fd: int | None = None) -> None:

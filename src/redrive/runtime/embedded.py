@@ -1,7 +1,5 @@
 """Workers that run in the application's own event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,21 +1,19 @@
 """Binding an application to a SQLAlchemy engine."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 from collections.abc import Iterator, Mapping
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+lazy from sqlalchemy import Engine
+lazy from sqlalchemy.ext.asyncio import AsyncEngine
 
 from redrive.errors import ConfigError
 from redrive.ledger import opening
 from redrive.runtime.registry import HandlerRegistry
 from redrive.worker.settings import WorkerSettings
-
-if TYPE_CHECKING:
-    from sqlalchemy import Engine
-    from sqlalchemy.ext.asyncio import AsyncEngine
+lazy from redrive.config.sqlalchemy_engine import locate_database, read_engine
 
 
 class _DefaultUrl(str):
@@ -75,8 +73,6 @@ class EngineBinding(HandlerRegistry):
             ConfigError: The ledger cannot connect in the same way as the engine.
             Conflict: A worker in this process is using another ledger URL.
         """
-        from redrive.config.sqlalchemy_engine import read_engine
-
         database = read_engine(engine, self._initial_url, ledger_parameters or {})
         if database.url_source is not None:
             opening.set_url_source(database.url, database.url_source)
@@ -122,8 +118,6 @@ class EngineBinding(HandlerRegistry):
             engines["Flask-SQLAlchemy database" if key is None else f"Flask-SQLAlchemy bind {key!r}"] = engine
         if not engines:
             return {}
-        from redrive.config.sqlalchemy_engine import locate_database
-
         return {name: locate_database(engine) for name, engine in engines.items()}
 
     def _apply_pending_binding(self) -> None:

@@ -1,7 +1,5 @@
 """The periodic review of expected causes, which keeps the health survey cheap. It runs with or without alerts."""
 
-from __future__ import annotations
-
 import threading
 from functools import partial
 from itertools import batched

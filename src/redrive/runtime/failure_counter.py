@@ -1,7 +1,5 @@
 """The background duty that stores the current failures of a large backlog for readers."""
 
-from __future__ import annotations
-
 import threading
 from functools import partial
 from typing import Final
@@ -13,6 +11,8 @@ from redrive.ledger.statements import sql
 from redrive.ledger.stats.duties import DutyKind
 from redrive.worker.duties import IDLE, Duty
 from redrive.worker.maintenance import DutyResult, in_thread
+lazy from redrive.insight.failures.snapshot import refresh_snapshot
+lazy from redrive.runtime.expected_causes import review_expected_causes
 
 IDLE_RECHECK_US: Final = 300 * SECOND
 """Time after which an idle worker measures a small backlog again, in case it has missed a change."""
@@ -46,8 +46,6 @@ class FailureCounter(Duty):
         return IDLE
 
     def _refresh(self, final: bool, stop: threading.Event) -> bool:
-        from redrive.insight.failures.snapshot import refresh_snapshot
-
         is_small = refresh_snapshot(self._ledger, stop)
         return self._review_expected(final, stop) and is_small
 
@@ -55,7 +53,5 @@ class FailureCounter(Duty):
         """Review the expected causes in one worker at a time, and return whether no further review is needed."""
         if not self._ledger.peek_sync(lambda tx: tx.rows(sql("expected_in_use"))):
             return True
-        from redrive.runtime.expected_causes import review_expected_causes
-
         has_turn = final or try_acquire_turn(self._ledger, "expected causes", _EXPECTED_TURN_S)
         return has_turn and not review_expected_causes(self._ledger, stop)

@@ -1,7 +1,5 @@
 """Garbage collector tuning for worker processes."""
 
-from __future__ import annotations
-
 import contextlib
 import gc
 from collections.abc import Iterator

@@ -1,13 +1,13 @@
 """The handlers of one run of a worker, with the connections and processes that they use."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from redrive.bridge.outbox import open_outboxes
+from redrive.domain.delivery import Lease
 from redrive.domain.handlers import CLEANUP, has_registered_destinations
+from redrive.domain.ports import Handler
 from redrive.ledger.opening import is_postgres
 from redrive.process.threads import to_daemon_thread
 from redrive.runtime import open_files
@@ -17,14 +17,10 @@ from redrive.runtime.task_defaults import stores_error_messages
 from redrive.webhooks.catalog import DestinationCache
 from redrive.webhooks.handler import WebhookHandler, wall_us
 from redrive.webhooks.sender import Sender
+from redrive.worker.jobs import JobHandler
 from redrive.worker.middleware import with_middleware
-
-if TYPE_CHECKING:
-    from redrive.domain.delivery import Lease
-    from redrive.domain.ports import Handler
-    from redrive.runtime.application import Application
-    from redrive.worker.jobs import JobHandler
-    from redrive.worker.settings import WorkerSettings
+from redrive.worker.settings import WorkerSettings
+lazy from redrive.runtime.application import Application
 
 
 class WorkerHandlers(NamedTuple):

@@ -1,7 +1,5 @@
 """Calls a worker's start, stop and dead-letter hooks, outside the path that records outcomes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import decimal
@@ -10,7 +8,7 @@ import logging
 import math
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from redrive.domain.handlers import customer_tenant
 from redrive.domain.identity import to_text
@@ -25,10 +23,9 @@ from redrive.worker.failures import FailureStreak
 from redrive.worker.jobs import is_async
 from redrive.worker.middleware import name_of
 from redrive.worker.registration import run_unless_stopped
-
-if TYPE_CHECKING:
-    from redrive.ledger.records import DeadLetterView
-    from redrive.runtime.application import Application
+lazy from redrive.ledger.queries.filters import DeadLetterFilter
+lazy from redrive.ledger.records import DeadLetterView
+lazy from redrive.runtime.application import Application
 
 TIMEOUT_S: Final = 30.0
 """Seconds after which a dead-letter hook is abandoned, so that later calls can proceed."""
@@ -148,8 +145,6 @@ class HookRunner:
                 await asyncio.sleep(failures.record_failure(exc))
 
     def _find_dead_letter(self, dead_letter_ref: DeadLetterRef) -> DeadLetterView | None:
-        from redrive.ledger.queries.filters import DeadLetterFilter
-
         filters = DeadLetterFilter(deliveries=[to_text("dlv", dead_letter_ref.delivery_id)], state=None)
         for dead_letter in self._app.operations.dead_letters(filters).items:
             if (dead_letter.generation, dead_letter.died_at) == (dead_letter_ref.generation, dead_letter_ref.died_at):

@@ -3,8 +3,6 @@
 A child is reused until it times out, crashes, becomes idle, reaches a recycling limit or has its job cancelled.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -12,7 +10,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from redrive.domain.delivery import Lease
 from redrive.domain.outcome import OWN_FAULT, THROTTLED, Category, ExceptionText, Flag, Outcome, OutcomeKind
@@ -30,9 +28,7 @@ from redrive.worker.outcomes import TIMED_OUT
 from redrive.worker.recycling import recycle_reason
 from redrive.worker.settings import WorkerSettings
 from redrive.worker.slot import RunningAttempt
-
-if TYPE_CHECKING:
-    from redrive.runtime.application import Application
+lazy from redrive.runtime.application import Application
 
 _EXIT_S: Final = 5.0
 """Seconds that an idle child gets to run its shutdown code."""

@@ -7,8 +7,6 @@ Every worker can run several children, and reuses each for successive deliveries
 node is still parallel.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import logging
@@ -22,7 +20,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from redrive.errors import ConfigError
 from redrive.ledger import opening
@@ -32,9 +30,7 @@ from redrive.runtime.child_leases import keep_child_leases
 from redrive.runtime.parent_check import child_environment
 from redrive.runtime.probe_reports import longest_handler_s
 from redrive.worker.loop_watchdog import DEFAULT_BLOCK_LIMIT_S
-
-if TYPE_CHECKING:
-    from redrive.runtime.application import Application
+lazy from redrive.runtime.application import Application
 
 IDLE_TIMEOUT_S: Final = 10.0
 """Idle seconds after which a child exits."""

@@ -1,7 +1,5 @@
 """The connection between a worker and the child process that runs its ``isolate=True`` jobs."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

@@ -1,26 +1,18 @@
 """The services behind a running job's result, progress, checkpoints and cancellation check."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping
 from functools import cached_property, partial
-from typing import TYPE_CHECKING
 
 from redrive.domain.delivery import Lease
 from redrive.domain.identity import to_text
 from redrive.domain.results import EncodedResult, JobProgress, encode_result
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
-from redrive.process.deferred_import import DeferredModule
 from redrive.producer.producer import Producer
 from redrive.worker.jobs import JobHandler
 from redrive.worker.progress import ProgressWriter
-
-if TYPE_CHECKING:
-    from redrive.runtime import checkpoint_store
-else:
-    checkpoint_store = DeferredModule("redrive.runtime.checkpoint_store")
+lazy from redrive.runtime import checkpoint_store
 
 _log = logging.getLogger("redrive.jobs")
 

@@ -1,25 +1,17 @@
 """Ledger access for running jobs: recording an outcome in the handler's transaction, and checking for pauses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from redrive.domain.delivery import CompletionStatus, Lease, lease_key
 from redrive.domain.job_options import options_of
 from redrive.domain.outcome import Outcome
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
-from redrive.process.deferred_import import DeferredModule
 from redrive.process.threads import to_daemon_thread
-
-if TYPE_CHECKING:
-    from redrive.ledger.base import Ledger
-    from redrive.ledger.lifecycle import close
-    from redrive.ledger.limits import gates
-else:
-    close = DeferredModule("redrive.ledger.lifecycle.close")
-    gates = DeferredModule("redrive.ledger.limits.gates")
+lazy from redrive.ledger.base import Ledger
+lazy from redrive.ledger.lifecycle import close
+lazy from redrive.ledger.limits import gates
 
 
 class JobLedger:

@@ -1,7 +1,5 @@
 """A child process that runs ``isolate=True`` jobs one at a time. The worker keeps the lease and records the outcome."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import decimal
@@ -17,7 +15,7 @@ import warnings
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from redrive import logs
 from redrive.domain.delivery import Lease, LeaseKey, lease_key
@@ -39,9 +37,7 @@ from redrive.worker import children, scopes
 from redrive.worker.jobs import JobHandler
 from redrive.worker.live_stack import StackSample, calls_by_guard, sample_attempt
 from redrive.worker.text_log import has_text_log
-
-if TYPE_CHECKING:
-    from redrive.runtime.application import Application
+lazy from redrive.runtime.application import Application
 
 _CHANNEL_FD: Final = "_REDRIVE_JOB_CHANNEL"
 _SAMPLES_FD: Final = "_REDRIVE_JOB_SAMPLES"

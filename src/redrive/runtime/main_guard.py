@@ -1,7 +1,5 @@
 """Detection of side effects that a child process would repeat by importing the main script."""
 
-from __future__ import annotations
-
 import ast
 import sys
 import tokenize
@@ -27,7 +25,7 @@ def unsafe_import_reason() -> str | None:
     try:
         with tokenize.open(file) as source:
             body = ast.parse(source.read()).body
-    except (OSError, SyntaxError, ValueError):
+    except OSError, SyntaxError, ValueError:
         return f"the source of {name} cannot be checked for side effects"
     if not any(map(_is_guard, body)):
         return f'{name} has no if __name__ == "__main__"'

@@ -4,8 +4,6 @@ The event loop normally has the main thread. It moves to another thread during e
 and the tasks of start hooks must keep running.
 """
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from collections import deque

@@ -1,7 +1,5 @@
 """The number of webhook slots and connections that the process's open-file limit allows."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from typing import Final

@@ -4,19 +4,16 @@ A child loads the application anew, and can miss an option that selected the par
 therefore passes the locations of its databases in an environment variable. A location has no credentials.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from redrive.errors import ConfigError
 from redrive.ledger import opening
 from redrive.runtime.engine_binding import BOUND_DATABASE
-
-if TYPE_CHECKING:
-    from redrive.runtime.application import Application
+lazy from redrive.config.sqlalchemy_engine import is_engine, locate_database
+lazy from redrive.runtime.application import Application
 
 _LEDGER: Final = "ledger"
 _VARIABLE: Final = "_REDRIVE_PARENT_DATABASES"
@@ -66,8 +63,6 @@ def _module_engine_locations() -> set[str]:
     """Return the databases of the SQLAlchemy engines that are global variables of a loaded module."""
     if "sqlalchemy" not in sys.modules:
         return set()
-    from redrive.config.sqlalchemy_engine import is_engine, locate_database
-
     return {
         locate_database(value)
         for module in sys.modules.copy().values()

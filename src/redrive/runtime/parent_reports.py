@@ -1,7 +1,5 @@
 """An isolated child's status reports to the worker that started it."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

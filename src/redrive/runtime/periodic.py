@@ -1,7 +1,5 @@
 """The code and intervals of the background duties that ``redrive.ledger.stats.duties`` lists."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -10,12 +8,13 @@ import time
 from collections.abc import Awaitable, Callable, Generator, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from redrive.config.alert_target import AlertTarget, AlertWebhook, resolve_alert_target
 from redrive.domain.handlers import CLEANUP, OWN_RETENTION, SWEEP, WEBHOOK
 from redrive.domain.units import DAY, SECOND
 from redrive.errors import ConfigError, InvalidInput, RedriveError
+from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.breaker_probes import review_breakers
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.gate_cleaner import clean_up
@@ -44,11 +43,14 @@ from redrive.worker.maintenance import DutyResult, in_thread
 from redrive.worker.middleware import with_middleware
 from redrive.worker.pool_routes import DISCOVERY_INTERVAL_S
 from redrive.worker.tally import INTERVAL_S as REPORT_S
-
-if TYPE_CHECKING:
-    from redrive.ledger.base import Ledger
-    from redrive.recovery.driver import ReplayDriver
-    from redrive.runtime.application import Application
+lazy from redrive.alerts.details import NoticeSettings
+lazy from redrive.alerts.duty import AlertDuty
+lazy from redrive.alerts.standby import AlertStandby
+lazy from redrive.bridge.letters.background import import_duties
+lazy from redrive.endpoints.upkeep import maintain
+lazy from redrive.erasure.engine import erase_late_publishes
+lazy from redrive.recovery.driver import ReplayDriver
+lazy from redrive.runtime.application import Application
 
 ARCHIVE_INTERVAL_S: Final = 10.0
 BREAKERS_INTERVAL_S: Final = 10.0
@@ -137,8 +139,6 @@ def _job_duties(app: Application, host: DutyHost) -> Iterator[Duty]:
             DutyKind.TENANT_SCHEDULES, TENANT_SCHEDULES_INTERVAL_S, tick, signal=WorkSignal.TENANT_SCHEDULES
         )
     if app.queues:
-        from redrive.bridge.letters.background import import_duties
-
         yield from import_duties(app.ledger, app.queues, exits_when_idle=host.exits_when_idle)
     if CLEANUP in app.job_handlers:
         yield FunctionDuty(DutyKind.ARCHIVES, ARCHIVE_INTERVAL_S, in_thread(app.cleanup_policies.upkeep))
@@ -158,17 +158,12 @@ def alert_standby(app: Application) -> Callable[[], None]:
     """Return a function that sends the application's due alerts in the background, without the worker's event loop."""
     if (create_alert_duty := _alert_duty_factory(app)) is None:
         return lambda: None
-    from redrive.alerts.standby import AlertStandby
-
     return AlertStandby(create_alert_duty).request_run
 
 
 def _alert_duty_factory(app: Application) -> Callable[[], Duty] | None:
     if app.alerts is None or app.is_sandboxed:
         return None
-    from redrive.alerts.details import NoticeSettings
-    from redrive.alerts.duty import AlertDuty
-
     settings = NoticeSettings(app.public_url, app.alert_error_message)
     return partial(AlertDuty, app.ledger, alert_receiver(app, app.alerts), app.random, settings)
 
@@ -198,8 +193,6 @@ def _reconcile_deliveries(app: Application, stop: threading.Event) -> None:
     app.destinations.reconcile(stop)
     erased_after = app.ledger.estimate() - _LATE_PUBLISH_US
     for (tenant,) in app.ledger.peek_sync(lambda tx: tx.rows(sql("erase_late_tenants"), (erased_after,))):
-        from redrive.erasure.engine import erase_late_publishes
-
         if not stop.is_set():
             erase_late_publishes(app.ledger, tenant)
 
@@ -302,8 +295,6 @@ class _Endpoints(Duty):
     def _maintain(self, final: bool, stop: threading.Event) -> bool:
         if not self._ledger.peek_sync(lambda tx: tx.rows(sql("endpoint_any"))):
             return False
-        from redrive.endpoints.upkeep import maintain
-
         has_turn = final or try_acquire_turn(self._ledger, "endpoints", ENDPOINTS_TURN_S)
         return has_turn and maintain(self._ledger, self._handlers, stop)
 
@@ -323,8 +314,6 @@ class _Replays(Duty):
         if self._driver is None:
             if not self._ledger.peek_sync(lambda tx: tx.rows(sql("redrive_steppable"), (self._ledger.estimate(),))):
                 return IDLE
-            from redrive.recovery.driver import ReplayDriver
-
             self._driver = ReplayDriver(self._ledger)
         has_progressed, has_more, pause_s = self._driver.step_all(time.monotonic(), force=final)
         # Without a pause, the last step was passing over blocked items.

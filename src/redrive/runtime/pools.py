@@ -1,7 +1,5 @@
 """The pools of one run of a worker."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Sequence
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """The reports in which a worker process tells the probe server about its own progress."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -10,14 +8,12 @@ import threading
 import time
 from collections.abc import Callable
 from enum import IntEnum
-from typing import TYPE_CHECKING, Final, Self
+from typing import Final, Self
 
 from redrive.worker.loop_watchdog import DEFAULT_BLOCK_LIMIT_S
-
-if TYPE_CHECKING:
-    from redrive.runtime.application import Application
-    from redrive.worker.engine import Worker
-    from redrive.worker.heartbeat import Heartbeat
+lazy from redrive.runtime.application import Application
+lazy from redrive.worker.engine import Worker
+lazy from redrive.worker.heartbeat import Heartbeat
 
 REPORT: Final = struct.Struct("qqd")
 """A process ID, its :class:`ProbeState`, and the time on the monotonic clock at which the report expires."""

@@ -1,7 +1,5 @@
 """The HTTP server for liveness and readiness probes. It responds from memory, and uses no database or file."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

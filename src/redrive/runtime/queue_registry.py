@@ -1,17 +1,17 @@
 """An application's broker queues, and the transactional outbox that sends to them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from redrive.domain.actor import DEFAULT_TENANT, is_unrestricted_actor
+from redrive.domain.delivery import NewDelivery
 from redrive.domain.envelope import RAW_BYTES, Decoders, decode_json
 from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.identity import UNIQUE, Key, Unique
+from redrive.domain.message import QueueMessage
 from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.payload import canonical_json
 from redrive.domain.policy import Policy, ResolvedPolicy
@@ -22,12 +22,15 @@ from redrive.producer.job_spec import JobSpec
 from redrive.producer.results import Job
 from redrive.runtime.registry import HandlerRegistry
 from redrive.runtime.task_defaults import register_built_in
-
-if TYPE_CHECKING:
-    from redrive.bridge.settings import QueueSettings
-    from redrive.domain.delivery import NewDelivery
-    from redrive.domain.message_copy import ConfiguredQueue
-    from redrive.ledger.records import DeliveryView
+lazy from redrive.access.messages import require_message_permission
+lazy from redrive.bridge.letters.source import copy_versions, describe_queues
+lazy from redrive.bridge.limits import check_message, is_sqs_group
+lazy from redrive.bridge.message import CONTENT_TYPE
+lazy from redrive.bridge.properties import check_properties
+lazy from redrive.bridge.sending import admit_job, build_message, envelope_versions, group_of_sequence, with_message
+lazy from redrive.bridge.settings import QueueSettings, parse_queues
+lazy from redrive.domain.message_copy import ConfiguredQueue
+lazy from redrive.ledger.records import DeliveryView
 
 
 async def _publish(context: object, payload: object) -> None:
@@ -47,10 +50,6 @@ class QueueRegistry(HandlerRegistry):
         Args:
             queues: Each queue's options by name, as in the ``[queues]`` table of ``redrive.toml``.
         """
-        from redrive.bridge.letters.source import copy_versions
-        from redrive.bridge.sending import admit_job, envelope_versions
-        from redrive.bridge.settings import parse_queues
-
         for name, settings in parse_queues(queues).items():
             if name in self.queues:
                 del self._handlers[settings.handler]
@@ -72,8 +71,6 @@ class QueueRegistry(HandlerRegistry):
         self.add_queues(queues)
 
     def _describe_queues(self) -> Mapping[str, ConfiguredQueue]:
-        from redrive.bridge.letters.source import describe_queues
-
         return describe_queues(self.queues)
 
     def _require_message_permission(self, actor: str, handler: str, payload: Any) -> None:
@@ -84,9 +81,6 @@ class QueueRegistry(HandlerRegistry):
             and not is_unrestricted_actor(actor)
             and (name in self.queues or handler not in self.job_handlers)
         ):
-            from redrive.access.messages import require_message_permission
-            from redrive.domain.message import QueueMessage
-
             require_message_permission(actor, self._describe_queues().get(name), QueueMessage(canonical_json(payload)))
 
     def send(
@@ -171,10 +165,6 @@ class QueueRegistry(HandlerRegistry):
         properties: Mapping[str, Any] | None,
     ) -> EnqueueRequest:
         """Build the write for a message. ``spec`` has the queue's name as its handler and the body as its payload."""
-        from redrive.bridge.limits import check_message, is_sqs_group
-        from redrive.bridge.properties import check_properties
-        from redrive.bridge.sending import build_message, group_of_sequence, with_message
-
         if (settings := self.queues.get(spec.handler)) is None:
             hint = f"add it to Redrive(queues=...); configured queues: {', '.join(sorted(self.queues)) or 'none'}"
             raise UnknownHandler(f"this application has no queue {spec.handler!r}", param="queue", hint=hint)
@@ -198,8 +188,6 @@ class QueueRegistry(HandlerRegistry):
 
     def correction(self, view: DeliveryView, payload: Any, policy: ResolvedPolicy) -> EnqueueRequest | PublishRequest:
         """Build the write that corrects a dead letter, unless a JSON payload cannot represent its message."""
-        from redrive.bridge.message import CONTENT_TYPE
-
         if view.event_type is None and view.content_type == CONTENT_TYPE:
             raise InvalidInput(
                 f"{view.id} is a broker message whose headers, encoding or origin a corrected payload would lose",

@@ -1,7 +1,5 @@
 """Connects a worker's recycling limits to the process that replaces it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """Registration of an application's handlers, schedules and confirm functions."""
 
-from __future__ import annotations
-
 import contextlib
 import random as random_module
 import secrets
@@ -9,17 +7,19 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, timedelta, tzinfo
 from functools import partial
-from typing import TYPE_CHECKING, Any, Unpack
+from typing import Any, Unpack
 
 from redrive.domain.envelope import CURRENT_VERSION, Decoder, Decoders
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.job_options import RetryOn, check_priority, check_retry_on
 from redrive.domain.policy import JOBS, OnUnknown, Policy
 from redrive.domain.pools import check_pool
+from redrive.domain.schedule import Schedule
 from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.domain.values import check_slug, duration_us
 from redrive.errors import ConfigError
 from redrive.ledger.limits.admission import ENGINES_PATH
+from redrive.ledger.tx import Tx
 from redrive.process.argument_types import require_type
 from redrive.process.running_job import running_job
 from redrive.producer.job_spec import scheduled_spec, with_schedule_lock
@@ -36,13 +36,11 @@ from redrive.worker.jobs import ConfirmFunction, HandlerOptions, JobHandler, che
 from redrive.worker.outcomes import check_outcomes
 from redrive.worker.settings import WorkerSettings
 from redrive.worker.threads import Threads
-
-if TYPE_CHECKING:
-    from redrive.domain.schedule import Schedule
-    from redrive.ledger.tx import Tx
-    from redrive.operations.results import Results
-    from redrive.scheduling.runs import InsertRuns, ScheduledRun
-    from redrive.webhooks.handler import Confirm
+lazy from redrive.operations.results import Results
+lazy from redrive.producer.scheduled_events import publish_runs, scheduled_event
+lazy from redrive.scheduling.definition import build, parse_schedules
+lazy from redrive.scheduling.runs import InsertRuns, ScheduledRun
+lazy from redrive.webhooks.handler import Confirm
 
 
 def _new_random_source() -> Callable[[], float]:
@@ -87,8 +85,6 @@ class HandlerRegistry(Producer):
         require_type(self._worker, WorkerSettings, "worker")
         self.configured_schedules: Mapping[str, Schedule] = {}
         if schedules:
-            from redrive.scheduling.definition import parse_schedules
-
             self.configured_schedules = parse_schedules(schedules)
         self._random = random or _new_random_source()
         self._uses_default_random = random is None
@@ -276,8 +272,6 @@ class HandlerRegistry(Producer):
         Returns:
             A decorator that registers the function and returns it unchanged.
         """
-        from redrive.scheduling.definition import build
-
         definition = build(
             name,
             cron=cron,
@@ -320,8 +314,6 @@ class HandlerRegistry(Producer):
             yield lambda tx, now: []
             return
         if runs[0].schedule.event_type is not None:
-            from redrive.producer.scheduled_events import publish_runs, scheduled_event
-
             events = [scheduled_event(run.schedule, run.due_at) for run in runs]
             yield partial(publish_runs, self.ledger, self._event_request(events, None), runs)
             return
@@ -398,8 +390,6 @@ class HandlerRegistry(Producer):
     @property
     def results(self) -> Results:
         """API to wait for the return values of jobs."""
-        from redrive.operations.results import Results
-
         # In a test sandbox, waiting runs the pending jobs, unless the caller is itself a job.
         results = Results(self.ledger, None if running_job() else self._drain_sandbox)
         results._block_on = self._block_on_sandbox

@@ -1,14 +1,12 @@
 """The relay role: one process watches the ledger and runs maintenance for all workers with the same configuration."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib
 import logging
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from redrive.errors import RedriveError
 from redrive.ledger.maintenance.election import release_turn, try_acquire_turn
@@ -20,9 +18,7 @@ from redrive.queues.tickets import subscribe
 from redrive.runtime.backlog import pool_routes, worker_routes
 from redrive.runtime.periodic import pool_discovery
 from redrive.worker.maintenance import Maintenance, MaintenanceTask
-
-if TYPE_CHECKING:
-    from redrive.runtime.application import Application
+lazy from redrive.runtime.application import Application
 
 RENEW_S: Final = 3.0
 EXPIRY_S: Final = 10.0

@@ -1,7 +1,5 @@
 """Restarts a worker when source files change. This process never imports the application, so it survives errors."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Worker startup, event loop, signal handling and shutdown."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -13,7 +11,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from redrive.domain.ports import ISOLATED_SUFFIX, Mechanism
 from redrive.domain.values import duration_us
@@ -23,13 +21,14 @@ from redrive.ledger.migrate import check_running
 from redrive.ledger.opening import open_ledger
 from redrive.ledger.stats.duties import DutyRole
 from redrive.ledger.tables.retention import record_explicit_rules, update_default_rules
-from redrive.process.deferred_import import import_deferred_modules
 from redrive.process.event_loops import isolate_event_loops, loop_factory
 from redrive.process.ownership import sharing_running_threads
+from redrive.process.preload import preload_modules
 from redrive.process.threads import to_daemon_thread
 from redrive.process.unix import require_unix
 from redrive.queues.url import DATABASE
 from redrive.runtime import isolation, open_files
+from redrive.runtime.application import Application
 from redrive.runtime.backlog import BurstResult, build_burst_result, count_throttled, pool_routes
 from redrive.runtime.children import WorkerChildren
 from redrive.runtime.consuming import Consumers
@@ -56,9 +55,7 @@ from redrive.worker.pool_routes import PoolRoutes
 from redrive.worker.registration import run_unless_stopped
 from redrive.worker.siblings import Siblings
 from redrive.worker.text_log import shorten_text_logs
-
-if TYPE_CHECKING:
-    from redrive.runtime.application import Application
+lazy from redrive.endpoints import upkeep
 
 _CLAIM_HEAD_START_S: Final = 0.002
 """Seconds by which duties hear of new work later than the claim loop. In an idle worker they share one connection."""
@@ -170,7 +167,7 @@ async def work(
         LedgerVersion: A newer release applied a breaking migration. The worker drains first.
         EnvironmentMismatch: Another environment's ledger was restored over this one.
     """
-    import_deferred_modules()
+    preload_modules()
     enable_logs()
     shorten_text_logs()
     select_handlers(app)
@@ -372,8 +369,6 @@ async def prepare_ledger(app: Application, stopping: asyncio.Event) -> None:
     with contextlib.suppress(LedgerBusy):  # the next worker to start records it
         await run_unless_stopped(stopping, to_daemon_thread(_record_retention, app))
     if app.endpoint_template is not None:
-        from redrive.endpoints import upkeep
-
         upkeep.check_template(app.endpoint_template, app.signing.schemes, app.job_handlers)
         await run_unless_stopped(stopping, to_daemon_thread(upkeep.adopt_template, app.ledger, app.endpoint_template))
 

@@ -1,7 +1,5 @@
 """Validates the choice of handlers for a dedicated worker pool."""
 
-from __future__ import annotations
-
 from fnmatch import fnmatchcase
 
 from redrive.config.alert_target import resolve_alert_target

@@ -1,7 +1,5 @@
 """The meaning of SIGTERM and SIGINT for workers, relays and the processes that supervise them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -5,8 +5,6 @@ and leases, and exits if the supervisor dies. A child that reaches a recycling l
 The supervisor then starts a replacement, while the child finishes its running attempts.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import os
@@ -339,7 +337,7 @@ def inherited_notice_pipe() -> int | None:
         if supervisor_pid != os.getppid():
             return None
         os.set_inheritable(fd, False)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return fd
 

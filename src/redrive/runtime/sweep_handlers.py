@@ -1,13 +1,11 @@
 """The two cleanup handlers: one starts sweeps, and the other processes their partitions."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from redrive.cleanup.archives.known_policies import KnownPolicies
 from redrive.cleanup.archives.tenant_kinds import job_separator
@@ -35,10 +33,9 @@ from redrive.process.argument_types import ReportsWrongTypes
 from redrive.producer.job_spec import JobSpec, prepare_job
 from redrive.runtime.task_defaults import register_built_in
 from redrive.worker.context import Context
-
-if TYPE_CHECKING:
-    from redrive.erasure.engine import TenantEraser
-    from redrive.runtime.application import Application
+lazy from redrive.erasure.archives import TenantArchives
+lazy from redrive.erasure.engine import TenantEraser
+lazy from redrive.runtime.application import Application
 
 SWEEP_RETRY_POLICY: Final = JOBS.overlay(Policy(max_age="365d"))
 """Retry policy for sweeps, which can take months if they are large, rate limited or paused.
@@ -122,9 +119,6 @@ class CleanupPolicies(ReportsWrongTypes):
 
     def tenant_eraser(self) -> TenantEraser:
         """Return an eraser of tenants that covers the ledger and the archives of current and removed policies."""
-        from redrive.erasure.archives import TenantArchives
-        from redrive.erasure.engine import TenantEraser
-
         return TenantEraser(self._app.ledger, TenantArchives(self.known, self._app.ledger.estimate))
 
     def close(self) -> None:

@@ -1,7 +1,5 @@
 """Application-wide defaults for the options of handlers and tasks."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Mapping
 from datetime import timedelta

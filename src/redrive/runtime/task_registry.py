@@ -1,15 +1,15 @@
 """Registration of typed tasks as handlers."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Concatenate, Final, Protocol, Unpack, cast, overload
+from typing import Any, Concatenate, Final, Protocol, Unpack, cast, overload
 
 from redrive.domain.envelope import Undecodable
+from redrive.domain.policy import ResolvedPolicy
+from redrive.domain.schedule import Schedule
 from redrive.errors import ConfigError, PayloadInvalid, UnknownHandler
 from redrive.ledger.base import EnqueueRequest, PublishRequest
-from redrive.process.argument_types import read_signature
+from redrive.process.argument_types import parameter_names
 from redrive.producer.job_spec import prepare_job, scheduled_spec
 from redrive.runtime.registry import HandlerRegistry
 from redrive.tasks.names import default_name
@@ -18,14 +18,11 @@ from redrive.tasks.scalar_codec import dump_object
 from redrive.tasks.task import Task, build_handler
 from redrive.worker.context import Context
 from redrive.worker.jobs import HandlerOptions
+lazy from redrive.ledger.records import DeliveryView
+lazy from redrive.ledger.tables.event_targets import resolve_destinations
+lazy from redrive.producer.scheduled_events import scheduled_event
 
-if TYPE_CHECKING:
-    from redrive.domain.policy import ResolvedPolicy
-    from redrive.domain.schedule import Schedule
-    from redrive.ledger.records import DeliveryView
-
-
-_OPTIONS: Final = read_signature(HandlerRegistry.handler).parameters.keys() - {"self"}
+_OPTIONS: Final = set(parameter_names(HandlerRegistry.handler)) - {"self"}
 
 
 class _Untyped:
@@ -117,9 +114,6 @@ class TaskRegistry(HandlerRegistry):
     def _check_scheduled_job(self, schedule: Schedule, allow_unknown: bool) -> None:
         """Raise if the schedule's handler or destination is unknown, or its payload is invalid."""
         if schedule.event_type is not None:
-            from redrive.ledger.tables.event_targets import resolve_destinations
-            from redrive.producer.scheduled_events import scheduled_event
-
             request = self._event_request([scheduled_event(schedule, 0)], None)
             self.ledger.read_sync(lambda tx: resolve_destinations(tx, request.events))
             return

@@ -1,24 +1,20 @@
 """The additional tasks of a worker whose mechanism is a broker."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from redrive.errors import RedriveError
 from redrive.queues.broker import MAX_DEPTH, TicketBroker
 from redrive.queues.tickets import TicketMechanism
 from redrive.runtime.periodic import create_scheduler
 from redrive.runtime.relay_role import EXPIRY_S, RelayRole
+from redrive.scheduling.scheduler import Scheduler
 from redrive.worker.maintenance import MaintenanceTask, in_thread
-
-if TYPE_CHECKING:
-    from redrive.runtime.application import Application
-    from redrive.scheduling.scheduler import Scheduler
-    from redrive.worker.engine import Worker
+lazy from redrive.runtime.application import Application
+lazy from redrive.worker.engine import Worker
 
 IDLE_S: Final = 5.0
 """Seconds after which an unused ledger connection is closed."""

@@ -1,7 +1,5 @@
 """The duty that advances locks and sequences after changes other than outcomes, which pass their turns on directly."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

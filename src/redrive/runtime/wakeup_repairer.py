@@ -1,7 +1,5 @@
 """The duty that repairs lost wake-ups."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Iterator

@@ -1,23 +1,19 @@
 """An application's settings for customers' endpoints: secret keys, signature formats and the template."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from redrive.domain.options import boolean
 from redrive.errors import ConfigError
+from redrive.ledger.base import PublishRequest
 from redrive.runtime.registry import HandlerRegistry
-
-if TYPE_CHECKING:
-    from redrive.ledger.base import PublishRequest
-    from redrive.webhooks.endpoint_template import EndpointTemplate
-    from redrive.webhooks.proxy_setting import ProxySetting
-    from redrive.webhooks.secret_keys import SecretKeys
-    from redrive.webhooks.service_options import ServiceDeclaration
-    from redrive.webhooks.signature_formats import Scheme, SignFunction
-    from redrive.webhooks.signing_config import SigningConfig
+lazy from redrive.webhooks.endpoint_template import EndpointTemplate
+lazy from redrive.webhooks.proxy_setting import ProxyConfig, ProxySetting, parse_proxy
+lazy from redrive.webhooks.secret_keys import SecretKeys
+lazy from redrive.webhooks.service_options import ServiceDeclaration
+lazy from redrive.webhooks.signature_formats import PRESETS, Scheme, SignFunction, check_scheme_name, parse_formats
+lazy from redrive.webhooks.signing_config import SigningConfig
 
 
 class WebhookRegistry(HandlerRegistry):
@@ -43,22 +39,14 @@ class WebhookRegistry(HandlerRegistry):
     ) -> None:
         """Replace the keys, template and proxy, and add signature formats. None leaves a setting unchanged."""
         if proxy is not None:
-            from redrive.webhooks.proxy_setting import parse_proxy
-
             self._proxy = parse_proxy(proxy)
         if proxy_by_name is not None:
             self._proxy_by_name = boolean(proxy_by_name, "proxy_by_name")
         if secret_keys is not None:
-            from redrive.webhooks.secret_keys import SecretKeys
-
             self._secret_keys = SecretKeys(secret_keys)
         if signature_formats is not None:
-            from redrive.webhooks.signature_formats import parse_formats
-
             self._schemes = {**self._schemes, **parse_formats(signature_formats)}
         if endpoint_template is not None:
-            from redrive.webhooks.endpoint_template import EndpointTemplate
-
             self.endpoint_template = EndpointTemplate.parse(endpoint_template)
 
     def _with_catalog(self, request: PublishRequest) -> PublishRequest:
@@ -85,8 +73,6 @@ class WebhookRegistry(HandlerRegistry):
         Raises:
             ConfigError: The name is already in use.
         """
-        from redrive.webhooks.signature_formats import check_scheme_name
-
         check_scheme_name(name)
         if name in self._schemes:
             raise ConfigError(f"there is already a signature format {name!r}", param="name", hint="choose another name")
@@ -100,10 +86,5 @@ class WebhookRegistry(HandlerRegistry):
     @property
     def signing(self) -> SigningConfig:
         """The secret keys, the signature formats and functions by name, and the proxy, which a sandbox does not use."""
-        from redrive.webhooks.proxy_setting import ProxyConfig
-        from redrive.webhooks.secret_keys import SecretKeys
-        from redrive.webhooks.signature_formats import PRESETS
-        from redrive.webhooks.signing_config import SigningConfig
-
         proxy = ProxyConfig(None if self.is_sandboxed else self._proxy, self._proxy_by_name)
         return SigningConfig(self._secret_keys or SecretKeys(), {**PRESETS, **self._schemes}, proxy)

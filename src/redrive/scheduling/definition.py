@@ -1,7 +1,5 @@
 """Parse schedule definitions from code and configuration files."""
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The interface through which the schedulers enqueue runs with the application's middleware."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace

@@ -7,8 +7,6 @@ During a deployment, workers may disagree about a schedule's definition. The new
 workers with a different one ignore the schedule.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable, Iterable, Sequence

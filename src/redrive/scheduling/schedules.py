@@ -1,7 +1,5 @@
 """The operator API for inspecting, triggering, pausing and removing schedules."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace

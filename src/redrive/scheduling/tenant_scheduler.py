@@ -5,8 +5,6 @@ the schedules' progress. That commit requires each schedule's revision to be unc
 a claim expires. The claim only keeps workers from preparing the same batch.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Container, Mapping, Sequence

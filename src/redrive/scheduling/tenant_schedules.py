@@ -1,7 +1,5 @@
 """The API for schedules that are created at run time. Each belongs to a tenant and is stored in the ledger."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

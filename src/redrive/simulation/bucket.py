@@ -1,7 +1,5 @@
 """An in-memory rate limiter with the arithmetic of the ledger's rate limits."""
 
-from __future__ import annotations
-
 from redrive.domain import gates
 from redrive.domain.gates import Rate
 

@@ -1,11 +1,12 @@
 """The HTML report of ``redrive policy simulate``."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+lazy from matplotlib.axes import Axes
+lazy from matplotlib.figure import Figure
 
 from redrive.domain.units import SECOND
 from redrive.insight.capacity import rate_text
@@ -14,10 +15,6 @@ from redrive.simulation import report, summary
 from redrive.simulation.report import COLOURS, GRID_COLOUR, MUTED_COLOUR, TEXT_COLOUR, Html
 from redrive.simulation.result import SimulationResult, lowest_rate, minimum_drain, usable_slots
 from redrive.simulation.scenario import Scenario
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
 
 _MARKERS: Final = "osD^vP<X"
 _DASHES: Final = ("-", "--", "-.", ":") * 2

@@ -1,7 +1,5 @@
 """Virtual time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from heapq import heappop, heappush
 from typing import Any

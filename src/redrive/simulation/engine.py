@@ -1,7 +1,5 @@
 """A discrete-event simulation of workers that deliver to one destination under the real retry rules."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Simulated worker processes: their slots, starts, stops and running time."""
 
-from __future__ import annotations
-
 import enum
 from collections import deque
 from dataclasses import dataclass

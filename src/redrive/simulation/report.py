@@ -3,8 +3,6 @@
 Every function escapes the text that it is given, and returns :data:`Html` for :func:`page`.
 """
 
-from __future__ import annotations
-
 import importlib
 import io
 import math
@@ -15,14 +13,14 @@ from collections.abc import Callable, Iterable, Sequence
 from html import escape
 from importlib.resources import files
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NewType
+from typing import Any, Final, NewType
+
+lazy import matplotlib.style
+lazy from matplotlib.axis import Axis
+lazy from matplotlib.figure import Figure
 
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.records import format_span
-
-if TYPE_CHECKING:
-    from matplotlib.axis import Axis
-    from matplotlib.figure import Figure
 
 Html = NewType("Html", str)
 """Markup in which all text is already escaped."""
@@ -158,9 +156,6 @@ def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> Html:
 
 def chart(title: str, caption: str, draw: Callable[[Figure], None], *, height: float = 3.4) -> Html:
     """Return a section with an inline SVG chart. ``draw`` fills an empty figure that is ``height`` inches tall."""
-    import matplotlib.style
-    from matplotlib.figure import Figure
-
     output = io.StringIO()
     # The salt makes element IDs reproducible, and distinct between the charts of one page.
     with matplotlib.style.context(["default", {**_STYLE, "svg.hashsalt": title}]), warnings.catch_warnings():

@@ -1,7 +1,5 @@
 """The figures of one simulated run."""
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections import Counter

@@ -4,8 +4,6 @@ The fields of each class are the keys of its table. Durations are in microsecond
 of the simulation. ``docs/reference/tuning.md`` describes the format.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Simulation results as text, for both the terminal and the HTML report."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 

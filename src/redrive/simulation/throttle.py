@@ -4,8 +4,6 @@ The rules come from :mod:`redrive.domain`. The bookkeeping around them follows `
 and ``tests/simulation/test_agreement.py`` compares the two.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

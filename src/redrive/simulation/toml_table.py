@@ -1,7 +1,5 @@
 """Typed access to a scenario's tables, with errors that name the key and the fix."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, NoReturn
 

@@ -4,8 +4,6 @@ Random numbers depend only on the seed, the delivery and the number of its reque
 same failures, however it orders its attempts.
 """
 
-from __future__ import annotations
-
 import math
 import random
 import struct

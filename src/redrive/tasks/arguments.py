@@ -1,7 +1,5 @@
 """Conversion between a task's arguments and a job's payload, a JSON object with one member per argument."""
 
-from __future__ import annotations
-
 import contextlib
 import inspect
 import typing
@@ -122,7 +120,7 @@ class Arguments:
             if name in codecs:
                 return codecs[name].dump_tagged(value)[0]
             return codecs[_KWARGS].dump_tagged({name: value})[0][name]
-        except (KeyError, PayloadInvalid):
+        except KeyError, PayloadInvalid:
             return value
 
     def load(self, payload: Any) -> tuple[list[Any], dict[str, Any]]:

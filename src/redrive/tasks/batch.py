@@ -1,10 +1,8 @@
 """The object that ``app.batch`` returns."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Iterable, Iterator
-from typing import TYPE_CHECKING, Any, Final, overload
+from typing import Any, Final, overload
 
 from redrive.ledger.statements import prefer_index_scans
 from redrive.ledger.tables import batches
@@ -12,15 +10,11 @@ from redrive.ledger.tables.batches import BatchMember, BatchView, MemberResult
 from redrive.ledger.tx import Tx
 from redrive.operations.batches import Batches
 from redrive.process.argument_types import ReportsWrongTypes
-from redrive.process.deferred_import import DeferredModule
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import Producer
-
-if TYPE_CHECKING:
-    from redrive.producer import batch_draft
-    from redrive.tasks.task import Task
-else:
-    batch_draft = DeferredModule("redrive.producer.batch_draft")
+lazy from redrive.producer import batch_draft
+lazy from redrive.producer.batch_results import return_values
+lazy from redrive.tasks.task import Task
 
 _RESULTS_PAGE: Final = 100
 _MEMBERS_PAGE: Final = 1000
@@ -145,8 +139,6 @@ class Batch(ReportsWrongTypes):
 
 
 def _restore(results: list[MemberResult], task: Task[..., Any] | str | None, only_successful: bool) -> Iterator[Any]:
-    from redrive.producer.batch_results import return_values
-
     if task is None or isinstance(task, str):
         return return_values(results, task, only_successful)
     _ = task._returns.results  # raises if the task does not store results

@@ -1,7 +1,5 @@
 """Conversion between annotated Python values and JSON, using pydantic. Error messages never contain values."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator, Mapping

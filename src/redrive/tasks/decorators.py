@@ -1,7 +1,5 @@
 """Inspection of the decorators below ``@app.task``, which can supply some of the function's arguments themselves."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 from collections.abc import Callable
@@ -27,7 +25,7 @@ def _only_forwards(wrapper: Any) -> bool:
         code = wrapper.__code__
         source = inspect.getsource(code)
         nodes = list(ast.walk(ast.parse(f"if True:\n{source}" if source[0].isspace() else source)))
-    except (AttributeError, OSError, SyntaxError, TypeError):
+    except AttributeError, OSError, SyntaxError, TypeError:
         return False
     _, args, kwargs = inspect.getargs(code)
     if code.co_argcount or code.co_kwonlyargcount or not (args and kwargs):

@@ -1,7 +1,5 @@
 """Makes pydantic refuse undeclared fields. By default it drops them, so a misspelled field gets its default value."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """The job that enqueuing a task returns, and the conversion of its result."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from collections.abc import Awaitable, Callable
@@ -12,10 +10,12 @@ from typing import TYPE_CHECKING, Any, Final, overload
 from redrive.errors import ConfigError, PayloadInvalid, ResultUnavailable
 from redrive.producer.results import Job, with_state_reader
 from redrive.tasks.arguments import UNRESOLVED_ERRORS
+lazy from redrive.domain.text_values import as_text
+lazy from redrive.operations.operator_api import Operations
+lazy from redrive.operations.results import Results
+lazy from redrive.producer.producer import Producer
 
 if TYPE_CHECKING:
-    from redrive.operations.results import Results
-    from redrive.producer.producer import Producer
     from redrive.tasks.codec import Codec
 
 _FIELDS: Final = tuple(field.name for field in dataclasses.fields(Job))
@@ -54,8 +54,6 @@ class ReturnValue:
         try:
             return self._codec.dump(value)
         except PayloadInvalid:  # the job has already run, so rejecting the value would lose it
-            from redrive.domain.text_values import as_text
-
             return self._codec.dump(json.loads(json.dumps(value, default=as_text, allow_nan=False)))
 
     def load(self, stored: object) -> Any:
@@ -90,8 +88,6 @@ class TaskJob[R](Job):
             Conflict: The job has already succeeded or been cancelled.
             NotFound: The job is not committed yet, or was deleted by ledger retention.
         """
-        from redrive.operations.operator_api import Operations
-
         return Operations(self._app.ledger).cancel(self.delivery_id, reason=reason)
 
     @overload

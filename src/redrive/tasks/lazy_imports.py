@@ -18,6 +18,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from types import LazyImportType
 from typing import Final
+lazy from importlib.metadata import distributions
 
 from redrive.errors import ConfigError, RedriveError
 
@@ -71,8 +72,6 @@ def _application_packages(modules: Iterable[str]) -> set[str]:
 @cache
 def _distributed_with(packages: frozenset[str], path: tuple[str, ...]) -> set[str]:
     """Return the top-level packages of the distributions that require redrive or have one of ``packages``."""
-    from importlib.metadata import distributions
-
     found: set[str] = set()
     for distribution in distributions(path=list(path)):
         # Parsing every distribution's files, as packages_distributions() does, can take a second.

@@ -1,7 +1,5 @@
 """Default task names, which must be the same in producers and workers."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from pathlib import Path

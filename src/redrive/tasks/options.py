@@ -1,7 +1,5 @@
 """The options of ``Task.using``, and advice for options that are misspelled or come from Celery."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Task arguments that JSON stores unchanged. They skip pydantic, which is slow to import."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 from functools import lru_cache
@@ -11,8 +9,8 @@ from types import NoneType, UnionType
 from typing import TYPE_CHECKING, Any, Final, Union, cast, get_args, get_origin
 
 from redrive.errors import ConfigError, PayloadInvalid
-from redrive.process.deferred_import import defer_import
 from redrive.process.fork import FORK_LOCK
+from redrive.process.preload import add_to_preload
 
 if TYPE_CHECKING:
     from redrive.tasks.codec import Codec
@@ -57,7 +55,7 @@ def require_pydantic() -> None:
     """Raise :class:`ConfigError` unless pydantic 2 is installed, and defer its import."""
     if not (find_spec("pydantic") and find_spec("pydantic_core")):
         import_module(_CODEC_MODULE)  # raises the error that names the extra
-    defer_import(_CODEC_MODULE)
+    add_to_preload(_CODEC_MODULE)
 
 
 def create_codec(name: str, annotation: Any) -> Codec | ScalarCodec:

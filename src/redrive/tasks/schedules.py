@@ -1,7 +1,5 @@
 """Validation of a task's schedule at registration, long before its first run."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The object that ``@app.task`` returns."""
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 import functools
@@ -20,10 +18,7 @@ from redrive.tasks.options import EnqueueOptions, check_options
 from redrive.worker.context import Context, context_for_call, current_context, direct_call
 from redrive.worker.error_details import InvalidArguments
 from redrive.worker.jobs import Function, is_async
-
-if TYPE_CHECKING:
-    from redrive.operations.results import Results
-
+lazy from redrive.operations.results import Results
 
 _OPTIONS: Final = {"connection", *(field.name for field in dataclasses.fields(JobSpec))} - {"handler", "payload"}
 _CELERY_ADVICE: Final = {

@@ -9,8 +9,6 @@ Tags are stored beside the data and never inside it, so no user value can be mis
 A pydantic model's tags also list its unset fields under ``*unset``, because the JSON form holds every field.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import dataclasses
@@ -87,7 +85,7 @@ def apply_tags(value: Any, tags: Any) -> Any:
     if isinstance(tags, str) and tags in _TYPES:
         try:
             return _TYPES[tags][1](value) if isinstance(value, str) else value
-        except (ValueError, ArithmeticError):  # their messages quote the value
+        except ValueError, ArithmeticError:  # their messages quote the value
             raise ValueError(f"a value does not match its type tag {tags!r}") from None
     if not isinstance(tags, dict):
         raise ValueError("a type tag is unknown")

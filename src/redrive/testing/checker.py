@@ -23,8 +23,6 @@ Each rule reports one kind of violation:
 - ``overdue``: a delivery is overdue, or is unfinished after a drain.
 """
 
-from __future__ import annotations
-
 import hashlib
 import time
 from collections import Counter

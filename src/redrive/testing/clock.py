@@ -1,7 +1,5 @@
 """A manual clock for tests."""
 
-from __future__ import annotations
-
 import time
 from datetime import UTC, datetime, timedelta
 

@@ -1,7 +1,5 @@
 """Decides when an eager sandbox runs jobs, and which delayed jobs it leaves pending."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import threading
@@ -17,15 +15,15 @@ from redrive.domain.pools import is_django_queue
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.ledger.queries.search import search_deliveries
+from redrive.ledger.records import DeliveryView
 from redrive.ledger.statements import sql
+from redrive.ledger.tx import Tx
 from redrive.process.running_job import RUNNING_HOOK, running_job
 from redrive.process.shared_loop import run_in_shared_loop
 from redrive.runtime.backlog import count_throttled
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # defining a field would trigger a lazy import
     from redrive.app import Redrive
-    from redrive.ledger.records import DeliveryView
-    from redrive.ledger.tx import Tx
     from redrive.testing.clock import Clock
 
 _MIN_DELAY_US: Final = 1_000_000

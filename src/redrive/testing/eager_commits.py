@@ -1,7 +1,5 @@
 """Starts an eager sandbox's jobs when a SQLAlchemy transaction has committed and released its connections."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator
 from typing import Any

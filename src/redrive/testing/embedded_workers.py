@@ -1,17 +1,12 @@
 """Keeps an application's own workers, such as one in a lifespan, from crossing into or out of a sandbox."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from redrive.errors import Conflict
-
-if TYPE_CHECKING:
-    from redrive.app import Redrive
-    from redrive.runtime.embedded import EmbeddedWorker
+lazy from redrive.app import Redrive
+lazy from redrive.runtime.embedded import EmbeddedWorker
 
 
 @contextlib.contextmanager

@@ -10,8 +10,6 @@ The **oracle** is the receiver's log (:class:`redrive.testing.receiver.RecordedR
 :class:`EffectsLog` written by the handler.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sqlite3
@@ -25,10 +23,14 @@ from pathlib import Path
 from typing import Any, Protocol
 from urllib.parse import quote
 
+lazy import psycopg
+lazy from psycopg.rows import dict_row
+
 from redrive.domain.identity import attempt_id, from_text, to_text
 from redrive.ledger import statements
 from redrive.ledger.opening import is_postgres
 from redrive.ledger.tx import Dialect
+lazy from redrive.ledger.postgres.connect import PostgresUrl, connect
 
 Lines = Path | str | Iterable[Mapping[str, Any]]
 """The path of a JSON Lines file, or its parsed objects."""
@@ -181,11 +183,6 @@ def _open_sqlite(path: Path | str) -> Iterator[Rows]:
 
 @contextmanager
 def _open_postgres(url: str) -> Iterator[Rows]:
-    import psycopg
-    from psycopg.rows import dict_row
-
-    from redrive.ledger.postgres.connect import PostgresUrl, connect
-
     parsed = PostgresUrl.parse(url)
     connect(parsed).close()  # settles the schema
     with closing(psycopg.connect(parsed.current_conninfo(), row_factory=dict_row)) as conn:

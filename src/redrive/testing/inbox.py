@@ -1,7 +1,5 @@
 """An in-process webhook receiver that records requests and returns configured responses."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections import deque
@@ -81,7 +79,7 @@ class SandboxReceiver:
         try:
             verify(self.secret, headers, body, now=float(headers.get("webhook-timestamp", "nan")))
             signed = True
-        except (SignatureInvalid, ValueError):
+        except SignatureInvalid, ValueError:
             signed = False
         with self._lock:
             self.requests.append(SandboxRequest(headers, body, signed))

@@ -1,7 +1,5 @@
 """Gives a sandbox's jobs SQLAlchemy connections that see the test's rows and work on the jobs' event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc
@@ -10,7 +8,7 @@ import re
 import warnings
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from concurrent.futures import Future
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 from unittest.mock import patch
 
 from sqlalchemy import Connection, Engine, Pool, QueuePool, event
@@ -22,9 +20,7 @@ from redrive.process.running_job import running_job
 from redrive.process.shared_loop import run_in_shared_loop
 from redrive.testing import open_connections as tracked
 from redrive.testing.serial_jobs import one_job_at_a_time
-
-if TYPE_CHECKING:
-    from redrive.app import Redrive
+lazy from redrive.app import Redrive
 
 _READ: Final = re.compile(r"\s*(SELECT|SHOW|PRAGMA)\b", re.IGNORECASE)
 _BEGIN: Final = re.compile(r"\s*BEGIN\b", re.IGNORECASE)

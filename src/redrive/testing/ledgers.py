@@ -1,7 +1,5 @@
 """Empty ledgers for sandboxes. A process runs the migrations once, and then copies or empties the result."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import secrets
@@ -14,12 +12,15 @@ from multiprocessing.util import Finalize
 from pathlib import Path
 from typing import Final
 
+lazy import psycopg
+
 from redrive.config.database_urls import sqlite_url
 from redrive.errors import RedriveError
 from redrive.ledger import opening
 from redrive.ledger.sqlite.tx import RawTx
 from redrive.ledger.statements import sql
 from redrive.process.fork import FORK_LOCK
+lazy from redrive.ledger.postgres.statements import get_statement
 
 ENVIRONMENT: Final = "testing"
 _idle_schemas: Final[defaultdict[tuple[int, str], list[_ReusableSchema]]] = defaultdict(list)
@@ -84,8 +85,6 @@ class _ReusableSchema:
 
     def reset(self, now: int) -> bool:
         """Restore the rows of a new ledger. Return False if the schema was dropped or is still locked."""
-        import psycopg
-
         try:
             with opening._postgres_connection(self.url) as (connection, _), connection.transaction():
                 connection.execute(";".join([self._statement("sandbox_empty"), *self._seeds]))
@@ -95,12 +94,8 @@ class _ReusableSchema:
         return True
 
     def _statement(self, name: str) -> str:
-        from redrive.ledger.postgres.statements import get_statement
-
         return get_statement(name, opening._parse_url(self.url).schema).dollar
 
     def _drop(self) -> None:
-        import psycopg
-
         with contextlib.suppress(RedriveError, psycopg.errors.InvalidSchemaName):  # a fixture has dropped it
             opening.drop(self.url)

@@ -5,15 +5,13 @@ to a transaction of the sandbox's own, which commits when the caller's session d
 once, but SQLite allows one writer, so that transaction is rolled back for any other writer and repeated later.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import weakref
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from unittest.mock import patch
 
 from sqlalchemy import Connection, event
@@ -21,14 +19,13 @@ from sqlalchemy.orm import Session, SessionTransaction
 
 from redrive.errors import InvalidInput
 from redrive.ledger import callers, opening
+from redrive.ledger.base import Ledger
 from redrive.ledger.sqlite.connect import connect_ledger, path_of
 from redrive.ledger.sqlite.ledger import SqliteLedger
 from redrive.process.fork import FORK_LOCK
 from redrive.testing.open_connections import connections_of, driver_of, has_outer_transaction, session_transactions
-
-if TYPE_CHECKING:
-    from redrive.app import Redrive
-    from redrive.ledger.base import Ledger
+lazy from redrive.app import Redrive
+lazy from redrive.ledger.postgres.connect import PostgresUrl, connect
 
 LedgerCall = Callable[[Any], Any]
 """A ledger method that lacks only its connection."""
@@ -70,8 +67,6 @@ class _RepeatableTransaction:
 
     def _connect(self) -> Any:
         if opening.is_postgres(self._url):
-            from redrive.ledger.postgres.connect import PostgresUrl, connect
-
             return connect(PostgresUrl.parse(self._url))
         return connect_ledger(path_of(self._url))
 

@@ -1,7 +1,5 @@
 """Finds the SQLAlchemy connections that a test has open, including those opened before its sandbox."""
 
-from __future__ import annotations
-
 import gc
 import os
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Pytest fixtures, registered automatically when redrive is installed."""
 
-from __future__ import annotations
-
 import pkgutil
 from collections.abc import Iterator
 from typing import TYPE_CHECKING

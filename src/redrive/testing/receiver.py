@@ -26,8 +26,6 @@ Add ``"effect": true`` to log the request as processed regardless of the respons
 fsync. A receiver restarted on the same log resumes its request counts.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

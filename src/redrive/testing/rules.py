@@ -1,7 +1,5 @@
 """The checker's per-delivery rules, which compare the history, the state row and the observed attempts."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Runs an application's handlers in tests, using the real engine, a temporary ledger and a manual clock."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars
@@ -17,7 +15,7 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Protocol, Self, runtime_checkable
+from typing import Any, Final, Protocol, Self, runtime_checkable
 from unittest.mock import patch
 
 from redrive.bridge.message import decode
@@ -30,8 +28,10 @@ from redrive.ledger.callers import async_connection_error
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.ledger.queries.search import search_deliveries
+from redrive.ledger.records import DeadLetterView, DeliveryView
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.pools import pool_of
+from redrive.ledger.tx import Tx
 from redrive.log_redaction import RedactedError
 from redrive.process.argument_types import ReportsWrongTypes, read_signature
 from redrive.process.shared_loop import run_in_shared_loop
@@ -47,12 +47,10 @@ from redrive.testing.ledgers import ENVIRONMENT as ENVIRONMENT
 from redrive.testing.ledgers import ledger_in, temporary_ledger
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
-
-if TYPE_CHECKING:
-    from redrive.app import Redrive
-    from redrive.ledger.records import DeadLetterView, DeliveryView
-    from redrive.ledger.tx import Tx
-    from redrive.testing.mirror import SessionMirror
+lazy from redrive.app import Redrive
+lazy from redrive.testing import job_connections, open_connections
+lazy from redrive.testing.eager_commits import CommitWatcher
+lazy from redrive.testing.mirror import SessionMirror
 
 MAX_ITEMS: Final = 1000
 """The maximum number of rows per query, and of clock advances per drain."""
@@ -210,10 +208,6 @@ class Sandbox(ReportsWrongTypes):
         self.eager = self._is_eager
 
     def _follow_sessions(self, stack: contextlib.ExitStack, *, is_temporary: bool) -> None:
-        from redrive.testing import job_connections, open_connections
-        from redrive.testing.eager_commits import CommitWatcher
-        from redrive.testing.mirror import SessionMirror
-
         open_connections.start_tracking()
         self._block_on = self.app._block_on_sandbox = job_connections.block_on
         self._job_connections = job_connections.prepared

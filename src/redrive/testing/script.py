@@ -1,7 +1,5 @@
 """Validates and evaluates response scripts. See :mod:`redrive.testing.receiver` for the format."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping, Sequence
 from typing import Any, Final

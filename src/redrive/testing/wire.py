@@ -1,7 +1,5 @@
 """A minimal, strict HTTP server for the test receiver, which rejects ambiguous requests."""
 
-from __future__ import annotations
-
 import asyncio
 import http
 import socket

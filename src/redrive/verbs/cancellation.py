@@ -1,7 +1,5 @@
 """``cancel`` of unfinished deliveries, dead letters or a replay."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -12,8 +10,9 @@ from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter
 from redrive.verbs.context import VerbContext, sole_id
 from redrive.verbs.selection import STATE_FILTERS, build_delivery_filter, filter_fields, require_ids_or_filters
+lazy from redrive.recovery.preview import Selection
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # defining a field would trigger a lazy import
     from redrive.ledger.tables.redrives import RedriveView
 
 
@@ -77,8 +76,6 @@ def cancel(
     context: VerbContext, ids: tuple[str, ...], options: Mapping[str, Any], reason: str, *, is_single: bool
 ) -> CancelReport:
     """Cancel the target that :func:`find_target` chooses, without a preview."""
-    from redrive.recovery.preview import Selection
-
     if options["resolved"] not in (None, "applied"):
         raise InvalidInput('resolved must be "applied" or None', param="resolved")
     backend, actor = context.backend, context.actor

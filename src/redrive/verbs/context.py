@@ -1,7 +1,5 @@
 """The services, user and wording that one call of a verb uses."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -11,7 +9,7 @@ from redrive.domain.actor import Actor, Role
 from redrive.domain.values import tenant_name
 from redrive.errors import InvalidInput
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # defining a field would trigger a lazy import
     from redrive.auth.tokens import Tokens
     from redrive.cleanup.sweeps import Sweeps
     from redrive.insight.failures.service import Failures

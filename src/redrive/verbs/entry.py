@@ -1,10 +1,8 @@
 """The verbs as methods, which the application and the API client share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final, Literal, Protocol, Unpack, overload, runtime_checkable
+from typing import Any, Final, Literal, Protocol, Unpack, overload, runtime_checkable
 
 from redrive.domain.gates import Rate
 from redrive.domain.selectors import refuse_missing
@@ -12,22 +10,14 @@ from redrive.domain.units import SECOND
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
 from redrive.process.argument_types import ReportsWrongTypes
-from redrive.process.deferred_import import DeferredModule
 from redrive.verbs.context import VerbContext, create_context
 from redrive.verbs.filters import CancelFilterOptions, FilterOptions
-
-if TYPE_CHECKING:
-    from redrive.ledger.records import DeliveryView, PauseView
-    from redrive.ledger.tables.redrives import RedriveView
-    from redrive.recovery.recovery_report import RecoveryReport
-    from redrive.verbs import cancellation, pauses, selection, subjects
-    from redrive.verbs.cancellation import CancelReport
-    from redrive.verbs.pauses import ResumeReport
-else:
-    cancellation = DeferredModule("redrive.verbs.cancellation")
-    pauses = DeferredModule("redrive.verbs.pauses")
-    selection = DeferredModule("redrive.verbs.selection")
-    subjects = DeferredModule("redrive.verbs.subjects")
+lazy from redrive.ledger.records import DeliveryView, PauseView
+lazy from redrive.ledger.tables.redrives import RedriveView
+lazy from redrive.recovery.recovery_report import RecoveryReport
+lazy from redrive.verbs import cancellation, pauses, selection, subjects
+lazy from redrive.verbs.cancellation import CancelReport
+lazy from redrive.verbs.pauses import ResumeReport
 
 _OMITTED: Final[Any] = ...
 """The default of a selector. None is refused, because a missing value would widen the call."""

@@ -1,7 +1,5 @@
 """The filters that the verbs take as keyword arguments."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from typing import TypedDict

@@ -1,12 +1,10 @@
 """``pause`` and ``resume`` of a limit scope, one delivery or a replay."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Literal
+from typing import Any, Literal
 
 from redrive.domain.gates import Gate, GateKind, LiteralGate
 from redrive.domain.identity import is_id
@@ -16,9 +14,7 @@ from redrive.ledger.records import Count, PauseView
 from redrive.process.dry_run import dry_run
 from redrive.verbs.context import VerbContext
 from redrive.verbs.scopes import apply_to_gate, resolve_gates, scope_hint, select_gate
-
-if TYPE_CHECKING:
-    from redrive.webhooks.destinations import Destination
+lazy from redrive.webhooks.destinations import Destination
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +105,7 @@ def find_other_block(
             return f"enable the disabled destination {webhook.name} ({webhook.disabled_why})", webhook
         with dry_run():
             context.backend.limits.unblock(gate, reason=reason, actor=context.actor)
-    except (Forbidden, NotFound):
+    except Forbidden, NotFound:
         raise not_paused from None
     return "lift the 429 block or open circuit breaker", None
 

@@ -3,8 +3,6 @@
 ``options`` has the keys in :data:`SCOPE_KINDS`, and ``as_is``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 

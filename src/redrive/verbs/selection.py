@@ -4,14 +4,12 @@
 ``held``.
 """
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import shlex
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.delivery import Disposition
@@ -32,11 +30,9 @@ from redrive.ledger.times import read_past
 from redrive.process.argument_types import require_type
 from redrive.verbs.context import VerbContext, sole_id
 from redrive.worker.parent_tenant import require_tenant
-
-if TYPE_CHECKING:
-    from redrive.recovery.plans import Pacing
-    from redrive.recovery.preview import Selection
-    from redrive.recovery.resend import Resend
+lazy from redrive.recovery.plans import Pacing
+lazy from redrive.recovery.preview import Selection
+lazy from redrive.recovery.resend import Resend
 
 _PER_TENANT_FILTERS: Final = ("key", "event_id", "lock", "sequence")
 STATE_FILTERS: Final = ("state", "held")
@@ -139,8 +135,6 @@ def select_recovery(context: VerbContext, ids: Sequence[str] | None, options: Ma
 
     ``options`` also has ``resume``, ``include_retryable``, ``doubts_settled`` and ``generations``.
     """
-    from redrive.recovery.preview import Selection
-
     if ids:
         context.refuse_options("an ID", {name: options[name] for name in SELECTION_FIELDS})
     if failure_id := sole_id(ids, "flr"):
@@ -170,8 +164,6 @@ def _failure_filters(context: VerbContext, failure_id: str) -> dict[str, Any]:
 
 def select_resend(context: VerbContext, ids: Sequence[str] | None, options: Mapping[str, Any]) -> Resend:
     """Select the events to resend. ``options`` also has ``backfill``, ``include_received`` and ``doubts_settled``."""
-    from redrive.recovery.resend import Resend
-
     now = context.backend.ledger.estimate()
     filters = without_none(
         tenant=options["tenant"],
@@ -192,8 +184,6 @@ def select_resend(context: VerbContext, ids: Sequence[str] | None, options: Mapp
 
 def select_pacing(options: Mapping[str, Any]) -> Pacing:
     """Build a replay's pacing from ``rate``, ``canary``, ``halt_percent`` and ``attempts``. None means the default."""
-    from redrive.recovery.plans import Pacing
-
     overrides = {name: options[name] for name in ("canary", "halt_percent", "attempts") if options[name] is not None}
     if (rate := options["rate"]) is not None:
         overrides["rate"] = rate if isinstance(rate, Rate) else Rate.parse(rate)

@@ -1,19 +1,15 @@
 """``show``: the object that an ID or a name refers to."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from redrive.domain.identity import attempt_id, from_text, is_id, replay_id
 from redrive.errors import ConfigError, NotFound
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.verbs.context import VerbContext
-
-if TYPE_CHECKING:
-    from redrive.auth.tokens import TokenView
-    from redrive.ledger.records import DeliveryView
+lazy from redrive.auth.tokens import TokenView
+lazy from redrive.ledger.records import DeliveryView
 
 _PREFIXES: Final = ("dlv_", "evt_", "bch_", "rdr_", "tok_", "flr_")
 _MAX_SEARCHED: Final = 10_000

@@ -1,7 +1,5 @@
 """In-memory caches of destinations and event schemas, refreshed when the registry changes."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import OrderedDict

@@ -1,7 +1,5 @@
 """A destination prepared for sending: its parsed URL, request template and signer."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import replace

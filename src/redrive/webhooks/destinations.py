@@ -1,12 +1,12 @@
 """Management of webhook destinations. Every change is recorded in the audit log."""
 
-from __future__ import annotations
+from __future__ import annotations  # otherwise a method named list hides the builtin in annotations
 
 import json
 import threading
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from redrive.access import declaration, lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation
@@ -51,9 +51,8 @@ from redrive.webhooks.stored_secrets import RekeyResult, rekey
 from redrive.webhooks.switching import GONE as GONE
 from redrive.webhooks.switching import SYSTEM_ACTOR as SYSTEM_ACTOR
 from redrive.worker.parent_tenant import require_tenant
-
-if TYPE_CHECKING:
-    from redrive.webhooks.probe import ProbeResult
+lazy from redrive.webhooks.probe import ProbeResult, test
+lazy from redrive.webhooks.schema import CompiledSchema
 
 
 def _readable_settings(tx: Tx, row: DestinationRow) -> DestinationSettings | None:
@@ -519,8 +518,6 @@ class Destinations:
             NotFound: The destination does not exist.
             SecretUnavailable: One of the destination's secrets cannot be read, or all have expired.
         """
-        from redrive.webhooks.probe import test
-
         destination = self.get(name, tenant=tenant, actor=actor)
         _check_not_removed(destination)
         return test(
@@ -577,8 +574,6 @@ class Destinations:
         name = schema_name(check_event_type(event_type), None if version is None else check_event_version(version))
         text = None
         if schema is not None:
-            from redrive.webhooks.schema import CompiledSchema
-
             CompiledSchema(schema)  # type: ignore[arg-type]  # raises if the schema is invalid
             text = schema if isinstance(schema, str) else json.dumps(schema)
 

@@ -1,7 +1,5 @@
 """Diffs of destination settings for the audit log. URL paths, queries and literal header values are masked."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import fields, is_dataclass
 from typing import Any

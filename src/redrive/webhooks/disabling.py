@@ -7,8 +7,6 @@ the destination is re-enabled. An endpoint is not probed while that would skip a
 resuming it keeps the order.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable

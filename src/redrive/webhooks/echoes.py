@@ -1,7 +1,5 @@
 """Masks a request's credentials in its response, because error pages often echo the request."""
 
-from __future__ import annotations
-
 import html
 import json
 from base64 import b64decode

@@ -4,8 +4,6 @@ Endpoints have their own SSRF policy. A range that it allows does not open an in
 and port.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable
 from dataclasses import dataclass

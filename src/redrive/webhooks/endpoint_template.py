@@ -1,7 +1,5 @@
 """The settings that all customer-managed endpoints share, and the catalog of event types that customers see."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Mapping
@@ -93,7 +91,7 @@ def _read_proxy(raw: Any, name: str) -> str:
 def _read_overrides(raw: Any, name: str) -> tuple[tuple[str, str], ...]:
     try:
         overrides = tuple((str(status), str(outcome)) for status, outcome in dict(raw).items())
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise InvalidInput(f'{name} must be a table such as {{ 404 = "permanent" }}', param=name) from None
     with errors_at(name, param=name):
         return DestinationSettings(_ANY_URL, overrides=overrides).overrides
@@ -102,7 +100,7 @@ def _read_overrides(raw: Any, name: str) -> tuple[tuple[str, str], ...]:
 def _read_headers(raw: Any, name: str) -> Headers:
     try:
         table = dict(raw)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise InvalidInput(f'{name} must be a table such as {{ User-Agent = "Shop/1.0" }}', param=name) from None
     for header, value in check_headers(table, literal=True):
         if is_sensitive(header) or looks_like_ref(value):

@@ -8,8 +8,6 @@ DNS rebinding. ``ipaddress.is_global`` is not enough: it is True for ``64:ff9b::
 By default, IPv6 is limited to global unicast (2000::/3) and the well-known NAT64 prefix.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 from bisect import bisect_right
@@ -174,7 +172,7 @@ class AddressPolicy:
         for text in allowed_private:
             try:
                 networks.append(ipaddress.ip_network(text))
-            except (ValueError, TypeError):
+            except ValueError, TypeError:
                 raise ConfigError(
                     "an allowed private range is not a CIDR, or has bits set beyond its prefix",
                     param="allowed_private",
@@ -199,7 +197,7 @@ class AddressPolicy:
             try:
                 family = socket.AF_INET6 if ":" in address else socket.AF_INET
                 number = int.from_bytes(socket.inet_pton(family, address), "big")
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 return NOT_AN_ADDRESS
             is_ipv6 = family == socket.AF_INET6
         elif isinstance(address, ipaddress.IPv4Address):

@@ -1,7 +1,5 @@
 """The built-in ``webhook`` handler, which sends at most one request per attempt."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -248,7 +246,7 @@ class WebhookHandler:
         times_out_at = self._clock() + round(request.timeouts.total * SECOND)
         try:
             observation = await self._sender.send(request)
-        except (_LeaseGone, Withdrawn):
+        except _LeaseGone, Withdrawn:
             return None
         hit("send.after")
         outcome = self._classify(lease, destination, observation, credentials, times_out_at)

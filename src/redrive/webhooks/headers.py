@@ -4,8 +4,6 @@ A value of the form ``env:NAME`` or ``file:/path`` is a secret reference, resolv
 that carry credentials must use a reference, so that no credential is stored in the database.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping
 

@@ -1,7 +1,5 @@
 """The defaults and restrictions of an internal destination."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ The events are derived from the stored dead letters, so they cover every way in 
 none. The job's payload and error message are added to each request instead of the event, so they can still be erased.
 """
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Callable, Iterator
@@ -102,7 +100,7 @@ def add_job_details(lease: Lease, body: bytes, tx: Tx) -> bytes:
     try:
         death = json.loads(body)
         delivery_id = from_text("dlv", death["id"])
-    except (ValueError, TypeError, KeyError, AttributeError, InvalidInput):
+    except ValueError, TypeError, KeyError, AttributeError, InvalidInput:
         return body  # an application has published this type itself
     rows = tx.rows(sql("job_deaths_details"), (delivery_id, lease.tenant, lease.destination))
     content_type, payload, message = rows[0] if rows else ("", None, None)

@@ -3,8 +3,6 @@
 Standard Webhooks signs no headers but the ID and the timestamp, so a job's tenant, type and version go in the body.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 

@@ -5,8 +5,6 @@ groups and shows it as it does an exception, ``Permanent`` or ``Snooze``. Only t
 its status, because it hides a job that may have hung.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Mapping
@@ -69,7 +67,7 @@ def classify_job(
 def _read_report(response: Response, credentials: Iterable[bytes]) -> Outcome | None:
     try:
         report = json.loads(response.body.decode("utf-8-sig", "replace"), parse_int=float)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     match report:
         case {"outcome": "delay", "seconds": float(seconds)} if seconds >= 0:

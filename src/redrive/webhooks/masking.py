@@ -1,7 +1,5 @@
 """Destination URLs as API clients see them: without the path, which may contain a token."""
 
-from __future__ import annotations
-
 from typing import Final, Self
 
 from redrive.errors import InvalidInput

@@ -1,7 +1,5 @@
 """The stored destination record."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass

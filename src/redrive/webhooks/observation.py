@@ -3,8 +3,6 @@
 These types are the only interface between the sender and the outcome table that classifies its results.
 """
 
-from __future__ import annotations
-
 import enum
 from dataclasses import dataclass
 

@@ -35,8 +35,6 @@ A network failure after sending is never classified as retryable, and one before
 :mod:`redrive.domain.effect` decides whether a response such as a 500 may still have taken effect.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ them and the URL could read those values. Responses from one destination throttl
 tenants, so a user who can join a scope could block it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from redrive.domain.actor import Role, is_unrestricted_actor, role_of

@@ -1,13 +1,11 @@
 """Test requests to a destination. They are signed and classified as usual, but create no delivery."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import time
 from collections.abc import Awaitable
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.delivery import Lease
@@ -27,13 +25,11 @@ from redrive.webhooks.endpoint_addresses import EndpointAddresses
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.handler import WebhookHandler
 from redrive.webhooks.job_outcomes import classify_job
+from redrive.webhooks.model import Destination
 from redrive.webhooks.observation import Observation, Response, TransportFailure
 from redrive.webhooks.sender import Sender
 from redrive.webhooks.signing_config import SigningConfig
 from redrive.webhooks.url import parse_url
-
-if TYPE_CHECKING:
-    from redrive.webhooks.model import Destination
 
 EVENT_TYPE: Final = "redrive.test"
 TESTED: Final = "destination.tested"

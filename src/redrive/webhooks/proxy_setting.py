@@ -1,7 +1,5 @@
 """The ``proxy`` setting of an application or a destination. Errors never quote it, because it may hold a password."""
 
-from __future__ import annotations
-
 import os
 import re
 from base64 import b64encode

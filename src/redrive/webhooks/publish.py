@@ -1,7 +1,5 @@
 """Event validation and fan-out. An event and its deliveries are stored in one transaction."""
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Sequence

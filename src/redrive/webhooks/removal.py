@@ -1,7 +1,5 @@
 """Removing a destination. Its row stays, so that its history remains readable."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import threading

@@ -1,7 +1,5 @@
 """Writing a destination's settings, with the audit entry, in the caller's transaction."""
 
-from __future__ import annotations
-
 import secrets
 
 from redrive.domain.identity import to_text

@@ -1,7 +1,5 @@
 """JSON Schema compilation. Imported on demand because jsonschema is slow to load."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping
@@ -73,7 +71,7 @@ class CompiledSchema:
             )
         except re.error:
             _refuse("a pattern of the schema is not a regular expression")
-        except (AttributeError, TypeError):  # older drafts do not check the keywords of newer ones
+        except AttributeError, TypeError:  # older drafts do not check the keywords of newer ones
             _refuse(f"the schema has a keyword whose value cannot be used in Draft {draft}")
         except RecursionError:
             _refuse("the schema is nested too deeply")
@@ -133,7 +131,7 @@ def _load(schema: Mapping[str, Any] | bool | str | bytes) -> Mapping[str, Any] |
     else:
         try:
             raw = json.dumps(schema, allow_nan=False).encode()
-        except (TypeError, ValueError, RecursionError):
+        except TypeError, ValueError, RecursionError:
             _refuse("the schema is not a JSON value")
     if len(raw) > MAX_SCHEMA_BYTES:
         _refuse(f"the schema is longer than {MAX_SCHEMA_BYTES} bytes")

@@ -6,18 +6,14 @@ A schema follows the draft that its ``$schema`` declares, or else Draft 2020-12.
 is fetched.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from redrive.domain.delivery import EventToInsert
 from redrive.domain.payload import MAX_SCHEMA_BYTES as MAX_SCHEMA_BYTES
 from redrive.domain.values import check_event_type
 from redrive.errors import PayloadInvalid
-
-if TYPE_CHECKING:
-    from redrive.webhooks.schema import CompiledSchema
+lazy from redrive.webhooks.schema import CompiledSchema
 
 
 def schema_name(event_type: str, version: int | None) -> str:
@@ -42,8 +38,6 @@ class Schemas:
         Raises :class:`InvalidInput` if it is not valid in its draft, has an external or unresolvable reference or
         an invalid pattern, or recurses infinitely.
         """
-        from redrive.webhooks.schema import CompiledSchema
-
         name = check_event_type(event_type)
         self._compiled[name, version] = CompiledSchema(schema)
 

@@ -1,7 +1,5 @@
 """Produces a request's headers for every signature scheme other than Standard Webhooks."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import inspect

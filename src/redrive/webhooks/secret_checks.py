@@ -1,7 +1,5 @@
 """Checks of a destination's secrets: their format when it is saved, and their expiry for ``redrive check``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Final
 

@@ -1,18 +1,19 @@
 """The keys that encrypt stored secrets, with AES-256-GCM. They come from the application, never from the ledger."""
 
-from __future__ import annotations
-
 import os
 import re
 from base64 import b64decode, b64encode
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+lazy from cryptography.hazmat.primitives.hashes import SHA256
+lazy from cryptography.hazmat.primitives.kdf.hkdf import HKDF
+
 from redrive.domain.options import errors_at
 from redrive.errors import ConfigError
 from redrive.webhooks.secrets import Secret, SecretCache, SecretRef, SecretUnavailable, parse_ref
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # defining a field would trigger a lazy import
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 MIN_KEY_LENGTH: Final = 32
@@ -139,8 +140,6 @@ def _parse_source(entry: object) -> SecretRef | Secret:
 
 def _derive(text: bytes) -> _Key:
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-    from cryptography.hazmat.primitives.hashes import SHA256
-    from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
     material = HKDF(SHA256(), 32 + KEY_ID_LENGTH // 2, salt=None, info=b"redrive stored secrets 1").derive(text)
     return _Key(material[32:].hex(), AESGCM(material[:32]))

@@ -4,8 +4,6 @@ Settings, logs, errors and the console only ever contain the reference. The valu
 :class:`Secret`, which masks it when printed.
 """
 
-from __future__ import annotations
-
 import errno
 import hmac
 import os

@@ -1,7 +1,5 @@
 """Compares a service's stored and declared settings, in the terms of ``redrive.toml``."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection
 from typing import NamedTuple

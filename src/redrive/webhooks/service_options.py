@@ -1,7 +1,5 @@
 """Reads the ``[services]`` table of the configuration."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields, replace

@@ -5,8 +5,6 @@ therefore work alike. Applying a table never ends a destination or leaves a job 
 version of the application may still publish it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import shlex

@@ -3,8 +3,6 @@
 Secrets and sensitive headers are stored only as references (``env:NAME``, ``file:PATH``, ``stored:secret-NUMBER``).
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Mapping, Sequence

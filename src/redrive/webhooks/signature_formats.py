@@ -1,7 +1,5 @@
 """Signature schemes other than Standard Webhooks: declared HMAC formats, presets and the application's functions."""
 
-from __future__ import annotations
-
 import hmac
 from base64 import b64encode, urlsafe_b64encode
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping

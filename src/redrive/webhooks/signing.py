@@ -9,8 +9,6 @@ The signed content is ``id.timestamp.body``, using the exact body bytes that are
 The header is a space-separated list, so that the old and new secrets can both sign during a rotation.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re
@@ -19,13 +17,13 @@ from base64 import b64decode
 from binascii import Error as Base64Error
 from binascii import b2a_base64
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Literal, NoReturn
+from typing import Literal, NoReturn
+
+lazy from cryptography.exceptions import InvalidSignature
+lazy from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 
 from redrive.errors import InvalidInput, RedriveError
 from redrive.webhooks.secrets import Secret
-
-if TYPE_CHECKING:
-    from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 
 HMAC_PREFIX = "whsec_"
 PRIVATE_PREFIX = "whsk_"
@@ -255,8 +253,6 @@ def _verifier(text: str, endpoint: bytes | None) -> Callable[[bytes, Sequence[st
         return v1
     if not text.startswith((PRIVATE_PREFIX, PUBLIC_PREFIX)):
         return _refuse_unprefixed(text)
-    from cryptography.exceptions import InvalidSignature
-
     key = _private_key(text).public_key() if text.startswith(PRIVATE_PREFIX) else _public_key(text)
 
     def by_public_key(signed_content: bytes, signatures: Sequence[str]) -> bool:
@@ -269,7 +265,7 @@ def _verifier(text: str, endpoint: bytes | None) -> Callable[[bytes, Sequence[st
                 continue
             try:
                 key.verify(b64decode(encoded, validate=True), signed_content)
-            except (InvalidSignature, Base64Error):
+            except InvalidSignature, Base64Error:
                 continue
             return True
         return False
@@ -285,8 +281,6 @@ def _hmac_key(text: str) -> bytes:
 
 
 def _private_key(text: str) -> Ed25519PrivateKey:
-    from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-
     raw = _decode_key(text.removeprefix(PRIVATE_PREFIX))
     if len(raw) not in (32, 64):
         _refuse(f"a whsk_ key must be 32 bytes (64 with its public key), not {len(raw)}")
@@ -297,8 +291,6 @@ def _private_key(text: str) -> Ed25519PrivateKey:
 
 
 def _public_key(text: str) -> Ed25519PublicKey:
-    from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
-
     raw = _decode_key(text.removeprefix(PUBLIC_PREFIX))
     if len(raw) != 32:
         _refuse(f"a whpk_ key must be 32 bytes, not {len(raw)}")
@@ -308,7 +300,7 @@ def _public_key(text: str) -> Ed25519PublicKey:
 def _decode_key(text: str) -> bytes:
     try:
         raw = b64decode(text, validate=True)
-    except (Base64Error, ValueError):
+    except Base64Error, ValueError:
         _refuse("the part of the secret after its prefix is not standard base64 with padding")
     if raw.startswith(_PREFIX_BYTES):
         _refuse(

@@ -1,7 +1,5 @@
 """The part of a destination's signing and credentials that comes from the application instead of the ledger."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@ A reference is resolved only among its own destination's secrets. The tenant, de
 with the value, so a row that is copied to another destination cannot be decrypted.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from contextlib import suppress

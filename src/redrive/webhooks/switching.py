@@ -1,7 +1,5 @@
 """Enabling and disabling a destination, and holding or releasing its pending deliveries to match."""
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable

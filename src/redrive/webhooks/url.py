@@ -5,8 +5,6 @@ connecting with another is unsafe. This parser rejects anything unusual, and its
 connection and the request. Errors never quote the URL, which may contain credentials.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Handles the awaitables and futures that application code returns in place of a result."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from concurrent.futures import Future

@@ -1,7 +1,5 @@
 """The size limit of a claim, which bounds how long new work waits behind a backlog."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from typing import Final

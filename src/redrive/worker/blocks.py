@@ -1,7 +1,5 @@
 """Local blocks on destinations that returned 429, or 503 with Retry-After, until the ledger's block takes effect."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The exit condition of a burst run, in which a worker stops once no work is due."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from typing import Final

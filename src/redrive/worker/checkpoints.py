@@ -1,7 +1,5 @@
 """The outcome of an attempt that ends at a checkpoint."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Keeps processes that a handler forks from acting as part of the worker."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

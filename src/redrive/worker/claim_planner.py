@@ -1,7 +1,5 @@
 """The size and scope of a worker's next claim."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import sys

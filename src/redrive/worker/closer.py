@@ -1,7 +1,5 @@
 """Batched recording of attempt outcomes. The next batch accumulates while the previous one commits."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """Lets an attempt end without losing Django's ``on_commit`` callbacks."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from types import FrameType

@@ -1,7 +1,5 @@
 """The context object passed to job handlers."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import time

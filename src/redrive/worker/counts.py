@@ -1,7 +1,5 @@
 """Counts of attempts since a worker's last report, for metrics and circuit breakers."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The drain of a stopping worker."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

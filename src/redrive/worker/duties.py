@@ -1,7 +1,5 @@
 """Background duties, and the loops, wake-ups and exit check that a process derives from its duties."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

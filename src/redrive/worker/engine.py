@@ -1,7 +1,5 @@
 """The worker's main loop: claim deliveries, run them and record their outcomes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

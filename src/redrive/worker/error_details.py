@@ -1,7 +1,5 @@
 """The location, database error code and message that the ledger stores for a handler's exception."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import inspect

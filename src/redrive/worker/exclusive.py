@@ -1,7 +1,5 @@
 """Fallback isolation without child processes: the worker empties its slots and runs one delivery exclusively."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Final

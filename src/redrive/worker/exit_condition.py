@@ -1,7 +1,5 @@
 """The decision to stop a worker that has run out of work."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

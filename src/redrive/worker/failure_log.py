@@ -1,7 +1,5 @@
 """The log line of a failed attempt, which is written once the ledger has decided what happens next."""
 
-from __future__ import annotations
-
 import contextlib
 import contextvars
 import logging

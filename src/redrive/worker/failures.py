@@ -1,7 +1,5 @@
 """Logging and backoff for consecutive failures."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from typing import Final

@@ -4,14 +4,13 @@ No thread runs during such a call, so it is noticed afterwards, by a thread whos
 process is late too. But a thread that waits for the GIL wakes at every switch interval, and a suspended one never does.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import sys
 import time
 from collections.abc import Iterator
 from typing import Final
+lazy import resource
 
 from redrive.worker.slot import RunningAttempt
 from redrive.worker.slots import LONG_ATTEMPT_S, Slots
@@ -26,8 +25,6 @@ def _wake_ups() -> int:
     """Return this thread's number of voluntary context switches, or 0 if the system does not count them."""
     if sys.platform != "linux":
         return 0
-    import resource
-
     return resource.getrusage(resource.RUSAGE_THREAD).ru_nvcsw
 
 

@@ -3,8 +3,6 @@
 It is a thread so that it also sees a handler that blocks the event loop. Short attempts are never sampled.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math
@@ -12,7 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.delivery import Lease, LeaseKey
@@ -24,6 +22,7 @@ from redrive.domain.pools import handler_names
 from redrive.domain.stack import live_location
 from redrive.domain.units import DAY
 from redrive.hints import current_hints
+from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.interrupt import find_interrupted
 from redrive.ledger.stats.handler_history import PeriodRange, read_history
 from redrive.ledger.stats.hangs import end_command
@@ -37,9 +36,6 @@ from redrive.worker.live_stack import StackSample, calls_by_guard, runs_on_loop,
 from redrive.worker.slot import RunningAttempt
 from redrive.worker.slots import Slots
 from redrive.worker.stuck import running_s
-
-if TYPE_CHECKING:
-    from redrive.ledger.base import Ledger
 
 TICK_S: Final = 1.0
 _SAMPLE_S: Final = 2.0

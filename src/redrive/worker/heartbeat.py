@@ -5,8 +5,6 @@ after the drain. It also decides whether an expired lease proves that its worker
 after a ledger outage or a forward clock jump.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import threading

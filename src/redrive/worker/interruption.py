@@ -1,7 +1,5 @@
 """Stops the code of attempts that an operator has interrupted."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import threading

@@ -1,7 +1,5 @@
 """Execution of job handlers: async functions on the event loop, and sync functions in threads."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import functools
@@ -15,7 +13,7 @@ from collections.abc import Awaitable, Callable, Collection
 from concurrent.futures import Future
 from dataclasses import replace
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Final, TypedDict
+from typing import Any, Final, TypedDict
 
 from redrive.domain.delivery import Lease, NewDelivery
 from redrive.domain.envelope import Decoder, Decoders, Undecodable
@@ -41,7 +39,6 @@ from redrive.domain.ports import HandlerDefaults, LeaseGuard
 from redrive.domain.signals import NoOp, Permanent, Retry, SharedDeliveryId, Unknown
 from redrive.errors import ConfigError, RedriveError
 from redrive.process.argument_types import read_signature
-from redrive.process.deferred_import import DeferredModule
 from redrive.process.ownership import WorkOwner
 from redrive.process.running_job import RUNNING_JOB
 from redrive.process.threads import to_daemon_thread
@@ -70,14 +67,8 @@ from redrive.worker.outcomes import (
 )
 from redrive.worker.stack_capture import capture, task_package
 from redrive.worker.threads import Threads
-
-if TYPE_CHECKING:
-    from redrive import logs
-    from redrive.worker import checkpoints, text_log
-else:
-    logs = DeferredModule("redrive.logs")
-    checkpoints = DeferredModule("redrive.worker.checkpoints")
-    text_log = DeferredModule("redrive.worker.text_log")
+lazy from redrive import logs
+lazy from redrive.worker import checkpoints, text_log
 
 _log = logging.getLogger("redrive.jobs")
 _UNDECODABLE: Final = Outcome(OutcomeKind.PERMANENT, Category.UNDECODABLE)
@@ -300,7 +291,7 @@ class JobHandler:
                 value = await await_nested(value)
         except _TimedOut as timeout:
             return await self._outcome_of_error(context, timeout.as_error(), timed_out=True)
-        except (asyncio.CancelledError, KeyboardInterrupt):
+        except asyncio.CancelledError, KeyboardInterrupt:
             raise
         except BaseException as exc:
             if children.pid != pid:
@@ -600,7 +591,7 @@ def check_function(function: object, param: str = "handler") -> None:
         raise ConfigError(f"{param} must be a function (context, payload) and not a generator", param=param)
     try:
         signature = read_signature(function, follow_wrapped=False)  # a decorator may supply arguments
-    except (TypeError, ValueError):  # some built-in functions have no signature
+    except TypeError, ValueError:  # some built-in functions have no signature
         return
     try:
         signature.bind(None, None)

@@ -1,7 +1,5 @@
 """Division of claims among first attempts, retries and replays."""
 
-from __future__ import annotations
-
 from redrive.domain.ports import LaneDemand
 
 

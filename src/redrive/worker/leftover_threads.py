@@ -3,8 +3,6 @@
 A thread cannot be stopped, so a retry would run beside it if its lease expired.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import time

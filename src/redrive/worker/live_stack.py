@@ -1,7 +1,5 @@
 """Samples of a running attempt's stack, taken from another thread."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import inspect

@@ -1,7 +1,5 @@
 """Detection of a blocked event loop, so that a hung worker does not keep its leases forever."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

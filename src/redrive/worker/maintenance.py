@@ -1,7 +1,5 @@
 """The loops that repeat a process's background duties and its other periodic tasks. Only these loops sleep."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import threading

@@ -1,7 +1,5 @@
 """Runs middleware: generator functions that yield once, around an enqueue call or a handler."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

@@ -1,7 +1,5 @@
 """Mapping of handler exceptions, return values and confirm results to outcomes."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Awaitable, Callable, Collection, Mapping

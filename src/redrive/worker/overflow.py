@@ -1,7 +1,5 @@
 """Overflow slots, which keep other work running while long attempts occupy a worker's regular slots."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple

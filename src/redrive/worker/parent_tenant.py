@@ -1,7 +1,5 @@
 """The tenant that the current code works for, which decides how a call without one is treated."""
 
-from __future__ import annotations
-
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.handlers import SWEPT_TENANT_PREFIX
 from redrive.errors import InvalidInput

@@ -8,8 +8,6 @@ backlog at several priorities, its worker instead repeats a cycle of narrower cl
 3. Everything else, with one claim for each handler or other pool that has due deliveries.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import enum

@@ -1,7 +1,5 @@
 """The routes that a worker claims from, given its pools."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence

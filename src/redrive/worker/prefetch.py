@@ -4,8 +4,6 @@ The ledger grants a prefetching claim only if all of its jobs may be prefetched 
 a refusal, the worker claims for its free slots for a while, and gets the same jobs in the same order.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import time

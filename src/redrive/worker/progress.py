@@ -1,7 +1,5 @@
 """Throttled background writes of job progress."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
@@ -9,7 +7,7 @@ import logging
 import threading
 import time
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from redrive.domain.delivery import Lease, LeaseKey, lease_key
 from redrive.domain.results import JobProgress
@@ -17,9 +15,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tx import Row
 from redrive.process import fork
 from redrive.process.threads import start_thread
-
-if TYPE_CHECKING:
-    from redrive.ledger.base import Ledger
+lazy from redrive.ledger.base import Ledger
 
 INTERVAL_S: Final = 1.0
 _FLUSH_S: Final = 2.0

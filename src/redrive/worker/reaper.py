@@ -1,7 +1,5 @@
 """The reaper, which processes expired leases and deliveries past their maximum age."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """The decision to replace a process that has run too many jobs or uses too much memory."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable, Container

@@ -1,7 +1,5 @@
 """Worker registration, with retries that a shutdown can interrupt, and again after a failover has lost it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

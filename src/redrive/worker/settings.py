@@ -1,7 +1,5 @@
 """Worker settings."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace

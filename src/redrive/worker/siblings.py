@@ -4,8 +4,6 @@ Each process publishes its number of running jobs in shared memory, and leaves n
 figures are only advice: a wrong one changes which process runs a job, and a stale one expires.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 import struct
@@ -71,7 +69,7 @@ class Siblings:
         try:
             supervisor, fd, index = map(int, value.split(":"))
             return cls(mmap.mmap(fd, 0), index) if supervisor == os.getppid() else None
-        except (OSError, ValueError):  # the application closed the descriptor
+        except OSError, ValueError:  # the application closed the descriptor
             return None
 
     def publish(self, jobs: int | None) -> None:

@@ -1,7 +1,5 @@
 """The state of one attempt in a worker."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Execution of leased deliveries in a worker's slots."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import threading

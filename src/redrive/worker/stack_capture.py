@@ -1,7 +1,5 @@
 """Conversion of a handler's exception into the location and stack that the ledger stores."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable, Iterator
 from itertools import dropwhile

@@ -1,7 +1,5 @@
 """Slot accounting for long attempts, and for stuck ones: those that are still running after their timeout."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections import Counter

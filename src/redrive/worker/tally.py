@@ -1,7 +1,5 @@
 """Worker statistics accumulated between reports."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -3,8 +3,6 @@
 It works on copies, so JSON logs, error trackers and handlers with custom code receive each one in full.
 """
 
-from __future__ import annotations
-
 import copy
 import logging
 import time

@@ -1,7 +1,5 @@
 """Threads for sync handlers."""
 
-from __future__ import annotations
-
 from redrive.process.threads import DaemonExecutor
 
 

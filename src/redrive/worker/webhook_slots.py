@@ -1,7 +1,5 @@
 """Slots that only webhooks use, and their division among destinations and tenants."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

@@ -1,7 +1,5 @@
 """On PostgreSQL, archived rows and job payloads have the readers of their source, also in a restored dump."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Archives and outbox entries that 0.6.0 wrote are migrated whole."""
 
-from __future__ import annotations
-
 from contextlib import closing, nullcontext
 from typing import Any
 

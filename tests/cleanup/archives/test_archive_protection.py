@@ -1,7 +1,5 @@
 """Archived records obey every hold source, protect the rows that they refer to, and outlive their policy."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing, suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Archived rows are found by key and by reference, through an index."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

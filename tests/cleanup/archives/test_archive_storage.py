@@ -1,7 +1,5 @@
 """The archive stores exact rows, of any size."""
 
-from __future__ import annotations
-
 import tracemalloc
 from pathlib import Path
 

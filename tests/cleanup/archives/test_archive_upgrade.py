@@ -3,8 +3,6 @@
 Its database had the notes 1 and 2, each with a line and an upload, and the unused upload 3.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Archiving under concurrent changes, and erasure by a worker that keeps running."""
 
-from __future__ import annotations
-
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 

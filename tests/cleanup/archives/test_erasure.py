@@ -1,7 +1,5 @@
 """Archives are erased after their undo period unless held, and ``after_delete`` jobs follow committed deletions."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Pauses and extended undo periods keep archives from expiring."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """After the application's migrations, archives expire wherever their holds can be evaluated, and only there."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A tenant's rename and the erasure of its archive are put in order, so a hold under the new name is not missed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any

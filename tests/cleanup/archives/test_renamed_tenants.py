@@ -1,7 +1,5 @@
 """Archived rows keep their tenant's former name, but obey the legal holds that are placed under its new one."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A copy of the ledger never reaches production through a stored URL, and a former database is not forgotten."""
 
-from __future__ import annotations
-
 import socket
 from dataclasses import replace
 from pathlib import Path

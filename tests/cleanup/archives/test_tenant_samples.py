@@ -1,7 +1,5 @@
 """An archive follows its tenant's live rows to another name, even if the schema has no table of tenants."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from pathlib import Path
 

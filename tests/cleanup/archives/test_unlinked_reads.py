@@ -1,7 +1,5 @@
 """A policy whose ``where`` reads an archived table needs a reference, or it would delete what a restore needs."""
 
-from __future__ import annotations
-
 import json
 import re
 import tomllib

@@ -1,7 +1,5 @@
 """An ``after_delete`` job whose values belong to another row waits for an operator."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager

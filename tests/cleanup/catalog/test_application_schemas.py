@@ -1,7 +1,5 @@
 """Sweeps of the table shapes that common frameworks create, starting from ``sweep suggest``."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A child's own policies delay its parent's deletion until the child expires."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from typing import Any
 

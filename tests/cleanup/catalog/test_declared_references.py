@@ -1,7 +1,5 @@
 """A reference that a policy declares acts as a foreign key without an action."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

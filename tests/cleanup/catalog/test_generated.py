@@ -6,8 +6,6 @@ unvalidated keys and keys stored as text, and its restores must return every val
 ``TEST_SEEDS=0-199`` chooses other seeds.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """An account with many children, which also refer to each other, is cheap to examine and has a short check."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

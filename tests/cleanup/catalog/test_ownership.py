@@ -1,7 +1,5 @@
 """A legal hold protects the held row and the rows that it owns from deletion and alteration, under every policy."""
 
-from __future__ import annotations
-
 import threading
 from datetime import UTC, datetime, timedelta
 from typing import Any

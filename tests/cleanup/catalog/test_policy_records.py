@@ -1,7 +1,5 @@
 """The record of installed policies restores from any dump, and never takes one table for another."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Tables that refer to swept rows: what goes with a row is its own, and no record of a legal case goes at all."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

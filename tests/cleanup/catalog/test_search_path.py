@@ -1,7 +1,5 @@
 """The search path is read as PostgreSQL reads it, and a table is the same with or without its schema."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

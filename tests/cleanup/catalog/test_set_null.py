@@ -1,7 +1,5 @@
 """A child with ``action = "set_null"`` keeps its rows and loses its reference."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from typing import Any

@@ -1,7 +1,5 @@
 """Keys as real schemas store them: blanks for "none", other spellings, and foreign keys that rows violate."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 from uuid import UUID

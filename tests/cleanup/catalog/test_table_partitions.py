@@ -1,7 +1,5 @@
 """Policies and foreign keys that name a single partition of a PostgreSQL table."""
 
-from __future__ import annotations
-
 import pytest
 from tests.cleanup.archive_support import ARCHIVED, run_sweep
 from tests.support.swept_support import POLICY, Swept

@@ -1,7 +1,5 @@
 """With a schema and a policy for each tenant, every policy stays within its own schema."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Suggested policies, indexes and grants work when they are applied as printed."""
 
-from __future__ import annotations
-
 import re
 import secrets
 import tomllib

@@ -1,7 +1,5 @@
 """A missing index stops a sweep only if the planner would scan a large table."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

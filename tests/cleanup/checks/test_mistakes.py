@@ -1,7 +1,5 @@
 """Plausible policies that would delete protected rows, and schemas that are easy to misread."""
 
-from __future__ import annotations
-
 import tomllib
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

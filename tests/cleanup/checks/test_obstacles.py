@@ -1,7 +1,5 @@
 """``sweep check`` reports the schema properties that would stop a deletion or an update."""
 
-from __future__ import annotations
-
 import secrets
 import tomllib
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """``suggest`` and ``check`` propose the references that a schema without foreign keys lacks."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from typing import Any

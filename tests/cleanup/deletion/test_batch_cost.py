@@ -1,7 +1,5 @@
 """The statements that a batch sends to PostgreSQL, and the relations that it locks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime

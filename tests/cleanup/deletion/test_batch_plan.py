@@ -1,7 +1,5 @@
 """The work that PostgreSQL repeats for each row of a batch."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

@@ -1,7 +1,5 @@
 """A rate limit bounds a sweep's batches, and so the calls of its function."""
 
-from __future__ import annotations
-
 import pytest
 from tests.cleanup.archive_support import add_notes
 from tests.cleanup.model_tables import NOTES

@@ -1,7 +1,5 @@
 """What one batch is: a transaction as a whole, about as long as it is meant to be, with room for others after it."""
 
-from __future__ import annotations
-
 import threading
 import time
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A cleanup policy's own retry budget and row rate."""
 
-from __future__ import annotations
-
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any

@@ -1,7 +1,5 @@
 """The application's writes wait only for running batches, and not for a slow row or a frozen worker."""
 
-from __future__ import annotations
-
 import os
 import struct
 from collections.abc import Callable, Iterator

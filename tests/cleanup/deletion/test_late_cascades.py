@@ -1,7 +1,5 @@
 """A child without a foreign key arrives during a batch, and a change beneath it commits while its DELETE runs."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack, suppress
 from typing import Any
 

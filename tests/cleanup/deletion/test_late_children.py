@@ -1,7 +1,5 @@
 """Another transaction adds children before each statement, in turn, of a batch that archives their parent."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Rows without a foreign key arrive during a batch, which may change only those that it has locked."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager

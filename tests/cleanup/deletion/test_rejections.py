@@ -1,7 +1,5 @@
 """Rows that a trigger or constraint rejects are skipped and reported, and the rest of their partition is deleted."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A deletion without foreign keys repeats only the hold tests that concern it, and skips empty children."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import psycopg

@@ -1,7 +1,5 @@
 """PostgreSQL batches find their rows again by ``ctid``, which changes on update and is unique only within one table."""
 
-from __future__ import annotations
-
 import pytest
 import sqlalchemy as sa
 from tests.cleanup.race_rig import partition_notes, uncommitted_change

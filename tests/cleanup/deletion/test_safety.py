@@ -1,7 +1,5 @@
 """Previews, confirmations and incomplete sweeps, as operators see them."""
 
-from __future__ import annotations
-
 import json
 import tomllib
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """What an application's own schema may do behind a sweep's back."""
 
-from __future__ import annotations
-
 import threading
 from datetime import UTC, datetime, timedelta
 

@@ -1,7 +1,5 @@
 """A transaction makes a policy's ``where`` false, and commits while a batch waits for its lock."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """Projects are swept by organisation, and their media by project."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 A step may be refused. No step retires a hold or excludes a table. ``TEST_SEEDS=0-199`` chooses other seeds.
 """
 
-from __future__ import annotations
-
 import copy
 import itertools
 import re

@@ -1,7 +1,5 @@
 """Writers of a hold table wait for batches and never for each other, and batches run concurrently."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

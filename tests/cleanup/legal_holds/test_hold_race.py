@@ -1,7 +1,5 @@
 """Legal holds on rows and their descendants race with a sweep whose workers are killed with SIGKILL."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import subprocess

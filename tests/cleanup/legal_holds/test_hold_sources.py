@@ -1,7 +1,5 @@
 """Legal holds outlive the policies that declared them, until an operator retires them."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from datetime import UTC, datetime, timedelta

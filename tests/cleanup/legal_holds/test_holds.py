@@ -1,7 +1,5 @@
 """Legal holds as applications have them: whatever their columns are like, no row goes that a case may still hold."""
 
-from __future__ import annotations
-
 import pytest
 from tests.support.swept_support import HOLDS, POLICY, Swept
 from tests.support.wording import mentions

@@ -1,7 +1,5 @@
 """A migration never ends an inherited legal hold silently, and a harmless one stops nothing."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Sequence

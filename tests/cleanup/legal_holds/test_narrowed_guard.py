@@ -1,7 +1,5 @@
 """Deleting an account delays another account's holds only if they could protect one of its rows."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """An update of a tenant's row waits for a batch only if it changes something that the batch relies on."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Nothing is deleted or erased past unchecked holds: undeclared ones, and those on rows that a trigger deletes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

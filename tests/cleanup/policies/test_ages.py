@@ -1,7 +1,5 @@
 """Ages and hold times: SQL expressions, and identical results on both databases at every boundary."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

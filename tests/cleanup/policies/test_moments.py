@@ -1,7 +1,5 @@
 """What happens at the very moment of a batch: each race brought about on purpose."""
 
-from __future__ import annotations
-
 import http.server
 import threading
 import time

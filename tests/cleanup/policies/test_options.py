@@ -1,7 +1,5 @@
 """Retention policies as files say them: what is accepted, and what a mistake is told."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

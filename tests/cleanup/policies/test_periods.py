@@ -1,7 +1,5 @@
 """A period that decides a deletion needs a unit that cannot be misread."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What policies can say, how sweeps are begun and ended, and what is on record of them."""
 
-from __future__ import annotations
-
 import asyncio
 import tomllib
 from dataclasses import replace

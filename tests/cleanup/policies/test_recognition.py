@@ -1,7 +1,5 @@
 """Polymorphic references and legal holds are noticed even if their names are unusual."""
 
-from __future__ import annotations
-
 import tomllib
 from typing import Any
 

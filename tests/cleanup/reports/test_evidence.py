@@ -1,7 +1,5 @@
 """What is on record of a sweep: enough to prove what it did, and nothing of what the rows said."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import itertools

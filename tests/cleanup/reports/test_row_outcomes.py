@@ -1,7 +1,5 @@
 """Each expired row is deleted, held, waiting or stuck, and only stuck rows send notices."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """A restore reproduces the archived rows despite triggers and migrations, or changes nothing and names the cause."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager

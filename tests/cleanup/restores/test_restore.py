@@ -1,7 +1,5 @@
 """A sweep with an archive can be undone exactly, and a record with a conflict is not restored in part."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from datetime import timedelta

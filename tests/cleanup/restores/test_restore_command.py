@@ -1,7 +1,5 @@
 """Undo a sweep from the command line, with direct database access and over the API."""
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A new or widened policy cannot delete much of a table irreversibly until an admin confirms it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from itertools import count

@@ -1,7 +1,5 @@
 """Sweeps beside others: workers that have other policies, and a ledger that others fill or that was restored."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

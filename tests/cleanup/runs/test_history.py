@@ -1,7 +1,5 @@
 """Old sweeps are deleted only under a policy's ``history``, and only when nothing needs them."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 

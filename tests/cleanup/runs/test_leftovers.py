@@ -1,7 +1,5 @@
 """Sweeps leave no stale confirmation requests, unnoticed failures or row keys behind."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 import tomllib

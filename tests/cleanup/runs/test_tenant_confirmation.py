@@ -1,7 +1,5 @@
 """One tenant awaits confirmation alone, and a change to the whole policy stops every tenant."""
 
-from __future__ import annotations
-
 import json
 from datetime import timedelta
 from pathlib import Path

@@ -1,7 +1,5 @@
 """SQLite and PostgreSQL keep the same rows for every accepted column type, including values exactly at a limit."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta, timezone
 from typing import Any

@@ -1,7 +1,5 @@
 """Sweeps that the application divides by a function of its own."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from datetime import UTC, datetime

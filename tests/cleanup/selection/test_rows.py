@@ -1,7 +1,5 @@
 """Which rows are old enough, for every type that keys, tenants and ages have: never one too young."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path

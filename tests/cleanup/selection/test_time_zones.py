@@ -1,7 +1,5 @@
 """A time that is stored without a zone never expires early, and never ends a hold early."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from typing import Any
 from zoneinfo import ZoneInfo

@@ -1,7 +1,5 @@
 """Periods and keys that a sweep cannot use are reported."""
 
-from __future__ import annotations
-
 import pytest
 from tests.cleanup.archive_support import add_notes, run_sweep
 from tests.support.swept_support import POLICY, Swept

@@ -1,7 +1,5 @@
 """Sweeps share a worker and a database with the application without disrupting it."""
 
-from __future__ import annotations
-
 import re
 import threading
 import time

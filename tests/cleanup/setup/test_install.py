@@ -1,7 +1,5 @@
 """Where redrive installs its tables in a swept PostgreSQL database."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

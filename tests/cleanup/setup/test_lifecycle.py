@@ -1,7 +1,5 @@
 """Printing the installation's SQL, removing unused guards, uninstalling, and logical replication."""
 
-from __future__ import annotations
-
 import sqlite3
 import subprocess
 from contextlib import closing

@@ -1,7 +1,5 @@
 """A policy that a migration has stopped appears in the health report until it is fixed."""
 
-from __future__ import annotations
-
 import pytest
 from tests.cleanup.archive_support import ARCHIVED, add_notes, end_undo_period, run_sweep, upkeep
 from tests.support.swept_support import Swept

@@ -1,7 +1,5 @@
 """``sweep check`` only reads, and ``sweep check --rehearse`` tries a sample and rolls it back."""
 
-from __future__ import annotations
-
 import secrets
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Real Celery workers whose failures are captured, and replayed by a real redrive worker."""
 
-from __future__ import annotations
-
 import socket
 import sqlite3
 import sys

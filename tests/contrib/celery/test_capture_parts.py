@@ -1,7 +1,5 @@
 """The parts of Celery capture that need no worker: options, faithful arguments and the sender."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Iterator

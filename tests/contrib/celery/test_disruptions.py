@@ -1,7 +1,5 @@
 """A Django project on PostgreSQL keeps every failed Celery task through outages and shutdowns, and replays it once."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 from collections import Counter

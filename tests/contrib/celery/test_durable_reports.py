@@ -1,7 +1,5 @@
 """A task's result survives outages of the ledger and the broker, killed importers and reports that cannot be stored."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -1,7 +1,5 @@
 """A captured task is stored and replayed as it arrived."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

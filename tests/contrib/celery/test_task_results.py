@@ -1,7 +1,5 @@
 """The failures and successes that a real Celery worker reports, on each pool."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """One Django project under gunicorn, Celery and a redrive worker, through a password change and a deploy."""
 
-from __future__ import annotations
-
 import itertools
 import secrets
 import shutil
@@ -76,7 +74,7 @@ class Deployment:
             with closing(HTTPConnection("127.0.0.1", self.port, timeout=TIMEOUT_S)) as connection:
                 connection.request("GET", path)
                 return connection.getresponse().status
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             return None
 
     @contextmanager

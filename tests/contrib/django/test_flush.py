@@ -1,7 +1,5 @@
 """``manage.py flush`` resets IDs, so it also deletes the ledger's records that can refer to the old rows."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Jobs and the state that Django keeps in asgiref's ``Local`` objects, which belongs to one thread or task."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any

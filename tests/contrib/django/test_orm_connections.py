@@ -1,7 +1,5 @@
 """Handlers that use Django's ORM: their connections are renewed, and are few."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """``redrive.contrib.django`` in a real project. Django's test runner runs tests/support/django_project/suites."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 import subprocess

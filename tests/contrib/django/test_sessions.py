@@ -1,7 +1,5 @@
 """Each job has its own Django database session, on a connection that may be reused."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading

@@ -1,7 +1,5 @@
 """Under Django, drafts and checks of cleanup policies follow the models' ``on_delete``."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

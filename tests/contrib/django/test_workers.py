@@ -3,8 +3,6 @@
 Workers are real processes. The jobs in tests/support/django_project/shop/probes.py record their effects in a file.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

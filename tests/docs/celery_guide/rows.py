@@ -1,7 +1,5 @@
 """Links tests to the rows of docs/start/celery.md, and runs the workers that several of them need."""
 
-from __future__ import annotations
-
 import asyncio
 
 

@@ -1,7 +1,5 @@
 """Checks that the guide and its tests list the same rows."""
 
-from __future__ import annotations
-
 import re
 from importlib import import_module
 from pathlib import Path

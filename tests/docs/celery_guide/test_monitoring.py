@@ -1,7 +1,5 @@
 """The rows about hooks, monitoring, results and cancellation."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The rows about calls, retries and time limits."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """The rows that need real worker processes."""
 
-from __future__ import annotations
-
 import shutil
 from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The rows about workflows, locks, pools and schedules."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The application of the tests that start worker processes."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time

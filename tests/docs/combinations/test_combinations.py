@@ -142,7 +142,7 @@ def observe(scenario, options, operation):
     pass_turns(scenario)
     try:
         proceed = operation.apply(scenario)
-    except (InvalidInput, NotFound):
+    except InvalidInput, NotFound:
         return "refused"
     option.after_operation(scenario)
     if proceed:

@@ -1,7 +1,5 @@
 """Ledger time: never backwards, the same for every process, and ledger-side (contract 3 and 2.4)."""
 
-from __future__ import annotations
-
 import pytest
 from tests.support.bench import Bench
 from tests.support.harness import DELIVERED, LEASE, RETRYABLE, START

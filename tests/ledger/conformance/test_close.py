@@ -1,7 +1,5 @@
 """Closing an attempt: what follows from each outcome, by the ledger's clock and the row's current budget."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

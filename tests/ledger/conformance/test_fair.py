@@ -1,8 +1,6 @@
 """Whose turn it is: between tenants by weight, between a tenant's flows, inside a flow, and between first and later
 attempts."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Iterable, Iterator

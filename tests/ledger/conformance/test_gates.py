@@ -1,8 +1,6 @@
 """What stands between due work and a claim: pauses, blocks, breakers and rates keep back what they are for, hide
 nobody, and a claim says when to look again. Also what must be attempted alone, and which policy a lease carries."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from pathlib import Path

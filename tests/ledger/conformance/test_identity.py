@@ -1,7 +1,5 @@
 """Accepting work: one identity is one delivery, whatever is tried (contract 2.1)."""
 
-from __future__ import annotations
-
 import pytest
 from tests.support.bench import Bench
 from tests.support.harness import DELIVERED, PATIENT, PERMANENT, START, Fault, delivery_of, event, work

@@ -1,7 +1,5 @@
 """Late writes and fences: what an old lease may still say (contract 1 and 2)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Workers with different routes take turns at a full concurrency limit, although the one that finishes asks first."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Sequence
 from contextlib import closing

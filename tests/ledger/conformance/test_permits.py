@@ -1,7 +1,5 @@
 """Limits on concurrency: unexpired leases are never one over, and no crash and no close has to give a place back."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Iterator

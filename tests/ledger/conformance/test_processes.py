@@ -1,7 +1,5 @@
 """Many at once: coroutines of one process, and several processes at one ledger."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

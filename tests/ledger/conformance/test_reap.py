@@ -1,7 +1,5 @@
 """The reaper: what a lost worker leaves behind, and what has waited too long (contract 2.5, 2.6)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

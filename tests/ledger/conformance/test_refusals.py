@@ -1,7 +1,5 @@
 """What the database itself refuses, whatever the code above it believes (contract 2.2, 2.7, 2.8)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 import pytest

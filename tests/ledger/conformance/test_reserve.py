@@ -1,7 +1,5 @@
 """Reserving an attempt: who gets what, when, and what it costs (contract 2.2 and 2.4)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Turns under every circumstance: several flows, what cannot be taken, lanes asked again, and any mixture."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Iterator

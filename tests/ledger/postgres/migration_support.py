@@ -1,7 +1,5 @@
 """Helpers for tests of PostgreSQL migrations."""
 
-from __future__ import annotations
-
 import subprocess
 from typing import Any
 

@@ -5,8 +5,6 @@
 It says ``ready``, waits for a line on its standard input, creates, and prints one JSON document.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """What the tests of SQL's pure functions share: a ledger in a schema of another name, and calls by batch."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Many producers at once on PostgreSQL: races for one key, open transactions, coalescing, lost answers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -1,7 +1,5 @@
 """The page reads of draining a backlog on PostgreSQL, beside a limit or an old snapshot."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Connections that cannot be used, peculiar ones that can, what goes over the wire, and ``ctx.complete_in``."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """How many PostgreSQL connections a process holds, and sharing the LISTEN connection."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Enqueue and publish inside the caller's own transaction on PostgreSQL, from every driver."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The page reads and fairness of claims on PostgreSQL, with several workers or many handlers."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Who changes several gates at once on PostgreSQL, and what others may wait for meanwhile."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Claims on PostgreSQL that meet a gate while somebody changes it, and workers of the release before."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing

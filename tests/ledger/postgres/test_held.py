@@ -1,7 +1,5 @@
 """Rows that somebody else's transaction holds, connections that died unseen, claims that nobody waited for."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -1,7 +1,5 @@
 """What the hot path on PostgreSQL relies on: its functions' plans, locks passed over, limits, the server's clock."""
 
-from __future__ import annotations
-
 import asyncio
 import queue
 import threading

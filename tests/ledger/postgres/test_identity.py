@@ -3,8 +3,6 @@
 The generated cases are compared in batches, one query each. They come from a fixed seed, so that a failure repeats.
 """
 
-from __future__ import annotations
-
 import json
 import random
 from collections.abc import Callable, Iterator

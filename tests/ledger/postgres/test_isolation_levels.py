@@ -1,7 +1,5 @@
 """``ctx.complete_in`` in REPEATABLE READ and SERIALIZABLE transactions."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

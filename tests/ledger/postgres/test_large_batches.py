@@ -1,7 +1,5 @@
 """Batches that PostgreSQL receives in parts behave like those sent in one statement."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """Migrations on PostgreSQL: creation, checks, functions, two phases and the printed script."""
 
-from __future__ import annotations
-
 import subprocess
 import threading
 from collections.abc import Iterator

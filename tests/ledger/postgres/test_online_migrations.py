@@ -1,7 +1,5 @@
 """PostgreSQL upgrades beside a live application: locks, retries, interruptions, owners and logical replication."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Locks between workers, tested by starting a second call while the first call's transaction is about to commit."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Throttled deliveries cost other work almost nothing on PostgreSQL, and start as soon as their limit opens."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Iterator

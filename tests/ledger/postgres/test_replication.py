@@ -1,7 +1,5 @@
 """Standbys, URLs with several hosts, lost commits and sequences that are behind their tables."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Iterator

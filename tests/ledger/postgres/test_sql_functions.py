@@ -1,7 +1,5 @@
 """Jobs through the public SQL functions, as any language enqueues them: one SELECT, in its own transaction."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

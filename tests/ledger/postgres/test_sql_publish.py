@@ -1,7 +1,5 @@
 """Events through the public SQL functions; what the functions refuse; and whether their page tells the truth."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

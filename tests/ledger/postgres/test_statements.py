@@ -5,8 +5,6 @@ So each plan is looked at on a new ledger, with one delivery, on a backlog, amon
 statistics from before the ledger grew; with the values given and without (a generic plan).
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

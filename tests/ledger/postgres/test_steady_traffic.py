@@ -1,7 +1,5 @@
 """The cost of jobs that arrive one at a time on PostgreSQL, in statements and page reads."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Iterator, Sequence

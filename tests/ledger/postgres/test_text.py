@@ -1,7 +1,5 @@
 """What is text on one ledger is the same text on the other."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import sqlite3

@@ -1,7 +1,5 @@
 """Notifications for the application's transactions, and listening beside a transaction pooler."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Iterator

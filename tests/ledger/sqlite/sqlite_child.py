@@ -3,8 +3,6 @@
 It says ``ready``, waits for a line on its standard input, does WHAT, and prints one JSON document.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Accepting in bulk on SQLite: batches of events, and all or nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 

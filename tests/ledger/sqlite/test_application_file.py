@@ -1,7 +1,5 @@
 """A ledger in an application's own SQLite file: beside its tables, and in its transactions."""
 
-from __future__ import annotations
-
 import contextlib
 import sqlite3
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A copy of a ledger in use holds everything, and a restored one goes on from there."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import sqlite3

@@ -1,7 +1,5 @@
 """Ledger time on SQLite, where it is the processes' own clocks that make it."""
 
-from __future__ import annotations
-
 import logging
 import time
 

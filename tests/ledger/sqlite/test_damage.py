@@ -1,7 +1,5 @@
 """A damaged row is quarantined, and stops nobody else's work."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 from contextlib import closing

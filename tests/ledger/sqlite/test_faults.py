@@ -1,7 +1,5 @@
 """Faults inside the SQLite ledger: at every statement, on a full disk, and in one row among others."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 import threading

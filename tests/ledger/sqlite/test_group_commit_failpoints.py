@@ -1,7 +1,5 @@
 """Failpoints of operations that share one SQLite commit."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 

@@ -1,7 +1,5 @@
 """Migrations: once, in order, under a lock, in two phases; edited, newer and half-done ones are noticed."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Opening a file that is not ours, not ready, not writable or not ours to touch: a clear error, nothing changed."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sqlite3

@@ -5,8 +5,6 @@ sort everything that is due (measured elsewhere: 129,000 to 17,000 jobs/s), so e
 ledger, on a backlog, behind many rows that are not due yet, and among finished ones.
 """
 
-from __future__ import annotations
-
 import re
 from importlib.resources import files
 from pathlib import Path

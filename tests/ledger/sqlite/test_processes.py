@@ -1,7 +1,5 @@
 """Several real processes on one SQLite file."""
 
-from __future__ import annotations
-
 import threading
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """One bad row among others, and what the tables refuse below the triggers and beside them."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sqlite3

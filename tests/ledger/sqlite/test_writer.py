@@ -1,7 +1,5 @@
 """The one writer: group commit, savepoints, and nobody else's fault is yours."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sqlite3

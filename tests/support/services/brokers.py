@@ -1,7 +1,5 @@
 """Private instances of Redis, RabbitMQ and moto (an SQS emulator) on loopback ports."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

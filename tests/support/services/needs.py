@@ -10,8 +10,6 @@ Code that uses a program or a system feature calls `required`, which raises `Mis
 `tools/setup --services` runs this file as a script, so it imports only the standard library.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

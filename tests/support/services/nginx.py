@@ -1,7 +1,5 @@
 """``redrive up`` behind a private nginx with TLS, gzip and a path prefix, started from the files in examples/deploy."""
 
-from __future__ import annotations
-
 import datetime
 import ipaddress
 import re

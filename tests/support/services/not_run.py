@@ -3,8 +3,6 @@
 With ``CI=true``, the test fails instead.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple

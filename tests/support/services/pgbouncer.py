@@ -1,7 +1,5 @@
 """A private pgbouncer in transaction mode, in front of a private PostgreSQL."""
 
-from __future__ import annotations
-
 import atexit
 import os
 import shutil

@@ -1,7 +1,5 @@
 """A private PostgreSQL server: its own data folder, its own loopback port, gone with its starter."""
 
-from __future__ import annotations
-
 import atexit
 import itertools
 import os

@@ -1,7 +1,5 @@
 """What every private service needs: a port, a user that is not root, and an end when its starter ends."""
 
-from __future__ import annotations
-
 import os
 import pwd
 import random
@@ -83,7 +81,7 @@ def free_port() -> int:
     lowest = 49_152
     try:
         lowest = int(Path("/proc/sys/net/ipv4/ip_local_port_range").read_text().split()[0])
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         pass
     candidates = range(10_240, lowest) if lowest > 12_000 else range(61_000, 65_536)
     for port in random.SystemRandom().sample(candidates, 200):

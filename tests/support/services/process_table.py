@@ -1,7 +1,5 @@
 """The state of running processes, read without ``/proc`` so that it works on every POSIX system."""
 
-from __future__ import annotations
-
 import psutil
 
 

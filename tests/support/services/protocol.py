@@ -3,8 +3,6 @@
 Source: PostgreSQL's manual, "Message Flow" and "Message Formats".
 """
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from collections import deque

@@ -4,8 +4,6 @@ TLS and GSS are refused, so that everything passes in the clear. One thread with
 forwarding; the tests give it orders from theirs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct
@@ -332,7 +330,7 @@ class Proxy:
                 if link.cut_at is not None:
                     await self._cut_when_answered(link, link.cut_at)
                     return
-        except (OSError, asyncio.IncompleteReadError):
+        except OSError, asyncio.IncompleteReadError:
             # The client has gone or the server cannot be reached. What the client said last still arrives.
             if link.server is not None:
                 link.server.close()
@@ -395,7 +393,7 @@ class Proxy:
                 if link.fault is None:
                     link.client.write(message(kind, body))
                     await link.client.drain()
-        except (OSError, asyncio.IncompleteReadError):
+        except OSError, asyncio.IncompleteReadError:
             if link.cut_at is not None:
                 link.server_left = not link.cut_at.came.is_set()
                 link.cut_at.came.set()

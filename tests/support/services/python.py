@@ -5,8 +5,6 @@
 the modules of redrive that read the environment or react to a fork.
 """
 
-from __future__ import annotations
-
 import atexit
 import ctypes
 import gc

@@ -1,7 +1,5 @@
 """A process that can start no thread for a moment, as at a container's limit."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

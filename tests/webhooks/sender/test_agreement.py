@@ -1,7 +1,5 @@
 """Two servers that others wrote see exactly what was asked, and are understood."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Names, the guard, connecting, the proxy: every failure here is certainly unsent."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import resource

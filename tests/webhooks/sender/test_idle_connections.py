@@ -1,7 +1,5 @@
 """Handshake counts and the safety of long-lived connections, with real TLS and a stepped clock."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ctypes

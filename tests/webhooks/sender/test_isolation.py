@@ -1,7 +1,5 @@
 """One destination's slow responses or slow DNS name do not delay another destination."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 

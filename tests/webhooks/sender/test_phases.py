@@ -1,7 +1,5 @@
 """Where an exchange ended, and exactly how many requests the receiver saw: raw sockets, every point."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 

@@ -1,7 +1,5 @@
 """Slots: granted in order, never lost, whatever happens in the same turn of the loop."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

@@ -1,7 +1,5 @@
 """What every shape of response means, however it is cut into segments."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Iterator
 

@@ -1,7 +1,5 @@
 """Requests are checked when they are made, and go out byte for byte."""
 
-from __future__ import annotations
-
 import pytest
 
 from redrive.errors import InvalidInput

@@ -1,7 +1,5 @@
 """Look-ups are shared, bounded, and one that never answers stalls nobody else."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading

@@ -1,7 +1,5 @@
 """Keep-alive: what is reused, what is replaced, and that nothing is ever written twice."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 

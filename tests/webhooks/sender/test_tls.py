@@ -1,7 +1,5 @@
 """TLS: who is believed, who is not, and that a refused handshake is certainly unsent."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import ssl

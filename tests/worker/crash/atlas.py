@@ -1,7 +1,5 @@
 """Generate ``docs/crash-atlas.md`` from recorded runs: ``python -m tests.worker.crash.atlas``."""
 
-from __future__ import annotations
-
 import re
 import tempfile
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Shared by the crash tests: rigs on ledgers of their own, and one receiver for a module."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path

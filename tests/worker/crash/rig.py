@@ -1,7 +1,5 @@
 """Starts, kills and restarts the scenario's processes, and holds the three logs against each other afterwards."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

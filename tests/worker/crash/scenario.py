@@ -6,8 +6,6 @@ is a file, the producer's log, the effects log and ``scenario.json`` (:class:`Sc
 the process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import hashlib

@@ -3,8 +3,6 @@
 Only what the handlers log about themselves keeps the true time: the logs are the observer's.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """One kill at one failpoint, and what it came to: the run behind a test, and behind a section of the crash atlas."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """``ctx.complete_in``: effect and outcome are in one transaction, so a kill takes both or neither."""
 
-from __future__ import annotations
-
 import pytest
 from tests.worker.crash.conftest import POSTGRES_IN_FULL, MakeRig
 from tests.worker.crash.rig import KILLED

@@ -1,7 +1,5 @@
 """SIGTERM: what runs may finish, what has not begun goes back uncharged, and a second SIGINT ends it at once."""
 
-from __future__ import annotations
-
 import signal
 import time
 

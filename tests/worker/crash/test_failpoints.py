@@ -1,7 +1,5 @@
 """SIGKILL at every failpoint: the contract holds, the three logs agree, and the crash atlas says what happened."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import cache

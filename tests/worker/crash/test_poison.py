@@ -1,7 +1,5 @@
 """A handler that kills its process, every time: charged every time, and in quarantine after exactly its budget."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

@@ -1,7 +1,5 @@
 """PostgreSQL and the way to it fail under load. Then the faults stop, everything ends, and the three logs agree."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import time

@@ -3,8 +3,6 @@
 A proxy does the cutting. What "after" cuts has been committed, and nobody was told.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import ThreadPoolExecutor

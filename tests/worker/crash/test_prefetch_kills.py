@@ -1,7 +1,5 @@
 """Real workers with ``--prefetch`` are stopped and killed while they hold prefetched jobs, in a random mix of work."""
 
-from __future__ import annotations
-
 import random
 import runpy
 import signal

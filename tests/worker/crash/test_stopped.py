@@ -1,7 +1,5 @@
 """A worker that is stopped for longer than its lease, while another one finishes its work, and then goes on."""
 
-from __future__ import annotations
-
 import signal
 import time
 from typing import Any

@@ -1,7 +1,5 @@
 """Workers on one file that are killed, stopped and told to stop at random moments, by a seed."""
 
-from __future__ import annotations
-
 import random
 import signal
 import time

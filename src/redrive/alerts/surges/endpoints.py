@@ -1,7 +1,5 @@
 """Customers' endpoints surge when most of the healthy ones fail together, for all event types or for one."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Mapping, Sequence

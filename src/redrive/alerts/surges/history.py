@@ -3,8 +3,6 @@
 The subjects share a budget of deliveries to read, so that those which always fail cannot displace the others.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence

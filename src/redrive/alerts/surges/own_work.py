@@ -1,7 +1,5 @@
 """A handler or one of the team's destinations surges when its share of failures rises, as ``shares.py`` defines."""
 
-from __future__ import annotations
-
 import json
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence

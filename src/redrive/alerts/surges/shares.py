@@ -1,7 +1,5 @@
 """The surge rule, without I/O: since some time, a subject's share of failures has been far above its earlier share."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from itertools import groupby

@@ -1,7 +1,5 @@
 """A tenant surges when its jobs of one handler all fail, while most other tenants' jobs succeed."""
 
-from __future__ import annotations
-
 import json
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The summary and the command of each surge."""
 
-from __future__ import annotations
-
 import math
 import shlex
 from collections import Counter

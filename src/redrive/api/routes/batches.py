@@ -1,7 +1,5 @@
 """Routes for creating and extending batches. Each request is atomic."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Annotated, Final
 

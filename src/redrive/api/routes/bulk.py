@@ -1,7 +1,5 @@
 """Routes for retrying and cancelling many unfinished deliveries."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated, Final
 

@@ -1,7 +1,5 @@
 """The route that cancels one event or job by its key. Unlike a bulk filter, no field of it can mean "any"."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Annotated, Any, Final
 

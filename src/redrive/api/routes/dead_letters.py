@@ -1,7 +1,5 @@
 """Routes for listing, exporting, acknowledging, discarding and correcting dead letters."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Annotated, Any, Final

@@ -1,7 +1,5 @@
 """Routes for searching and holding deliveries."""
 
-from __future__ import annotations
-
 import base64
 from dataclasses import dataclass, replace
 from typing import Annotated, Final

@@ -1,7 +1,5 @@
 """Routes for webhook destinations and event schemas. Responses omit secret values and URL paths."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Annotated, Any, Final
 

@@ -1,7 +1,5 @@
 """Routes for ledger status, workers, diagnostics and the audit log."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated, Final
 

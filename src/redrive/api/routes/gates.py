@@ -1,7 +1,5 @@
 """Routes for pauses and for rate, concurrency and queue depth limits."""
 
-from __future__ import annotations
-
 import enum
 import json
 from collections.abc import Callable

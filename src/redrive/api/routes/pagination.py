@@ -1,7 +1,5 @@
 """Filters, pagination and conditional request checks shared by routes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from datetime import datetime

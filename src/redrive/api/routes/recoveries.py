@@ -1,7 +1,5 @@
 """Routes for recovering a selection: retrying its waiting deliveries and replaying its dead letters."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated, Final
 

@@ -1,7 +1,5 @@
 """Routes for planning and listing dead-letter replays."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from typing import Annotated, Final
 

@@ -1,7 +1,5 @@
 """Routes for planning resends. The replay routes approve, start and halt them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated, Final
 

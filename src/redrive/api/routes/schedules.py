@@ -1,7 +1,5 @@
 """Routes for the paginated lists of schedules and cleanup sweeps."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 from itertools import islice

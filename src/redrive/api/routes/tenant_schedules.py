@@ -1,7 +1,5 @@
 """The hand-written routes for tenants' schedules. The others are derived from ``TenantSchedules``."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any, Final
 

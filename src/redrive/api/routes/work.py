@@ -1,7 +1,5 @@
 """Routes for publishing events and enqueuing jobs. Each request is atomic."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass, field
@@ -75,7 +73,7 @@ def decode_payload(payload_base64: str, param: str = "payload_base64") -> bytes:
     """Decode a base64 payload."""
     try:
         return base64.b64decode(payload_base64, validate=True)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise InvalidInput(f"{param} must be a base64 string", param=param) from None
 
 

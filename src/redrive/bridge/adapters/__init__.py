@@ -1,7 +1,5 @@
 """One adapter per broker. Each imports its client library, so it is loaded only when a queue needs it."""
 
-from __future__ import annotations
-
 from importlib import import_module
 
 from redrive.bridge.adapters.sandbox import SandboxBroker

@@ -1,7 +1,5 @@
 """Awaitable connections and channels on top of pika's callback interface."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math
@@ -259,7 +257,7 @@ class AmqpChannel:
             return future
         try:
             self.raw.basic_publish(exchange, key, body, pika.BasicProperties(**properties), mandatory=True)
-        except (AMQPError, TypeError, ValueError):  # pika encodes the whole message before it writes
+        except AMQPError, TypeError, ValueError:  # pika encodes the whole message before it writes
             future.set_result(INVALID)
         else:
             self._publish_count += 1

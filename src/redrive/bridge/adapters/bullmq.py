@@ -1,7 +1,5 @@
 """BullMQ queues and their failed sets. All writes go through the official client's scripts."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -298,5 +296,5 @@ def _kept_options(stored: str | None) -> dict[str, Any]:
     try:
         options = json.loads(stored or "{}")
         return {name: options[name] for name in _KEPT_OPTIONS if options.get(name) is not None}
-    except (ValueError, AttributeError):
+    except ValueError, AttributeError:
         return {}

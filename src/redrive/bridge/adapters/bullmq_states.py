@@ -1,7 +1,5 @@
 """Reads the state of imported BullMQ jobs. The queue's event stream reveals how a removed job ended."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Outcomes and log messages for failed broker requests."""
 
-from __future__ import annotations
-
 import logging
 import time
 from typing import Final

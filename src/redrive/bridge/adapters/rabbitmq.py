@@ -1,7 +1,5 @@
 """RabbitMQ, with publisher confirms and mandatory routing."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

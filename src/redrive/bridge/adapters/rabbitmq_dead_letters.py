@@ -1,7 +1,5 @@
 """Peeking at a RabbitMQ dead-letter queue, which is safe only if it is a classic queue."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 

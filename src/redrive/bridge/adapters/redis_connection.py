@@ -1,7 +1,5 @@
 """The Redis client shared by the stream and BullMQ adapters."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Iterator
@@ -39,7 +37,7 @@ def create_client(settings: QueueSettings, **options: Any) -> Any:
     try:
         client: Any = Redis.from_url(url, retry=Retry(NoBackoff(), 0), protocol=2, **options)
         client.connection_pool.make_connection()  # validates the options without connecting
-    except (TypeError, ValueError, exceptions.RedisError):
+    except TypeError, ValueError, exceptions.RedisError:
         raise ConfigError(f"queues.{settings.name}: url has an invalid query option", param="queues") from None
     reconnect_after_failover(client.connection_pool)
     return client

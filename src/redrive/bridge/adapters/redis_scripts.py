@@ -1,7 +1,5 @@
 """Lua scripts that maintain a stream's consumer group. Each must be atomic, because other workers read the group."""
 
-from __future__ import annotations
-
 from typing import Final
 
 _PRELUDE: Final = """

@@ -1,7 +1,5 @@
 """Redis and Valkey streams, read through a consumer group."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

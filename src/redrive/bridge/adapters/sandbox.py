@@ -1,7 +1,5 @@
 """The stand-in for every broker while an application is in a test sandbox."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from redrive.bridge.broker import Hazard, OutgoingMessage, QueueDepth, ReceivedMessage

@@ -1,7 +1,5 @@
 """Amazon SQS standard and FIFO queues. boto3 runs in threads and finds credentials through its standard chain."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import json

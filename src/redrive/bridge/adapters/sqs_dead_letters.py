@@ -1,7 +1,5 @@
 """Reading an SQS dead-letter queue. Unlike a publisher, the reader retries server errors and reports failed deletes."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Importing in workers: always for queues with ``import = true``, and for other queues during a replay."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Iterator, Mapping

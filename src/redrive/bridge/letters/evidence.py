@@ -1,7 +1,5 @@
 """Reads the exception, failure time and ID that brokers and frameworks record in a dead-lettered message."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping
@@ -109,7 +107,7 @@ def parse_timestamp_us(value: Any) -> int | None:
     """Convert a datetime or ISO 8601 text to microseconds UTC. Return None for any other value."""
     try:
         timestamp = value if isinstance(value, datetime) else datetime.fromisoformat(value)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None
     return round(timestamp.replace(tzinfo=timestamp.tzinfo or UTC).timestamp() * 1_000_000)
 
@@ -187,12 +185,12 @@ def _framework_headers(message: QueueMessage, envelope: Mapping[str, Any]) -> di
 def _load_json(text: Any) -> Any:
     try:
         return json.loads(text)
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         return None
 
 
 def _milliseconds_to_us(value: Any) -> int | None:
     try:
         return int(value) * 1000 or None
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         return None

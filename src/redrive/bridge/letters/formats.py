@@ -1,7 +1,5 @@
 """Reads the identity, task name and failure of a broker's dead letter. Nothing is ever unpickled."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Mapping
@@ -150,7 +148,7 @@ def _is_chord_member(task: QueueMessage) -> bool:
     """Return whether a task's body is JSON that names a chord's callback."""
     try:
         return bool(task.headers.get("group") and json.loads(task.body)[2]["chord"])
-    except (ValueError, TypeError, LookupError, RecursionError):
+    except ValueError, TypeError, LookupError, RecursionError:
         return False
 
 

@@ -3,8 +3,6 @@
 A message is never read and put back on purpose, because a RabbitMQ quorum queue drops it after 20 deliveries.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """Records the results of BullMQ jobs, as the jobs' own states report them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial

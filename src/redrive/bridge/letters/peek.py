@@ -1,7 +1,5 @@
 """Reads a broker's dead letters without removing or storing them."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Opens the adapter with which an import or a peek reads a dead-letter queue."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from importlib import import_module

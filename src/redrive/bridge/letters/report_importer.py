@@ -1,7 +1,5 @@
 """Imports the task results that Celery's workers report through their broker."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import cast
@@ -97,7 +95,7 @@ class ReportImporter(Importer):
         """Store reports, halving the batch to isolate invalid ones. Add those that may be deleted to ``finished``."""
         try:
             await self._store(batch)
-        except (LedgerUnavailable, LedgerBusy, LedgerFull, LedgerReadOnly, LedgerVersion, OSError):
+        except LedgerUnavailable, LedgerBusy, LedgerFull, LedgerReadOnly, LedgerVersion, OSError:
             raise
         except Exception as error:
             if middle := len(batch) // 2:

@@ -1,7 +1,5 @@
 """Stores the results that Celery's workers and BullMQ report, in any order and any number of times."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple

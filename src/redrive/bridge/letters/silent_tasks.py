@@ -1,7 +1,5 @@
 """Replayed Celery tasks that report no result. Each becomes a dead letter again, until a late result closes it."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Collection, Iterable
 from functools import partial

@@ -1,7 +1,5 @@
 """A dead-letter queue and the configured queues that share it."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from functools import partial

@@ -1,7 +1,5 @@
 """Stores a batch of a broker's dead letters, linking each to the replay in which it failed again."""
 
-from __future__ import annotations
-
 import json
 import logging
 from collections import Counter

@@ -1,7 +1,5 @@
 """Decides whether a task's failure needs a new dead letter, or is evidence for an existing one."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Observes the queues to which replays have returned messages, so that silence counts only while they are consumed."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Archived rows in memory, and their conversion back to SQL values."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import sqlite3

@@ -3,8 +3,6 @@
 Related rows can be in different archives, because each table may have its own policy.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple

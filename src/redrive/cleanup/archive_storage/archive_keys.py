@@ -8,8 +8,6 @@ Column names are stored once per part. An index can read only its own row, so ea
 name instead, in the order of its values.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

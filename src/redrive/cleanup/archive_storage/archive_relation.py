@@ -1,7 +1,5 @@
 """Archived rows as SQL relations with the columns and types of their live table."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Self

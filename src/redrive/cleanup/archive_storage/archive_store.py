@@ -1,7 +1,5 @@
 """Read and write archived rows, with a bounded number of bytes in memory."""
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections import Counter

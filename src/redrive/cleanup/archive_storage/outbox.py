@@ -4,8 +4,6 @@ The ledger may be another database, so a deletion writes its jobs to a table in 
 them. Each job's idempotency key is stored with it, which makes repeating a relay harmless.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import secrets

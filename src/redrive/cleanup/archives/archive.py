@@ -1,7 +1,5 @@
 """Copy the rows that a batch deletes, within its transaction, to the archive or to the ``after_delete`` outbox."""
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 import secrets

@@ -6,10 +6,8 @@ grant of a role that cannot read every source, and enables row security only whi
 only a superuser react to DDL, so the function runs in each batch and installation, and in the workers' upkeep.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
@@ -21,10 +19,8 @@ from redrive.cleanup.database.archive_tables import ARCHIVE
 from redrive.cleanup.database.columns import quote_table
 from redrive.cleanup.database.ddl import Ddl
 from redrive.cleanup.database.tables import dialect_of, sql_text, statement
-
-if TYPE_CHECKING:
-    from redrive.cleanup.checks.hold_check import Problem
-    from redrive.cleanup.selection.target import SweptDatabase
+lazy from redrive.cleanup.checks.hold_check import Problem
+lazy from redrive.cleanup.selection.target import SweptDatabase
 
 _PROTECT: Final = "redrive_protect_archive()"
 _FRAGMENTS: Final = (

@@ -1,7 +1,5 @@
 """Resolve the legal holds of an archived batch's tables, whatever has become of its policy and of those tables."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Collection, Iterable, Iterator, Sequence

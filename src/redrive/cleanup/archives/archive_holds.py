@@ -1,7 +1,5 @@
 """Pass legal holds from archived records to the records that they own, which can be in other batches."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress

@@ -6,8 +6,6 @@ names in each row. On SQLite, this module replaces them with tags. On PostgreSQL
 ``sweep install`` runs the conversion in short transactions. After an installation script, the workers run it.
 """
 
-from __future__ import annotations
-
 import sqlalchemy as sa
 from sqlalchemy import Connection
 

@@ -1,7 +1,5 @@
 """Archive rows as they were before a batch began, although its triggers changed them before their own deletion."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Read a sweep's archive: its totals, and its rows for export."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Claims on the archive and outbox entries that are due, so that one worker handles each."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Build the statements with which a batch copies the rows that it deletes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 

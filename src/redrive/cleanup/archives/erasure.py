@@ -4,8 +4,6 @@ As in a batch, safety depends on the order of statements: acquire the guard, eva
 that no tenant was renamed meanwhile.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Any, NamedTuple

@@ -3,8 +3,6 @@
 Holds are evaluated by the same :class:`Conditions` as in a sweep.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Erase the archives whose undo period has ended, unless they are paused, and extend undo periods."""
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections import Counter

@@ -1,7 +1,5 @@
 """The pauses that stop the expiry of a policy's archives, which are those that would stop its sweeps."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

@@ -3,8 +3,6 @@
 They are named but never erased, because legal holds are no longer placed in a former database.
 """
 
-from __future__ import annotations
-
 import secrets
 import shlex
 from collections.abc import Collection, Iterable, Iterator

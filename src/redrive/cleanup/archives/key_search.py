@@ -1,7 +1,5 @@
 """Find a tenant's archived records that contain a row with a given key, or a row that refers to it."""
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -164,7 +162,7 @@ def _json_field(value: Any, path: Sequence[str]) -> Any:
         value = json.loads(value) if path else value
         for name in path:
             value = value[name]
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         return None
     return value
 

@@ -1,7 +1,5 @@
 """Find the database and the definition of a policy, also after it was removed from the configuration."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

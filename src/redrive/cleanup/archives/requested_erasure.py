@@ -1,7 +1,5 @@
 """Erase a tenant's archived records on request, before their undo period ends."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections import Counter

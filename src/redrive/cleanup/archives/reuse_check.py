@@ -3,8 +3,6 @@
 Each lookup reads its table and its archive once for all the jobs, and locks no rows.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections import defaultdict
@@ -177,7 +175,7 @@ def _is_json_container(value: Any) -> bool:
     """Return whether a value is a JSON array or object. Many applications store those in text columns."""
     try:
         return isinstance(json.loads(value), list | dict)
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         return False
 
 

@@ -3,8 +3,6 @@
 The deleting transaction only stores the plan. The relay runs it later without locks: see ``reuse_check.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Self

@@ -1,7 +1,5 @@
 """Find the archives that workers will not erase, for ``sweep check`` and ``doctor``."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 

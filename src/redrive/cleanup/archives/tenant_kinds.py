@@ -7,8 +7,6 @@ Jobs are separated only if the schema shows that the kinds differ. Erasing archi
 opposite proof: see :class:`TenantKinds`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from functools import cache

@@ -4,8 +4,6 @@ The application updates the tenant column of those rows, but cannot update the a
 sample also has the row's timestamps, and a row that has kept none of them is a new one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from datetime import datetime
@@ -150,7 +148,7 @@ class TenantSamples:
             try:
                 with self._db.begin_nested():
                     self._db.execute(has_key, self._parameters([row.key for row in sampled.values()]))
-            except (sa.exc.DataError, sa.exc.IntegrityError):
+            except sa.exc.DataError, sa.exc.IntegrityError:
                 return {}
         return sampled
 

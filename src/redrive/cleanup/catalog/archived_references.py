@@ -6,8 +6,6 @@ reference would, and otherwise the archived target is erased after the row that 
 One statement tests the live and the archived references, so it sees a row that is being archived or restored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

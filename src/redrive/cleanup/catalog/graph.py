@@ -5,8 +5,6 @@ once for each path that leads to it. Any other foreign key into the tree is a re
 Each node also lists its owners: the tables above it, inside or outside the tree, whose legal holds protect its rows.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace

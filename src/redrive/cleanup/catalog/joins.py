@@ -3,8 +3,6 @@
 Only the key's own spelling makes a row a child, or gives it a tenant. Any spelling protects rows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Resolve the ``children`` and ``tenant`` options into links between tables."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ The paths to a table multiply with each reference on the way. A walk merges the 
 grows with the number of references instead, and has one stop at each owner table of an ordinary schema.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple

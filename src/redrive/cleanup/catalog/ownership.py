@@ -4,8 +4,6 @@ A row is owned by its declared parent in any policy, and by every row that it re
 database does not reset.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tenants' own retention periods: their conversion to a cutoff, and the reporting of invalid ones."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ With this record, holds on archived rows can be evaluated after the policy was r
 It also shows when rows have been cut off from their holds: see :mod:`redrive.cleanup.legal_holds.hold_sources`.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import astuple, dataclass, field, fields, replace

@@ -1,7 +1,5 @@
 """Propose the references that a schema lacks, from the names and types of its columns."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
@@ -15,6 +13,7 @@ from redrive.cleanup.database.columns import quote_table, split_name
 from redrive.cleanup.database.tables import dialect_of, statement
 from redrive.cleanup.policies.naming import TENANTS, matching_names, table_spellings, to_snake_case
 from redrive.cleanup.policies.policy import RetentionPolicy
+lazy from redrive.ledger.sqlite import migrate
 
 _REFERENCE_NAME: Final = re.compile(
     r"(?!(?:\w*_)?(?:(?:in)?val|row|rig|sol|rap|lip)id$)(\w+?)(?:(?:_ptr)?_|(?<=[a-z]{3}))(?:id|uuid)"
@@ -96,8 +95,6 @@ def _read_neighbourhood(catalog: SchemaCatalog, table: str) -> _Neighbourhood:
     families = {(row.table_name.replace('"', ""), row.name): row.family for row in rows}
     tables = {name for name, _ in families if not split_name(name)[1].startswith("redrive_")}
     if not catalog.is_postgres and {"ledger", "delivery_state"} <= tables:  # a ledger shares the file
-        from redrive.ledger.sqlite import migrate
-
         tables -= migrate.names(migrate.migrations()[-1].version)
     names, referrers = _TableNames(sorted(tables)), defaultdict(list)
     for referrer, column in families:

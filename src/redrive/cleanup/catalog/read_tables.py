@@ -1,7 +1,5 @@
 """Find the tables that a policy's SQL reads, from the database's own plan for it."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

@@ -4,8 +4,6 @@ Archived rows depend on a reference for as long as they can be restored. So each
 that it has declared, and they apply to every policy of the database until ``sweep install --forget`` ends them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import astuple, replace
 

@@ -1,7 +1,5 @@
 """The catalog of a swept database: tables, indexes, partitions, foreign keys and declared references."""
 
-from __future__ import annotations
-
 import json
 import math
 import re

@@ -1,7 +1,5 @@
 """The policies that will delete the rows whose references block a sweep. They only affect reports."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Detect row-level security, which could hide expired rows and legal holds from a sweep."""
 
-from __future__ import annotations
-
 from sqlalchemy import Connection
 
 from redrive.cleanup.database.columns import quote_table

@@ -1,7 +1,5 @@
 """Resolve a policy against the live schema into a :class:`~redrive.cleanup.catalog.graph.Graph`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Find out whether the SQL with which a policy selects rows can read other rows, and whether it can lock first."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -3,8 +3,6 @@
 PostgreSQL skips the missing schemas and tables of a search path, so a name can come to mean another tenant's table.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from itertools import takewhile

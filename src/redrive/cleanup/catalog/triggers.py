@@ -4,8 +4,6 @@ Each trigger is disabled by name and enabled again before the commit, so no othe
 ``session_replication_role`` would need no table lock, but it also disables foreign keys and the legal hold guard.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Iterator, Sequence

@@ -4,8 +4,6 @@ A subquery sees only live rows. Once conversations are archived, their contacts 
 make the conversations impossible to restore. A known reference prevents this: see ``archived_references.py``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import replace

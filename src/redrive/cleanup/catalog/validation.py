@@ -1,7 +1,5 @@
 """Checks that refuse columns and conditions which a sweep would misread. Each raises :class:`ConfigError`."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any, Final, NamedTuple

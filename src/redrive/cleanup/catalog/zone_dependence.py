@@ -1,7 +1,5 @@
 """Find out which of a policy's SQL can depend on the time zone, and refuse SQL that cannot be read in another zone."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Check a policy against the live schema before anything is deleted."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Callable, Iterable, Iterator

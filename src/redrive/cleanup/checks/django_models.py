@@ -1,7 +1,5 @@
 """Compare a policy with Django's ``on_delete`` options, which run in Python and so do not appear in the schema."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Query plans for SQLAlchemy statements."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import sqlalchemy as sa

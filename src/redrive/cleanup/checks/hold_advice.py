@@ -1,7 +1,5 @@
 """Find legal holds that a policy would overlook: undeclared sources, and time columns that are read as expired."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Iterator, Sequence

@@ -4,8 +4,6 @@ Type checks cannot find a default that closes every new hold, or a trigger that 
 conditions as a batch.
 """
 
-from __future__ import annotations
-
 import secrets
 import uuid
 from dataclasses import replace

@@ -3,8 +3,6 @@
 An ordinary index that begins with a lookup's columns is sufficient. For any other index, the query planner decides.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from itertools import takewhile

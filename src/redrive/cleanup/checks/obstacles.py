@@ -1,7 +1,5 @@
 """Find the obstacles to a sweep that the catalog shows. A rehearsal finds others by trying."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

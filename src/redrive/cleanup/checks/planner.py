@@ -1,7 +1,5 @@
 """Ask the query planner which index columns a statement can search by."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from itertools import takewhile

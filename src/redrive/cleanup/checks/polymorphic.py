@@ -1,7 +1,5 @@
 """Recognise references that can point to other tables, from a table's columns and a sample of its rows."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """The PostgreSQL privileges that a policy needs, and the GRANT statements for those that are missing."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from dataclasses import replace

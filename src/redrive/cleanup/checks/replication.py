@@ -1,7 +1,5 @@
 """Detect publications that include redrive's tables. A subscriber stops at the first change to a table it lacks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -3,8 +3,6 @@
 Columns are recognised by type and name. Where a guess could be wrong, the draft chooses the option that deletes less.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import textwrap

@@ -4,8 +4,6 @@ A sweep checks holds only in the tables that it deletes from itself. A trigger's
 so the policy's ``triggers`` option must list those tables.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple

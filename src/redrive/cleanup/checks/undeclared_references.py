@@ -1,7 +1,5 @@
 """Report the likely references that a policy neither declares nor dismisses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

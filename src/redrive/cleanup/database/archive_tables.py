@@ -3,8 +3,6 @@
 Times are microseconds since the Unix epoch, by the swept database's clock.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import sqlalchemy as sa

@@ -5,8 +5,6 @@ class: blobs, floats and invalid UTF-8, which JSON cannot carry, are tagged. In 
 surrogate escapes.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sqlite3

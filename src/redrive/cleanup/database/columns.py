@@ -4,8 +4,6 @@ PostgreSQL values are read as text and cast back to their column's type, so Pyth
 columns accept any value and are represented without a type.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cache
 from typing import Any, Final

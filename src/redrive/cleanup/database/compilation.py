@@ -1,7 +1,5 @@
 """Compile statements ahead of the transaction that runs them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, NoReturn

@@ -1,7 +1,5 @@
 """The SQL that creates and upgrades redrive's tables and functions in a swept database."""
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Iterator, Sequence

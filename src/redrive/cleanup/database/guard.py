@@ -23,8 +23,6 @@ the comment, every update waits.
 SQLite has a single writer and needs no locks.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any, Final
 

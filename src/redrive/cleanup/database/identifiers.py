@@ -1,7 +1,5 @@
 """Compare keys and tenants by value, across columns that store them in different types or notations."""
 
-from __future__ import annotations
-
 import re
 import sqlite3
 from collections.abc import Sequence

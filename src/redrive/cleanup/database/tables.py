@@ -7,8 +7,6 @@ On PostgreSQL they are created in a separate schema, which migration tools ignor
 transaction appends that schema to its search path, so tables installed in the application's schema are found first.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

@@ -5,8 +5,6 @@ A date or a number stands for a whole day or unit, and is before an instant only
 ``zones`` are the time zones in which a value without one may have been written.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import timedelta
 from typing import Any, Final

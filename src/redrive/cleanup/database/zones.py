@@ -5,8 +5,6 @@ column, so that indexes and partition pruning still work. They do not use the se
 except inside :func:`in_session_zone`.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final

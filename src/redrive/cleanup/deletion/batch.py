@@ -3,8 +3,6 @@
 Safety depends on the order of statements: acquire the guard, lock the rows, evaluate the conditions, delete.
 """
 
-from __future__ import annotations
-
 import enum
 import hashlib
 from collections.abc import Callable

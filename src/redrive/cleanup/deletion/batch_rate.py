@@ -1,7 +1,5 @@
 """Charge a partition's batches to the rate limits of its delivery. The claim has paid only for the first batch."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Estimate the part of a batch's duration that does not depend on its size."""
 
-from __future__ import annotations
-
 from typing import Final
 
 _MIN_SIZE_RATIO: Final = 1.5

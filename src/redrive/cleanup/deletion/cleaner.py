@@ -1,7 +1,5 @@
 """The ``cleanup`` handler, which processes one partition of a sweep in batches."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import time

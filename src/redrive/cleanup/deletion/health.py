@@ -1,7 +1,5 @@
 """Database health checks that postpone a sweep."""
 
-from __future__ import annotations
-
 import sqlalchemy as sa
 from sqlalchemy import Connection
 

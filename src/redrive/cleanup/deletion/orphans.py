@@ -4,8 +4,6 @@ A batch leaves no child or reference of the rows that it deletes, so any that ex
 keys may be personal data, so they stay in the worker's memory.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import threading

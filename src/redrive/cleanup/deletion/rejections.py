@@ -4,8 +4,6 @@ A rejected batch is rolled back and bisected in separate transactions. Savepoint
 constraints are checked at commit, and SQLite's ``RAISE(ROLLBACK)`` ends the whole transaction.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace

@@ -1,7 +1,5 @@
 """The part of a batch that applies the policy's action to its rows and their descendants."""
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Iterator, Sequence
 from functools import partial

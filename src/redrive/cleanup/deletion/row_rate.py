@@ -1,7 +1,5 @@
 """A policy's ``rate``: one token bucket in the ledger, shared by all workers, with a token for each row."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import timedelta
 from typing import Final

@@ -7,8 +7,6 @@ version holds the version's state.
 If the policy was only disabled for the restore of some tenants, only those tenants wait.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection
 from typing import Final, NamedTuple

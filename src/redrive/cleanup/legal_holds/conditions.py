@@ -4,8 +4,6 @@ Paths are written as joins rather than nested subqueries, because SQLite limits 
 names begin with a digit so that SQLAlchemy never mistakes one for a column's new value in an UPDATE.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property

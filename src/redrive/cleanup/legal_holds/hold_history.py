@@ -4,8 +4,6 @@
 and the guard triggers on hold tables. Only ``sweep install`` reads them, and nothing is deleted until it has.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Every path from a row to a hold is a chain of links, so the path is intact as long as each of its links is.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace

@@ -4,8 +4,6 @@
 link to its rows is broken, until ``sweep install --forget`` retires that link.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace

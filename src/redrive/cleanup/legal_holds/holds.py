@@ -1,7 +1,5 @@
 """SQL conditions for legal holds. A value that cannot be interpreted leaves its hold in force."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from itertools import combinations

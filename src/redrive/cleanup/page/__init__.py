@@ -1,7 +1,5 @@
 """A sweep's report as a self-contained HTML file, in the style of the console."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable
 from html import escape

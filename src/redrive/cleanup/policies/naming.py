@@ -1,7 +1,5 @@
 """Recognise tables and columns by their names."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

@@ -3,8 +3,6 @@
 They are the last term of its subject.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Final, NamedTuple, Self
 from urllib.parse import quote, unquote

@@ -1,7 +1,5 @@
 """Parse and validate cleanup policies given in code or in a configuration file."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress

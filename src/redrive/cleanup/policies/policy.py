@@ -3,8 +3,6 @@
 A policy only names tables and columns. :mod:`redrive.cleanup.catalog.schema` resolves the names against a database.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace

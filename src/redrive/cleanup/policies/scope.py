@@ -1,7 +1,5 @@
 """Ranges of rows within a swept table, and their counts."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

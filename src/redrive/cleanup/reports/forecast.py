@@ -1,7 +1,5 @@
 """Estimate the duration of a policy's next sweep from its partitions and the maximum throughput, ``min(R, W / S)``."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import sqlalchemy as sa

@@ -4,8 +4,6 @@ These runs delete deliveries, so they have no partitions, which are deliveries t
 audit entry that :mod:`redrive.ledger.maintenance.purge` writes for each run that deleted anything.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterator, Sequence

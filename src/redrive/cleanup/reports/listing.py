@@ -1,7 +1,5 @@
 """Status views of sweeps, singly and in pages."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Metrics of cleanup policies, collected so that a slow swept database cannot fail a scrape."""
 
-from __future__ import annotations
-
 import logging
 import threading
 import time

@@ -1,7 +1,5 @@
 """Count a policy's overdue archives and ``after_delete`` jobs, from redrive's own tables."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import cache
 from typing import Final

@@ -1,7 +1,5 @@
 """Progress and results of sweeps, as recorded in the swept database, and verification of their receipts."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections import Counter

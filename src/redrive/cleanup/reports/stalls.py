@@ -1,7 +1,5 @@
 """Find a sweep that makes no progress, whatever the cause."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import batched
 from typing import Any, Final, NamedTuple

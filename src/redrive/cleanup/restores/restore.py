@@ -1,7 +1,5 @@
 """Put archived rows back. A record is restored completely or stays in the archive, with the reason as a conflict."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Hashable, Iterable
 from contextlib import nullcontext

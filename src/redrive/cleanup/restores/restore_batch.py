@@ -1,7 +1,5 @@
 """Restore the records of one archived batch, and find those that conflict with the current data or schema."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from contextlib import suppress

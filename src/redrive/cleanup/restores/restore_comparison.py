@@ -1,7 +1,5 @@
 """Compare the rows that a restore has written with the archive."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter, defaultdict

@@ -1,7 +1,5 @@
 """The reasons why an archived record cannot be restored, and how to resolve each of them."""
 
-from __future__ import annotations
-
 import enum
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Find the column or partition key for which PostgreSQL rejected a record, when its error does not name one."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from functools import cache, partial
@@ -48,7 +46,7 @@ class RejectionDiagnosis:
                 with self._db.begin_nested():
                     query = sa.text(compose("convert_values", type=escape_colons(column_type)))
                     self._db.execute(query, {"values": values})
-            except (sa.exc.DataError, sa.exc.IntegrityError):
+            except sa.exc.DataError, sa.exc.IntegrityError:
                 self._last_rejected = table, name
                 detail = f"{name} now has the type {column_type}, which rejects the archived value"
                 hint = f"give {name} a type that accepts it, or read the record with: redrive sweep export SWEEP"

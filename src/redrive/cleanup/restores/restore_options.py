@@ -1,7 +1,5 @@
 """The operator's choices for a restore, which adapt archived rows to a schema that has changed."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping, Sequence

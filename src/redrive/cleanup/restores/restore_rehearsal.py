@@ -1,7 +1,5 @@
 """Predict and try a restore for ``redrive sweep check``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import sqlalchemy as sa

@@ -1,7 +1,5 @@
 """Compare the layout of archived rows with the current schema."""
 
-from __future__ import annotations
-
 import shlex
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Sequence

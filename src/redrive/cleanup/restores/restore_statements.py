@@ -1,7 +1,5 @@
 """The SQL that matches archived rows with live rows and writes them back."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Find the tenant of a row in any table, so that a restore notices a key that another tenant has reused."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final

@@ -4,8 +4,6 @@ A partition is first listed in the swept database and then enqueued on the ledge
 has one set of partitions even if several processes admit it or one of them crashes.
 """
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Decide whether a new sweep needs confirmation, as a whole or for some tenants, and which rows it cannot read."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """State changes that cancel and resume a sweep."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

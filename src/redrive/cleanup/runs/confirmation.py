@@ -1,7 +1,5 @@
 """State changes of a sweep that needs confirmation. See ``awaits_confirmation`` in ``reports/report.py``."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import sqlalchemy as sa

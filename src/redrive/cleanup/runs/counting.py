@@ -1,7 +1,5 @@
 """Read-only counts of a policy's expired rows, for previews and metrics."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Delete the records of sweeps that are older than their policy's ``history``."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -4,8 +4,6 @@ An attempt *hangs* if it was running when its sweep was found to be stalled. Sch
 ``ledger/sql/schedule.sql``), so later partitions of its tenant must not start beside it and fill the worker's slots.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

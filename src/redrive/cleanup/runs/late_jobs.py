@@ -6,8 +6,6 @@ ledger for all workers. A worker that cannot check stores a request instead, for
 A job from a release before 0.9.0 has no stamp. Its key names its policy, whose present definition supplies the lookups.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import threading

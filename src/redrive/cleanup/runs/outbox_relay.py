@@ -1,7 +1,5 @@
 """Relay ``after_delete`` jobs from the outbox of a swept database to the ledger."""
 
-from __future__ import annotations
-
 import logging
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence

@@ -3,8 +3,6 @@
 A partition's cursor and its bounds ``after`` and ``upto`` contain a row's key, which may be personal data.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection
 from typing import Any, Final

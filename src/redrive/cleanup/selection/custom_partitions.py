@@ -1,7 +1,5 @@
 """Validate the partitions that a policy's ``divide`` function yields, and split those that are too large."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime
 from itertools import islice

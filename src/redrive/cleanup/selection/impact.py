@@ -1,7 +1,5 @@
 """The effect that a sweep would have, and the limits that it is measured against."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

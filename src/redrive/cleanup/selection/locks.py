@@ -6,8 +6,6 @@ own snapshot, which excludes the work of its triggers. No other transaction can 
 count reveals a row that was not locked, and the change is rolled back. Counting needs no key or privilege.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable
 from functools import cached_property

@@ -3,8 +3,6 @@
 Names are validated and quoted, and values are parameters. The only SQL text is the policy's own ``where`` and ``age``.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence

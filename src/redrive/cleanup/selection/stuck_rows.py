@@ -3,8 +3,6 @@
 These statements only count. No deletion depends on them.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import Counter
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Count the effect of a sweep on every table, without changing anything."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Connections and transactions for swept databases."""
 
-from __future__ import annotations
-
 import logging
 import os
 import re
@@ -27,6 +25,15 @@ from redrive.errors import ConfigError, RedriveError
 from redrive.ledger.opening import check_url, has_open_file, is_postgres, is_same_ledger, reset_after_fork
 from redrive.process import fork
 from redrive.process.dry_run import stop_if_dry_run
+lazy from redrive.ledger.postgres.connect import (
+    PostgresUrl,
+    detach_inherited_connections,
+    driver,
+    get_sqlstate,
+    open_connection,
+    track,
+)
+lazy from redrive.ledger.sqlite.connect import path_of
 
 LONG_LOCK_TIMEOUT_MS: Final = 30_000
 """Lock timeout for transactions that wait for running batches while holding no row locks."""
@@ -176,8 +183,6 @@ class SweptDatabase:
         self.close(inherited=True)
         self._statements, self._schema_locks = {}, {}
         if is_postgres(self._url):
-            from redrive.ledger.postgres.connect import detach_inherited_connections
-
             detach_inherited_connections()
         else:
             self._write_turn = SqliteWriteLock()
@@ -401,8 +406,6 @@ def adjust_batch_size(size: int, took_s: float, wanted_s: float, least: int, mos
 
 
 def _postgres_engine(url: str) -> Engine:
-    from redrive.ledger.postgres.connect import PostgresUrl, driver, open_connection, track
-
     parsed = PostgresUrl.parse(url)
     driver()  # unlike SQLAlchemy's import error, this one names the extra
     return sa.create_engine(
@@ -416,8 +419,6 @@ def _postgres_engine(url: str) -> Engine:
 
 
 def _sqlite_engine(url: str, ledger: str) -> Engine:
-    from redrive.ledger.sqlite.connect import path_of
-
     path, is_ledger_file = path_of(url), not is_postgres(ledger) and is_same_ledger(url, ledger)
 
     def connect() -> sqlite3.Connection:
@@ -499,6 +500,4 @@ def error_summary(exc: sa.exc.DBAPIError) -> str:
 
 
 def _sqlstate(exc: sa.exc.DBAPIError) -> str | None:
-    from redrive.ledger.postgres.connect import get_sqlstate
-
     return get_sqlstate(exc)

@@ -4,8 +4,6 @@ PostgreSQL takes longer to plan these statements than to run them for a small te
 group of tenants.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import groupby, islice
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Check that a schema supports a policy's ``archive`` and ``after_delete``."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """The statements that create, upgrade and drop the tables of the archive and the outbox."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property

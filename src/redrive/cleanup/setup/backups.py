@@ -1,7 +1,5 @@
 """Applies :mod:`redrive.ledger.postgres.backups` to a swept database."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any

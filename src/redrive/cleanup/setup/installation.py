@@ -3,8 +3,6 @@
 Each operation is planned as a list of statements, which is then printed or executed in one transaction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final

@@ -1,7 +1,5 @@
 """Run installations and uninstallations across the swept databases of an application."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Decide whether a policy may sweep, and keep its refusal on the ledger for health reports."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from redrive.cleanup.checks.check import PolicyFinding, by_severity, check_policy

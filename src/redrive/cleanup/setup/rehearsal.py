@@ -1,7 +1,5 @@
 """Try a policy on a few rows: delete, restore and compare them in transactions that are always rolled back."""
 
-from __future__ import annotations
-
 import secrets
 from collections import Counter
 from collections.abc import Iterator, Sequence

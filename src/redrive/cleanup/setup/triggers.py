@@ -4,8 +4,6 @@ Several applications can share a swept database, and none knows the others' poli
 records the policies that need each trigger, and a trigger is removed only when it has none left.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple

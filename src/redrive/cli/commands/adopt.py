@@ -1,10 +1,8 @@
 """``ledger adopt`` and ``ledger rename-environment``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -12,9 +10,7 @@ from redrive.cli.command import WhyNot, Yes, check_reason
 from redrive.cli.output import Output, plural
 from redrive.cli.session import CliSession
 from redrive.process.dry_run import describe_change
-
-if TYPE_CHECKING:
-    from redrive.adoption.records import EnvironmentChange
+lazy from redrive.adoption.records import EnvironmentChange
 
 FromEnvironment = Annotated[
     str, typer.Option("--from", help="Environment to which the ledger belongs now, such as production", metavar="NAME")

@@ -1,11 +1,9 @@
 """``ledger audit``: list, export and verify the audit log."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import typer
 from rich.text import Text
@@ -17,9 +15,7 @@ from redrive.cli.session import CliSession
 from redrive.cli.values import read_file, read_past
 from redrive.domain.text import decode_text
 from redrive.errors import InvalidInput
-
-if TYPE_CHECKING:
-    from redrive.operations.audit import AuditChange, AuditFilter
+lazy from redrive.operations.audit import AuditChange, AuditFilter, csv_lines
 
 group = typer.Typer(help="List, export and verify the audit log.", no_args_is_help=True)
 
@@ -54,8 +50,6 @@ _CHECKPOINT: Final = re.compile(r"\s*redrive-audit-\d+\s")
 
 
 def _build_filter(session: CliSession, options: dict[str, Any]) -> AuditFilter:
-    from redrive.operations.audit import AuditFilter
-
     now = session.now()
     times = {name: read_past(options[name], now, name) for name in ("since", "until")}
     return AuditFilter(**{**options, **times})
@@ -108,8 +102,6 @@ def export(session: CliSession, options: dict[str, Any], csv: Csv = False) -> in
 
     Example: redrive ledger audit export --csv --since 30d
     """
-    from redrive.operations.audit import csv_lines
-
     output = session.out
     if csv and not output.is_table:
         raise InvalidInput("--csv cannot be combined with --output", param="csv", hint="remove one of them")

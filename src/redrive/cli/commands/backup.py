@@ -1,7 +1,5 @@
 """``ledger backup``: copy a SQLite ledger."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 
@@ -9,6 +7,7 @@ import typer
 
 from redrive.cli.command import command
 from redrive.cli.session import CliSession
+from redrive.ledger import opening
 
 File = Annotated[Path, typer.Argument(help="Path of the backup, which must not exist yet", metavar="FILE")]
 
@@ -28,8 +27,6 @@ def backup(session: CliSession, file: File) -> int | None:
 
     Example: redrive ledger backup ledger-backup.db
     """
-    from redrive.ledger import opening
-
     app = session.app()
     opening.backup(app.url, app.environment, file)
     if session.out.is_table:

@@ -1,7 +1,5 @@
 """``cancel``: choose the command that drops unfinished deliveries, dead letters or a replay."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Annotated, Any
 
@@ -18,6 +16,7 @@ from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.verbs.cancellation import CancelTarget, find_target
 from redrive.verbs.selection import filter_fields
+lazy from redrive.recovery.preview import Selection
 
 Subjects = Annotated[
     list[str] | None,
@@ -73,8 +72,6 @@ def cancel(
 
 def _refuse_ambiguous_since(session: CliSession, options: dict[str, Any]) -> None:
     """Refuse to close dead letters that match ``--since`` by their time of dead-lettering, but not of acceptance."""
-    from redrive.recovery.preview import Selection
-
     context = verb_context(session)
     filters = DeadLetterFilter(**filter_fields(context, options))
     until = min(at for at in (filters.since, filters.accepted_until) if at is not None)

@@ -1,7 +1,5 @@
 """``dead``: list, show and count dead letters."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """``dead export``: write dead letters and their payloads to a JSON Lines file."""
 
-from __future__ import annotations
-
 import json
 import os
 import tempfile

@@ -1,11 +1,9 @@
 """``dead import`` and ``dead peek``: move a broker's dead letters into the ledger, or only view them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from contextlib import aclosing
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -14,9 +12,10 @@ from redrive.cli.commands import dead_export
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.domain.actor import Role, require_permission
-
-if TYPE_CHECKING:
-    from redrive.bridge.letters.source import DeadLetterSource
+lazy from redrive.bridge.letters.peek import peek_dead_letters
+lazy from redrive.bridge.letters.report_importer import open_importer
+lazy from redrive.bridge.letters.source import DeadLetterSource
+lazy from redrive.bridge.letters.store import COUNTS
 
 Queue = Annotated[str, typer.Argument(help="Name of a queue in redrive.toml", metavar="NAME")]
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Count the dead letters in the broker, without reading them")]
@@ -43,10 +42,6 @@ def import_(session: CliSession, name: Queue, dry_run: DryRun = False, limit: Im
 
     Example: redrive dead import orders
     """
-    from redrive.bridge.letters.report_importer import open_importer
-    from redrive.bridge.letters.source import DeadLetterSource
-    from redrive.bridge.letters.store import COUNTS
-
     app = session.app()
     ledger = app.ledger
     require_permission(session.actor, Role.OPERATOR, "import dead letters", None)
@@ -103,9 +98,6 @@ def peek(session: CliSession, name: Queue, limit: PeekLimit = 10, dry_run: DryRu
 
     Example: redrive dead peek orders --limit 5
     """
-    from redrive.bridge.letters.peek import peek_dead_letters
-    from redrive.bridge.letters.source import DeadLetterSource
-
     app, output = session.app(), session.out
     require_permission(session.actor, Role.OPERATOR, "view dead letters in a broker", None)
     source = DeadLetterSource.of(app.queues, name)

@@ -1,11 +1,9 @@
 """``correct``, ``cancel --dead`` and ``dead acknowledge``: settle dead letters without replaying them."""
 
-from __future__ import annotations
-
 import enum
 from collections import Counter
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -24,13 +22,11 @@ from redrive.domain.recovery import CHECKPOINT_DROPPED
 from redrive.domain.text import event_types_text, tenants_text
 from redrive.errors import ConfigError, Conflict, NotFound
 from redrive.ledger.queries.timeline import result_text
+from redrive.ledger.records import DeliveryView
 from redrive.process.dry_run import describe_change
-
-if TYPE_CHECKING:
-    from redrive.ledger.lifecycle.expected_causes import ExpectedCause
-    from redrive.ledger.records import DeliveryView
-    from redrive.recovery.dead_letters import DiscardPreview
-    from redrive.recovery.preview import Selection
+lazy from redrive.ledger.lifecycle.expected_causes import ExpectedCause
+lazy from redrive.recovery.dead_letters import DiscardPreview
+lazy from redrive.recovery.preview import Selection
 
 Id = Annotated[str, typer.Argument(help="Delivery ID (dlv_...)", metavar="ID")]
 _IDS_PER_QUERY: Final = 100
@@ -354,16 +350,12 @@ def correct(
 
 def _warn_about_checkpoint(session: CliSession, view: DeliveryView) -> None:
     """Warn if a correction would drop a dead letter's checkpoint."""
-    from redrive.recovery.preview import Selection
-
     if session.backend().dead_letters.preview(Selection(deliveries=(view.id,)), actor=session.actor).checkpoints:
         session.out.warn(CHECKPOINT_DROPPED)
 
 
 def _preview_correction(session: CliSession, view: DeliveryView, *, doubts_settled: bool) -> None:
     """Check that a delivery is an open dead letter that has not taken effect, and describe its correction."""
-    from redrive.recovery.preview import Selection
-
     session.backend().dead_letters.preview(Selection(deliveries=(view.id,)), actor=session.actor)
     if view.effect == EffectVerdict.APPLIED:
         hint = f"close it: redrive cancel {view.id} --resolved applied --reason ..."

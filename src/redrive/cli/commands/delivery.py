@@ -1,8 +1,8 @@
 """``delivery list``, and the parts of ``show``, ``pause``, ``resume`` and ``cancel`` that act on deliveries."""
 
-from __future__ import annotations
-
+import base64
 import json
+import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict
 from functools import partial
@@ -273,9 +273,6 @@ def _print_result(session: CliSession, delivery: str) -> None:
 
 
 def _print_payload(session: CliSession, delivery: str) -> None:
-    import base64
-    import sys
-
     content_type, body = session.operations.payload(delivery, actor=session.actor)
     if not session.out.is_table:
         session.out.document({"content_type": content_type, "payload_base64": base64.b64encode(body).decode()})

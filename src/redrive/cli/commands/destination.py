@@ -1,10 +1,8 @@
 """``destination``: manage webhook destinations."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -30,16 +28,13 @@ from redrive.domain.services import WRONG_SUCCESS_ADVICE, is_wrong_success
 from redrive.domain.units import duration_text
 from redrive.domain.values import duration_us
 from redrive.errors import Forbidden, InvalidInput
-from redrive.ledger.records import format_span
+from redrive.ledger.records import PauseView, format_span
 from redrive.process.dry_run import describe_change
 from redrive.webhooks.observation import TransportFailure
 from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.url import parse_url
-
-if TYPE_CHECKING:
-    from redrive.ledger.records import PauseView
-    from redrive.webhooks.destinations import Destination
-    from redrive.webhooks.probe import ProbeResult
+lazy from redrive.webhooks.destinations import Destination
+lazy from redrive.webhooks.probe import ProbeResult
 
 group = typer.Typer(help="Add, test and manage webhook destinations.", no_args_is_help=True)
 Name = Annotated[

@@ -1,10 +1,8 @@
 """``doctor``: find endless retry loops in the ledger or in another queue's log."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -13,10 +11,10 @@ from redrive.cli.output import format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_file
 from redrive.errors import InvalidInput
-
-if TYPE_CHECKING:
-    from redrive.doctor.diagnosis import Diagnosis, ProblemGroup
-    from redrive.doctor.queues import LogReader
+lazy from redrive.doctor.diagnosis import Diagnosis, ProblemGroup, examine
+lazy from redrive.doctor.queues import LogFormat, LogReader
+lazy from redrive.doctor.rows import MAX_BYTES
+lazy from redrive.doctor.timeline import timeline
 
 _MAX_SHOWN: Final = 20
 """Maximum number of findings in text output. JSON output has all of them."""
@@ -70,8 +68,6 @@ def doctor(
             raise InvalidInput("--queue, --column, --day-first and --month-first require --from", param="from")
         diagnosis = session.backend().diagnose()
     else:
-        from redrive.doctor.diagnosis import examine
-
         reader = _build_reader(queue, column or (), day_first)
         diagnosis = examine(reader.entries(_read_log(log)))
         diagnosis = replace(diagnosis, notes=(*reader.notes, *diagnosis.notes))
@@ -83,8 +79,6 @@ def doctor(
 
 
 def _build_reader(queue: str | None, columns: Sequence[str], day_first: bool | None) -> LogReader:
-    from redrive.doctor.queues import LogFormat, LogReader
-
     if queue is not None and queue not in list(LogFormat):
         raise InvalidInput(f"queue must be one of {', '.join(LogFormat)}", param="queue")
     pairs = [pair.partition("=") for pair in columns]
@@ -98,8 +92,6 @@ def _build_reader(queue: str | None, columns: Sequence[str], day_first: bool | N
 
 
 def _read_log(name: str) -> bytes:
-    from redrive.doctor.rows import MAX_BYTES
-
     data = read_file(name, "from", MAX_BYTES)
     if len(data) > MAX_BYTES:
         raise InvalidInput(
@@ -111,8 +103,6 @@ def _read_log(name: str) -> bytes:
 
 
 def _print_diagnosis(session: CliSession, diagnosis: Diagnosis, *, from_ledger: bool) -> None:
-    from redrive.doctor.timeline import timeline
-
     output = session.out
     output.line(
         f"{plural(diagnosis.entries, 'entry')} from {format_utc(diagnosis.first_at)} "

@@ -1,13 +1,11 @@
 """``enqueue`` and ``publish``: submit jobs and events, which are durable once the command returns."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Any, cast
+from typing import Annotated, Any, cast
 
 import typer
 
@@ -37,9 +35,8 @@ from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, PayloadInvalid, RedriveError, UnknownHandler
 from redrive.process.dry_run import stop_if_dry_run
 from redrive.producer.producer import Producer
-
-if TYPE_CHECKING:
-    from redrive.producer.results import Job
+from redrive.producer.results import Job
+lazy from redrive.webhooks.publish import is_json_type
 
 Scope = Annotated[
     str | None,
@@ -335,8 +332,6 @@ def _as_published(session: CliSession, key: Any, body: bytes, content_type: str)
 
     This keeps differences in whitespace or key order from causing a conflict.
     """
-    from redrive.webhooks.publish import is_json_type
-
     try:
         stored_event = session.operations.event_payload(session.tenant, key) if is_json_type(content_type) else None
         if stored_event is not None and stored_event[0] == content_type:

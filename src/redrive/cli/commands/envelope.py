@@ -1,7 +1,5 @@
 """``worker versions``: show the payload versions in use and the workers that decode them."""
 
-from __future__ import annotations
-
 from collections.abc import Set as AbstractSet
 from typing import Any
 

@@ -1,8 +1,6 @@
 """``ledger erase-tenant`` and ``ledger erasures``."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -10,9 +8,7 @@ from redrive.cli.command import WhyNot, Yes, check_reason
 from redrive.cli.output import Output, format_utc
 from redrive.cli.session import CliSession
 from redrive.process.dry_run import describe_change
-
-if TYPE_CHECKING:
-    from redrive.erasure.records import TenantErasure
+lazy from redrive.erasure.records import TenantErasure
 
 EXIT_UNFINISHED = 5
 

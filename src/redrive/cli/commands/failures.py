@@ -1,7 +1,5 @@
 """``failures``: list current failures, or show one."""
 
-from __future__ import annotations
-
 import shlex
 from typing import Annotated, Any
 

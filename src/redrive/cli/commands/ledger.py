@@ -1,7 +1,5 @@
 """``ledger``: move a SQLite ledger to PostgreSQL, encrypt its secrets with a new key, or erase a tenant."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from typing import Annotated
 
@@ -13,6 +11,10 @@ from redrive.cli.commands.erase_tenant import erase_tenant, erasures
 from redrive.cli.commands.verify import print_report
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
+from redrive.ledger import opening
+lazy from redrive.ledger.integrity.verify import verify
+lazy from redrive.ledger.transfer import source
+lazy from redrive.ledger.transfer.copy import copy_ledger
 
 group = typer.Typer(
     help="Migrate, verify, back up, purge, move or audit the ledger, or erase a tenant.", no_args_is_help=True
@@ -41,10 +43,6 @@ def copy(session: CliSession, to: Target, ledger_only: LedgerOnly = False, reaso
 
     Example: redrive ledger copy --to postgresql://redrive@db.example.com/shop
     """
-    from redrive.ledger import opening
-    from redrive.ledger.integrity.verify import verify
-    from redrive.ledger.transfer.copy import copy_ledger
-
     if reason is not None:
         check_reason(reason)
     (url, environment), output = _source_ledger(session), session.out
@@ -82,8 +80,6 @@ def reopen(session: CliSession, reason: Reason, yes: Yes = False) -> int | None:
 
     Example: redrive ledger reopen --reason "move postponed"
     """
-    from redrive.ledger.transfer import source
-
     check_reason(reason)
     url, environment = _source_ledger(session)
     session.out.confirm("reopen the SQLite ledger? Deliveries that finished on PostgreSQL will run again.", yes=yes)

@@ -1,8 +1,6 @@
 """``limit``: change rate, concurrency and queue depth limits while workers run."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -23,9 +21,7 @@ from redrive.config.limits import LIMIT_OPTIONS
 from redrive.config.settings import flag_name
 from redrive.domain.gates import EACH, Gate, Rate
 from redrive.errors import InvalidInput
-
-if TYPE_CHECKING:
-    from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits.gates import GateView
 
 group = typer.Typer(help="Manage rate, concurrency and queue depth limits.", no_args_is_help=True)
 

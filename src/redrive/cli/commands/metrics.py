@@ -1,7 +1,5 @@
 """``status metrics``: print or serve Prometheus metrics."""
 
-from __future__ import annotations
-
 import signal
 import threading
 from typing import Annotated
@@ -11,6 +9,8 @@ import typer
 from redrive.cli.command import command
 from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput
+lazy from redrive.insight.exporter import PATH, Exporter
+lazy from redrive.insight.metrics import parse_metrics
 
 Listen = Annotated[
     str | None,
@@ -36,15 +36,11 @@ def metrics(session: CliSession, listen: Listen = None) -> int | None:
     """
     app = session.app()
     if listen is None and not session.out.is_table:
-        from redrive.insight.metrics import parse_metrics
-
         session.out.records(parse_metrics(app.metrics()))
         return 0
     if listen is None:
         session.out.raw(app.metrics().rstrip("\n"))
         return 0
-    from redrive.insight.exporter import PATH, Exporter
-
     host, port = _parse_address(listen)
     app.ledger  # noqa: B018 - open it now, to fail before serving
     try:

@@ -1,7 +1,5 @@
 """``pause`` and ``resume``: stop and restart a limit scope, one delivery or a replay."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable
 from functools import partial
@@ -23,6 +21,8 @@ from redrive.errors import Forbidden, InvalidInput, NotFound
 from redrive.insight.health.records import BlockerCode, WorkBlocker
 from redrive.ledger.records import Count
 from redrive.verbs import pauses
+lazy from redrive.cli.commands import delivery, destination, limit, release
+lazy from redrive.insight.health.survey import MAX_BLOCKERS
 
 Subject = Annotated[
     str | None, typer.Argument(help="Delivery (dlv_...) or replay (rdr_...); omit to select a scope", metavar="[ID]")
@@ -81,8 +81,6 @@ def pause(
     check_reason(reason)
     context, stop_age = verb_context(session), age is PauseAgeOption.STOP
     if subject is not None:
-        from redrive.cli.commands import delivery, release
-
         if pauses.is_delivery(context, subject, {**options, "for": lasts, "age": not stop_age, "replace": replace}):
             return delivery.hold(session, subject, reason, wait or "0s")
         refuse_options("a replay ID", {"wait": wait})
@@ -130,8 +128,6 @@ def resume(
     reason = reason or (PLACEHOLDER_REASON if dry_run else "")
     action: Callable[[], int | None]
     if subject is not None:
-        from redrive.cli.commands import delivery, release
-
         is_delivery = pauses.is_delivery(verb_context(session), subject, options)
         action = partial(delivery.release if is_delivery else release.resume, session, subject, reason)
     else:
@@ -146,8 +142,6 @@ def _confirm_other_action(
     session: CliSession, options: dict[str, Any], reason: str, not_paused: NotFound, *, yes: bool
 ) -> Callable[[], int | None]:
     """Return the command that enables or unblocks a scope. Raise ``not_paused`` unless the user confirms it."""
-    from redrive.cli.commands import destination, limit
-
     change, webhook = pauses.find_other_block(verb_context(session), options, reason, not_paused)
     not_paused.hint = f"to {change}, pass --yes"
     try:
@@ -203,14 +197,12 @@ def _preview_resume(session: CliSession, gate: Gate, ambiguous: Count | None) ->
 
 def _overdue_erasures(session: CliSession, gate: Gate) -> list[WorkBlocker]:
     """Return the overdue erasures that a scope's pause covers, as a worker last counted them."""
-    from redrive.insight.health.survey import MAX_BLOCKERS
-
     if gate.kind is GateKind.CREDENTIAL or (gate.kind is GateKind.HANDLER and gate.name not in SWEEPS):
         return []
     tenant = gate.name if gate.kind is GateKind.TENANT else None
     try:
         health = session.insight.health(tenant=tenant, limit=MAX_BLOCKERS, actor=session.actor)
-    except (Forbidden, InvalidInput, NotFound):  # the user may not view the whole scope
+    except Forbidden, InvalidInput, NotFound:  # the user may not view the whole scope
         return []
     overdue = (blocker for blocker in health.blockers if blocker.code is BlockerCode.ERASURE_OVERDUE)
     return [blocker for blocker in overdue if gate.kind is not GateKind.DESTINATION or blocker.name == gate.name]

@@ -1,7 +1,5 @@
 """``replay plan`` and its review commands: create, review and approve replay plans."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Annotated, Any
 
@@ -39,6 +37,7 @@ from redrive.domain.release import ReplayState
 from redrive.domain.values import utc_us
 from redrive.ledger.records import format_span
 from redrive.process.dry_run import describe_change
+lazy from redrive.recovery.rules import is_stored
 
 Digest = Annotated[
     str | None,
@@ -271,8 +270,6 @@ def rules(
 
     Example: redrive replay rules --approve-over 1000 --reason 'change policy'
     """
-    from redrive.recovery.rules import is_stored
-
     plans = session.backend().plans
     if approve_over is not None:
         check_reason(reason or "")

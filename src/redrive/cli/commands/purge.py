@@ -1,7 +1,5 @@
 """``ledger purge``: apply ledger retention on demand."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

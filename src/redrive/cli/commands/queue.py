@@ -1,7 +1,5 @@
 """``queue``: create the configured queues on their brokers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Annotated

@@ -1,12 +1,10 @@
 """``recover``: retry a selection's waiting deliveries and replay its dead letters."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -31,12 +29,11 @@ from redrive.domain.gates import Rate
 from redrive.domain.recovery import ExclusionReason
 from redrive.domain.release import ReplayState
 from redrive.errors import RedriveError
+from redrive.ledger.tables.redrives import RedriveView
 from redrive.verbs.selection import select_recovery
-
-if TYPE_CHECKING:
-    from redrive.ledger.tables.redrives import RedriveView
-    from redrive.recovery.preview import Selection
-    from redrive.recovery.recovery_report import RecoveryPreview, RecoveryReport
+lazy from redrive.recovery.plans import Pacing
+lazy from redrive.recovery.preview import Selection
+lazy from redrive.recovery.recovery_report import RecoveryPreview, RecoveryReport
 
 Subjects = Annotated[
     list[str] | None,
@@ -155,8 +152,6 @@ def _question(preview: RecoveryPreview) -> str:
 
 
 def _print_preview(session: CliSession, preview: RecoveryPreview, handler: str | None, *, is_starting: bool) -> None:
-    from redrive.recovery.plans import Pacing
-
     output, retry, when = session.out, preview.retry, partial(format_time, now=session.now())
     for block in preview.blocks:
         verb = "resume" if block.state == "paused" else "enable"

@@ -1,12 +1,10 @@
 """Options and output shared by the replay commands: previews, progress and reports."""
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -25,15 +23,14 @@ from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT, ReplayStat
 from redrive.domain.selectors import without_none
 from redrive.domain.text import tenants_text
 from redrive.errors import InvalidInput
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import ErrorGroup, format_span
+from redrive.ledger.tables.redrives import RedriveView, build_failed_command
 from redrive.recovery.evidence import CELERY_SENDER, ORIGIN_DEPTH
 from redrive.recovery.preview_text import checkpoint_text, chord_text, last_replay_text, retryable_text
 from redrive.verbs.selection import select_pacing
-
-if TYPE_CHECKING:
-    from redrive.ledger.tables.redrives import RedriveView
-    from redrive.recovery.plans import Pacing
-    from redrive.recovery.preview import PlanPreview, Selection
+lazy from redrive.recovery.plans import Pacing
+lazy from redrive.recovery.preview import PlanPreview, Selection
 
 EXCLUSION_LABELS: Final[Mapping[str, str]] = {
     ExclusionReason.APPLIED: "took effect",
@@ -192,8 +189,6 @@ def build_selection(
 
     Raises :class:`InvalidInput` if both or neither are given. Its message uses the verb ``what`` and ``example``.
     """
-    from redrive.recovery.preview import Selection
-
     filter_values = {name: options[name] for name in SELECTION}
     if bool(deliveries) is any(value not in (None, []) for value in filter_values.values()):
         raise InvalidInput(
@@ -398,8 +393,6 @@ def show_sample(
     session: CliSession, deliveries: Sequence[str], planned_at: int | None = None, *, to: str | None = None
 ) -> None:
     """Print a plan's sample (the newest, the oldest and an ambiguous delivery) and whether each is safe to replay."""
-    from redrive.ledger.queries.filters import DeadLetterFilter
-
     now, names = session.now(), session.operations.destination_names()
     until = None if planned_at is None else planned_at + 1
     dead_letters = session.operations.dead_letters(
@@ -520,9 +513,6 @@ def show_report(session: CliSession, view: RedriveView) -> None:
 
 def _suggest_recover_failed(session: CliSession, view: RedriveView) -> None:
     """Print the command for the deliveries that failed again, with the option that the newest of them needs."""
-    from redrive.ledger.queries.criteria import DeadLetterFilter
-    from redrive.ledger.tables.redrives import build_failed_command
-
     option = RecoveryOption.NONE
     with suppress(InvalidInput):  # a token for several tenants can search only one at a time
         for newest in session.operations.dead_letters(DeadLetterFilter(redrive=view.id), limit=1).items:
@@ -534,8 +524,6 @@ def _suggest_recover_failed(session: CliSession, view: RedriveView) -> None:
 
 def _show_order_after_halt(session: CliSession, view: RedriveView) -> None:
     """Say that resuming passes the sequenced dead letters that failed again, judging by the newest page of them."""
-    from redrive.ledger.queries.criteria import DeadLetterFilter
-
     if not view.failed or view.has_imports or view.creates_deliveries:
         return
     failed = session.operations.dead_letters(DeadLetterFilter(redrive=view.id)).items

@@ -1,7 +1,5 @@
 """``ledger rehearse``: test retries and recovery end to end, or test a receiver's deduplication."""
 
-from __future__ import annotations
-
 import sys
 from functools import partial
 from pathlib import Path
@@ -16,7 +14,11 @@ from redrive.cli.output import Output
 from redrive.cli.session import CliSession
 from redrive.domain.rehearsal import REHEARSAL_TENANTS
 from redrive.errors import InvalidInput
+from redrive.queues.url import redacted
 from redrive.rehearsal.report import RehearsalReport, RehearsalResult, RehearsalStatus
+from redrive.webhooks.url import parse_url
+lazy from redrive.rehearsal import checklist
+lazy from redrive.rehearsal.deduplication import send_twice
 
 Destination = Annotated[
     str | None,
@@ -75,9 +77,6 @@ def rehearse(
 
 def _describe(session: CliSession, name: str | None) -> None:
     """Print the ledger, and the tenants or real destination, that a rehearsal would use."""
-    from redrive.queues.url import redacted
-    from redrive.webhooks.url import parse_url
-
     app = session.app(handlers=name is None)
     subject: dict[str, object] = {"dry_run": True, "ledger": app.ledger.where, "environment": app.environment}
     if name is None:
@@ -98,8 +97,6 @@ def _describe(session: CliSession, name: str | None) -> None:
 
 
 def _rehearse(session: CliSession) -> RehearsalReport:
-    from redrive.rehearsal import checklist
-
     app = session.app(handlers=True)  # the application may set the mechanism and the approval rules
     session.status = 1  # a run that a closed pipe cuts short has not passed
     session.out.note(f"rehearsing on {app.ledger.where} ({app.environment})")
@@ -108,9 +105,6 @@ def _rehearse(session: CliSession) -> RehearsalReport:
 
 def _send_twice(session: CliSession, name: str, *, yes: bool) -> RehearsalReport:
     """After confirmation, send one test event twice to a destination to check that it deduplicates."""
-    from redrive.rehearsal.deduplication import send_twice
-    from redrive.webhooks.url import parse_url
-
     load_proxy(session)
     app = session.app()
     destination = app.destinations.get(name, actor=session.actor)

@@ -1,7 +1,5 @@
 """``replay start`` and the commands for a running replay: run a replay plan at a controlled rate."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import threading

@@ -1,7 +1,5 @@
 """``replay``: preview, plan and run a replay in one command."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import typer
@@ -26,6 +24,7 @@ from redrive.cli.session import CliSession
 from redrive.cli.values import read_seconds
 from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter
 from redrive.process.dry_run import current_dry_run, describe_change
+lazy from redrive.recovery.bulk_selection import to_waiting_filter
 
 
 def register(app: typer.Typer) -> None:
@@ -91,8 +90,6 @@ def replay(
 
 def _suggest_retry(session: CliSession, filters: DeadLetterFilter, options: dict[str, Any]) -> None:
     """Print the equivalent ``retry`` command if matching deliveries are still waiting."""
-    from redrive.recovery.bulk_selection import to_waiting_filter
-
     if session.operations.search(to_waiting_filter(filters), limit=1).items:
         filter_args = " ".join(
             parameter.option(options[parameter.field])

@@ -1,7 +1,5 @@
 """The table of a replay preview or plan: its dead letters by handler or destination, and by last failure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 

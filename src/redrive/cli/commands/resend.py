@@ -1,7 +1,5 @@
 """``resend``: send delivered events again, or backfill a destination."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final
 
 import typer

@@ -1,7 +1,5 @@
 """``sweep suggest``, ``check``, ``install`` and ``uninstall``: draft, check, install and uninstall cleanup policies."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer
@@ -13,6 +11,7 @@ from redrive.cli.session import CliSession
 from redrive.domain.selectors import without_none
 from redrive.errors import Conflict, RedriveError
 from redrive.process.dry_run import current_dry_run, describe_change
+lazy from redrive.cleanup.checks.check import by_severity
 
 EXIT_BLOCKED = 5
 NO_POLICY = "there is no policy yet: draft one with redrive sweep suggest TABLE"
@@ -72,8 +71,6 @@ def check(
 
     Example: redrive sweep check notes
     """
-    from redrive.cleanup.checks.check import by_severity
-
     sweeps = session.backend(handlers=True).sweeps
     findings = sweeps.check(policy)
     rehearsals = sweeps.rehearse(policy) if rehearse else ()

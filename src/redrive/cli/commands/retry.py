@@ -1,7 +1,5 @@
 """``delivery retry``: move the next attempt of waiting deliveries forward."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 from typing import Annotated, Any

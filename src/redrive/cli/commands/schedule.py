@@ -1,13 +1,11 @@
 """``schedule``: inspect, trigger and pause scheduled jobs."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -20,12 +18,9 @@ from redrive.domain.values import utc_us
 from redrive.errors import Conflict, Forbidden, NotFound
 from redrive.ledger.tables.schedule_timing import read_timing
 from redrive.scheduling.schedules import MAX_DUE_TIMES, OccurrenceView, ScheduleView, backfill_times
-from redrive.scheduling.tenant_schedules import TenantScheduleView
-
-if TYPE_CHECKING:
-    from redrive.client.protocols import SchedulesProtocol
-    from redrive.client.tenant_schedules import RemoteTenantSchedules
-    from redrive.scheduling.tenant_schedules import TenantSchedules
+from redrive.scheduling.tenant_schedules import TenantSchedules, TenantScheduleView
+lazy from redrive.client.protocols import SchedulesProtocol
+lazy from redrive.client.tenant_schedules import RemoteTenantSchedules
 
 group = typer.Typer(help="Inspect, trigger or pause scheduled jobs.", no_args_is_help=True)
 Name = Annotated[str, typer.Argument(help="Schedule name", metavar="NAME")]

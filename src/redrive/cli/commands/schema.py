@@ -1,7 +1,5 @@
 """``destination schema``: manage the JSON Schemas that event payloads must satisfy."""
 
-from __future__ import annotations
-
 import json
 from itertools import starmap
 from typing import Annotated, Any

@@ -1,7 +1,5 @@
 """``init``, ``ledger migrate``, ``check``, ``config``, ``config version``."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import platform
@@ -9,7 +7,7 @@ import sqlite3
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -18,17 +16,34 @@ from redrive.cli.binding_check import check_binding, warn_if_unbound
 from redrive.cli.command import COMMON_SETTINGS, command, offer_other_ledger, setting_options
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
+from redrive.config.settings import FILE
 from redrive.errors import InvalidInput, RedriveError
+from redrive.ledger import opening
 from redrive.ledger.checks import CheckResult, check_retention, ok, warning
+from redrive.ledger.migrate import SchemaMigration
+from redrive.ledger.tables.retention import history_start, store_default_rules
 from redrive.process.dry_run import current_dry_run, describe_change, stop_if_dry_run
 from redrive.queues import broker
 from redrive.queues.url import DATABASE
-
-if TYPE_CHECKING:
-    from redrive.app import Redrive
-    from redrive.cli.init_options import InitOptions
-    from redrive.ledger.migrate import SchemaMigration
-    from redrive.webhooks.services import DeclaredServices
+lazy from redrive.app import Redrive
+lazy from redrive.bridge import health
+lazy from redrive.cli.alert_checks import check_alerts, send_test_alert
+lazy from redrive.cli.destination_setup import load_proxy
+lazy from redrive.cli.init_options import InitOptions
+lazy from redrive.cli.limit_checks import check_limits, check_overrides, check_templates
+lazy from redrive.cli.production_checks import CHECKLIST, NOT_PRODUCTION, check_production
+lazy from redrive.config.starter import STARTER_RETENTION, has_config_file, write_starter
+lazy from redrive.endpoints.upkeep import adopt_catalog
+lazy from redrive.insight.missing_handlers import check_handlers
+lazy from redrive.insight.pools import check_pools
+lazy from redrive.insight.storage import check_storage, read_retention
+lazy from redrive.ledger.maintenance.shared_retention import check_periods, read_periods
+lazy from redrive.ledger.sqlite.connect import wal_defect
+lazy from redrive.webhooks.proxy_setting import proxy_variable
+lazy from redrive.webhooks.secret_checks import check_expiry
+lazy from redrive.webhooks.sender.tls import has_authorities
+lazy from redrive.webhooks.services import DeclaredServices
+lazy from redrive.webhooks.stored_secrets import check_keys
 
 ShowSql = Annotated[bool, typer.Option("--sql", help="Print the SQL that would run, and change nothing")]
 Finish = Annotated[
@@ -85,12 +100,6 @@ def init(
 
     Example: redrive init --ledger postgresql://app@localhost/shop --environment production
     """
-    from redrive.cli.init_options import InitOptions
-    from redrive.config.settings import FILE
-    from redrive.config.starter import STARTER_RETENTION, write_starter
-    from redrive.ledger import opening
-    from redrive.ledger.tables.retention import history_start, store_default_rules
-
     options = InitOptions(session)
     app = session.app()
     warn_if_unbound(session)
@@ -110,8 +119,6 @@ def init(
     has_recorded = options.record(created=created)
     changed_services = _apply_services(session, force=force_services)
     if app.endpoint_template is not None:
-        from redrive.endpoints.upkeep import adopt_catalog
-
         adopt_catalog(app.ledger, app.endpoint_template)
     if not session.out.is_table:
         session.out.document(
@@ -154,8 +161,6 @@ def init(
 
 
 def _declared_services(app: Redrive) -> DeclaredServices | None:
-    from redrive.webhooks.services import DeclaredServices
-
     return None if app._services is None else DeclaredServices(app.ledger, app._services, app.address_policy)
 
 
@@ -208,8 +213,6 @@ def migrate(
 
     Example: redrive ledger migrate --sql
     """
-    from redrive.ledger import opening
-
     if force and not finish:
         raise InvalidInput("--force requires --finish", param="force")
     if for_subscriber and not sql:
@@ -255,18 +258,12 @@ def migrate(
 
 def _is_new_project(session: CliSession) -> bool:
     """Return whether the project has neither a configuration file nor any retention setting."""
-    from redrive.config.settings import FILE
-    from redrive.config.starter import has_config_file
-
     has_retention = session.app().has_explicit_retention or session.settings.default_retention is not None
     return not (has_retention or has_config_file(session.settings) or Path(FILE).exists())
 
 
 def _describe_init(session: CliSession, options: InitOptions, *, allow_published: bool) -> None:
     """End a dry run of ``init``, which must not create the file or the schema."""
-    from redrive.config.settings import FILE
-    from redrive.ledger import opening
-
     app = session.app()
     if opening.check_creation(app.url, app.environment, allow_published=allow_published):
         if options.should_record(created=False):
@@ -286,8 +283,6 @@ def _describe_migrations(
     url: str, environment: str, *, finish: bool = False, force: bool = False, allow_published: bool
 ) -> None:
     """End a dry run with the migrations that would be applied to an existing ledger."""
-    from redrive.ledger import opening
-
     # Check the environment, the running workers and the publications.
     opening.migration_script(url, environment, finish, force, allow_published=allow_published)
     pending = opening.pending_migrations(url)
@@ -311,16 +306,6 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
 
     Example: redrive check --environment production
     """
-    from redrive.cli.alert_checks import check_alerts, send_test_alert
-    from redrive.cli.limit_checks import check_limits, check_overrides, check_templates
-    from redrive.cli.production_checks import CHECKLIST, NOT_PRODUCTION, check_production
-    from redrive.insight.missing_handlers import check_handlers
-    from redrive.insight.pools import check_pools
-    from redrive.insight.storage import check_storage, read_retention
-    from redrive.ledger.maintenance.shared_retention import check_periods, read_periods
-    from redrive.webhooks.secret_checks import check_expiry
-    from redrive.webhooks.stored_secrets import check_keys
-
     if test_alert:
         return send_test_alert(session)
     has_consumers = any(queue.consume for queue in (session.settings.queues or {}).values())
@@ -361,8 +346,6 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
     if app.mechanism != DATABASE:
         findings.append(asyncio.run(broker.check(app.mechanism, app.environment)))
     if app.queues:
-        from redrive.bridge import health
-
         handlers = app.job_handlers if session.settings.app else None
         findings += health.check(app.queues.values(), handlers, ledger=app.ledger if has_schema else None)
     findings += _check_proxy(session)
@@ -397,8 +380,6 @@ def _print_findings(session: CliSession, findings: Sequence[CheckResult]) -> Non
 
 def _check_ledger(session: CliSession) -> list[CheckResult]:
     """Run the ledger's own checks. Omit the warning about Alembic if the application hides the tables from it."""
-    from redrive.ledger import opening
-
     app = session.app()
     findings = list(opening.run_checks(app.url, app.environment))
     others = [finding for finding in findings if finding.check != "alembic"]
@@ -421,8 +402,6 @@ def _handler_names(session: CliSession) -> tuple[str, ...] | None:
 
 def _check_ca_certificates() -> CheckResult:
     """Check that CA certificates are available for HTTPS webhooks."""
-    from redrive.webhooks.sender.tls import has_authorities
-
     if has_authorities():
         return ok("certificate authorities", "found")
     return warning(
@@ -434,9 +413,6 @@ def _check_ca_certificates() -> CheckResult:
 
 def _check_proxy(session: CliSession) -> list[CheckResult]:
     """Report the default proxy, or a proxy variable that requests ignore. May reopen the application."""
-    from redrive.cli.destination_setup import load_proxy
-    from redrive.webhooks.proxy_setting import proxy_variable
-
     if variable := proxy_variable():
         load_proxy(session)
     try:
@@ -458,8 +434,6 @@ def config(session: CliSession) -> int | None:
 
     Example: redrive config --profile production
     """
-    from redrive.ledger import opening
-
     settings, worker = session.settings, session.settings.worker()
     if settings.app is not None and session.api_client is None:
         worker = session.app().worker_settings
@@ -507,9 +481,6 @@ def version(session: CliSession) -> int | None:
 
     Example: redrive config version
     """
-    from redrive.ledger import opening
-    from redrive.ledger.sqlite.connect import wal_defect
-
     try:
         uses_postgres = opening.is_postgres(session.settings.ledger)
     except RedriveError:  # Print the version even if the configuration is invalid.

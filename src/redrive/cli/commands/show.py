@@ -1,7 +1,5 @@
 """``show``: show the object that an ID refers to."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Annotated

@@ -1,7 +1,5 @@
 """``policy simulate``: compare retry policies on a scenario."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
@@ -12,6 +10,9 @@ from redrive.cli.command import command
 from redrive.cli.output import Output
 from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput
+lazy from redrive.simulation import charts, engine, report, summary
+lazy from redrive.simulation.fleet import Scaling
+lazy from redrive.simulation.scenario import MAX_SEED, built_in, load, parse
 
 Name = Annotated[
     str | None, typer.Argument(help="Name of a built-in scenario, or path of a TOML file", metavar="[SCENARIO]")
@@ -49,8 +50,6 @@ def simulate(
 
     Example: redrive policy simulate outage --html report.html
     """
-    from redrive.simulation.scenario import built_in, load
-
     output = session.out
     if (list_scenarios or print_source) and (html is not None or seed is not None or fleet != "both"):
         raise InvalidInput("--list and --print do not run a simulation", hint="remove --html, --seed and --fleet")
@@ -71,8 +70,6 @@ def simulate(
 
 
 def _list_scenarios(output: Output) -> None:
-    from redrive.simulation.scenario import built_in, parse
-
     rows = [(name, parse(text, name).description) for name, text in built_in().items()]
     if output.is_table:
         output.table(("SCENARIO", "DESCRIPTION"), rows)
@@ -81,10 +78,6 @@ def _list_scenarios(output: Output) -> None:
 
 
 def _run_scenario(output: Output, name: str, html: Path | None, seed: int | None, fleet: str) -> None:
-    from redrive.simulation import charts, engine, report, summary
-    from redrive.simulation.fleet import Scaling
-    from redrive.simulation.scenario import MAX_SEED, load
-
     fleets = [candidate for candidate in Scaling if fleet in (candidate, "both")]
     if not fleets:
         raise InvalidInput("--fleet must be warm, from-zero or both", param="fleet")

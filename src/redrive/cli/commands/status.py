@@ -1,7 +1,5 @@
 """``status``: summarize the health of the ledger."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import Annotated, Any
@@ -31,6 +29,8 @@ from redrive.ledger.records import StatusView, format_span
 from redrive.ledger.stats.fleet import DueView
 from redrive.ledger.stats.status import MAX_DISABLED
 from redrive.ledger.tables.retention import RetentionView
+lazy from redrive.cli.commands.redrive_output import format_replay
+lazy from redrive.cli.commands.worker import next_due
 
 Due = Annotated[
     bool, typer.Option("--due", help="Show only the number of due deliveries and the next due time (a cheap query)")
@@ -157,8 +157,6 @@ def _print_due(session: CliSession, view: DueView) -> None:
     if not session.out.is_table:
         session.out.raw(json.dumps(view.as_dict()))
         return
-    from redrive.cli.commands.worker import next_due
-
     oldest_text = "" if view.oldest_due_us is None else f", the oldest for {format_span(view.oldest_due_us)}"
     lost_text = f", {view.expired_leases:,} of them lost" if view.expired_leases else ""
     next_due_text = next_due(view.next_due_at, view.next_due_us)
@@ -213,8 +211,6 @@ def _status_rows(session: CliSession, view: StatusView, blocks: Sequence[str]) -
     if view.held.count:
         facts.append(("held", str(view.held)))
     if replays := [replay for replay in all_replays(session) if not replay.standing(view.now_at).is_final]:
-        from redrive.cli.commands.redrive_output import format_replay
-
         facts += [("replay", format_replay(replay, view.now_at)) for replay in replays]
     for destination in view.disabled:
         if destination.by_customer:

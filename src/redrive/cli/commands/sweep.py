@@ -1,14 +1,12 @@
 """``sweep``: plan, run and inspect cleanup sweeps."""
 
-from __future__ import annotations
-
 import heapq
 import shlex
 from collections.abc import Iterable
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -34,13 +32,13 @@ from redrive.domain.selectors import without_none
 from redrive.errors import InvalidInput
 from redrive.ledger.records import format_span
 from redrive.process.dry_run import current_dry_run, describe_change
-
-if TYPE_CHECKING:
-    from redrive.cleanup.reports.forecast import Forecast
-    from redrive.cleanup.reports.report import SweepView, TenantView
-    from redrive.cleanup.selection.impact import Impact
-    from redrive.cleanup.sweeps import TenantBacklog
-    from redrive.client.protocols import SweepsProtocol
+lazy from redrive.cleanup.page import report as page
+lazy from redrive.cleanup.reports.forecast import Forecast
+lazy from redrive.cleanup.reports.report import SweepView, TenantView
+lazy from redrive.cleanup.runs.confirmation import SUPERSEDED_BY
+lazy from redrive.cleanup.selection.impact import Impact
+lazy from redrive.cleanup.sweeps import TenantBacklog
+lazy from redrive.client.protocols import SweepsProtocol
 
 group = typer.Typer(help="Delete expired rows from your tables, and review the results.", no_args_is_help=True)
 Policy = Annotated[str, typer.Argument(help="Name of the cleanup policy", metavar="POLICY")]
@@ -280,8 +278,6 @@ def report(
     with explain_policy_name(session, sweep, "report"):
         view, tenants = sweeps.show(sweep), sweeps.tenants(sweep)
     if html is not None:
-        from redrive.cleanup.page import report as page
-
         proof = None if view.policy == OWN_RETENTION else sweeps.verify(sweep)
         app = session.app()
         text = page(app.sweeps.find_policy(view.policy), view, tenants, proof, app.environment, session.now())
@@ -413,8 +409,6 @@ def _print_problem(session: CliSession, view: SweepView) -> None:
 
 
 def _print_cancellation(session: CliSession, view: SweepView) -> None:
-    from redrive.cleanup.runs.confirmation import SUPERSEDED_BY
-
     session.out.line(view.problem or _state_text(view))
     if view.cancelled_by != SUPERSEDED_BY and (view.stopped or view.ended_at is None):
         session.out.line(f"expired rows may remain; to continue, run: redrive sweep resume {view.id}")

@@ -1,11 +1,9 @@
 """``sweep restore`` and ``sweep export``, and the output that describes a sweep's archive."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -16,11 +14,10 @@ from redrive.domain.selectors import without_none
 from redrive.errors import InvalidInput, NotFound, RedriveError
 from redrive.ledger.times import format_span
 from redrive.process.dry_run import current_dry_run, describe_change
-
-if TYPE_CHECKING:
-    from redrive.cleanup.archives.archive_report import ArchiveView
-    from redrive.cleanup.restores.restore import RestoreReport
-    from redrive.cleanup.selection.impact import Impact
+lazy from redrive.cleanup.archives.archive_report import ArchiveView
+lazy from redrive.cleanup.catalog.triggers import CHOICE_HINT, require_choice
+lazy from redrive.cleanup.restores.restore import RestoreReport
+lazy from redrive.cleanup.selection.impact import Impact
 
 Sweep = Annotated[str, typer.Argument(help="Sweep ID, such as notes:2026-08-21T02:00Z", metavar="SWEEP")]
 Tenant = Annotated[str | None, typer.Option("--tenant", help="Include only this tenant's rows", metavar="TENANT")]
@@ -87,8 +84,6 @@ def restore(
 
     Example: redrive sweep restore notes:2026-08-21T02:00Z --tenant acme --reason "wrong retention period"
     """
-    from redrive.cleanup.catalog.triggers import CHOICE_HINT, require_choice
-
     output, sweeps = session.out, session.backend(handlers=True).sweeps
     options: dict[str, Any] = {
         **without_none(tenant=tenant),

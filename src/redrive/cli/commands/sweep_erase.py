@@ -1,8 +1,6 @@
 """``sweep erase``: erase a tenant's or a person's archived rows."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -12,9 +10,7 @@ from redrive.cli.session import CliSession
 from redrive.domain.selectors import without_none
 from redrive.errors import InvalidInput
 from redrive.process.dry_run import current_dry_run, describe_change
-
-if TYPE_CHECKING:
-    from redrive.cleanup.archives.requested_erasure import ArchiveErasureReport
+lazy from redrive.cleanup.archives.requested_erasure import ArchiveErasureReport
 
 EXIT_REMAINING = 5
 

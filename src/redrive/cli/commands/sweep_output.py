@@ -1,17 +1,14 @@
 """Output shared by the ``sweep`` and ``retention`` commands."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from redrive.cli.output import Output, format_utc, plural
 from redrive.ledger.times import format_span
-
-if TYPE_CHECKING:
-    from redrive.cleanup.checks.check import PolicyFinding
-    from redrive.cleanup.selection.impact import Impact
-    from redrive.cleanup.setup.rehearsal import PolicyRehearsal
+lazy from redrive.cleanup.catalog.periods import describe_invalid_periods, name_tenants
+lazy from redrive.cleanup.checks.check import PolicyFinding
+lazy from redrive.cleanup.policies.scope import NO_TENANT_HINT
+lazy from redrive.cleanup.selection.impact import Impact, format_percent
+lazy from redrive.cleanup.setup.rehearsal import PolicyRehearsal
 
 
 def print_findings(out: Output, findings: Sequence[PolicyFinding], *, with_notes: bool) -> None:
@@ -57,9 +54,6 @@ def print_impact(out: Output, impact: Impact, *, suggest_check: bool = True) -> 
 
 def print_impact_counts(out: Output, impact: Impact, *, suggest_check: bool = True) -> None:
     """Print a sweep's affected tables, holds and warnings."""
-    from redrive.cleanup.catalog.periods import describe_invalid_periods, name_tenants
-    from redrive.cleanup.selection.impact import format_percent
-
     headers = ["TABLE", f"TO {impact.action.upper()}", "TOTAL", "SHARE"]
     tables = [
         [
@@ -95,8 +89,6 @@ def print_impact_counts(out: Output, impact: Impact, *, suggest_check: bool = Tr
 
 
 def _print_remaining_rows(out: Output, impact: Impact, *, suggest_check: bool) -> None:
-    from redrive.cleanup.policies.scope import NO_TENANT_HINT
-
     for table, count in impact.blocked_by.items():
         out.line(f"blocked by {table}: {plural(count, 'expired row')}")
     stuck = sum(impact.stuck_by.values())

@@ -1,7 +1,5 @@
 """``show --timeline``: show the history of a delivery, event, destination or replay."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from redrive.cli.commands import delivery

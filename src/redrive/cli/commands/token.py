@@ -1,9 +1,7 @@
 """``token``: manage access tokens for the console and the API."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -15,9 +13,7 @@ from redrive.domain.selectors import without_none
 from redrive.domain.text import plural
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
-
-if TYPE_CHECKING:
-    from redrive.auth.tokens import TokenView
+lazy from redrive.auth.tokens import TokenView
 
 group = typer.Typer(help="Manage access tokens for the console and the API.", no_args_is_help=True)
 

@@ -1,7 +1,5 @@
 """``policy tune``: recommend retry budgets from the ledger's history."""
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import replace
 from pathlib import Path
@@ -23,6 +21,7 @@ from redrive.errors import InvalidInput, NotFound
 from redrive.insight.tuning.advice import advise
 from redrive.insight.tuning.history import RetryHistory, read_histories
 from redrive.insight.tuning.recovery import RecoveryEstimate
+from redrive.ledger.limits import gates
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.stats.attempt_history import HistoryFilter
 from redrive.ledger.times import read_past
@@ -191,8 +190,6 @@ def _analyse(
 
 
 def _save_scenario(session: CliSession, findings: list[TuningFinding], path: Path) -> None:
-    from redrive.ledger.limits import gates
-
     if len(findings) > 1:
         raise InvalidInput(
             f"a scenario describes one destination or handler, but {len(findings):,} match",

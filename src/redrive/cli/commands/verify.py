@@ -1,8 +1,6 @@
 """``ledger verify``: check the ledger's internal consistency."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -10,9 +8,7 @@ from redrive.cli.command import WhyNot, command
 from redrive.cli.output import Output, plural
 from redrive.cli.session import CliSession
 from redrive.ledger.records import format_span
-
-if TYPE_CHECKING:
-    from redrive.ledger.integrity.verify import IntegrityReport
+lazy from redrive.ledger.integrity.verify import IntegrityReport
 
 Repair = Annotated[
     bool,

@@ -1,9 +1,7 @@
 """``why`` and ``status stats``: explain blocked deliveries and show worker statistics."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -19,9 +17,8 @@ from redrive.insight import capacity
 from redrive.insight.health.records import BlockerCode, BlockerSeverity
 from redrive.ledger.records import format_span
 from redrive.ledger.stats.fairness import FleetStatistics, LimitStatistics
-
-if TYPE_CHECKING:
-    from redrive.insight.why import StatusExplanation
+lazy from redrive.bridge.why import why_with_queues
+lazy from redrive.insight.why import StatusExplanation
 
 _MAX_SHOWN = 20
 Target = Annotated[
@@ -81,8 +78,6 @@ def why(
     Example: redrive why --destination orders
     """
     if session.api_client is None and session.app().queues and tenant is None and credential is None:
-        from redrive.bridge.why import why_with_queues
-
         app = session.app()
         explanation = why_with_queues(
             app.ledger, app.queues, target, destination=destination, handler=handler, actor=session.actor

@@ -1,13 +1,11 @@
 """``up``, ``worker`` and ``worker relay``: run and list workers."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
 import sys
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -21,10 +19,24 @@ from redrive.errors import InvalidInput, NotFound
 from redrive.ledger import opening
 from redrive.ledger.statements import sql
 from redrive.queues.url import DATABASE, redacted
-
-if TYPE_CHECKING:
-    from redrive.app import Redrive
-    from redrive.runtime.backlog import BurstResult
+lazy from redrive.app import Redrive
+lazy from redrive.cli.app_logs import application_logs
+lazy from redrive.cli.binding_check import check_binding, warn_if_unbound
+lazy from redrive.cli.console import serve_sites
+lazy from redrive.cli.launcher import loaded_apps
+lazy from redrive.queues.broker import TicketBroker
+lazy from redrive.runtime.backlog import BurstResult, due_elsewhere, is_idle
+lazy from redrive.runtime.backlog import next_due as query_next_due
+lazy from redrive.runtime.dedicated_relay import run
+lazy from redrive.runtime.isolation import BURST_IDLE_S, mark_as_child
+lazy from redrive.runtime.open_files import describe_slots
+lazy from redrive.runtime.parent_check import check_parent, child_environment
+lazy from redrive.runtime.probe_server import serve_probes
+lazy from redrive.runtime.reloader import run_with_reload
+lazy from redrive.runtime.selection import select_handlers, unknown_pool_warnings
+lazy from redrive.runtime.supervisor import Supervisor, stop_with_parent
+lazy from redrive.webhooks.model import count_destinations
+lazy from redrive.worker.error_details import package_of
 
 _HANDLER_SETTINGS: Final = ("handler", "exclude_handler", "pool")
 _WORKER_SETTINGS: Final = (
@@ -96,8 +108,6 @@ def up(
 
     Example: redrive up --app shop.tasks:app
     """
-    from redrive.cli.console import serve_sites
-
     session.out.set_log_format(session.settings.log_format)
     if reload:
         return _reload(session, "up", exits_when_idle=until_idle)
@@ -141,8 +151,6 @@ def worker(
     _drain_on_parent_exit(session, reloader_pipe if parent_pipe is None else parent_pipe)
     if parent_pipe is not None:
         if solo:
-            from redrive.runtime.isolation import mark_as_child
-
             mark_as_child()
         _check_parent(session)
         isolation_pipe = parent_pipe if solo else None
@@ -166,8 +174,6 @@ def relay(session: CliSession) -> int | None:
 
     Example: redrive worker relay --app shop.tasks:app --mechanism redis://localhost:6379/0
     """
-    from redrive.runtime.dedicated_relay import run
-
     session.out.set_log_format(session.settings.log_format)
     app = session.app(handlers=True)
     session.out.note(
@@ -184,32 +190,22 @@ def _serve_probes(
     """Return a context that serves the probes of ``pids()``, if configured, and gives the pipe for their reports."""
     if session.settings.probe is None:
         return contextlib.nullcontext()
-    from redrive.runtime.probe_server import serve_probes
-
     session.app(handlers=True)  # an application may fork or patch threading when it is imported
     return serve_probes(session.settings.probe, pids)
 
 
 def _drain_on_parent_exit(session: CliSession, pipe: int | None) -> None:
     """Drain when the parent closes ``pipe``. The drain time is read lazily, after the application is imported."""
-    from redrive.runtime.supervisor import stop_with_parent
-
     if pipe is not None:
         stop_with_parent(pipe, lambda: session.drain_s)
 
 
 def _check_parent(session: CliSession) -> None:
     """In a child process, load the application and raise unless it has the parent's databases."""
-    from redrive.runtime.parent_check import check_parent
-
     check_parent(session.app(handlers=True))
 
 
 def _reload(session: CliSession, name: str, *, exits_when_idle: bool) -> int:
-    from redrive.cli.launcher import loaded_apps
-    from redrive.runtime.parent_check import child_environment
-    from redrive.runtime.reloader import run_with_reload
-
     if exits_when_idle:
         raise InvalidInput("--reload cannot be combined with --until-idle or --burst", param="reload")
     arguments = _command_line(session, name)
@@ -223,9 +219,6 @@ def _reload(session: CliSession, name: str, *, exits_when_idle: bool) -> int:
 
 def _application_logs(session: CliSession, app: Redrive) -> contextlib.AbstractContextManager[None]:
     """Return a context in which the logs of the application's and its handlers' packages join the worker's log."""
-    from redrive.cli.app_logs import application_logs
-    from redrive.worker.error_details import package_of
-
     app_package = (session.settings.app or "").partition(":")[0].partition(".")[0]
     return application_logs(
         session.out, [app_package, *(package_of(job.function) for job in app.job_handlers.values())]
@@ -234,9 +227,6 @@ def _application_logs(session: CliSession, app: Redrive) -> contextlib.AbstractC
 
 def _open_app(session: CliSession, *, announce: bool = True) -> Redrive:
     """Open the application's ledger now, to fail before the startup message and not in every child process."""
-    from redrive.cli.binding_check import check_binding, warn_if_unbound
-    from redrive.runtime.selection import unknown_pool_warnings
-
     app = session.app(handlers=True)
     if announce:
         warn_if_unbound(session)
@@ -273,8 +263,6 @@ def _run_worker(
     # The command with which this worker starts child processes for deliveries that must run in isolation.
     command = None
     if isolation_pipe is None:
-        from redrive.runtime.isolation import BURST_IDLE_S
-
         command = [*child_arguments(session, False, None if linger_s is None else BURST_IDLE_S), "--solo"]
     with _application_logs(session, app), server_context or contextlib.nullcontext():
         burst_result = run(
@@ -320,8 +308,6 @@ def _print_burst_result(session: CliSession, burst_result: BurstResult | None) -
 
 def _exit_reason(session: CliSession, app: Redrive, burst_result: BurstResult | None, until_idle: bool) -> str:
     """Describe why the worker exited, and any due deliveries that are blocked or need another worker."""
-    from redrive.runtime.backlog import due_elsewhere, is_idle
-
     if burst_result is None and not (until_idle and is_idle(app)):
         return "drained and stopped"
     if burst_result is not None and burst_result.kept_back.count:
@@ -357,10 +343,6 @@ def next_due(at: int | None, us: int | None, nothing: str = "no pending deliveri
 
 
 def _startup_summary(session: CliSession, app: Redrive) -> str:
-    from redrive.runtime.open_files import describe_slots
-    from redrive.runtime.selection import select_handlers
-    from redrive.webhooks.model import count_destinations
-
     names = list(select_handlers(app))
     handlers = ", ".join(names)
     if len(names) > _MAX_LISTED_HANDLERS and session.settings.log_format == "text" and session.out.verbosity < 1:
@@ -381,10 +363,6 @@ def _startup_summary(session: CliSession, app: Redrive) -> str:
 
 def _supervise(session: CliSession, until_idle: bool, linger_s: float | None) -> int:
     """Run and supervise the configured number of worker processes, and return the exit code."""
-    from redrive.queues.broker import TicketBroker
-    from redrive.runtime.parent_check import child_environment
-    from redrive.runtime.supervisor import Supervisor
-
     app = _open_app(session)
     if app.mechanism != DATABASE:
         TicketBroker(app.mechanism, app.environment)  # fail now for a missing client library
@@ -408,8 +386,6 @@ def _supervise(session: CliSession, until_idle: bool, linger_s: float | None) ->
         )
         status = supervisor.run()
     if linger_s is not None and status == 0:
-        from redrive.runtime.backlog import next_due as query_next_due
-
         _print_burst_result(session, None if supervisor.was_stopped else query_next_due(app))
     return status
 

@@ -1,7 +1,5 @@
 """The audit log page and its CSV export."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import datetime
 from typing import Final

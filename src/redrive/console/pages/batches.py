@@ -1,7 +1,5 @@
 """The list of batches, and each batch's page with its progress, callbacks and members."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from starlette.responses import Response

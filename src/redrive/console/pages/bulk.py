@@ -1,7 +1,5 @@
 """Previews and confirmations for the actions on the deliveries selected in the list."""
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections.abc import Callable

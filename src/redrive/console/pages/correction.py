@@ -1,7 +1,5 @@
 """The form that resubmits a dead letter with a corrected payload."""
 
-from __future__ import annotations
-
 from urllib.parse import quote_plus
 
 from starlette.responses import Response
@@ -31,7 +29,7 @@ def _checkpoint_warning(visit: UserContext, view: DeliveryView) -> str | None:
     """Return a warning if a correction would drop a dead letter's checkpoint."""
     try:
         preview = visit.app.dead_letters.preview(Selection(deliveries=(view.id,)), actor=visit.actor)
-    except (Forbidden, NotFound):  # no correction is possible
+    except Forbidden, NotFound:  # no correction is possible
         return None
     return CHECKPOINT_DROPPED if preview.checkpoints else None
 

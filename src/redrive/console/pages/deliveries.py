@@ -1,7 +1,5 @@
 """The delivery list: search, filters, row selection for bulk actions, and bulk hold and release."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import time

@@ -1,7 +1,5 @@
 """The delivery page: current status, replay safety and timeline."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Destination pages: health and history, and forms to pause, resume, test and enable a destination."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from contextlib import suppress

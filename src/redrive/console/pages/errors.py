@@ -1,7 +1,5 @@
 """Open dead letters grouped by handler, exception class and location."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from starlette.responses import Response

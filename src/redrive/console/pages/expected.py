@@ -1,7 +1,5 @@
 """The causes that operators have marked as expected."""
 
-from __future__ import annotations
-
 from starlette.responses import Response
 
 from redrive.console.request_context import UserContext

@@ -1,7 +1,5 @@
 """The searchable list of current failures."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The list of handlers, and each handler's page with its throughput, duration, errors, backlog and workers."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from starlette.responses import Response

@@ -1,7 +1,5 @@
 """The overview page: a headline, the current failures, the figures and the throughput."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection
 from datetime import UTC

@@ -1,7 +1,5 @@
 """The limits of each tenant and webhook destination, and the tenants that override them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from typing import Any, Final

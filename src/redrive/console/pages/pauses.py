@@ -1,7 +1,5 @@
 """The list of active pauses, with a form to resume each."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from starlette.responses import Response

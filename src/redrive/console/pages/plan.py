@@ -1,7 +1,5 @@
 """The new replay page: a preview of included and excluded dead letters, and plan creation."""
 
-from __future__ import annotations
-
 import secrets
 from collections import Counter
 from collections.abc import Hashable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The queues page."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from starlette.responses import Response

@@ -1,7 +1,5 @@
 """The recovery pages: one preview of a retry and a replay, its confirmation, and the result."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Hashable, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The replay page: approval, progress, report and controls."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import fields
 from typing import Final

@@ -1,7 +1,5 @@
 """The replay list, and the pre-flight checks for a plan."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """The page that previews and confirms the removal of a destination, and then links to its history."""
 
-from __future__ import annotations
-
 from starlette.responses import Response
 
 from redrive.console.pages.settings import requested_destination

@@ -1,7 +1,5 @@
 """The resend page: a preview of the events to resend or backfill, and plan creation."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from starlette.responses import Response

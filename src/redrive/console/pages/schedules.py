@@ -1,7 +1,5 @@
 """The declared and tenants' schedules, with forms to pause, resume and run them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """The destination settings page: URL, event types, retry policy, limits and signing secret."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any, Final
 

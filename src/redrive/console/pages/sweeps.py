@@ -1,7 +1,5 @@
 """The sweep pages: schedules with their recent runs, and each cleanup sweep's results by tenant."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 

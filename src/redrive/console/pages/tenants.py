@@ -1,7 +1,5 @@
 """Actions on a tenant: unblocking it when it is stuck, and pausing it."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from starlette.responses import Response

@@ -1,7 +1,5 @@
 """The workers page, which also shows the ledger's size."""
 
-from __future__ import annotations
-
 from starlette.responses import Response
 
 from redrive.console.formatting import Badge, format_relative_time, plural

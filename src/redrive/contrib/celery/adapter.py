@@ -1,7 +1,5 @@
 """Sends captured tasks back through their Celery application, whatever its broker."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

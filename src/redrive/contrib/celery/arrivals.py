@@ -1,7 +1,5 @@
 """Records each message as the broker delivers it, before it is decompressed or any application code sees it."""
 
-from __future__ import annotations
-
 import math
 import time
 from dataclasses import dataclass

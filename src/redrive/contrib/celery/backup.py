@@ -1,15 +1,14 @@
 """The queues in which task results wait on Celery's broker until the ledger has them, and their message format."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import json
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterator
 from dataclasses import asdict, fields
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
+from redrive.app import Redrive
 from redrive.bridge.letters.evidence import ConsumerFailure
 from redrive.bridge.letters.formats import BrokerDeadLetter
 from redrive.contrib.celery import transports
@@ -17,9 +16,6 @@ from redrive.contrib.celery.reports import TaskSuccess
 from redrive.domain.outcome import Category
 from redrive.ledger import opening
 from redrive.process import fork
-
-if TYPE_CHECKING:
-    from redrive.app import Redrive
 
 TaskResult = BrokerDeadLetter | TaskSuccess
 SHARED: Final = ""

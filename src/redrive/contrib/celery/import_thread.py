@@ -1,7 +1,5 @@
 """Runs the importer in a Celery worker's main process, so that failures are stored without any other process."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random
@@ -9,8 +7,9 @@ import threading
 import time
 from collections.abc import Iterator
 from importlib import import_module
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final, cast
 
+from redrive.app import Redrive
 from redrive.bridge.letters.readers import ReportReader, open_reader
 from redrive.bridge.letters.report_importer import ReportImporter
 from redrive.bridge.settings import QueueSettings
@@ -22,9 +21,6 @@ from redrive.process.event_loops import run_coroutine
 from redrive.process.greenlets import halt_if_forked
 from redrive.process.threads import start_thread
 from redrive.worker.failures import FailureStreak
-
-if TYPE_CHECKING:
-    from redrive.app import Redrive
 
 _LINGER_S: Final = 0.05
 """Time to collect a batch."""

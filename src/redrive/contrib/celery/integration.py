@@ -1,7 +1,5 @@
 """Connects a Celery application's workers to the ledger, and adds the queue that replays its tasks."""
 
-from __future__ import annotations
-
 import atexit
 from datetime import timedelta
 from functools import partial

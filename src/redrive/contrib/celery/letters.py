@@ -1,7 +1,5 @@
 """Turns the reports of a Celery worker into dead letters and results of replays."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import logging

@@ -1,7 +1,5 @@
 """Converts between a Celery message and its stored form. The body is kept as it arrived, and is never unpickled."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Final

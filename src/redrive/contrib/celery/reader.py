@@ -1,7 +1,5 @@
 """The adapter through which an importer reads the task results that wait in Celery's broker."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -98,7 +96,7 @@ class CeleryReportReader(CeleryAdapter):
                 queue = self.queue_of(decode(result.payload))
                 is_unknown = bool(queue) and queue not in self._celery_app.amqp.queues
                 return is_unknown and (result.failure.at or 0) > now - UNCLAIMED_US
-        except (ValueError, TypeError, LookupError, AttributeError, RecursionError):  # storing it sets it aside
+        except ValueError, TypeError, LookupError, AttributeError, RecursionError:  # storing it sets it aside
             return False
         is_unknown = bool(result.delivery_id) and not tx.rows(sql("foreign_parent_by_id"), (result.delivery_id,))
         return is_unknown and (result.at or 0) > now - UNCLAIMED_US

@@ -3,8 +3,6 @@
 Celery gives the last of them the ID of the replaced task, so its success completes the replay. Any of them can fail it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The results that a Celery worker reports to the ledger."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field

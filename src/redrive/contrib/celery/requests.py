@@ -1,7 +1,5 @@
 """Decides whether a run of a task ended in a final failure, or in a success that must be reported."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from collections.abc import Callable, Iterator
@@ -106,7 +104,7 @@ class TrackedRequest:
         """Run the task in this process. Such a pool calls no callback for an exception that Celery does not handle."""
         try:
             return trace(*arguments, **options)
-        except (WorkerShutdown, WorkerTerminate):
+        except WorkerShutdown, WorkerTerminate:
             self._redrive_cancel()
             raise
         except BaseException as exc:

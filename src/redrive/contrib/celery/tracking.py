@@ -4,8 +4,6 @@ Only that process sees hard time limits and lost pool processes, and it has each
 therefore report nothing, and can exit at any time.
 """
 
-from __future__ import annotations
-
 import inspect
 import logging
 import time

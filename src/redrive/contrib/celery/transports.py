@@ -1,7 +1,5 @@
 """Reads and writes redrive's queues on Celery's broker, so that a reader that is killed loses no message."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import json
@@ -250,7 +248,7 @@ class _SqsTransport(ReportTransport):
         names = ["ApproximateNumberOfMessages", "ApproximateNumberOfMessagesNotVisible"]
         try:
             counts = self._request("get_queue_attributes", queue, AttributeNames=names)["Attributes"]
-        except (DoesNotExistQueueException, UndefinedQueueException):
+        except DoesNotExistQueueException, UndefinedQueueException:
             return 0
         return sum(int(counts[name]) for name in names)
 
@@ -285,5 +283,5 @@ def _unwrap(raw: bytes) -> bytes:
         envelope = json.loads(raw if raw.startswith(b"{") else b64decode(raw))
         is_encoded = envelope["properties"].get("body_encoding") == "base64"
         return b64decode(envelope["body"]) if is_encoded else str.encode(envelope["body"])
-    except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+    except ValueError, TypeError, KeyError, AttributeError, RecursionError:
         return raw

@@ -1,7 +1,5 @@
 """Makes each report of a Celery worker durable: in the broker, or else in the ledger."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import os
@@ -11,8 +9,9 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from redrive.app import Redrive
 from redrive.bridge.letters.readers import has_reports_queue
 from redrive.bridge.settings import QueueSettings
 from redrive.contrib.celery.backup import BrokerBackup, TaskResult
@@ -24,9 +23,6 @@ from redrive.process import fork
 from redrive.process.greenlets import Rebuilt, halt_if_forked
 from redrive.process.threads import start_thread
 from redrive.worker.failures import FailureStreak
-
-if TYPE_CHECKING:
-    from redrive.app import Redrive
 
 _log = logging.getLogger("redrive.celery")
 MAX_BUFFERED: Final = 10_000

@@ -1,14 +1,12 @@
 """The project's application, which uses Django's database and transactions."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from datetime import tzinfo
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from asgiref.sync import sync_to_async
 from django.conf import settings as django_settings
@@ -35,17 +33,15 @@ from redrive.ledger import opening
 from redrive.ledger.base import Ledger, WriteRequest
 from redrive.ledger.times import time_zone
 from redrive.operations.results import Results
-from redrive.process.argument_types import read_signature
+from redrive.process.argument_types import parameter_names
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.results import Job
 from redrive.worker.settings import WorkerSettings
-
-if TYPE_CHECKING:
-    from redrive.contrib.django.test_transaction import SavepointMirror
+lazy from redrive.contrib.django.test_transaction import SavepointMirror
 
 MANAGE_COMMAND: Final = "python manage.py redrive"
 WORKER_APP: Final = "redrive.contrib.django.worker:app"
-_OPTIONS: Final = read_signature(Redrive).parameters.keys() - {"ledger", "environment"}
+_OPTIONS: Final = set(parameter_names(Redrive.__init__)) - {"self", "ledger", "environment"}
 
 
 class DjangoRedrive(Redrive):

@@ -1,7 +1,5 @@
 """Connects the ledger to Django's migrations, system checks and test runner."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Collection
 from contextlib import suppress

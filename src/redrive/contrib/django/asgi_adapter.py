@@ -1,24 +1,20 @@
 """Calls an ASGI application from a Django view, under WSGI or ASGI."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator
 from tempfile import SpooledTemporaryFile
-from typing import IO, TYPE_CHECKING, Any, Final
+from typing import IO, Any, Final
 
 from asgiref.sync import async_to_sync
 from django.core.exceptions import ImproperlyConfigured
 from django.core.handlers.asgi import ASGIRequest
 from django.http import FileResponse, HttpRequest, HttpResponse, HttpResponseBase, HttpResponseRedirect
+lazy from starlette.types import ASGIApp, Message, Scope
 
 from redrive.contrib.django.application import app
 from redrive.contrib.django.databases import is_testing
 from redrive.process.event_loops import isolate_event_loops
-
-if TYPE_CHECKING:
-    from starlette.types import ASGIApp, Message, Scope
 
 MAX_IN_MEMORY: Final = 1024 * 1024
 """Larger responses, such as CSV exports, are buffered in a temporary file."""

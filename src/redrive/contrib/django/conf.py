@@ -1,7 +1,5 @@
 """The ``REDRIVE`` setting."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, fields
 from typing import Any

@@ -1,7 +1,5 @@
 """Ledger URLs for Django's databases."""
 
-from __future__ import annotations
-
 import secrets
 import sys
 import tempfile

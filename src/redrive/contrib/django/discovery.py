@@ -1,7 +1,5 @@
 """Imports the modules that define tasks. Module names come from the settings, never from the ledger."""
 
-from __future__ import annotations
-
 import logging
 import pkgutil
 import sys

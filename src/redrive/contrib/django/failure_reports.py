@@ -1,19 +1,15 @@
 """Reports a job's final failure as Django's own task backends do, which reaches ``ADMINS`` and error trackers."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from redrive.app import Redrive
 from redrive.errors import RedriveError
 from redrive.ledger.maintenance.election import try_acquire_turn
+from redrive.ledger.records import DeadLetterView
 from redrive.log_redaction import redact_record
-
-if TYPE_CHECKING:
-    from redrive.app import Redrive
-    from redrive.ledger.records import DeadLetterView
 
 QUIET_S: Final = 15 * 60
 """Seconds after an error record in which all workers log the same task's same exception class as a warning."""

@@ -1,7 +1,5 @@
 """Runs typed tasks as they are enqueued, in tests that select Django's ``ImmediateBackend``."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import inspect

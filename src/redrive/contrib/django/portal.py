@@ -1,7 +1,5 @@
 """The customer portal's URLs: ``path("webhooks/", include("redrive.contrib.django.portal"))``."""
 
-from __future__ import annotations
-
 import inspect
 from functools import cache
 from typing import TYPE_CHECKING, Any
@@ -15,20 +13,19 @@ from django.http import HttpRequest, HttpResponseBase
 from django.shortcuts import resolve_url
 from django.utils.module_loading import import_string
 from django.views.decorators.csrf import csrf_exempt
+lazy from starlette.requests import Request
 
 from redrive.contrib.django.application import app
 from redrive.contrib.django.asgi_adapter import call_asgi
 from redrive.contrib.django.conf import check_keys, read_config
 from redrive.contrib.django.databases import without_atomic_requests
 from redrive.contrib.django.discovery import discover_tasks
+from redrive.domain.actor import Actor
 from redrive.errors import ConfigError
 from redrive.process.argument_types import read_signature
 from redrive.process.event_loops import isolate_event_loops
 
 if TYPE_CHECKING:
-    from starlette.requests import Request
-
-    from redrive.domain.actor import Actor
     from redrive.portal import Portal
 
 

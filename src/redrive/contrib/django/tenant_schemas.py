@@ -1,7 +1,5 @@
 """Recognizes schema-per-tenant projects, in which a user's permissions may have been granted by a customer."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import Context
 

@@ -1,7 +1,5 @@
 """Keeps the ledger in step with the database that Django's test runner creates, clones, flushes and destroys."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """Lets a sandbox work inside the transaction of a ``TestCase``, which other connections cannot see into."""
 
-from __future__ import annotations
-
 import contextlib
 import sqlite3
 from collections.abc import Callable, Iterator

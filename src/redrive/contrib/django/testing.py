@@ -1,7 +1,5 @@
 """A sandbox for Django's tests."""
 
-from __future__ import annotations
-
 import contextlib
 import contextvars
 from typing import Any, Self
@@ -109,6 +107,6 @@ def sandbox_for_current_test() -> Sandbox:
         return Sandbox(app)
     try:
         app.connection.ensure_connection()
-    except (RuntimeError, AssertionError):  # raised by pytest-django and by SimpleTestCase
+    except RuntimeError, AssertionError:  # raised by pytest-django and by SimpleTestCase
         return Sandbox(app)
     return DjangoSandbox()

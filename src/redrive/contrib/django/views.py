@@ -1,7 +1,5 @@
 """The console as a Django view, behind Django's login."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Adapts Django's connection settings, which suit short requests, to a worker process."""
 
-from __future__ import annotations
-
 import logging
 from functools import partial
 from typing import Any

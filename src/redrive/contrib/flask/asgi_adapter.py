@@ -1,7 +1,5 @@
 """Calls an ASGI application from a Flask view, through a2wsgi."""
 
-from __future__ import annotations
-
 import contextlib
 import string
 from io import BytesIO

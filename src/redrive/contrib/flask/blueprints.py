@@ -1,15 +1,15 @@
 """The console and the portal as blueprints, behind the Flask application's login."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from flask import Blueprint, Request, abort, current_app, request
+from starlette.types import ASGIApp
 from werkzeug import Response
 
+from redrive.app import Redrive
 from redrive.domain.actor import Actor
 from redrive.domain.hints import HintBuilder
 from redrive.errors import ConfigError
@@ -21,10 +21,6 @@ except ModuleNotFoundError as exc:
         f"the console and the portal need the {exc.name} package", hint='pip install "redrive[flask,console]"'
     ) from exc
 
-if TYPE_CHECKING:
-    from starlette.types import ASGIApp
-
-    from redrive.app import Redrive
 
 Resolver = Callable[[Request], object]
 

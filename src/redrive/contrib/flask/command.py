@@ -1,20 +1,19 @@
 """``flask redrive``: the ``redrive`` command for a Flask application's ledger and tasks."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex
 import sys
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 from flask.cli import FlaskGroup, ScriptInfo, cli
 
-if TYPE_CHECKING:
-    from redrive.app import Redrive
+from redrive.app import Redrive
+lazy from redrive.cli.launcher import launch
+lazy from redrive.runtime import isolation, main_guard
 
 FLASK_COMMAND: Final = "flask redrive"
 WORKER_APP: Final = "redrive.contrib.flask.worker:app"
@@ -38,8 +37,6 @@ class RedriveCommand(click.Command):
 
     def invoke(self, ctx: click.Context) -> None:
         """Run the command, and exit with its status."""
-        from redrive.cli.launcher import launch
-
         prepare_child_processes(self._jobs)  # a custom script may have created the application before Click started
         attribution = self._jobs.path, self._jobs.producer
         try:
@@ -87,8 +84,6 @@ def _custom_group() -> str | None:
         return None
     if (info := ctx.find_object(ScriptInfo)) is None or info.create_app is not group.create_app:
         return None
-    from redrive.runtime import isolation, main_guard
-
     try:
         _, subcommand, _ = group.make_parser(ctx.find_root()).parse_args(sys.argv[1:])
     except click.UsageError:  # the group was called from Python, with other arguments

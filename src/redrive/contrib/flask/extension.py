@@ -1,7 +1,5 @@
 """Connects a redrive application to a Flask application."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from typing import Any, Final

@@ -1,13 +1,14 @@
 """Keeps Flask-Migrate's autogenerate from dropping redrive's tables, without a change to ``env.py``."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final
 
 from flask import Flask, current_app
+lazy from alembic import context
+
+lazy from redrive.contrib.alembic import ignore_redrive_tables
 
 _FILTER_OPTION: Final = "redrive_include_name"
 _log = logging.getLogger("redrive.config")
@@ -24,7 +25,7 @@ def is_ledger_hidden(app: Flask) -> bool:
     """Return whether the application uses Flask-Migrate with an ``env.py`` under which redrive's tables are hidden."""
     try:
         source = Path(app.extensions["migrate"].directory, "env.py").read_bytes()
-    except (KeyError, OSError):
+    except KeyError, OSError:
         return False
     return _accepts_name_filter(source) or b"ignore_redrive_tables" in source
 
@@ -58,10 +59,6 @@ class _LedgerNameFilter:
         self._own_filter = own_filter
 
     def __call__(self, name: str | None, type_: str, parent_names: Mapping[Any, str | None]) -> bool:
-        from alembic import context
-
-        from redrive.contrib.alembic import ignore_redrive_tables
-
         if self._own_filter is not None and not self._own_filter(name, type_, parent_names):
             return False
         options, connection = context.get_context().opts, context.get_bind()

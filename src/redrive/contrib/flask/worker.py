@@ -1,7 +1,5 @@
 """The application of ``flask redrive``, as ``app``. In a child process, importing this runs the Flask factory."""
 
-from __future__ import annotations
-
 import json
 import os
 from importlib import import_module

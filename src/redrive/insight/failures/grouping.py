@@ -1,7 +1,5 @@
 """The rules that combine failed deliveries into groups, and give each group its state. There is no I/O."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The explanation of HTTP jobs that outlive their timeout."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

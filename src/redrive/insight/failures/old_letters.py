@@ -4,8 +4,6 @@ A dead letter's evidence never changes. Each summary has a fingerprint of the de
 only while the ledger has the same ones. All summaries expire at the end of the hour, when more dead letters become old.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections import defaultdict

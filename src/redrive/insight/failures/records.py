@@ -1,7 +1,5 @@
 """Records that describe current failures."""
 
-from __future__ import annotations
-
 import enum
 import shlex
 from dataclasses import dataclass, replace

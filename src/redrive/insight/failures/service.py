@@ -1,7 +1,5 @@
 """The operations that list current failures."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from redrive.access import lookup

@@ -4,8 +4,6 @@ A small backlog is surveyed by each reader. For a large one, a worker stores a s
 expires. Without one, they get a survey of part of the backlog, marked as incomplete.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import threading

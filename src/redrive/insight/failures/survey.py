@@ -1,7 +1,5 @@
 """Computation of the current failures from the ledger, within limits on how much is read."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 from functools import cache, partial

@@ -1,7 +1,5 @@
 """The workers' recent activity, which tells a queue that is moving from one that has stopped."""
 
-from __future__ import annotations
-
 from collections import Counter
 from functools import cache, cached_property
 

@@ -3,8 +3,6 @@
 The survey applies them to the whole backlog, ``why`` to one delivery, and a replay to the deliveries that it queued.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import cache, cached_property, partial
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """The unacknowledged dead letters by cause. Alerts read all of them, the old ones from a stored summary."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 

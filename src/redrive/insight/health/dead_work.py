@@ -1,7 +1,5 @@
 """Open dead letters as blockers: an incident for each cause until it is acknowledged or expected."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ Resuming skips the deliveries that failed again, and lets the rest of their sequ
 therefore recovers those first. One of them is its example, which keeps its alert open until that delivery is settled.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from typing import Final, NamedTuple

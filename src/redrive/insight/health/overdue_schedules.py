@@ -4,8 +4,6 @@ A run is overdue five minutes after its due time, or after an hour if the previo
 Time does not count while a pause applies, or while the previous run waits in the backlog, which has its own rules.
 """
 
-from __future__ import annotations
-
 import enum
 import shlex
 from collections import defaultdict

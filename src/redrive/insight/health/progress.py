@@ -1,7 +1,5 @@
 """Whether a tenant's due work makes progress. This outcome decides on an incident, and the causes only explain it."""
 
-from __future__ import annotations
-
 from collections import Counter
 from functools import cached_property
 from typing import Final

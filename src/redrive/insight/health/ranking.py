@@ -1,7 +1,5 @@
 """Adds up the work behind each cause, and ranks the resulting blockers."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, field

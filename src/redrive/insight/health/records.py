@@ -1,7 +1,5 @@
 """Records that describe work that is not moving."""
 
-from __future__ import annotations
-
 import enum
 from dataclasses import dataclass
 

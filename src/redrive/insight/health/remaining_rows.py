@@ -1,7 +1,5 @@
 """The incident that expired rows remain after a scheduled sweep."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """Tenants whose due deliveries do not start. :class:`CauseFinder` decides whether anything else explains the wait."""
 
-from __future__ import annotations
-
 import enum
 import json
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """The search for everything that blocks the work of one tenant, or of all."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import replace

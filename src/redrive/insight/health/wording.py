@@ -1,7 +1,5 @@
 """The summary, remedy and command of each cause. No other module puts a blocker into words."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple

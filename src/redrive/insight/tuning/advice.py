@@ -1,7 +1,5 @@
 """Chooses a retry budget that keeps the observed recoveries and survives an outage, or explains why it cannot."""
 
-from __future__ import annotations
-
 import enum
 from collections import Counter
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Reduces the attempt history to totals and one compact record per failed delivery."""
 
-from __future__ import annotations
-
 import enum
 from array import array
 from collections import defaultdict

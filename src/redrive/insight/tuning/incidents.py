@@ -1,7 +1,5 @@
 """Groups failures that probably share a cause, so that an outage is one observation however large it is."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ The delivery at most risk arrives as the outage starts, and its attempts fail at
 if every delay is the shortest possible. It expires soonest if its last failure is followed by the longest delay.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from itertools import accumulate

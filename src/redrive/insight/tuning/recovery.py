@@ -1,7 +1,5 @@
 """Recovery by attempt, age and category. Rates count every delivery, and intervals resample whole incidents."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Iterator

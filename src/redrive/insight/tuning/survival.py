@@ -1,7 +1,5 @@
 """The Aalen-Johansen estimate of cumulative recovery over discrete steps, with a block bootstrap."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The cost that each attempt cap would have had, counted by delivery."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from redrive.insight.tuning.history import RetryResult

@@ -5,8 +5,6 @@ cannot reveal truncation or a complete rewrite with new digests. Checkpoints det
 the number and digest of the latest entry, and must be stored where the ledger's writers cannot change it.
 """
 
-from __future__ import annotations
-
 import enum
 import re
 from collections.abc import Callable, Iterable, Iterator

@@ -5,8 +5,6 @@ recomputed. A new entry therefore records a seal for it: a hash of the previous 
 entry's own digest. Only an intact entry gets a seal, so a redaction does not hide earlier tampering.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The consistency rules of batches, for ``redrive ledger verify``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from typing import Final

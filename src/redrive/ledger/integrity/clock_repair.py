@@ -1,7 +1,5 @@
 """``redrive ledger verify --repair-clock``: reset ledger time to the host clock and record that in the audit log."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

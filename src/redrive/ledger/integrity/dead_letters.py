@@ -1,7 +1,5 @@
 """Pure checks of a dead letter against the attempts that it summarizes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from redrive.domain.delivery import DeadLetterCause, DeadLetterState

@@ -3,8 +3,6 @@
 :mod:`redrive.ledger.integrity.verify` lists the expected value of each ``delivery_state`` column.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from functools import lru_cache

@@ -5,8 +5,6 @@
 - *queue*: a key's queue has its unfinished deliveries and blocking dead letters, and no others.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import defaultdict, deque
 from collections.abc import Iterator, Mapping, Sequence

@@ -53,8 +53,6 @@ The other rules are:
 :mod:`redrive.ledger.lifecycle.unreachable` finds is reported as ``stuck``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain

@@ -1,7 +1,5 @@
 """Leases for the jobs that send alert notices. Limits and pauses do not apply, because a notice may be about them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from redrive.domain.delivery import Lease

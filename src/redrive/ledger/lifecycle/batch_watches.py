@@ -5,8 +5,6 @@ the transaction that changes the member, whichever release runs it. Every such c
 does, so either arming sees the change or the change sees the armed watch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

@@ -5,8 +5,6 @@ batch can (see :mod:`.batch_watches`). A watch is only a hint. Callbacks are dec
 which locks the batch, counts its members in one snapshot, and commits the callback together with the batch's state.
 """
 
-from __future__ import annotations
-
 import enum
 import json
 import logging

@@ -1,7 +1,5 @@
 """Cancel deliveries, in the caller's transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 

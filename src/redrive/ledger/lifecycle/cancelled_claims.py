@@ -1,7 +1,5 @@
 """Tracking of claims whose caller was cancelled. Their leases already count as attempts and must not be lost."""
 
-from __future__ import annotations
-
 import asyncio
 
 from redrive.domain.delivery import Lease

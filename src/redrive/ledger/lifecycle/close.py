@@ -3,8 +3,6 @@
 All functions run in the caller's transaction.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace

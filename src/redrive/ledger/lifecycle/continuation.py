@@ -4,8 +4,6 @@ A dead letter can be replayed, and a corrected, replaced or copied delivery cont
 ``postgres/functions/cancel.sql`` applies the same rules to the SQL API.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Collection

@@ -1,7 +1,5 @@
 """Notifies subscribers of the dead letters that this process commits, in any ledger."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Callable, Hashable, Iterable, Iterator

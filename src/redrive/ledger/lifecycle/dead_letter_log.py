@@ -1,19 +1,12 @@
 """Rate-limited logging of new dead letters."""
 
-from __future__ import annotations
-
 import logging
 import threading
 import time
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from redrive.domain.identity import to_text
-from redrive.process.deferred_import import DeferredModule
-
-if TYPE_CHECKING:
-    from redrive import logs
-else:
-    logs = DeferredModule("redrive.logs")
+lazy from redrive import logs
 
 MAX_LINES_PER_MINUTE: Final = 100
 """Maximum log lines per minute, so that an outage does not flood the log."""

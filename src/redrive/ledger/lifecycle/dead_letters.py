@@ -1,7 +1,5 @@
 """Requeue, acknowledge or discard open dead letters, in the caller's transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 

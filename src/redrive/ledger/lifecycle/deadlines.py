@@ -3,8 +3,6 @@
 :mod:`redrive.ledger.limits.pauses` describes the rule and computes the extensions.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from typing import Any

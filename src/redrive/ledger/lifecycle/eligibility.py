@@ -4,8 +4,6 @@ Most withdrawals are final states: a cancelled delivery or a closed dead letter.
 and are found by :func:`find_withdrawn`. A hold is not final, but it outlasts the delivery: see :func:`find_held`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from functools import cache, partial
 

@@ -4,8 +4,6 @@ A producer only inserts rows and changes its own new deliveries, so it never wai
 the same key. Every delivery starts blocked. :mod:`redrive.ledger.lifecycle.turns` unblocks it after the commit.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Create a new delivery of a stored event, in the caller's transaction."""
 
-from __future__ import annotations
-
 import json
 import secrets
 from dataclasses import replace

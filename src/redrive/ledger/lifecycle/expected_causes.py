@@ -1,7 +1,5 @@
 """The causes that operators have marked as expected, and the dead letters that each mark covers."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ The statement that records a batch checks both, along with the fencing token. It
 and that outcome goes through :func:`redrive.ledger.lifecycle.close.close_one`.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from operator import itemgetter

@@ -4,8 +4,6 @@ A withdrawn delivery becomes dead again and its previous dead letter is reopened
 operator, a returning worker or enabling the destination could remove it. All functions run in the caller's transaction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

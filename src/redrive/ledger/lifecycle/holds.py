@@ -1,7 +1,5 @@
 """Add and remove holds on waiting deliveries, in the caller's transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from redrive.domain.delivery import HoldReason

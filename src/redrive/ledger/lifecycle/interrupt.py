@@ -1,7 +1,5 @@
 """Ends running attempts for an operator. Their workers find the recorded outcome, and stop the handlers."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

@@ -6,8 +6,6 @@ job makes workers skip it, so that the job cannot start before the producer's ow
 PostgreSQL applies the same rules in ``postgres/functions/pending.sql``, which saves the round trips.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ A job skips its backoff only once, and not before its last attempt unless its la
 unstable service therefore cannot use up its budget.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from typing import Final

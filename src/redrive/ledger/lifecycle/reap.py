@@ -1,7 +1,5 @@
 """Reclaim expired leases and dead-letter deliveries that exceed their maximum age, in the caller's transaction."""
 
-from __future__ import annotations
-
 import logging
 import sys
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ A repair only asks the ordinary mechanism to look again, and never starts a deli
 if the work has moved since it was found.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 from collections.abc import Iterator, Sequence

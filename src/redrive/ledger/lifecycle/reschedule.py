@@ -1,7 +1,5 @@
 """Change the due time of waiting deliveries."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 

@@ -5,8 +5,6 @@ deliveries keep waiting. A replay has reservations for as long as it can still s
 Triggers release the reservation of an item that is skipped or discarded, and restore it when a halt withdraws the item.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

@@ -5,8 +5,6 @@ it, and the backlog finishes even if nothing resumes it. A job that has just fai
 likely to succeed, so it goes to the front of that line. Jobs that have failed repeatedly go to its end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 

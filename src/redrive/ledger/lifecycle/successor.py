@@ -4,8 +4,6 @@ Payloads are immutable, so replacing, debouncing, correcting, resending and copy
 :data:`INHERITANCE` lists the properties that it gets from its predecessor.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Collection, Mapping
 from typing import Final, NamedTuple

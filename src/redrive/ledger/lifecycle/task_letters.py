@@ -1,7 +1,5 @@
 """Keep one open dead letter per Celery task or BullMQ job. Callers first call :func:`lock_queues`."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence

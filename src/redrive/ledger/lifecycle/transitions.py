@@ -1,7 +1,5 @@
 """Append entries to deliveries' history, in the caller's transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from redrive.domain.delivery import ReasonCode

@@ -9,8 +9,6 @@ block a delivery again whenever it would become claimable, and append a wake-up 
 ``sql/turns.sql`` decides which delivery is next. The transaction that records an outcome also passes its turn on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 

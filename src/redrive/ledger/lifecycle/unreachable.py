@@ -5,8 +5,6 @@ hints: the deliveries' own state shows whether one is missing. :mod:`.repair`, `
 the rules here. Each function needs a read transaction with one snapshot.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial

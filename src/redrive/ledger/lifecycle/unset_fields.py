@@ -1,7 +1,5 @@
 """Recognises a repeated call that a release up to 0.10.0 stored, without the tags of a model's unset fields."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import replace

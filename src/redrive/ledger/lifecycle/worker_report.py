@@ -1,7 +1,5 @@
 """Store the report that each worker sends about once a second: statistics and results per destination."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Sequence

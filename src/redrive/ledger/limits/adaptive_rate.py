@@ -5,8 +5,6 @@ by an operator or the configuration takes precedence, and an inherited one appli
 in the caller's transaction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final, NamedTuple
 

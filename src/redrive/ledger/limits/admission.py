@@ -11,8 +11,6 @@ fill a queue that others share.
 ``postgres/functions/admission.sql`` implements the same rules, because clients in any language can enqueue in SQL.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from typing import Final

@@ -1,7 +1,5 @@
 """Lookups of webhook destination credentials. These expose only references to secrets, never their values."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

@@ -3,8 +3,6 @@
 These functions run in the transaction that disables or enables the destination.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from redrive.domain.breaker import BreakerRules

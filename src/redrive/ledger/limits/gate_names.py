@@ -4,8 +4,6 @@ A webhook destination's scope is stored under its unique ID. A job's destination
 and shared by all tenants. A webhook destination and a job destination can have the same name.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections import Counter

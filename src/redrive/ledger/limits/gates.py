@@ -5,8 +5,6 @@ A scope has a ``gate`` row only while a restriction applies to it. Claims read t
 no attempt starts in violation of a change after it has returned.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Mapping
 from dataclasses import asdict, dataclass, field, replace

@@ -11,8 +11,6 @@ Claims maintain this for new attempts, and :func:`refresh` for those that are ru
 transaction.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping

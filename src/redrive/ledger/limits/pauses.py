@@ -10,8 +10,6 @@ It covers the time spent under any such pause since the previous entry, so overl
 keeps aging while an attempt is running.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping

@@ -4,8 +4,6 @@ No index has the work type, so each open period reads the destination's deliveri
 and then only new ones. The choice is a hint: without one, a claim sends the next delivery in line.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict, dataclass, field
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """The concurrency limits of internal destinations and their job types. Operators and ``[limits]`` override them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The rows of the ``gate`` table, exactly as they are stored."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterable
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Ledger retention of closed batches."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

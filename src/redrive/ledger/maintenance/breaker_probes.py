@@ -1,7 +1,5 @@
 """The periodic review of failing work: the probes of open circuit breakers, failing types and old streaks."""
 
-from __future__ import annotations
-
 import threading
 from functools import partial
 from typing import Final

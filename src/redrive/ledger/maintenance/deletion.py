@@ -1,7 +1,5 @@
 """Deletion of expired or erased deliveries and events. All functions run in the caller's purge transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 

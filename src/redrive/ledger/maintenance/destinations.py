@@ -1,7 +1,5 @@
 """Deletion of destinations and limit scopes with their history. All functions run in the caller's purge transaction."""
 
-from __future__ import annotations
-
 from redrive.domain.gates import Gate, GateKind, Limit
 from redrive.ledger.limits.inheritance import inherited_gate
 from redrive.ledger.limits.stored_gates import INHERITED, load_rows, pace_params

@@ -1,7 +1,5 @@
 """Election of one worker to run each periodic maintenance job."""
 
-from __future__ import annotations
-
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
 

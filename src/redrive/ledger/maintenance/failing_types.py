@@ -4,8 +4,6 @@ A type that fails slowly, as by timing out, fills the destination's slots while 
 including an internal destination's, have a queue per type and are slowed by ``lifecycle/slowing.py`` instead.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Collection
 from functools import partial

@@ -1,7 +1,5 @@
 """Periodic cleanup: end expired pauses, merge rejection counts, and delete unused gate rows and old history."""
 
-from __future__ import annotations
-
 import threading
 from functools import partial
 from itertools import batched

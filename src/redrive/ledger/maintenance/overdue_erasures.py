@@ -3,8 +3,6 @@
 An entry is a maintenance job, whose name has the counts of all tenants or of one. A tenant appears only as a digest.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections import defaultdict

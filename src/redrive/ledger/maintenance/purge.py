@@ -6,8 +6,6 @@ transactions that neither lock active rows nor wait for locks. The ledger stores
 span, so later runs scan only spans with expired deliveries. If a run is killed, the next run continues its work.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import time

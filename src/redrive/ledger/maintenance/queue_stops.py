@@ -1,7 +1,5 @@
 """The workers' records that messages stay in a broker or that a duty fails, which a health survey cannot see itself."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from typing import Final, Literal, NamedTuple

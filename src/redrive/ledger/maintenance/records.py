@@ -3,8 +3,6 @@
 Retry policies are not deleted. A producer's open transaction can refer to one without locking it.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from functools import partial

@@ -5,8 +5,6 @@ no names, so a worker records its periods under each of its handlers. A later de
 records, and another application does not.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import fields

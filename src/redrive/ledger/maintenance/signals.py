@@ -1,7 +1,5 @@
 """One query that replaces the separate polls of several maintenance tasks, which keeps an idle worker cheap."""
 
-from __future__ import annotations
-
 import enum
 
 from redrive.ledger.base import Ledger

@@ -1,7 +1,5 @@
 """Ledger retention of the stacks that no remaining attempt refers to."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

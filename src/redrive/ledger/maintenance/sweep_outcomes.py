@@ -4,8 +4,6 @@ An entry is a maintenance job. Its name contains the outcome, and its time is th
 a scheduled sweep is a further job. No job names a tenant, so a tenant's erasure need not visit them.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final, NamedTuple

@@ -5,8 +5,6 @@ of entry has the current database. The other has every database that the policy 
 at the time, by which a copy of the ledger is recognised.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple

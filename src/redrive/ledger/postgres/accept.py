@@ -1,7 +1,5 @@
 """Encoding of enqueue and publish requests (orders) as SQL parameters, and decoding of their results."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
@@ -25,6 +23,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables.event_targets import unknown_destination_error
 from redrive.ledger.tables.pools import options_row
 from redrive.ledger.tx import Params, Row, Tx
+lazy from redrive.ledger.lifecycle.unset_fields import earlier_job
 
 MODE_RETRY: Final = 1
 """Mode flag for a retry after a lost response. Rows inserted by the earlier try are reported as ``created``."""
@@ -103,7 +102,6 @@ def _accept_merging(tx: Tx, environment: str, request: MergingEnqueueRequest, mo
 
 def encode_parts(environment: str, request: EnqueueRequest, mode: int, payloads: bytearray) -> list[Part]:
     """Divide a request into a part for each job that may merge and one for the others, appending to ``payloads``."""
-    from redrive.ledger.lifecycle.unset_fields import earlier_job
 
     def part_of(positions: list[int], *items: NewDelivery) -> Part:
         items = items or tuple(request.items[position - 1] for position in positions)

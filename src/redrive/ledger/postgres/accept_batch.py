@@ -1,7 +1,5 @@
 """Creating or extending a batch in one statement."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -5,18 +5,15 @@ sequences that redrive adds, and no other role gains any. The rule runs on the s
 the roles of whichever database it is run in.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from functools import cache
 from importlib.resources import files
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
+
+lazy import psycopg
 
 from redrive.ledger.statements import read, strip_comments
-
-if TYPE_CHECKING:
-    import psycopg
 
 _ROLE_LOCKED_OUT: Final = "RD021"
 _FRAGMENT: Final = re.compile(r"\{([a-z_]+)\}")

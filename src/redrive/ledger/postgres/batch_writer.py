@@ -1,7 +1,5 @@
 """Batched writes of enqueue and publish requests, with retries after lost connections and responses."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import threading

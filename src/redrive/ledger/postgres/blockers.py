@@ -1,7 +1,5 @@
 """Identification of the sessions that block a migration."""
 
-from __future__ import annotations
-
 import threading
 from contextlib import closing
 from types import TracebackType

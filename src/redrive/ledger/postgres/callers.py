@@ -1,7 +1,5 @@
 """Ledger operations inside the application's own PostgreSQL transaction, which the application commits."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, Final

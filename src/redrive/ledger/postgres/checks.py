@@ -1,11 +1,11 @@
 """``redrive check`` on PostgreSQL: server, settings, connection pooling, privileges and backups."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import closing
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+
+lazy import psycopg
 
 from redrive.errors import RedriveError
 from redrive.ledger import checks
@@ -13,9 +13,6 @@ from redrive.ledger.checks import CheckResult
 from redrive.ledger.postgres import backups, install, migrate
 from redrive.ledger.postgres.connect import PostgresUrl, connect, connect_listener, translate_errors
 from redrive.ledger.postgres.statements import get_statement
-
-if TYPE_CHECKING:
-    import psycopg
 
 MIN_FREE_CONNECTIONS: Final = 10
 """Warn if fewer than this many connections are free."""

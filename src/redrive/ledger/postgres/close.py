@@ -1,7 +1,5 @@
 """Recording outcomes on PostgreSQL: most in bulk, the others through :mod:`redrive.ledger.lifecycle.close`."""
 
-from __future__ import annotations
-
 import enum
 import json
 from collections.abc import Callable, Sequence

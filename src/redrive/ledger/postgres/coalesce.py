@@ -5,8 +5,6 @@ ID never share a statement. Requests are written in arrival order, except that o
 set aside and retried in a separate thread so that it does not delay the rest.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -4,8 +4,6 @@ redrive does not see those transactions commit. It draws a transaction ID that i
 workers whenever the number of older open transactions falls. That costs the application's transactions nothing.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Final, NamedTuple

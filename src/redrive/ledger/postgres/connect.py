@@ -1,7 +1,5 @@
 """PostgreSQL URLs, connections and error translation."""
 
-from __future__ import annotations
-
 import logging
 import os
 import re
@@ -9,9 +7,11 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from time import monotonic
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 from weakref import WeakSet
+
+lazy import psycopg
 
 from redrive.domain.ports import RowRejected
 from redrive.errors import (
@@ -33,9 +33,6 @@ from redrive.ledger.postgres.statements import get_statement
 from redrive.ledger.postgres.url_parameters import read_listen_address, read_parameters, with_system_authorities
 from redrive.process import fork
 from redrive.process.unix import require_unix
-
-if TYPE_CHECKING:
-    import psycopg
 
 APPLICATION_NAME: Final = "redrive"
 CONNECT_TIMEOUT_S: Final = 5
@@ -262,7 +259,7 @@ def _libpq_accepts(conninfo: str) -> bool:
     psycopg_module = driver()
     try:
         psycopg_module.conninfo.conninfo_to_dict(conninfo)
-    except (psycopg_module.Error, UnicodeError):
+    except psycopg_module.Error, UnicodeError:
         return False
     return True
 

@@ -1,7 +1,5 @@
 """Pooled and dedicated PostgreSQL connections that reconnect when lost."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading
@@ -26,7 +24,7 @@ from redrive.process import fork
 from redrive.process.greenlets import GreenletLimit
 from redrive.process.threads import DaemonExecutor, IdleTimer
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # defining a field would trigger a lazy import
     import psycopg
 
 BUSY_REQUESTS: Final = 20

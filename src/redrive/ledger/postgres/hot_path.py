@@ -1,14 +1,14 @@
 """Claims, outcomes and heartbeats, each with its own thread."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import time
 from collections.abc import Callable, Collection, Sequence
 from functools import reduce
 from operator import itemgetter, or_
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+
+lazy import psycopg
 
 from redrive.domain import identity
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease, LeaseKey, lease_key, leases_from_rows
@@ -33,9 +33,6 @@ from redrive.ledger.tables import policies, workers
 from redrive.ledger.turn_reviews import AdvanceResult
 from redrive.ledger.tx import Row
 from redrive.process.threads import to_daemon_thread
-
-if TYPE_CHECKING:
-    import psycopg
 
 LOST_CLAIM_S: Final = 6.0
 """Seconds that a claim may keep running on the server after a disconnect. Its lock timeout is 5 s."""

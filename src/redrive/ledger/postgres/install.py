@@ -8,8 +8,6 @@ In a function, ``{statement name(a, b)}`` stands for a named statement of ``ledg
 parameters. The expressions cannot contain commas or braces.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable, Sequence
@@ -17,6 +15,7 @@ from functools import cache
 from importlib.resources import files
 from typing import Any, Final, NamedTuple
 
+import redrive
 from redrive.ledger.migrate import SchemaMigration, is_older
 from redrive.ledger.statements import load_statements, strip_comments
 
@@ -68,9 +67,7 @@ def find_installed(recorded: Iterable[Sequence[Any]]) -> InstalledFunctions | No
 
 def may_install(there: InstalledFunctions | None) -> bool:
     """Return whether this release may install its functions without overwriting a newer release's."""
-    from redrive import __version__
-
-    return there is None or not is_older(__version__, there.release)
+    return there is None or not is_older(redrive.__version__, there.release)
 
 
 def is_outdated(there: InstalledFunctions | None) -> bool:
@@ -80,9 +77,7 @@ def is_outdated(there: InstalledFunctions | None) -> bool:
 
 def is_shared_with_earlier_release(there: InstalledFunctions | None) -> bool:
     """Return whether an earlier release installed functions identical to this release's."""
-    from redrive import __version__
-
-    return there is not None and is_older(there.release, __version__) and there.digest == digest()
+    return there is not None and is_older(there.release, redrive.__version__) and there.digest == digest()
 
 
 def created_function(statement: str) -> str | None:

@@ -1,13 +1,11 @@
 """The PostgreSQL implementation of the ledger interface."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import threading
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, closing
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 
 from redrive.domain import identity
 from redrive.domain.breaker import BreakerRules
@@ -50,18 +48,11 @@ from redrive.ledger.tables import policies, workers
 from redrive.ledger.turn_reviews import AdvanceResult
 from redrive.ledger.tx import Operation, Tx
 from redrive.process import fork
-from redrive.process.deferred_import import DeferredModule, import_deferred_modules
+from redrive.process.preload import preload_modules
 from redrive.process.threads import DaemonExecutor
-
-if TYPE_CHECKING:
-    from redrive.ledger.lifecycle import reap as reaper
-    from redrive.ledger.lifecycle import turns, worker_report
-    from redrive.ledger.postgres import hot_path
-else:
-    reaper = DeferredModule("redrive.ledger.lifecycle.reap")
-    turns = DeferredModule("redrive.ledger.lifecycle.turns")
-    worker_report = DeferredModule("redrive.ledger.lifecycle.worker_report")
-    hot_path = DeferredModule("redrive.ledger.postgres.hot_path")
+lazy from redrive.ledger.lifecycle import reap as reaper
+lazy from redrive.ledger.lifecycle import turns, worker_report
+lazy from redrive.ledger.postgres import hot_path
 
 _UNGROUPED: Final[tuple[type, ...]] = (MergingEnqueueRequest, BatchRequest)
 _MAX_TIMED_MERGES: Final = 1000
@@ -310,7 +301,7 @@ class PostgresLedger:
 
         ``routes`` are the (handler, payload version) pairs that the worker can run.
         """
-        import_deferred_modules()  # the worker may have started before this module was imported
+        preload_modules()  # the worker may have started before this module was imported
         route_list = tuple(routes)  # the transaction may be retried
 
         def operation(tx: Tx, now: int) -> int:

@@ -1,21 +1,18 @@
 """The LISTEN connection that wakes workers. It only reduces latency, because workers also poll."""
 
-from __future__ import annotations
-
 import logging
 import random
 import select
 import threading
 import time
 from collections.abc import Callable, Container
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import Any, Final, Protocol
+
+lazy import psycopg
 
 from redrive.ledger.postgres.connect import PostgresUrl, connect_listener
 from redrive.ledger.postgres.connections import PostgresSession, QueryPlans
 from redrive.ledger.postgres.statements import get_statement
-
-if TYPE_CHECKING:
-    import psycopg
 
 _POLL_S: Final = 0.5
 _PING_S: Final = 15.0

@@ -3,13 +3,14 @@
 :mod:`~redrive.ledger.postgres.migration_plan` describes how an upgrade avoids blocking the application.
 """
 
-from __future__ import annotations
-
 import logging
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
+lazy import psycopg
+
+import redrive
 from redrive.domain.ports import LIVE_US
 from redrive.errors import (
     CREATE_LEDGER_HINT,
@@ -26,15 +27,7 @@ from redrive.ledger.migrate import PendingMigrations, Progress, RunningWorker, S
 from redrive.ledger.postgres import install
 from redrive.ledger.postgres.connect import RESTORE_HINT, PostgresUrl, get_sqlstate, translate_errors
 from redrive.ledger.postgres.statements import get_statement
-from redrive.process.deferred_import import DeferredModule
-
-if TYPE_CHECKING:
-    import psycopg
-
-    from redrive.ledger.postgres import migration_plan, migration_runner
-else:
-    migration_plan = DeferredModule("redrive.ledger.postgres.migration_plan")
-    migration_runner = DeferredModule("redrive.ledger.postgres.migration_runner")
+lazy from redrive.ledger.postgres import migration_plan, migration_runner
 
 PACKAGE: Final = "redrive.ledger.postgres"
 MIN_SERVER_VERSION: Final = 13
@@ -209,13 +202,11 @@ def _dumped_migrations(conn: psycopg.Connection[Any], url: PostgresUrl) -> tuple
 
 def _claim_functions(conn: psycopg.Connection[Any], url: PostgresUrl, now: int | None) -> None:
     """Record this release as the installer of unchanged functions, so that an intermediate release keeps them."""
-    from redrive import __version__
-
     # Best effort: the user may lack write access, and a newer release may be migrating.
     with suppress(Exception):
         installed_functions = installed(conn, url)
         if installed_functions is not None and install.is_shared_with_earlier_release(installed_functions):
-            params = (__version__, installed_functions.release, now)
+            params = (redrive.__version__, installed_functions.release, now)
             conn.execute(get_statement("migration_functions_claim", url.schema).dollar, params)
 
 

@@ -4,8 +4,6 @@ Migration files are plain SQL that also runs in one transaction, as it does for 
 ``tests/ledger/postgres/test_online_migrations.py`` fails for a migration that takes a lock which these patterns miss.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

@@ -13,13 +13,12 @@ therefore leaves a working ledger, and the next plan continues after the last pr
 An upgrade across the cutover has the same steps, but needs every worker stopped.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
+import redrive
 from redrive.domain.ports import LIVE_US
 from redrive.ledger.migrate import SchemaMigration, cutover_version, sql_literal
 from redrive.ledger.postgres import install
@@ -234,9 +233,7 @@ class MigrationPlan:
         return self._named("migration_insert", version, migration.name, migration.digest, migration.breaking, self.now)
 
     def _record_functions(self) -> str:
-        from redrive import __version__
-
-        return self._named("migration_functions", __version__, install.digest(), self.now)
+        return self._named("migration_functions", redrive.__version__, install.digest(), self.now)
 
     def _transaction(self, title: str, statements: Iterable[str]) -> Step:
         return Step(title, ("".join(map(self._render, (BEGIN, *statements, "COMMIT"))),))

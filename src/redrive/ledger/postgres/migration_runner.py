@@ -1,11 +1,11 @@
 """Execution of a :class:`~redrive.ledger.postgres.migration_plan.MigrationPlan`, with retries and progress."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+
+lazy import psycopg
 
 from redrive.errors import Conflict, LedgerBusy
 from redrive.ledger.migrate import Progress, SchemaMigration
@@ -14,9 +14,6 @@ from redrive.ledger.postgres.blockers import BlockerMonitor
 from redrive.ledger.postgres.connect import connect, get_sqlstate
 from redrive.ledger.postgres.migration_plan import BEGIN, MigrationPlan, Step
 from redrive.ledger.postgres.statements import get_statement
-
-if TYPE_CHECKING:
-    import psycopg
 
 _PAUSE_S: Final = 0.25
 _REPORT_INTERVAL_S: Final = 5.0

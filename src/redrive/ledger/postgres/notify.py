@@ -1,12 +1,12 @@
 """Worker wake-ups: direct calls within this process, and NOTIFY for other processes."""
 
-from __future__ import annotations
-
 import logging
 import threading
 import weakref
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy import psycopg
 
 from redrive.errors import LedgerError
 from redrive.ledger.postgres.commit_watch import OpenTransactions
@@ -15,9 +15,6 @@ from redrive.ledger.postgres.transact import Transactions
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.statements import sql
 from redrive.ledger.turn_reviews import ReviewRequests
-
-if TYPE_CHECKING:
-    import psycopg
 
 _log = logging.getLogger("redrive.ledger")
 

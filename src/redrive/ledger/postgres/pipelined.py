@@ -5,8 +5,6 @@ for another producer's key, it rolls back and the caller sends the batch as one 
 their keys in one overall order, so waiting any longer could deadlock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from redrive.domain.delivery import AcceptResult, EnqueueResult

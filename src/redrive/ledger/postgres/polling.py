@@ -1,7 +1,5 @@
 """Polling by idle workers. One query returns both the next due time and the next expiry."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time

@@ -5,8 +5,6 @@ before the time of the last scan that left nothing behind, and start at the begi
 appears before the position (after a late commit, a released hold or a failover) waits for the end of the interval.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Round-robin cursors for fair claims. They are not persisted: losing them costs a tenant at most one turn."""
 
-from __future__ import annotations
-
 import json
 import time
 from bisect import bisect_right, insort

@@ -3,8 +3,6 @@
 The SQL files use numbered parameters (``$1``). ``{schema}`` is the only text substitution.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Calls of the functions in ``functions/submit.sql``, which run a write of several steps in one round trip."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, NamedTuple

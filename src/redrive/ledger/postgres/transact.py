@@ -1,12 +1,12 @@
 """Transactions on redrive's own PostgreSQL connections, with recovery from lost connections."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Callable
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+
+lazy import psycopg
 
 from redrive.errors import InvalidInput, LedgerError, LedgerUnavailable
 from redrive.ledger.migrate import check_stored_environment
@@ -17,9 +17,6 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tx import Operation, Row
 from redrive.process import failpoint
 from redrive.process.failpoint import hit
-
-if TYPE_CHECKING:
-    import psycopg
 
 RETRY_TIMEOUT_S: Final = 10.0
 """Seconds to keep retrying an unreachable server before raising."""

@@ -4,22 +4,21 @@ Ledger operations are synchronous. On an async connection they run through SQLAl
 them without blocking the event loop. Cancellation is raised at the suspended statement.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import contextmanager
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import Any, Final, Literal
+
+lazy import psycopg
+lazy import sqlalchemy as sa
+lazy from psycopg.rows import tuple_row
+lazy from sqlalchemy.util import await_only, greenlet_spawn
 
 from redrive.errors import ConfigError
 from redrive.ledger.postgres.connect import PREPARE_ON_REQUEST, driver, get_sqlstate
 from redrive.ledger.postgres.statements import StatementText, get_statement, render_sql
 from redrive.ledger.statements import StatementName
 from redrive.ledger.tx import Params, Row, Savepoint
-
-if TYPE_CHECKING:
-    import psycopg
-    import sqlalchemy as sa
 
 _SAVEPOINT: Final = "redrive_part"
 _PREPARED: Final = frozenset(
@@ -145,8 +144,6 @@ class AsyncPsycopgTx(PostgresTx):
         self.conn = conn
 
     async def _execute(self, sql: str, params: Params) -> psycopg.AsyncCursor[Any]:
-        from psycopg.rows import tuple_row
-
         cursor = driver().AsyncRawCursor(self.conn, row_factory=tuple_row)
         executed_cursor: psycopg.AsyncCursor[Any] = await cursor.execute(
             self._text(sql).dollar, params or None, binary=True
@@ -241,15 +238,11 @@ async def run_with_async_driver[T](work: Callable[[], T]) -> T:
         raise ConfigError(
             "an async connection needs the greenlet package", param="connection", hint="pip install greenlet"
         )
-    from sqlalchemy.util import greenlet_spawn
-
     result: T = await greenlet_spawn(work)
     return result
 
 
 def _wait[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """Await a coroutine from synchronous code, which must be running under :func:`run_with_async_driver`."""
-    from sqlalchemy.util import await_only
-
     result: T = await_only(coroutine)
     return result

@@ -1,7 +1,5 @@
 """Translate URL parameters for libpq: ``listen``, and those that hosting providers add for other drivers."""
 
-from __future__ import annotations
-
 import os
 import re
 import ssl

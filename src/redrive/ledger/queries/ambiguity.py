@@ -1,7 +1,5 @@
 """Determine in bulk whether deliveries may have taken effect, using the rules in :mod:`redrive.domain.effect`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterable, Sequence
 from functools import cache

@@ -4,8 +4,6 @@ The access path is forced, because planner statistics may date from when the led
 BY``. PostgreSQL uses a sort order that only one index provides, and lateral subqueries to fix the join order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, Literal, NamedTuple

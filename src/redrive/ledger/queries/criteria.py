@@ -3,8 +3,6 @@
 They are separate from the queries because importing SQLAlchemy doubles CLI startup time.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Dead letters grouped by handler, task, exception class and location."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import sqlalchemy as sa

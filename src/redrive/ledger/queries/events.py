@@ -1,7 +1,5 @@
 """The search for events to backfill."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 

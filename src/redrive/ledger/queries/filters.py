@@ -1,7 +1,5 @@
 """SQL clauses shared by the search queries."""
 
-from __future__ import annotations
-
 import re
 import string
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 Filters compare names, because a key's stored ID also depends on a tenant and destination, which a search may omit.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import sqlalchemy as sa

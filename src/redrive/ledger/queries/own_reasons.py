@@ -4,8 +4,6 @@ An operator's reason is free text, so one that was written for an action on seve
 delivery's history does not record the scope of an action, but the audit log does.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

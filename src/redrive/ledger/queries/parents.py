@@ -1,7 +1,5 @@
 """The chain of jobs that led to a job."""
 
-from __future__ import annotations
-
 from itertools import takewhile
 from typing import Any, Final
 

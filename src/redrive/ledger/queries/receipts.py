@@ -4,8 +4,6 @@ A receiver is identified by its URL, not by a destination's row. Each destinatio
 ID, so the receiver cannot deduplicate across destinations.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """SQLAlchemy Core definitions of the columns that searches read. The migrations define the full schema."""
 
-from __future__ import annotations
-
 from typing import Any, Final, cast
 
 import sqlalchemy as sa

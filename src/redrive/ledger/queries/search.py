@@ -4,8 +4,6 @@ Keyset pagination makes every page equally cheap and keeps pages stable when row
 counts share one predicate, so they cannot disagree.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final

@@ -3,8 +3,6 @@
 Text is matched in this process. Both databases therefore follow the same rules, and a shared server parses no JSON.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from itertools import repeat

@@ -4,8 +4,6 @@ The timeline is derived from existing ledger rows; nothing is stored just for di
 its ``generation``. A replay adds a generation and leaves earlier ones unchanged.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any, Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Queue depth limits on SQLite, checked after the insert while a savepoint can still roll it back."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import NamedTuple

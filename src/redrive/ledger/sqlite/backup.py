@@ -1,7 +1,5 @@
 """Online backup of the SQLite file."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import tempfile

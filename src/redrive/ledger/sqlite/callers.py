@@ -1,7 +1,5 @@
 """Ledger operations inside the application's own SQLite transaction, which the application commits."""
 
-from __future__ import annotations
-
 import sqlite3
 import time
 from collections.abc import Callable

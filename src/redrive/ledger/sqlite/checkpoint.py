@@ -5,8 +5,6 @@ SQLite before 3.51.3 can lose a transaction that another connection commits duri
 need the lock too: the WAL resets only after a complete checkpoint, which continuous writers would prevent.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sqlite3

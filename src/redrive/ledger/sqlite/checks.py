@@ -1,7 +1,5 @@
 """``redrive check`` on a SQLite ledger."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sqlite3

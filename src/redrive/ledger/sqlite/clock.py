@@ -5,8 +5,6 @@ SQLite has no server clock, so each write transaction stores the time it used. L
 with a slow clock, therefore cannot revive an expired lease or postpone a delivery that is already due.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """Recording outcomes on SQLite: most in bulk, the others through :mod:`redrive.ledger.lifecycle.close`."""
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """SQLite connections and error translation."""
 
-from __future__ import annotations
-
 import os
 import re
 import sqlite3

@@ -4,8 +4,6 @@ The functions take a :class:`~redrive.ledger.sqlite.tx.Tx`, so they run in eithe
 application's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from itertools import chain

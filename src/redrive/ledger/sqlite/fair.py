@@ -7,8 +7,6 @@ round robin does not fill the claim, a bounded scan visits the remaining flows, 
 Each query returns a single JSON value, so a batch does not reacquire the GIL for every row.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from collections import OrderedDict

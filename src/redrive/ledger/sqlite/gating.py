@@ -4,8 +4,6 @@ A gate is a limit scope, such as a handler or tenant. The claim holds the write 
 until it commits.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ the child does not acquire them. Another process could then conclude that it is 
 the write-ahead log while the child is still writing to it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import struct

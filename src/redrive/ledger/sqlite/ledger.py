@@ -1,7 +1,5 @@
 """The SQLite implementation of the ledger interface."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

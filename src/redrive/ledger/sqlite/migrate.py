@@ -1,7 +1,5 @@
 """SQLite schema migrations, applied in one transaction under the write lock."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator, Sequence
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Granting and extending leases. One statement counts the attempt, increments the fencing token and sets the lease."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from collections.abc import Collection, Iterable, Sequence

@@ -4,8 +4,6 @@ The SQL files use numbered parameters (``?1``), which can be reused and document
 sequence only for anonymous parameters, so the numbers are stripped here and :func:`order_params` reorders the values.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from functools import cache

@@ -1,7 +1,5 @@
 """SQLite's built-in corruption check."""
 
-from __future__ import annotations
-
 from redrive.ledger.sqlite import migrate
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.tx import Tx

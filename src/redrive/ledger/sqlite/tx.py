@@ -1,18 +1,15 @@
 """Transaction adapters for the SQLite ledger's connections and the application's."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import chain
-from typing import TYPE_CHECKING, Final, Literal
+from typing import Final, Literal
+
+lazy import sqlalchemy as sa
 
 from redrive.ledger.sqlite.statements import get_statement, multi_row_insert, order_params
 from redrive.ledger.tx import Params, Row, Savepoint, Tx
-
-if TYPE_CHECKING:
-    import sqlalchemy as sa
 
 __all__ = ["Params", "RawTx", "Row", "SqliteSqlAlchemyTx", "Tx"]
 

@@ -11,8 +11,6 @@ backlog. Each limit therefore lists its waiting routes. ``postgres/functions/cla
   its slots for that claim, and cannot repeat it soon.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import Final, NamedTuple

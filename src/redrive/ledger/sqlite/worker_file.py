@@ -3,8 +3,6 @@
 The record is a maintenance job, whose name contains the file system's ID and the file's inode number.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

@@ -4,8 +4,6 @@ Operations that are queued together share a transaction, so many small writes co
 savepoint, so a failure rolls back only that operation. Results are returned after the commit.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

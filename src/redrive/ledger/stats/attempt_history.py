@@ -1,7 +1,5 @@
 """Streams deliveries with their attempts, newest first, in short read transactions."""
 
-from __future__ import annotations
-
 import json
 from bisect import bisect_left
 from collections.abc import Iterator

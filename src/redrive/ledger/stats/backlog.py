@@ -4,8 +4,6 @@ These are the queries of the health model, which has the rules. The number of st
 of handlers, tenants or destinations.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence

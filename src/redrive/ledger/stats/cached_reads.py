@@ -1,7 +1,5 @@
 """Sharing of query results between readers that use one transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import wraps
 from typing import Any, cast

@@ -4,8 +4,6 @@ The registry reads only the ledger, so an autoscaler can consult it while no wor
 supplies the code of each duty.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Container, Iterable
 from typing import Final, NamedTuple

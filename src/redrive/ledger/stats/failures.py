@@ -4,8 +4,6 @@ Nothing is maintained when an attempt ends. The backlog is found through the ind
 dead letters, and then counted in batches.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterable, Sequence
 from typing import Final, Literal, NamedTuple

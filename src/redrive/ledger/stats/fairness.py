@@ -3,8 +3,6 @@
 Workers store these statistics per minute.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Queries for scaling and deployment: due work, running workers, and the payload versions still in use."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from dataclasses import dataclass

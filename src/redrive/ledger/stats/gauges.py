@@ -1,7 +1,5 @@
 """Current ledger values for metrics, read from indexes of unfinished work with a cap on each count."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Unfinished deliveries and open dead letters by handler, across all tenants. Large counts are lower bounds."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 from typing import Final

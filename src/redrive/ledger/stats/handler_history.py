@@ -1,7 +1,5 @@
 """Throughput, duration and errors over time, by handler. The statistics cover all tenants and event types."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The handlers that have stalled attempts, according to the running workers."""
 
-from __future__ import annotations
-
 import shlex
 from collections import Counter
 from typing import NamedTuple

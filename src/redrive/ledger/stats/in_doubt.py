@@ -1,7 +1,5 @@
 """Find waiting deliveries that may already have taken effect and will be sent again once unblocked."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 

@@ -4,8 +4,6 @@ The values come from indexes of unfinished work and from worker reports. Every q
 ``more`` is a lower bound.
 """
 
-from __future__ import annotations
-
 import enum
 import json
 from collections import Counter, defaultdict

@@ -4,8 +4,6 @@ An item with a lock or sequence stays in the plan until its key is free. Blocked
 queue, from where it would start faster than the replay's rate.
 """
 
-from __future__ import annotations
-
 from bisect import insort
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field

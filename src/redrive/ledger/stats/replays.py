@@ -1,7 +1,5 @@
 """A running replay's next step: its time, its allowance, and the blocked deliveries that it passes over."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """The progress of declared and tenants' schedules. These are the queries of the health model, which has the rules."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The holders of old PostgreSQL snapshots, which stop VACUUM from removing dead rows and so slow down claims."""
 
-from __future__ import annotations
-
 from typing import Final, Literal, NamedTuple
 
 from redrive.domain.units import SECOND

@@ -1,7 +1,5 @@
 """Count the due deliveries that could start now if there were enough workers."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import Final
 

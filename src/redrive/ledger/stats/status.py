@@ -1,7 +1,5 @@
 """The ledger summary for ``redrive status``. Indexes and capped counts keep it cheap at any size."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections import Counter
@@ -19,6 +17,7 @@ from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.load import overloads
 from redrive.ledger.tables import pools, stuck
 from redrive.ledger.tx import Tx, int_array
+lazy from redrive.ledger.sqlite.connect import wal_defect
 
 COUNT_CAP: Final = 100_000
 """Cap on the counts of finished deliveries and of each group of waiting deliveries."""
@@ -84,8 +83,6 @@ def status(tx: Tx, now: int, host_now: int | None = None) -> StatusView:
 def _wal_defect(tx: Tx) -> str | None:
     if tx.dialect != "sqlite":
         return None
-    from redrive.ledger.sqlite.connect import wal_defect
-
     return wal_defect()
 
 

@@ -3,8 +3,6 @@
 The estimates use neither table sizes nor server statistics, so they are unaffected by bloat and survive a failover.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ One grouped scan (:func:`scan_due`) supplies every such count of a survey. All d
 scopes, so names are looked up once per flow, and only for the tenants that a limit can concern.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence

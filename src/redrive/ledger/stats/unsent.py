@@ -1,7 +1,5 @@
 """Events that named a destination which does not subscribe to them, and jobs that have no destination."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from redrive.domain.units import DAY

@@ -4,8 +4,6 @@ Each row's digest is the SHA-256 of the previous digest and the row's canonical 
 a row breaks the chain. Triggers reject DELETE, and any UPDATE except the redaction of an erased tenant.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@
 null, and the next erasure fills it in.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterable
 from functools import cache, partial

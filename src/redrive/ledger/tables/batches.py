@@ -1,7 +1,5 @@
 """Rows and read-only records of batches, their members and their callbacks."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ To bound cardinality, only the first :data:`MAX_DESTINATIONS` (handler, destinat
 counters. Later pairs are counted as ``other``. A pair loses its slot after :data:`RETENTION_US` without an attempt.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterable, Mapping

@@ -4,8 +4,6 @@ Every change sets a new registry revision, which invalidates cached copies. Revi
 rolled-back transaction cannot be mistaken for a later one.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections.abc import Callable, Sequence

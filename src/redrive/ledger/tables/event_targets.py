@@ -1,7 +1,5 @@
 """The lookup of the destination that a publish names."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from redrive.domain.delivery import EventToInsert

@@ -6,8 +6,6 @@ those. Triggers record each first use in the producer's transaction, whatever it
 deliveries, subscriptions and destinations.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from redrive.domain.event_filter import filter_matches

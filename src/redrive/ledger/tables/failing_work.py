@@ -1,7 +1,5 @@
 """Storage of the failure streaks of tenants' jobs. See :mod:`redrive.domain.blame`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 Unlike a circuit breaker's window, a streak has no time limit and counts rejections such as 404.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Dead letters imported from brokers, and the queues that they came from. ``redrive.bridge.letters`` imports them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import asdict, replace
@@ -123,7 +121,7 @@ def read_messages(tx: Tx, seqs: Collection[int]) -> Iterator[tuple[int, QueueMes
     for seq, payload in read_payloads(tx, {row.seq: row.size for row in rows if row.size}):
         try:
             message = decode(payload)
-        except (ValueError, TypeError, KeyError):
+        except ValueError, TypeError, KeyError:
             continue
         yield seq, message
 
@@ -147,7 +145,7 @@ def _locate_origin(row: _Row, payload: bytes, queue_topology: Topology) -> Origi
     """Determine the broker queue and routing key to which an imported dead letter was first sent."""
     try:
         message = decode(payload)
-    except (ValueError, TypeError, KeyError):  # a damaged payload must not keep other letters from being replayed
+    except ValueError, TypeError, KeyError:  # a damaged payload must not keep other letters from being replayed
         return Origin("", "")
     if message.origin and "copy_of" in message.origin:  # redrive chose this queue, whatever the headers name
         return Origin(row.origin, message.origin.get("routing_key", ""))

@@ -1,7 +1,5 @@
 """The history of each Celery task or BullMQ job: its dead letters and its latest results. Unknown times are 0."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections import Counter

@@ -1,7 +1,5 @@
 """Each handler's attempts per minute and per hour, written with the workers' reports."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """The retry policies that workers register for their handlers, for SQL and other applications to enqueue with."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from redrive.domain.policy import ResolvedPolicy

@@ -1,7 +1,5 @@
 """Row types for a delivery's history, as read by :mod:`redrive.ledger.integrity.verify`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ A declaration covers only attempts by the workers that made it. Earlier code may
 idempotency key, and no later version of the handler can make that charge safe to repeat.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from redrive.domain.ports import HandlerDefaults

@@ -1,7 +1,5 @@
 """Storage of copies of imported messages: new deliveries that are linked to the original and watched like it."""
 
-from __future__ import annotations
-
 import hashlib
 import secrets
 from dataclasses import replace

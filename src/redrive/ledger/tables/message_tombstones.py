@@ -1,7 +1,5 @@
 """The tenants of published queue messages. A broker can return a message long after its delivery was deleted."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Process-wide cache of retry policies. A version is a hash of the policy, so all ledgers can share the cache."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from redrive.domain.policy import ResolvedPolicy

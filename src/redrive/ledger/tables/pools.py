@@ -1,7 +1,5 @@
 """Jobs' stored options, the routes of named pools, and the pools that workers run."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Storage of replays: the planned dead letters, the author and approver, and the progress."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Storage of resends: new deliveries that share a stored event and its payload with the original deliveries."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 

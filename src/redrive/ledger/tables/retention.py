@@ -8,8 +8,6 @@ A tombstone with the ID and payload hash keeps deduplicating for the ``identity`
 idempotency key creates a new delivery. Keyless work leaves no tombstone.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, fields

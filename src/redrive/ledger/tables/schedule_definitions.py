@@ -4,8 +4,6 @@ Applications have no names, so only time tells a deployment from a name that two
 Each definition's period of use is therefore stored, as a row of ``maintenance``.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Parsing of the schedule timings stored in the ledger."""
 
-from __future__ import annotations
-
 from redrive.domain.timing import Cron, Every, Timing
 from redrive.domain.values import duration_us
 from redrive.ledger.times import time_zone as time_zone

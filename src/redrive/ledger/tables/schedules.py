@@ -1,7 +1,5 @@
 """Storage of schedules and their occurrences (due times). All functions run in the caller's transaction."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Container, Iterable, Sequence
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Detection of destinations whose signing secrets have all expired. Workers defer their deliveries."""
 
-from __future__ import annotations
-
 import json
 
 from redrive.domain.internal import destination_arguments

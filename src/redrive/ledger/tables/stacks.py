@@ -1,7 +1,5 @@
 """The stacks of failed attempts. Each distinct stack is stored once, and attempts refer to it by its digest."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from redrive.domain.delivery import AttemptCompletion

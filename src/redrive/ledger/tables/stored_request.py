@@ -4,8 +4,6 @@ The form follows the fields and annotations of the request and its deliveries, s
 Fields with their default value are left out. A release can therefore read every request that uses only its options.
 """
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import enum

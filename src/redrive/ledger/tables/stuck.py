@@ -3,8 +3,6 @@
 A row's ``detail`` is the worker, and its ``destination`` describes one attempt.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Sequence

@@ -8,8 +8,6 @@
 - A destination with channels gets only the events that have one of them, or that are addressed to it.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from functools import cache, cached_property, lru_cache, partial

@@ -1,7 +1,5 @@
 """Storage of the schedules that are created at run time. All functions run in the caller's transaction."""
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections.abc import Container, Iterable, Sequence

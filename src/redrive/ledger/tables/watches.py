@@ -1,7 +1,5 @@
 """Replayed messages that await their consumer's result, and the latest observations of their queues."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple

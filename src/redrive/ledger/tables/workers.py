@@ -1,12 +1,11 @@
 """Worker registrations. All functions run in the caller's transaction."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket
 from collections.abc import Iterable, Sequence
 
+import redrive
 from redrive.domain.ports import HandlerDefaults, Unregistered, WorkerId
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import handlers, idempotent_handlers
@@ -25,10 +24,17 @@ def register(
     pools: Sequence[str] | None = None,
 ) -> WorkerId:
     """Register a worker of this process. See :meth:`redrive.domain.ports.WorkLedger.register_worker`."""
-    from redrive import __version__
-
     handlers.register(tx, now, grants)
-    row = (name, socket.gethostname(), os.getpid(), __version__, json.dumps(sorted(routes)), now, slots, app_version)
+    row = (
+        name,
+        socket.gethostname(),
+        os.getpid(),
+        redrive.__version__,
+        json.dumps(sorted(routes)),
+        now,
+        slots,
+        app_version,
+    )
     worker_number: int = tx.rows(sql("worker_insert"), row)[0][0]
     if webhook_slots:
         tx.run(sql("worker_webhook_slots"), (worker_number, webhook_slots))

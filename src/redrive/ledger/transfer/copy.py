@@ -8,8 +8,6 @@ write is accepted after the rows were read. After a crash, running the copy agai
 - After both, the target contains the source's audit entry for the copy, and nothing remains to be done.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The SQLite side of a copy: locking the file, listing its tables and making it read-only."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from typing import NamedTuple

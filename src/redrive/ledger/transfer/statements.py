@@ -1,7 +1,5 @@
 """SQL statements whose table and column names come from the database catalogs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from importlib.resources import files
 from typing import Final

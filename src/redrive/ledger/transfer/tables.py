@@ -4,8 +4,6 @@ Tables, columns and sequences are read from the catalogs. Any difference between
 is declared here or handled by a ``read_TABLE`` statement.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from contextlib import closing
 from itertools import compress

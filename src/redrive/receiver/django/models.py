@@ -1,7 +1,5 @@
 """The table of :class:`redrive.receiver.Inbox`, so that Django migrates it, and empties it between tests."""
 
-from __future__ import annotations
-
 from django.db import models
 
 

@@ -1,7 +1,5 @@
 """The interface that each kind of plan implements."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Plans that publish copies of imported messages: resends, and replays to another queue."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Finds the kind of a selection, a preview or a stored plan."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

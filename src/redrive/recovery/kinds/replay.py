@@ -1,7 +1,5 @@
 """Replays: plans that requeue dead letters under their original delivery IDs."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Sequence
@@ -173,7 +171,7 @@ def _cursor_dead_letter(tx: Tx, number: int, delivery: str) -> int:
         return 0
     try:
         rows = tx.rows(sql("redrive_item_of"), (number, timeline.resolve_seq(tx, delivery)))
-    except (InvalidInput, NotFound):
+    except InvalidInput, NotFound:
         rows = []
     if not rows:
         raise invalid_cursor()

@@ -1,7 +1,5 @@
 """Resends and backfills: plans that create new deliveries of stored events."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from redrive.domain.message_copy import ConfiguredQueue

@@ -1,7 +1,5 @@
 """Expresses a retry policy as the command, setting or code that applies it."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Collection, Sequence

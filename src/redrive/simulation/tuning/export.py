@@ -1,7 +1,5 @@
 """Writes a history as a simulation scenario. It contains only counts, shares, durations and retry settings."""
 
-from __future__ import annotations
-
 import json
 from bisect import bisect_right
 from collections import Counter, defaultdict

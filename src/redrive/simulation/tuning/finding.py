@@ -1,7 +1,5 @@
 """The result for one destination or handler, as JSON and as the tables of the terminal and HTML reports."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 

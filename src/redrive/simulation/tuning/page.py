@@ -1,20 +1,17 @@
 """The HTML report of ``redrive policy tune``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+lazy from matplotlib.axes import Axes
+lazy from matplotlib.figure import Figure
 
 from redrive.domain.units import SECOND
 from redrive.insight.tuning.recovery import AGES_US, age_bracket
 from redrive.insight.tuning.tradeoff import tradeoffs
 from redrive.simulation import report
 from redrive.simulation.tuning.finding import TuningFinding, outage_warning, overview
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
 
 MAX_DETAILED: Final = 10
 """Number of findings that get charts. The overview lists all of them."""

@@ -8,8 +8,6 @@ never the name, which prevents DNS rebinding. The same applies to the CONNECT re
 it is set to connect by name: the checks still run, but the proxy's own lookup decides the address.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import ipaddress

@@ -4,8 +4,6 @@ A handshake takes milliseconds of CPU time, during which OpenSSL releases the GI
 connections would use only one core and delay every other request. The threads never wait for the network.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -4,8 +4,6 @@ A request that is written while the receiver closes the connection has an unknow
 tested with a request: it is either announced by the receiver, or learned by watching connections that are not reused.
 """
 
-from __future__ import annotations
-
 import re
 from collections import OrderedDict
 from collections.abc import Iterable

@@ -8,8 +8,6 @@ whitespace before a colon is removed (5.1), a folded line continues its field (5
 no body (6.3).
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

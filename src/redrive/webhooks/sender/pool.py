@@ -16,8 +16,6 @@ A connection that has been idle for too long to reuse is *retired*: it carries n
 how long the receiver keeps idle connections.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections import OrderedDict, defaultdict

@@ -8,8 +8,6 @@ Each exchange has one future. It resolves to a :class:`Response` when the head i
 failed, or to a :class:`TransportFailure` if no complete head arrives. A request is never written twice.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import select

@@ -1,7 +1,5 @@
 """Proxy tunnels: sends CONNECT (RFC 9110, 9.3.6) on a raw socket before TLS or HTTP starts."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import socket

@@ -3,8 +3,6 @@
 These objects are validated and encoded on construction, so that :meth:`Sender.send` never has to reject input.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Callable, Iterable, Sequence

@@ -4,8 +4,6 @@
 idle one or starts another. Threads are limited per host and in total. Concurrent requests for a name share a lookup.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ipaddress

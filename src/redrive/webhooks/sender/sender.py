@@ -1,7 +1,5 @@
 """The HTTP client's entry point: sends a request and returns a response or failure."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from functools import partial

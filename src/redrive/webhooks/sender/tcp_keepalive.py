@@ -1,7 +1,5 @@
 """TCP keepalive probes, which reveal an idle connection whose peer or NAT entry has disappeared without closing it."""
 
-from __future__ import annotations
-
 import _socket
 import contextlib
 import socket
@@ -36,6 +34,6 @@ def has_missed_probe(descriptor: int) -> bool:
                 sock.detach()
             probes, silent_ms = _TCP_INFO.unpack(tcp_info)
             return bool(probes and silent_ms >= 1000 * (PROBE_AFTER_S + _REPLY_S))
-        except (OSError, struct.error):
+        except OSError, struct.error:
             pass
     return False

@@ -1,7 +1,5 @@
 """Creation of SSL contexts and mapping of TLS errors to short codes."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

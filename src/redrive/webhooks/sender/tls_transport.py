@@ -4,8 +4,6 @@ The event loop's own TLS transport runs handshakes in the loop's thread, keeps a
 the peer responds and, without uvloop, fills a 256 KB buffer for each connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

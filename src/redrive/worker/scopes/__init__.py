@@ -11,23 +11,16 @@ their framework, and act only if the application uses it.
 - :func:`worker_scope`, :class:`ScopedLoopThreads` and :func:`close` belong to a worker's start and end.
 """
 
-from __future__ import annotations
-
 import contextlib
 import decimal
 import sys
 from collections.abc import Callable, Iterator
 from contextvars import Context
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from redrive.process.deferred_import import DeferredModule
 from redrive.process.ownership import track_threads_and_processes
 from redrive.worker.scopes import django, django_reuse
-
-if TYPE_CHECKING:
-    from redrive.worker.scopes import flask
-else:
-    flask = DeferredModule("redrive.worker.scopes.flask")
+lazy from redrive.worker.scopes import flask
 
 task_scope = django.fresh_async_connections
 wait_s = django.session_wait_s

@@ -7,8 +7,6 @@ A job therefore never shares a thread, and its wrappers are discarded when it en
 This module never imports Django. It acts only if the application has already done so.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -20,6 +18,8 @@ from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Executor, Future
 from functools import partial
 from typing import Any, Final
+
+lazy from asgiref.sync import SyncToAsync, ThreadSensitiveContext
 
 from redrive.process.threads import DaemonExecutor, LoopThreads
 from redrive.process.unix import IS_UNIX
@@ -82,8 +82,6 @@ def session_wait_s(guard: object) -> float:
 
 def close_async_connections() -> None:
     """Close the connections that async code has left open, including persistent ones. Blocks."""
-    from asgiref.sync import SyncToAsync
-
     for executor in (SyncToAsync.single_thread_executor, *_query_threads):
         executor.submit(_connections().close_all).result()
     close_idle_connections()
@@ -196,8 +194,6 @@ def _is_lent_by_test(wrapper: Any) -> bool:
 @contextlib.contextmanager
 def _borrowing_thread(guard: object) -> Iterator[None]:
     """Run the block's ``sync_to_async`` calls in a query thread, instead of asgiref's single shared thread."""
-    from asgiref.sync import SyncToAsync, ThreadSensitiveContext
-
     # ThreadSensitiveContext accepts an executor only in recent versions of asgiref, and then rejects calls from tasks
     # that outlive the block.
     context = ThreadSensitiveContext()  # type: ignore[no-untyped-call,unused-ignore]

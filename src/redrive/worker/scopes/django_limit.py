@@ -1,7 +1,5 @@
 """The limit on how many async jobs have Django connections at once. A worker has far more slots than it may connect."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -4,8 +4,6 @@ A *wrapper* is Django's ``DatabaseWrapper``, and a *connection* is the driver's.
 next wrapper receives it in place of a new one, so Django and the project configure it as they would a new one.
 """
 
-from __future__ import annotations
-
 import copy
 import logging
 import math

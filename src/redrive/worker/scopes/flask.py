@@ -4,8 +4,6 @@ A context holds ``flask.g`` and selects Flask-SQLAlchemy's session, so jobs that
 each other's rows. This module never imports Flask. It supports Flask 2.2 and later.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars
@@ -232,7 +230,7 @@ def _close_session(app: Any, context_id: int, pid: int) -> None:
         return
     try:
         session = app.extensions["sqlalchemy"].session.registry.registry.pop(context_id)
-    except (KeyError, AttributeError):  # there is no session, or the application stores it differently
+    except KeyError, AttributeError:  # there is no session, or the application stores it differently
         return
     try:
         session.close()

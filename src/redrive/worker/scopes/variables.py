@@ -1,7 +1,5 @@
 """Follows a scope's context variables between threads and tasks."""
 
-from __future__ import annotations
-
 import sys
 import time
 import traceback

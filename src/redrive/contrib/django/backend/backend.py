@@ -1,7 +1,5 @@
 """Stores Django's tasks as jobs. Each task is a handler and each queue a pool, across which priorities apply."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Mapping, Sequence
 from contextvars import ContextVar

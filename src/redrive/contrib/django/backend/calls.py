@@ -1,7 +1,5 @@
 """The stored form of a task call, and the lookup of the task that it names."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import sys
@@ -93,5 +91,5 @@ class TaskCall:
         try:
             run_after = None if self.run_after is None else datetime.fromisoformat(self.run_after)
             return replace(task, backend=backend, queue_name=queue_name, priority=self.priority, run_after=run_after)
-        except (InvalidTask, TypeError, ValueError):
+        except InvalidTask, TypeError, ValueError:
             raise PayloadInvalid("the payload's queue_name, priority or run_after is invalid") from None

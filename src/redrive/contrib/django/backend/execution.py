@@ -1,7 +1,5 @@
 """Runs Django's tasks in a worker."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import logging

@@ -1,7 +1,5 @@
 """Recognizes the exceptions that mean a task's database was unavailable, rather than that the task is faulty."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

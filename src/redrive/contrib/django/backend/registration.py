@@ -4,8 +4,6 @@ A queue's handler runs the jobs that name their task only in the payload: those 
 that cannot have a handler of its own.
 """
 
-from __future__ import annotations
-
 import inspect
 import sys
 import threading

@@ -1,7 +1,5 @@
 """Builds Django's ``TaskResult`` from a delivery's history."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import time

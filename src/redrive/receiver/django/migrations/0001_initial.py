@@ -1,7 +1,5 @@
 """The inbox's table."""
 
-from __future__ import annotations
-
 from django.db import migrations, models
 
 

@@ -1,7 +1,5 @@
 """``manage.py flush``, extended to the ledger, so that no job acts on a new row that reuses an old row's ID."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
@@ -116,6 +114,6 @@ def _contains_ledger(connection: Any) -> bool:
 def _ledger_exists() -> bool:
     try:
         pending = opening.pending_migrations(app.url).todo
-    except (NotFound, NotALedger):
+    except NotFound, NotALedger:
         return False
     return not pending or pending[0].version != 1

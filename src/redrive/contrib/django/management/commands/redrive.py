@@ -1,7 +1,5 @@
 """``manage.py redrive``: the ``redrive`` command for the project's ledger and tasks."""
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import shlex
