@@ -210,7 +210,7 @@ class CleanupPolicies(ReportsWrongTypes):
         app, first_partition = self._app, partitions[0]
         policy = self._policies[first_partition.policy]
         tenants = {partition.tenant for partition in partitions}
-        separate = job_separator(app.ledger, self.target(policy.name), policy, tenants)
+        separate = job_separator(self.target(policy.name), policy, tenants)
         payload = {"policy": first_partition.policy, "sweep": first_partition.sweep}
         spec = JobSpec(
             HANDLER,

@@ -313,18 +313,6 @@ def test_separate_job_runs_in_a_copy_of_the_ledger(swept: Swept, database: str) 
         assert (tenants, copy.operations.verify().ok) == (["7"], True)
 
 
-@pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
-def test_jobs_keep_their_tenant_while_an_older_worker_runs(swept: Swept) -> None:
-    with project_files(swept, Clock()) as (app, removed):
-        app.run(burst=True)
-        swept.do("UPDATE worker SET version = '0.9.0.dev0', stopped_at = NULL")
-        run_sweep(app, "media")
-        end_undo_period(swept)
-        app.run(burst=True)
-        assert removed == [("7", "secret")]
-        assert {job.tenant for job in app.operations.search(DeliveryFilter()).items} == {"7"}
-
-
 @pytest.mark.critical
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.parametrize("policy", ["notes", "lines"])

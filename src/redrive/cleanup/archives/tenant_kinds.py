@@ -11,7 +11,6 @@ from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from functools import cache
 from itertools import permutations
-from typing import Final
 from uuid import UUID
 
 import sqlalchemy as sa
@@ -29,14 +28,7 @@ from redrive.cleanup.selection.target import SweptDatabase
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.handlers import SWEPT_TENANT_PREFIX
 from redrive.domain.job_options import NO_OPTIONS
-from redrive.domain.ports import LIVE_US
 from redrive.errors import ConfigError
-from redrive.ledger.base import Ledger
-from redrive.ledger.migrate import is_older
-from redrive.ledger.statements import sql
-
-_FIRST_RELEASE: Final = "0.9.0.dev1"
-"""The oldest release whose workers read a job's ``swept_tenant``."""
 
 
 def separate_tenant(name: str) -> str:
@@ -45,19 +37,16 @@ def separate_tenant(name: str) -> str:
 
 
 def job_separator(
-    ledger: Ledger, target: SweptDatabase, policy: RetentionPolicy, names: Collection[str]
+    target: SweptDatabase, policy: RetentionPolicy, names: Collection[str]
 ) -> Callable[[NewDelivery], NewDelivery]:
     """Return a function that moves a job for one of ``names`` to its :func:`separate_tenant`, if that is ambiguous.
 
-    The job keeps its ID, so it is enqueued once even if a name becomes ambiguous between two tries. Nothing is moved
-    while a worker runs that would ignore a pause of the name.
+    The job keeps its ID, so it is enqueued once even if a name becomes ambiguous between two tries.
     """
     ambiguous = set[str]()
     if names:
         with target.read_transaction() as db:
             ambiguous.update(map(ledger_tenant, ambiguous_names(db, (policy, *policy.peers), names)))
-    if ambiguous and _has_older_workers(ledger):
-        ambiguous.clear()
 
     def separate(job: NewDelivery) -> NewDelivery:
         if job.tenant not in ambiguous:
@@ -66,12 +55,6 @@ def job_separator(
         return job._replace(tenant=separate_tenant(job.tenant), options=options)
 
     return separate
-
-
-def _has_older_workers(ledger: Ledger) -> bool:
-    since = ledger.estimate() - LIVE_US
-    workers = ledger.peek_sync(lambda tx: tx.rows(sql("migration_workers"), (since,)))
-    return any(is_older(version, _FIRST_RELEASE) for _, _, version in workers)
 
 
 class TenantKinds:

@@ -180,7 +180,7 @@ class LateJobs:
                 lookups = _plan_lookups(target, policy, similar[0])
                 similar[:] = [entry._replace(lookups=lookups) for entry in similar]
             withheld |= find_withheld(target, policy, similar)
-        separate = job_separator(ledger, target, policy, {entry.tenant for entry in entries if withheld})
+        separate = job_separator(target, policy, {entry.tenant for entry in entries if withheld})
         replacements = [
             (self._queue.prepare(group.handler, payload, key + _REPLACEMENT, ledger_tenant(entry.tenant)), reuse)
             for entry in entries

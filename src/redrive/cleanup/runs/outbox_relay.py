@@ -54,7 +54,7 @@ def relay_next(target: SweptDatabase, policy: RetentionPolicy, queue: JobQueue, 
     the ledger would reject, stays in the outbox without delaying the others.
     """
     groups, error = outbox.group_by_kind(_claim_entries(target, policy.name, queue.handlers(), ledger)), None
-    separate = job_separator(ledger, target, policy, {entry.tenant for entries in groups for entry in entries})
+    separate = job_separator(target, policy, {entry.tenant for entries in groups for entry in entries})
     separating_queue = queue._replace(prepare=lambda *job: separate(queue.prepare(*job)))
     for entries in groups:
         try:
