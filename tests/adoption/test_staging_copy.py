@@ -29,7 +29,7 @@ FILES["after_delete"] = {"handler": "noop", "columns": ["id"]}
 
 def test_every_table_has_a_rule(saas):
     is_sqlite = saas.url.startswith("sqlite")
-    only_on_other_database = {"parked_flow", "parking_wakeup"} if is_sqlite else {"clock", "purging"}
+    only_on_other_database = {"parked_flow", "parking_wakeup"} if is_sqlite else {"ledger_time", "purging"}
     assert set(read_tables(saas.url)) == set(RULES) - only_on_other_database
 
 

@@ -111,3 +111,14 @@ def test_only_breaking_migrations_remove_anything_after_the_cutover(dialect: str
         if migration.version >= migrate.cutover_version(known):
             removes = any(map(REMOVAL.match, split_statements(migration.text)))
             assert migration.breaking or not removes, f"mark {migration.label} with: -- breaking"
+
+
+def test_sqlite_producer_that_was_left_running_cannot_write_after_the_upgrade(tmp_path: Path) -> None:
+    path = tmp_path / "ledger.db"
+    load_stopped_ledger(url := f"sqlite:///{path}")
+    first_statement_of_every_write = "UPDATE clock SET now = max(now, 0) RETURNING now"
+    with closing(sqlite3.connect(path, isolation_level=None)) as producer:
+        assert producer.execute(first_statement_of_every_write).fetchall()
+        opening.create(url, ENVIRONMENT)
+        with pytest.raises(sqlite3.OperationalError, match="no such table"):
+            producer.execute(first_statement_of_every_write)

@@ -30,7 +30,7 @@ def kinds(report):
 
 def test_every_table_has_a_rule(rig):
     only_on_other_database = (
-        {"parked_flow", "parking_wakeup"} if rig.app.url.startswith("sqlite") else {"clock", "purging"}
+        {"parked_flow", "parking_wakeup"} if rig.app.url.startswith("sqlite") else {"ledger_time", "purging"}
     )
     assert set(rig.dump()) == set(RULES) - only_on_other_database
 

@@ -244,7 +244,7 @@ def test_second_ledger_copy_requires_a_source_made_writable_again_and_an_empty_t
             "breaker_window",
             id="overflow",
         ),
-        pytest.param("UPDATE clock SET now = now + 3600000000", "--repair-clock", id="clock"),
+        pytest.param("UPDATE ledger_time SET now = now + 3600000000", "--repair-clock", id="clock"),
     ],
 )
 @pytest.mark.full_except("column", "table")

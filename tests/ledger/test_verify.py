@@ -425,7 +425,7 @@ def test_deleted_attempt_is_reported_as_a_gap_in_attempt_numbers_and_fencing_tok
 
 
 def test_ledger_clock_earlier_than_stored_timestamps_is_reported(sample_ledger: SampleLedger, tmp_path: Path) -> None:
-    fault = "UPDATE clock SET now = 5" if sample_ledger.session is None else "UPDATE ledger SET created_at = 5"
+    fault = "UPDATE ledger_time SET now = 5" if sample_ledger.session is None else "UPDATE ledger SET created_at = 5"
     assert rules(run_verify(sample_ledger, corrupt(sample_ledger, tmp_path, fault), now=5)) == {"clock", "lease"}
 
 

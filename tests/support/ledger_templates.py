@@ -74,7 +74,7 @@ def new_ledger(path: Path, environment: str, now: int) -> None:
         path.write_bytes(_sqlite_template())
         with closing(sqlite3.connect(path)) as connection, connection:
             connection.execute("UPDATE ledger SET environment = ?, created_at = ?", (environment, now))
-            connection.execute("UPDATE clock SET now = ?", (now,))
+            connection.execute("UPDATE ledger_time SET now = ?", (now,))
             connection.execute("UPDATE schema_migration SET applied_at = ?", (now,))
 
 

@@ -196,6 +196,6 @@ def all_rows(subject: SqliteSubject) -> dict[str, list[Row]]:
 
     def query(tx: Any) -> dict[str, list[Row]]:
         names = [name for (name,) in tx.rows("SELECT name FROM sqlite_schema WHERE type = 'table'")]
-        return {name: tx.rows(f"SELECT * FROM {name}") for name in names if name != "clock"}
+        return {name: tx.rows(f"SELECT * FROM {name}") for name in names if name != "ledger_time"}
 
     return subject.read_sync(query)

@@ -349,9 +349,9 @@ def test_consistency_check_of_a_killed_run_reports_unfinished_deliveries_only_af
     conn.close()
     assert record.names["ok-0"] in open_deliveries
     # Set the clock from the due times, because recording the run can itself take longer than the grace period.
-    record.write(f"UPDATE clock SET now = {first} + 4000000 + 0 * :seq", "ok-0")
+    record.write(f"UPDATE ledger_time SET now = {first} + 4000000 + 0 * :seq", "ok-0")
     assert record.check(drained=False).ok, record.check(drained=False)
-    record.write(f"UPDATE clock SET now = {last} + 6000000 + 0 * :seq", "ok-0")
+    record.write(f"UPDATE ledger_time SET now = {last} + 6000000 + 0 * :seq", "ok-0")
     report = record.check(drained=False)
     assert {problem.rule for problem in report.problems} == {"overdue"}
     assert {problem.delivery for problem in report.problems} == open_deliveries

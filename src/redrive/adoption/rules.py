@@ -46,7 +46,7 @@ _EXEMPT_TABLES: Final = {
     "configuration without addresses or secrets": "policy handler idempotent_handler event_schema version_schema "
     "endpoint_template event_type_use expected_cause",
     "statistics": "rejection receiver_duplicate handler_period tenant_minute worker_minute work_counter",
-    "the ledger's own state": "schema_migration retention retention_span clock purging",
+    "the ledger's own state": "schema_migration retention retention_span ledger_time purging",
 }
 
 RULES: Final[dict[str, AdoptionStep | str]] = {

@@ -279,7 +279,7 @@ def test_printed_migration_sql_produces_the_same_schema_as_migrate(
             assert conn.execute("PRAGMA journal_mode").fetchone() == ("wal",)
             conn.execute("UPDATE schema_migration SET applied_at = 0")
             conn.execute("UPDATE ledger SET created_at = 0")
-            conn.execute("UPDATE clock SET now = 0")
+            conn.execute("UPDATE ledger_time SET now = 0")
             conn.commit()
     assert dump(tmp_path / "one") == dump(tmp_path / "two")
     SqliteLedger(url(tmp_path / "one"), ENVIRONMENT).close()

@@ -126,7 +126,7 @@ def hot_statement_names() -> set[str]:
     return names - {"complete_in_handler"}  # only PostgreSQL has this one
 
 
-SMALL = {"clock", "ledger", "worker", "rejection", "r", "sqlite_schema"}
+SMALL = {"ledger_time", "ledger", "worker", "rejection", "r", "sqlite_schema"}
 """Tables of a few rows, or one: reading all of them is the plan."""
 
 

@@ -2,7 +2,7 @@
 
 -- name: clock_tick (sqlite)
 -- Advance and return ledger time, which never moves backwards. ?1 the process's estimate of the time
-UPDATE clock SET now = max(now, ?1) RETURNING now
+UPDATE ledger_time SET now = max(now, ?1) RETURNING now
 
 -- name: accept (postgres)
 -- See accept. Adds the state of each existing delivery.

@@ -108,7 +108,7 @@ INSERT INTO {schema}.ledger (environment, created_at) VALUES ($1, coalesce($2, (
 INSERT INTO ledger (one, environment, created_at) VALUES (1, ?1, ?2)
 
 -- name: clock_insert (sqlite)
-INSERT INTO clock (one, now) VALUES (1, ?1)
+INSERT INTO ledger_time (one, now) VALUES (1, ?1)
 
 -- name: schema_names (sqlite)
 SELECT type, name FROM sqlite_schema WHERE name NOT LIKE 'sqlite\_%' ESCAPE '\'
@@ -124,7 +124,7 @@ SELECT name FROM pragma_table_info('schema_migration')
 -- name: schema_drop (sqlite)
 DROP TABLE IF EXISTS schema_migration;
 DROP TABLE IF EXISTS ledger;
-DROP TABLE IF EXISTS clock;
+DROP TABLE IF EXISTS ledger_time;
 DROP TABLE IF EXISTS identity;
 DROP TABLE IF EXISTS policy;
 DROP TABLE IF EXISTS event;

@@ -36,7 +36,7 @@ WHERE s.seq = $1::bigint AND s.disposition + 0 <= 1 AND s.generation = 0
 SELECT {schema}.clock_us(), {schema}.paused_spans($1::text, $2::text)
 
 -- name: pending_clock (sqlite)
-SELECT (SELECT now FROM clock),
+SELECT (SELECT now FROM ledger_time),
        json_group_array(json_array(CASE kind WHEN 2 THEN name END, paused_at, coalesce(ended_at, until_at)))
 FROM pause
 WHERE swept_at IS NULL AND stops_age = 1 AND (kind IN (0, 2) OR (kind = 1 AND name = ?1) OR (kind = 3 AND name = ?2))

@@ -7,10 +7,10 @@ SELECT environment FROM {schema}.ledger
 SELECT {schema}.clock_us()
 
 -- name: clock_read (sqlite)
-SELECT now FROM clock
+SELECT now FROM ledger_time
 
 -- name: clock_set (sqlite)
-UPDATE clock SET now = ?1
+UPDATE ledger_time SET now = ?1
 
 -- name: read_begin (postgres)
 BEGIN TRANSACTION ISOLATION LEVEL REPEATABLE READ READ ONLY

@@ -9,7 +9,7 @@ FROM {schema}.ledger l
 -- name: status_ledger (sqlite)
 SELECT l.environment, l.created_at, c.now, (SELECT max(version) FROM schema_migration),
        (SELECT count(*) FROM (SELECT 1 FROM delivery_state LIMIT ?1)), (SELECT purged FROM retention)
-FROM ledger l CROSS JOIN clock c
+FROM ledger l CROSS JOIN ledger_time c
 
 -- name: count_live (postgres)
 -- Waiting and leased deliveries, up to a cap. $1 cap

@@ -17,6 +17,7 @@ from redrive.errors import RedriveError
 from redrive.ledger import checks
 from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.checks import CheckResult
+from redrive.ledger.migrate import cutover_version
 from redrive.ledger.sqlite import migrate
 from redrive.ledger.sqlite.clock import LedgerClock, wall_us
 from redrive.ledger.sqlite.connect import connect, path_of, read_schema_version, translate_errors, wal_defect
@@ -49,6 +50,7 @@ def run_checks(url: str, environment: str) -> Iterator[CheckResult]:
             yield from checks.check_schema_version(migrate.migrations(), version)
         if version:
             yield from _check_alembic(conn, path)
+        if version >= cutover_version(migrate.migrations()):
             with translate_errors(path):
                 (ledger_time,) = conn.execute(sql("clock_read")).fetchone()
             # A stored time in the past is normal: it is the time of the last write.

@@ -154,7 +154,7 @@ def connect_ledger(path: Path) -> sqlite3.Connection:
         with translate_errors(path):
             use_wal(conn)  # a copy made with VACUUM INTO or .dump has lost this mode
             conn.create_function("filter_matches", 2, filter_matches, deterministic=True)
-            conn.execute(sql("clock_read")).fetchone()
+            conn.execute(sql("environment")).fetchone()
         check_inherited(path)
     except BaseException:
         conn.close()

@@ -16,6 +16,8 @@ from redrive.ledger.sqlite.connect import APPLICATION_ID, read_schema_version, t
 from redrive.ledger.sqlite.statements import order_params, sql
 
 PACKAGE: Final = "redrive.ledger.sqlite"
+_NEEDED_UNTIL_CUTOVER: Final = {"ledger": "clock", "features": "ledger_feature"}
+"""The tables that a migration creates, and the cutover renames or drops."""
 _SEQUENCES_PER_DESTINATION: Final = range(22, 60)
 """The schema versions in which a job's sequence belonged to its destination."""
 
@@ -179,8 +181,7 @@ def _check_names(conn: sqlite3.Connection, path: Path, todo: Sequence[SchemaMigr
     if not existing or not todo:
         return
     needed_names = names(todo[-1].version) - names(todo[0].version - 1)
-    if any(migration.name == "features" for migration in todo):
-        needed_names.add("ledger_feature")  # until the cutover drops it
+    needed_names |= {_NEEDED_UNTIL_CUTOVER[step.name] for step in todo if step.name in _NEEDED_UNTIL_CUTOVER}
     conflicts = [f"{kind} {name!r}" for kind, name in existing if name.lower() in needed_names]
     if conflicts:
         raise Conflict(

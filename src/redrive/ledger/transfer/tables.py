@@ -19,7 +19,7 @@ from redrive.ledger.tables.destinations import store_policy
 from redrive.ledger.transfer.statements import statement
 from redrive.ledger.tx import Row
 
-_SQLITE_ONLY: Final = frozenset({"schema_migration", "clock", "purging"})
+_SQLITE_ONLY: Final = frozenset({"schema_migration", "ledger_time", "purging"})
 _POSTGRES_ONLY: Final = frozenset({"schema_migration", "parked_flow", "parking_wakeup"})
 """Tables that are not copied. Workers park throttled deliveries again as they claim."""
 _POSTGRES_ONLY_COLUMNS: Final = frozenset({"delivery_state.parked", "delivery_state.limited", "pending_key.gap_at"})

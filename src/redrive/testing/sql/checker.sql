@@ -4,7 +4,7 @@
 SELECT {schema}.clock_us() AS now
 
 -- name: clock (sqlite)
-SELECT now FROM clock
+SELECT now FROM ledger_time
 
 -- name: identities
 SELECT delivery_id FROM {schema}.identity

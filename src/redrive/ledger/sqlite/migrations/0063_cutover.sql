@@ -52,3 +52,7 @@ BEGIN
     AND e.event_type NOT GLOB 'redrive.*' AND e.event_key NOT GLOB 'redrive/example/*'
     AND NOT EXISTS (SELECT 1 FROM delivery x INDEXED BY delivery_by_event WHERE x.event_seq = new.event_seq);
 END;
+
+-- Every write of an earlier release begins by updating this table. A producer that was left running checks the version
+-- only when it connects, so the new name is what stops it.
+ALTER TABLE clock RENAME TO ledger_time;

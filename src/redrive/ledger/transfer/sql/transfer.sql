@@ -31,8 +31,8 @@ SELECT destination_id, json_extract(settings, '$.policy') FROM destination
 SELECT count(*) FROM {table}
 
 -- name: retire (sqlite)
--- Every release begins each write transaction by updating the clock.
-CREATE TRIGGER redrive_retired BEFORE UPDATE ON clock
+-- Each write transaction begins by updating ledger time.
+CREATE TRIGGER redrive_retired BEFORE UPDATE ON ledger_time
 BEGIN SELECT RAISE(ABORT, 'redrive: this ledger was copied to PostgreSQL'); END
 
 -- name: reopen (sqlite)
