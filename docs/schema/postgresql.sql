@@ -3,7 +3,6 @@
 
 CREATE TABLE alert_group (
   name text NOT NULL,
-  state text NOT NULL,
   notice text,
   notice_seq bigint,
   tracker text,
@@ -108,9 +107,6 @@ CREATE INDEX batch_closed ON batch USING btree (closed_at)
 
 CREATE INDEX batch_open ON batch USING btree (batch)
   WHERE closed_at IS NULL;
-
-CREATE TRIGGER ledger_feature_batches AFTER INSERT ON batch
-  FOR EACH ROW WHEN (true) EXECUTE FUNCTION record_feature('batches', '0.6.0', '', '120000000');
 
 CREATE TABLE batch_callback (
   batch bigint NOT NULL,
@@ -270,15 +266,6 @@ CREATE TRIGGER delivery_no_truncate BEFORE TRUNCATE ON delivery
 CREATE TRIGGER delivery_no_update BEFORE UPDATE ON delivery
   FOR EACH ROW EXECUTE FUNCTION refuse('delivery is insert-only');
 
-CREATE TRIGGER ledger_feature_raw_bodies AFTER INSERT ON delivery
-  FOR EACH ROW WHEN (new.content_type = 'application/octet-stream'::text AND new.event_seq IS NULL) EXECUTE FUNCTION record_feature('raw_bodies', '0.6.0', 'cannot start using consumed messages with raw bodies while workers older than 0.6.0 are running', '120000000');
-
-CREATE TRIGGER ledger_feature_routed_messages AFTER INSERT ON delivery
-  FOR EACH ROW WHEN ((new.envelope_version = ANY (ARRAY[2, 3])) AND new.handler ~~ 'queue.%'::text) EXECUTE FUNCTION record_feature('routed_messages', '0.6.0', '', '120000000');
-
-CREATE TRIGGER ledger_feature_type_tags AFTER INSERT ON delivery
-  FOR EACH ROW WHEN (substr(new.payload, 1, 3) >= '\x7b2220'::bytea AND substr(new.payload, 1, 3) <= '\x7b222a'::bytea AND POSITION(('\x222a2a223a5b227479706573222c'::bytea) IN (new.payload)) > 0) EXECUTE FUNCTION record_feature('type_tags', '0.6.0', 'cannot start using UUIDs, dates and similar values in unannotated task parameters while workers older than 0.6.0 are running', '120000000');
-
 CREATE TABLE delivery_state (
   seq bigint NOT NULL,
   route bigint NOT NULL,
@@ -319,14 +306,8 @@ END AND disposition >= 0 AND disposition <= 5 AND fence >= 0 AND generation >= 0
 CREATE INDEX delivery_state_aside ON delivery_state USING btree (route, share, flow)
   WHERE disposition = 0 AND (stage <> 0 OR hold <> 0);
 
-CREATE INDEX delivery_state_asleep ON delivery_state USING btree (available_at, seq)
-  WHERE disposition = 0 AND hold = 0 AND stage = 1;
-
 CREATE INDEX delivery_state_claimable ON delivery_state USING btree (available_at)
   WHERE disposition = 0 AND hold = 0 AND (attempt + 0) < max_attempts AND parked IS NOT TRUE;
-
-CREATE INDEX delivery_state_due ON delivery_state USING btree (available_at)
-  WHERE disposition = 0 AND hold = 0 AND attempt < max_attempts;
 
 CREATE INDEX delivery_state_ends ON delivery_state USING btree ((
 CASE
@@ -430,18 +411,6 @@ CREATE INDEX destination_unusable ON destination USING btree (tenant)
 CREATE TRIGGER destination_credential_changed AFTER DELETE OR UPDATE OF credential ON destination
   FOR EACH ROW WHEN (old.credential IS NOT NULL) EXECUTE FUNCTION wake_for_scope();
 
-CREATE TRIGGER ledger_feature_channels AFTER INSERT OR UPDATE OF settings ON destination
-  FOR EACH ROW WHEN (new.settings ~~ '%"channels":[%'::text) EXECUTE FUNCTION record_feature('channels', '0.8.0.dev1', 'cannot start using destinations with channels while workers older than 0.8.0.dev1 are running', '120000000');
-
-CREATE TRIGGER ledger_feature_endpoints AFTER INSERT OR UPDATE OF settings ON destination
-  FOR EACH ROW WHEN (new.settings ~~ '%"stored:secret-%'::text) EXECUTE FUNCTION record_feature('endpoints', '0.6.0', 'cannot start using customer endpoints while workers older than 0.6.0 are running', '120000000');
-
-CREATE TRIGGER ledger_feature_internal_destinations AFTER INSERT ON destination
-  FOR EACH ROW WHEN (new.tenant = ''::text) EXECUTE FUNCTION record_feature('internal_destinations', '0.8.0.dev1', 'cannot start using internal destinations while workers older than 0.8.0.dev1 are running', '120000000');
-
-CREATE TRIGGER ledger_feature_signatures AFTER INSERT OR UPDATE OF settings ON destination
-  FOR EACH ROW WHEN (new.settings ~~ '%"signatures":%'::text) EXECUTE FUNCTION record_feature('signatures', '0.6.0', 'cannot start using other signature formats while workers older than 0.6.0 are running', '120000000');
-
 CREATE TABLE endpoint_quota (
   tenant text NOT NULL,
   action text NOT NULL,
@@ -514,15 +483,6 @@ CREATE TRIGGER event_no_update BEFORE UPDATE ON event
 
 CREATE TRIGGER event_records_type_use AFTER INSERT ON event REFERENCING NEW TABLE AS published
   FOR EACH STATEMENT EXECUTE FUNCTION record_type_use();
-
-CREATE TRIGGER ledger_feature_addressed_events AFTER INSERT ON event
-  FOR EACH ROW WHEN (new.destination IS NOT NULL) EXECUTE FUNCTION record_feature('addressed_events', '0.6.0', '', '120000000');
-
-CREATE TRIGGER ledger_feature_delayed_events AFTER INSERT ON event
-  FOR EACH ROW WHEN (new.delayed_until IS NOT NULL) EXECUTE FUNCTION record_feature('delayed_events', '0.7.0.dev1', '', '120000000');
-
-CREATE TRIGGER ledger_feature_versioned_events AFTER INSERT ON event
-  FOR EACH ROW WHEN (new.payload_version IS NOT NULL) EXECUTE FUNCTION record_feature('versioned_events', '0.7.0.dev1', 'cannot start using versioned events while workers older than 0.7.0.dev1 are running', '120000000');
 
 CREATE TABLE event_schema (
   event_type text NOT NULL,
@@ -650,9 +610,6 @@ CREATE TABLE foreign_queue (
   observed_at bigint,
   CONSTRAINT foreign_queue_pkey PRIMARY KEY (queue)
 );
-
-CREATE TRIGGER ledger_feature_imports AFTER INSERT ON foreign_queue
-  FOR EACH ROW WHEN (true) EXECUTE FUNCTION record_feature('imports', '0.5.0', 'cannot start using imported dead letters while workers older than 0.5.0 are running', '120000000');
 
 CREATE TABLE foreign_task (
   task_key text NOT NULL,
@@ -818,9 +775,6 @@ CREATE TABLE job_checkpoint (
   CONSTRAINT job_checkpoint_pkey PRIMARY KEY (seq)
 );
 
-CREATE TRIGGER ledger_feature_checkpoints AFTER INSERT ON job_checkpoint
-  FOR EACH ROW WHEN (true) EXECUTE FUNCTION record_feature('checkpoints', '0.10.0.dev1', 'cannot start using checkpoints while workers older than 0.10.0.dev1 are running', '120000000');
-
 CREATE TABLE job_occurrence (
   schedule text NOT NULL,
   due_at bigint NOT NULL,
@@ -842,12 +796,6 @@ CREATE TABLE job_options (
   options text NOT NULL,
   CONSTRAINT job_options_pkey PRIMARY KEY (seq)
 );
-
-CREATE TRIGGER ledger_feature_job_options AFTER INSERT ON job_options
-  FOR EACH ROW WHEN (new.options ~~ '%"timeout_us":%'::text OR new.options ~~ '%"retry_on":%'::text OR new.options ~~ '%"metadata":%'::text) EXECUTE FUNCTION record_feature('job_options', '0.6.0', 'cannot start using jobs with their own timeout, retry_on or metadata while workers older than 0.6.0 are running', '120000000');
-
-CREATE TRIGGER ledger_feature_pools AFTER INSERT ON job_options
-  FOR EACH ROW WHEN (new.pool IS NOT NULL) EXECUTE FUNCTION record_feature('pools', '0.6.0', '', '120000000');
 
 CREATE TABLE job_progress (
   seq bigint NOT NULL,
@@ -896,14 +844,6 @@ CREATE TABLE ledger (
 
 CREATE TRIGGER restore_sets_environment BEFORE INSERT ON ledger
   FOR EACH ROW EXECUTE FUNCTION set_restored_environment();
-
-CREATE TABLE ledger_feature (
-  feature text NOT NULL,
-  writer bigint NOT NULL,
-  release text NOT NULL,
-  release_rank bigint NOT NULL,
-  CONSTRAINT ledger_feature_pkey PRIMARY KEY (feature, writer)
-);
 
 CREATE TABLE maintenance (
   job text NOT NULL,
@@ -986,9 +926,6 @@ CREATE TABLE order_member (
 CREATE INDEX order_member_by_key ON order_member USING btree (key_id, seq);
 
 CREATE INDEX order_member_by_name ON order_member USING btree (name, seq);
-
-CREATE TRIGGER ledger_feature_ordering AFTER INSERT ON order_member
-  FOR EACH ROW WHEN (true) EXECUTE FUNCTION record_feature('ordering', '0.6.0', '', '120000000');
 
 CREATE TABLE order_queue (
   seq bigint NOT NULL,
@@ -1096,9 +1033,6 @@ CREATE TABLE policy (
   CONSTRAINT policy_pkey PRIMARY KEY (version)
 );
 
-CREATE TRIGGER ledger_feature_count_throttled AFTER INSERT ON policy
-  FOR EACH ROW WHEN (new.spec ~~ '%"count_throttled":%'::text) EXECUTE FUNCTION record_feature('count_throttled', '0.5.0', 'cannot start using retry policies with count_throttled while workers older than 0.5.0 are running', '120000000');
-
 CREATE TRIGGER policy_no_delete BEFORE DELETE ON policy
   FOR EACH ROW EXECUTE FUNCTION refuse('policy is insert-only');
 
@@ -1177,12 +1111,6 @@ CREATE INDEX redrive_live ON redrive USING btree (redrive)
 
 CREATE INDEX redrive_reserving ON redrive USING btree (redrive)
   WHERE reserved_to > 0;
-
-CREATE TRIGGER ledger_feature_message_copies AFTER INSERT ON redrive
-  FOR EACH ROW WHEN (new.selection ~~ '%"copies":%'::text) EXECUTE FUNCTION record_feature('message_copies', '0.6.0', 'cannot start using resends and redirected replays of imported messages while workers older than 0.6.0 are running', '120000000');
-
-CREATE TRIGGER ledger_feature_resends AFTER INSERT ON redrive
-  FOR EACH ROW WHEN (new.selection ~~ '%"resend":%'::text) EXECUTE FUNCTION record_feature('resends', '0.5.0', '', '120000000');
 
 CREATE TRIGGER redrive_frozen BEFORE UPDATE ON redrive
   FOR EACH ROW WHEN (old.state <> 'freezing'::text AND (new.digest IS DISTINCT FROM old.digest OR new.selected IS DISTINCT FROM old.selected OR new.author IS DISTINCT FROM old.author OR new.reason IS DISTINCT FROM old.reason OR new.selection IS DISTINCT FROM old.selection OR new.attempts IS DISTINCT FROM old.attempts OR new.canary IS DISTINCT FROM old.canary OR new.halt_percent IS DISTINCT FROM old.halt_percent OR new.interval_ns IS DISTINCT FROM old.interval_ns OR new.expires_at IS DISTINCT FROM old.expires_at OR new.second_person IS DISTINCT FROM old.second_person OR new.shown <> old.shown AND current_setting('redrive.purging'::text, true) IS DISTINCT FROM 'on'::text OR old.approver IS NOT NULL AND new.approver IS DISTINCT FROM old.approver OR (old.state = ANY (ARRAY['rejected'::text, 'done'::text, 'ended'::text, 'expired'::text])) AND new.state <> old.state)) EXECUTE FUNCTION refuse('what was planned does not change');
@@ -1378,12 +1306,6 @@ CREATE TABLE tenant_schedule (
 
 CREATE INDEX tenant_schedule_due ON tenant_schedule USING btree (handler, check_at);
 
-CREATE TRIGGER ledger_feature_event_schedules AFTER INSERT OR UPDATE OF event_type ON tenant_schedule
-  FOR EACH ROW WHEN (new.event_type IS NOT NULL) EXECUTE FUNCTION record_feature('event_schedules', '0.7.0.dev1', '', '120000000');
-
-CREATE TRIGGER ledger_feature_tenant_schedules AFTER INSERT ON tenant_schedule
-  FOR EACH ROW WHEN (true) EXECUTE FUNCTION record_feature('tenant_schedules', '0.6.0', '', '120000000');
-
 CREATE TABLE transition (
   transition bigint NOT NULL GENERATED ALWAYS AS IDENTITY,
   seq bigint NOT NULL,
@@ -1400,9 +1322,6 @@ CREATE TABLE transition (
 );
 
 CREATE INDEX transition_by_delivery ON transition USING btree (seq);
-
-CREATE TRIGGER resend_refuses_private_type AFTER INSERT ON transition
-  FOR EACH ROW WHEN (new.kind = 'resend'::text) EXECUTE FUNCTION refuse_private_backfill();
 
 CREATE TRIGGER transition_batch_signal AFTER INSERT ON transition
   FOR EACH ROW WHEN (new.kind = ANY (ARRAY['evidence_delivered'::text, 'evidence_no_op'::text])) EXECUTE FUNCTION signal_batches();
@@ -1423,9 +1342,6 @@ CREATE TABLE version_schema (
   updated_at bigint NOT NULL,
   CONSTRAINT version_schema_pkey PRIMARY KEY (event_type, version)
 );
-
-CREATE TRIGGER ledger_feature_version_schemas AFTER INSERT ON version_schema
-  FOR EACH ROW WHEN (true) EXECUTE FUNCTION record_feature('version_schemas', '0.8.0.dev1', 'cannot start using schemas for single event versions while workers older than 0.8.0.dev1 are running', '120000000');
 
 CREATE TABLE work_counter (
   counter text NOT NULL,
@@ -1455,9 +1371,6 @@ CREATE TABLE worker (
   CONSTRAINT worker_name_key UNIQUE (name),
   CONSTRAINT worker_pkey PRIMARY KEY (worker)
 );
-
-CREATE TRIGGER worker_release_required AFTER INSERT ON worker
-  FOR EACH ROW EXECUTE FUNCTION require_release('120000000');
 
 CREATE TABLE worker_minute (
   minute bigint NOT NULL,

@@ -3,10 +3,10 @@
 
 CREATE TABLE alert_group (
   name       TEXT NOT NULL PRIMARY KEY,
-  state      TEXT NOT NULL,                   -- JSON
-  notice     TEXT,                            -- JSON: the group's latest notice
-  notice_seq INTEGER                          -- the job that sends it
-, tracker TEXT) STRICT;
+  notice     TEXT,                            -- JSON: the alert's latest notice
+  notice_seq INTEGER,                         -- the job that sends it
+  tracker    TEXT                             -- JSON: see alerts/store.py
+) STRICT;
 
 CREATE TABLE attempt (
   seq         INTEGER NOT NULL,
@@ -97,12 +97,6 @@ CREATE INDEX batch_closed ON batch (closed_at) WHERE closed_at IS NOT NULL;
 
 CREATE INDEX batch_open ON batch (batch) WHERE closed_at IS NULL;
 
-CREATE TRIGGER ledger_feature_batches AFTER INSERT ON batch
-WHEN (true) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'batches')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('batches', 0, '0.6.0', 6000999);
-END;
-
 CREATE TABLE batch_callback (
   batch       INTEGER NOT NULL,
   name        TEXT    NOT NULL CHECK (name IN ('on_success', 'on_complete')),
@@ -150,11 +144,6 @@ CREATE TABLE breaker_window (
   succeeded   INTEGER NOT NULL,
   failed      INTEGER NOT NULL
 , evidence TEXT, search_cursor TEXT, searched_seq INTEGER, search_at INTEGER, healthy_at INTEGER, overloaded_until INTEGER) STRICT, WITHOUT ROWID;
-
-CREATE TABLE clock (
-  one INTEGER NOT NULL PRIMARY KEY CHECK (one = 1),
-  now INTEGER NOT NULL
-) STRICT;
 
 CREATE TABLE dead_letter (
   dead_letter    INTEGER NOT NULL PRIMARY KEY,
@@ -253,21 +242,12 @@ BEGIN SELECT RAISE(ABORT, 'redrive: delivery is insert-only'); END;
 CREATE TRIGGER delivery_no_update BEFORE UPDATE ON delivery
 BEGIN SELECT RAISE(ABORT, 'redrive: delivery is insert-only'); END;
 
-CREATE TRIGGER delivery_records_type_use BEFORE INSERT ON delivery
+CREATE TRIGGER delivery_records_first_use BEFORE INSERT ON delivery
 WHEN new.event_seq IS NOT NULL AND NOT EXISTS (
   SELECT 1 FROM event e CROSS JOIN event_type_use u
   WHERE e.event_seq = new.event_seq AND u.event_type = e.event_type AND u.is_job = (new.handler <> 'webhook')
     AND u.is_addressed = (e.destination IS NOT NULL) AND (+u.tenant = '' OR +u.tenant = e.tenant))
 BEGIN
-  -- Older releases recognize the first five words as a version error.
-  SELECT RAISE(ABORT, 'this worker is too old to keep jobs from tenants; upgrade every process that publishes to 0.9.0')
-  FROM event e
-  WHERE new.handler = 'webhook' AND e.event_seq = new.event_seq
-    AND EXISTS (SELECT 1 FROM event_type_use u WHERE u.event_type = e.event_type AND u.is_job = 1)
-    AND NOT EXISTS (SELECT 1 FROM event_type_use u
-                    WHERE u.event_type = e.event_type AND u.is_job = 0 AND u.is_addressed <= (e.destination IS NOT NULL))
-    AND NOT EXISTS (SELECT 1 FROM delivery x INDEXED BY delivery_by_event   -- a delivery from before the type was private
-                    WHERE x.event_seq = new.event_seq AND x.destination = new.destination);
   -- Only the first delivery of a publish counts, and not a resend.
   INSERT INTO event_type_use
   SELECT e.event_type, new.handler <> 'webhook', e.destination IS NOT NULL,
@@ -278,47 +258,6 @@ BEGIN
   WHERE e.event_seq = new.event_seq AND e.fan_out > 0
     AND e.event_type NOT GLOB 'redrive.*' AND e.event_key NOT GLOB 'redrive/example/*'
     AND NOT EXISTS (SELECT 1 FROM delivery x INDEXED BY delivery_by_event WHERE x.event_seq = new.event_seq);
-END;
-
-CREATE TRIGGER delivery_refuses_job_type BEFORE INSERT ON delivery
-WHEN new.handler = 'webhook' AND EXISTS (
-  SELECT 1 FROM destination d CROSS JOIN subscription s CROSS JOIN event e
-  WHERE d.tenant = '' AND s.destination_id = d.destination_id AND e.event_seq = new.event_seq
-    AND e.event_type NOT GLOB 'redrive.*' AND e.event_type GLOB s.filter
-    AND EXISTS (
-      WITH RECURSIVE unmatched (pattern, type) AS (
-        SELECT s.filter || '.', e.event_type || '.'
-        UNION ALL
-        SELECT substr(pattern, instr(pattern, '.') + 1), substr(type, instr(type, '.') + 1) FROM unmatched
-        WHERE type <> '' AND substr(pattern, 1, instr(pattern, '.')) IN ('*.', substr(type, 1, instr(type, '.'))))
-      SELECT 1 FROM unmatched WHERE pattern = CASE type WHEN '' THEN '' ELSE '**.' END)
-    AND NOT EXISTS (SELECT 1 FROM delivery x INDEXED BY delivery_by_event   -- a delivery from before the subscription
-                    WHERE x.event_seq = new.event_seq AND x.destination = new.destination))
-BEGIN
-  -- Older releases recognize the first five words as a version error.
-  SELECT RAISE(ABORT, 'this worker is too old to keep jobs from tenants; upgrade every process that publishes to 0.8.0');
-END;
-
-CREATE TRIGGER ledger_feature_raw_bodies AFTER INSERT ON delivery
-WHEN (new.content_type = 'application/octet-stream' AND new.event_seq IS NULL) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'raw_bodies')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('raw_bodies', 0, '0.6.0', 6000999);
-SELECT RAISE(ABORT, 'cannot start using consumed messages with raw bodies while workers older than 0.6.0 are running') FROM ledger_worker_release
-WHERE release_rank < 6000999 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
-END;
-
-CREATE TRIGGER ledger_feature_routed_messages AFTER INSERT ON delivery
-WHEN (new.envelope_version IN (2, 3) AND new.handler LIKE 'queue.%') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'routed_messages')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('routed_messages', 0, '0.6.0', 6000999);
-END;
-
-CREATE TRIGGER ledger_feature_type_tags AFTER INSERT ON delivery
-WHEN (CAST(substr(new.payload, 1, 3) AS TEXT) BETWEEN '{" ' AND '{"*' AND instr(new.payload, '"**":["types",') > 0) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'type_tags')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('type_tags', 0, '0.6.0', 6000999);
-SELECT RAISE(ABORT, 'cannot start using UUIDs, dates and similar values in unannotated task parameters while workers older than 0.6.0 are running') FROM ledger_worker_release
-WHERE release_rank < 6000999 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
 END;
 
 CREATE TABLE delivery_state (
@@ -434,7 +373,7 @@ BEGIN
   UPDATE order_queue SET place = NEW.available_at WHERE NEW.disposition = 0 AND seq = NEW.seq AND key_id & 1 = 0;
   UPDATE delivery_state
   SET hold = CASE WHEN hold = 0 THEN 3 ELSE hold END, deadline_at = deadline_at % 30000000000000000 + 30000000000000000,
-      blocked_at = CASE WHEN deadline_at >= 30000000000000000 THEN blocked_at ELSE (SELECT now FROM clock) END
+      blocked_at = CASE WHEN deadline_at >= 30000000000000000 THEN blocked_at ELSE (SELECT now FROM "ledger_time") END
   WHERE NEW.disposition = 0 AND (OLD.disposition <> 0 OR (NEW.hold = 0 AND OLD.hold <> 0)) AND seq = NEW.seq;
 END;
 
@@ -458,62 +397,6 @@ CREATE INDEX destination_staff_disabled ON destination (tenant)
 
 CREATE INDEX destination_unusable ON destination (tenant)
   WHERE enabled = 0 OR (settings NOT LIKE '%"until":null%' AND settings LIKE '%"until":%');
-
-CREATE TRIGGER ledger_feature_channels AFTER INSERT ON destination
-WHEN (new.settings LIKE '%"channels":[%') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'channels')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('channels', 0, '0.8.0.dev1', 8000001);
-SELECT RAISE(ABORT, 'cannot start using destinations with channels while workers older than 0.8.0.dev1 are running') FROM ledger_worker_release
-WHERE release_rank < 8000001 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
-END;
-
-CREATE TRIGGER ledger_feature_channels_update AFTER UPDATE OF settings ON destination
-WHEN (new.settings LIKE '%"channels":[%') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'channels')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('channels', 0, '0.8.0.dev1', 8000001);
-SELECT RAISE(ABORT, 'cannot start using destinations with channels while workers older than 0.8.0.dev1 are running') FROM ledger_worker_release
-WHERE release_rank < 8000001 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
-END;
-
-CREATE TRIGGER ledger_feature_endpoints AFTER INSERT ON destination
-WHEN (new.settings LIKE '%"stored:secret-%') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'endpoints')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('endpoints', 0, '0.6.0', 6000999);
-SELECT RAISE(ABORT, 'cannot start using customer endpoints while workers older than 0.6.0 are running') FROM ledger_worker_release
-WHERE release_rank < 6000999 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
-END;
-
-CREATE TRIGGER ledger_feature_endpoints_update AFTER UPDATE OF settings ON destination
-WHEN (new.settings LIKE '%"stored:secret-%') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'endpoints')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('endpoints', 0, '0.6.0', 6000999);
-SELECT RAISE(ABORT, 'cannot start using customer endpoints while workers older than 0.6.0 are running') FROM ledger_worker_release
-WHERE release_rank < 6000999 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
-END;
-
-CREATE TRIGGER ledger_feature_internal_destinations AFTER INSERT ON destination
-WHEN (new.tenant = '') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'internal_destinations')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('internal_destinations', 0, '0.8.0.dev1', 8000001);
-SELECT RAISE(ABORT, 'cannot start using internal destinations while workers older than 0.8.0.dev1 are running') FROM ledger_worker_release
-WHERE release_rank < 8000001 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
-END;
-
-CREATE TRIGGER ledger_feature_signatures AFTER INSERT ON destination
-WHEN (new.settings LIKE '%"signatures":%') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'signatures')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('signatures', 0, '0.6.0', 6000999);
-SELECT RAISE(ABORT, 'cannot start using other signature formats while workers older than 0.6.0 are running') FROM ledger_worker_release
-WHERE release_rank < 6000999 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
-END;
-
-CREATE TRIGGER ledger_feature_signatures_update AFTER UPDATE OF settings ON destination
-WHEN (new.settings LIKE '%"signatures":%') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'signatures')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('signatures', 0, '0.6.0', 6000999);
-SELECT RAISE(ABORT, 'cannot start using other signature formats while workers older than 0.6.0 are running') FROM ledger_worker_release
-WHERE release_rank < 6000999 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
-END;
 
 CREATE TABLE endpoint_quota (
   tenant     TEXT    NOT NULL,
@@ -568,26 +451,6 @@ WHEN NOT EXISTS (SELECT 1 FROM purging)
   OR NEW.event_seq <> OLD.event_seq OR NEW.event_id <> OLD.event_id OR NEW.event_type <> OLD.event_type
   OR NEW.payload_hash <> OLD.payload_hash OR NEW.fan_out <> OLD.fan_out OR NEW.tenant <> OLD.tenant
 BEGIN SELECT RAISE(ABORT, 'redrive: event is append-only'); END;
-
-CREATE TRIGGER ledger_feature_addressed_events AFTER INSERT ON event
-WHEN (new.destination IS NOT NULL) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'addressed_events')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('addressed_events', 0, '0.6.0', 6000999);
-END;
-
-CREATE TRIGGER ledger_feature_delayed_events AFTER INSERT ON event
-WHEN (new.delayed_until IS NOT NULL) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'delayed_events')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('delayed_events', 0, '0.7.0.dev1', 7000001);
-END;
-
-CREATE TRIGGER ledger_feature_versioned_events AFTER INSERT ON event
-WHEN (new.payload_version IS NOT NULL) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'versioned_events')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('versioned_events', 0, '0.7.0.dev1', 7000001);
-SELECT RAISE(ABORT, 'cannot start using versioned events while workers older than 0.7.0.dev1 are running') FROM ledger_worker_release
-WHERE release_rank < 7000001 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
-END;
 
 CREATE TABLE event_schema (
   event_type TEXT    NOT NULL PRIMARY KEY,
@@ -702,14 +565,6 @@ CREATE TABLE foreign_queue (
   drained_at INTEGER NOT NULL DEFAULT 0,  -- every message dead-lettered before this time has been imported
   stopped    TEXT                         -- why workers have stopped importing
 , watch_clocks TEXT, stalls TEXT, observed_at INTEGER) STRICT, WITHOUT ROWID;
-
-CREATE TRIGGER ledger_feature_imports AFTER INSERT ON foreign_queue
-WHEN (true) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'imports')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('imports', 0, '0.5.0', 5000999);
-SELECT RAISE(ABORT, 'cannot start using imported dead letters while workers older than 0.5.0 are running') FROM ledger_worker_release
-WHERE release_rank < 5000999 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
-END;
 
 CREATE TABLE foreign_task (
   task_key     TEXT NOT NULL PRIMARY KEY,
@@ -847,14 +702,6 @@ CREATE TABLE job_checkpoint (
   value TEXT    NOT NULL   -- JSON
 ) STRICT;
 
-CREATE TRIGGER ledger_feature_checkpoints AFTER INSERT ON job_checkpoint
-WHEN (true) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'checkpoints')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('checkpoints', 0, '0.10.0.dev1', 10000001);
-SELECT RAISE(ABORT, 'cannot start using checkpoints while workers older than 0.10.0.dev1 are running') FROM ledger_worker_release
-WHERE release_rank < 10000001 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
-END;
-
 CREATE TABLE job_occurrence (
   schedule   TEXT    NOT NULL,
   due_at     INTEGER NOT NULL,       -- the nominal instant
@@ -874,20 +721,6 @@ CREATE TABLE job_options (
   pool    TEXT,           -- null for the default pool
   options TEXT NOT NULL   -- JSON, see domain/job_options.py
 ) STRICT;
-
-CREATE TRIGGER ledger_feature_job_options AFTER INSERT ON job_options
-WHEN (new.options LIKE '%"timeout_us":%' OR new.options LIKE '%"retry_on":%' OR new.options LIKE '%"metadata":%') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'job_options')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('job_options', 0, '0.6.0', 6000999);
-SELECT RAISE(ABORT, 'cannot start using jobs with their own timeout, retry_on or metadata while workers older than 0.6.0 are running') FROM ledger_worker_release
-WHERE release_rank < 6000999 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
-END;
-
-CREATE TRIGGER ledger_feature_pools AFTER INSERT ON job_options
-WHEN (new.pool IS NOT NULL) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'pools')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('pools', 0, '0.6.0', 6000999);
-END;
 
 CREATE TABLE job_progress (
   seq      INTEGER NOT NULL PRIMARY KEY,
@@ -929,21 +762,10 @@ CREATE TABLE ledger (
   registry    INTEGER NOT NULL DEFAULT 0   -- another random number with every change of the registry
 ) STRICT;
 
-CREATE TABLE ledger_feature (
-  feature      TEXT    NOT NULL,
-  writer       INTEGER NOT NULL,  -- always 0; PostgreSQL has concurrent writers
-  release      TEXT    NOT NULL,  -- the oldest that can handle the feature
-  release_rank INTEGER NOT NULL,
-  PRIMARY KEY (feature, writer)
-) STRICT, WITHOUT ROWID;
-
-CREATE VIEW ledger_worker_release AS
-SELECT worker, seen_at, stopped_at,
-       ((CAST(version AS INTEGER) * 1000 + CAST(minor AS INTEGER)) * 1000
-        + CAST(substr(minor, instr(minor, '.') + 1) AS INTEGER)) * 1000
-       + CASE instr(version, '.dev') WHEN 0 THEN 999
-              ELSE CAST(substr(version, instr(version, '.dev') + 4) AS INTEGER) END AS release_rank
-FROM (SELECT worker, seen_at, stopped_at, version, substr(version, instr(version, '.') + 1) AS minor FROM worker);
+CREATE TABLE "ledger_time" (
+  one INTEGER NOT NULL PRIMARY KEY CHECK (one = 1),
+  now INTEGER NOT NULL
+) STRICT;
 
 CREATE TABLE maintenance (
   job    TEXT    NOT NULL PRIMARY KEY,
@@ -1006,12 +828,6 @@ CREATE TABLE order_member (
 CREATE INDEX order_member_by_key ON order_member (key_id, seq);
 
 CREATE INDEX order_member_by_name ON order_member (name, seq);
-
-CREATE TRIGGER ledger_feature_ordering AFTER INSERT ON order_member
-WHEN (true) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'ordering')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('ordering', 0, '0.6.0', 6000999);
-END;
 
 CREATE TABLE order_queue (
   seq    INTEGER NOT NULL,
@@ -1089,14 +905,6 @@ CREATE TABLE policy (
   spec    TEXT    NOT NULL
 ) STRICT;
 
-CREATE TRIGGER ledger_feature_count_throttled AFTER INSERT ON policy
-WHEN (new.spec LIKE '%"count_throttled":%') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'count_throttled')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('count_throttled', 0, '0.5.0', 5000999);
-SELECT RAISE(ABORT, 'cannot start using retry policies with count_throttled while workers older than 0.5.0 are running') FROM ledger_worker_release
-WHERE release_rank < 5000999 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
-END;
-
 CREATE TRIGGER policy_no_delete BEFORE DELETE ON policy
 BEGIN SELECT RAISE(ABORT, 'redrive: policy is insert-only'); END;
 
@@ -1169,20 +977,6 @@ CREATE INDEX redrive_incomplete ON redrive (redrive) WHERE digest = '';
 CREATE INDEX redrive_live ON redrive (redrive) WHERE state = 'releasing' OR released > delivered + failed;
 
 CREATE INDEX redrive_reserving ON redrive (redrive) WHERE reserved_to > 0;
-
-CREATE TRIGGER ledger_feature_message_copies AFTER INSERT ON redrive
-WHEN (new.selection LIKE '%"copies":%') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'message_copies')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('message_copies', 0, '0.6.0', 6000999);
-SELECT RAISE(ABORT, 'cannot start using resends and redirected replays of imported messages while workers older than 0.6.0 are running') FROM ledger_worker_release
-WHERE release_rank < 6000999 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
-END;
-
-CREATE TRIGGER ledger_feature_resends AFTER INSERT ON redrive
-WHEN (new.selection LIKE '%"resend":%') AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'resends')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('resends', 0, '0.5.0', 5000999);
-END;
 
 CREATE TRIGGER redrive_frozen BEFORE UPDATE ON redrive
 WHEN OLD.state <> 'freezing' AND (
@@ -1379,24 +1173,6 @@ CREATE TABLE tenant_schedule (
 
 CREATE INDEX tenant_schedule_due ON tenant_schedule (handler, check_at);
 
-CREATE TRIGGER ledger_feature_event_schedules AFTER INSERT ON tenant_schedule
-WHEN (new.event_type IS NOT NULL) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'event_schedules')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('event_schedules', 0, '0.7.0.dev1', 7000001);
-END;
-
-CREATE TRIGGER ledger_feature_event_schedules_update AFTER UPDATE OF event_type ON tenant_schedule
-WHEN (new.event_type IS NOT NULL) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'event_schedules')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('event_schedules', 0, '0.7.0.dev1', 7000001);
-END;
-
-CREATE TRIGGER ledger_feature_tenant_schedules AFTER INSERT ON tenant_schedule
-WHEN (true) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'tenant_schedules')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('tenant_schedules', 0, '0.6.0', 6000999);
-END;
-
 CREATE TABLE transition (
   transition INTEGER NOT NULL PRIMARY KEY,
   seq        INTEGER NOT NULL,
@@ -1428,14 +1204,6 @@ CREATE TABLE version_schema (
   PRIMARY KEY (event_type, version)
 ) STRICT, WITHOUT ROWID;
 
-CREATE TRIGGER ledger_feature_version_schemas AFTER INSERT ON version_schema
-WHEN (true) AND NOT EXISTS (SELECT 1 FROM ledger_feature WHERE feature = 'version_schemas')
-BEGIN
-  INSERT INTO ledger_feature VALUES ('version_schemas', 0, '0.8.0.dev1', 8000001);
-SELECT RAISE(ABORT, 'cannot start using schemas for single event versions while workers older than 0.8.0.dev1 are running') FROM ledger_worker_release
-WHERE release_rank < 8000001 AND stopped_at IS NULL AND seen_at >= (SELECT now FROM clock) - 120000000;
-END;
-
 CREATE TABLE work_counter (
   counter     TEXT    NOT NULL,      -- what is counted
   handler     TEXT    NOT NULL,
@@ -1458,16 +1226,6 @@ CREATE TABLE worker (
   seen_at    INTEGER NOT NULL,
   stopped_at INTEGER
 , slots INTEGER NOT NULL DEFAULT 0, app_version TEXT, webhook_slots INTEGER NOT NULL DEFAULT 0, pools TEXT) STRICT;
-
-CREATE TRIGGER worker_release_required AFTER INSERT ON worker
-WHEN (SELECT release_rank FROM ledger_worker_release WHERE worker = NEW.worker)
-     < (SELECT max(release_rank) FROM ledger_feature)
-     -- It may be the child of a running worker.
-     AND NOT EXISTS (SELECT 1 FROM worker w WHERE w.worker <> NEW.worker AND w.host = NEW.host
-                     AND w.version = NEW.version AND w.stopped_at IS NULL AND w.seen_at >= NEW.seen_at - 120000000)
-BEGIN
-  SELECT RAISE(ABORT, 'this worker is too old: the ledger uses features that it lacks; upgrade it, or run redrive check with the newest release to list them');
-END;
 
 CREATE TABLE worker_minute (
   minute    INTEGER NOT NULL,

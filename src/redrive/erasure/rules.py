@@ -69,7 +69,7 @@ _EXEMPT_TABLES: Final = {
     "job_occurrence version_schema",
     "totals of all tenants": "rejection handler_period worker_minute",
     "only hashes, numbers and times": "order_turn order_wakeup foreign_task retention_span parked_flow parking_wakeup",
-    "the state of the ledger and its workers": "ledger schema_migration retention maintenance worker ledger_time purging",
+    "the ledger's and workers' state": "ledger schema_migration retention maintenance worker ledger_time purging",
 }
 
 RULES: Final[dict[str, ErasureStep | str]] = {
