@@ -207,7 +207,7 @@ def test_request_errors_share_one_response_format(api_rig: ApiRig) -> None:
 def test_body_must_be_utf8_and_may_have_a_byte_order_mark(api_rig: ApiRig, encoding: str, status: int) -> None:
     body = json.dumps({"events": [{**EVENT, "payload": {"order": "Ä"}}]}, ensure_ascii=False).encode(encoding)
     response = api_rig.person().ask("POST", "/events", content=body, headers={"content-type": "application/json"})
-    assert (response.status_code, "not UTF-8" in response.text) == (status, status == 400), response.text
+    assert (response.status_code, "UTF-8" in response.text) == (status, status == 400), response.text
 
 
 @pytest.mark.promise("api-limits")

@@ -48,11 +48,14 @@ def test_unfinished_work_of_0_7_0_completes(
             assert [blocker.severity for blocker in old_dead_letters] == ["warning"]
             assert [erasure.tenant for erasure in app.erasures.unfinished()] == ["umbrella"]
             edited = shop["build"]({**shop["NOTES"], "holds": False}, clock=clock)[0]
-            with edited, pytest.raises(ConfigError, match="legal_hold"):
-                edited.sweeps.run("notes")
+            with edited:
+                with pytest.raises(ConfigError, match="redrive sweep install"):
+                    edited.sweeps.run("notes")
+                app.sweeps.install()
+                with pytest.raises(ConfigError, match="legal_hold"):
+                    edited.sweeps.run("notes")
 
             # Use the archive before a worker runs, because it expires by the database's own clock.
-            app.sweeps.install()
             app.sweeps.erase("globex", table="note", key={"id": 4}, reason="ticket 4")
             assert app.sweeps.restore(shop["SWEEP"], tenant="globex", reason="mistake").restored == 1
 

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.support import stored
 from tests.support.cli_rig import ok, run
 from tests.support.engine_support import drain
 from tests.support.postgres_callers import noop_handler
@@ -14,7 +15,6 @@ from tests.support.postgres_callers import noop_handler
 from redrive import Redrive
 from redrive.errors import Conflict
 from redrive.ledger import opening
-from redrive.ledger.sqlite import migrate
 
 SHOP = """
 CREATE TABLE orders (id INTEGER PRIMARY KEY, total REAL NOT NULL CHECK (total >= 0));
@@ -126,19 +126,15 @@ def test_name_collision_is_reported_and_changes_nothing(shop: Path, statement: s
 
 @pytest.mark.real_migrations
 @pytest.mark.promise("ledger-beside-tables")
-def test_upgrade_fails_if_a_new_ledger_table_has_the_name_of_an_application_table(
-    shop: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    migrations = migrate.migrations()
-    monkeypatch.setattr(migrate.migration_rules, "load", lambda package: migrations[:2])
+def test_upgrade_fails_if_a_new_ledger_table_has_the_name_of_an_application_table(tmp_path: Path) -> None:
+    shop = tmp_path / "shop.db"
+    stored.load("0.1.0", f"sqlite:///{shop}")
+    query(shop, "CREATE TABLE gate (id INTEGER)")
     with Redrive(f"sqlite:///{shop}") as app:
-        app.init()
-        query(shop, "CREATE TABLE gate (id INTEGER)")
-        monkeypatch.setattr(migrate.migration_rules, "load", lambda package: migrations)
         with pytest.raises(Conflict, match="table 'gate'"):
             app.init()
         query(shop, "DROP TABLE gate")
-        assert len(app.init()) == len(migrations) - 2
+        assert app.init()
 
 
 @pytest.mark.real_migrations

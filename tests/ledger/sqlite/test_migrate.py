@@ -20,7 +20,8 @@ from redrive.ledger.sqlite.tx import RawTx
 
 pytestmark = [pytest.mark.real_migrations, pytest.mark.critical]
 
-FIRST = migrate.migrations()[0]
+FIRST = SchemaMigration(1, "ledger", migrate.migrations()[0].text + "ALTER TABLE clock RENAME TO ledger_time;\n")
+"""The smallest schema that the current code can open."""
 ADDING = SchemaMigration(2, "adding", "-- A step that only adds.\nCREATE TABLE added (a INTEGER) STRICT;\n")
 BREAKING = SchemaMigration(2, "breaking", "-- breaking\nCREATE TABLE broken (a INTEGER) STRICT;\n")
 CONTRACT = SchemaMigration(3, "contract", "-- breaking\nDROP TABLE added;\n")
