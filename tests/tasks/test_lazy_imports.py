@@ -169,6 +169,12 @@ def test_worker_refuses_to_start_if_a_module_of_the_application_fails(project, s
     assert "hunter2" not in str(caught.value)
 
 
+def test_worker_refuses_to_start_if_a_module_of_the_application_is_missing(project):
+    project({"lz_core.py": CORE + "lazy import lz_parts.adit", "lz_parts/__init__.py": "", "lz_parts/audit.py": AUDIT})
+    with pytest.raises(ConfigError, match=r"needs the module 'lz_parts\.adit'"):
+        load("lz_core").run(burst=True)
+
+
 def test_optional_and_type_only_imports_do_not_stop_a_worker(project):
     project({"lz_gpu.py": "raise OSError('no driver')"}, "site-packages")
     optional = "lazy import lz_absent, lz_gpu\nlazy from _typeshed import StrPath\nlazy from lz_core import Stub\n"

@@ -4,8 +4,8 @@ The application consists of the top-level packages outside the standard library 
 installed distributions that require redrive or have a module that the caller names. The lazy imports within other
 packages, including redrive, stay lazy.
 
-Only an import shows whether a module registers anything. A module that does not exist, or a library that fails, is
-optional. If the application's own module fails, its registrations may be incomplete, so that is an error.
+Only an import shows whether a module registers anything. A library that is missing or fails is optional. If the
+application's own module is missing or fails, its registrations may be incomplete, so that is an error.
 """
 
 import os
@@ -116,7 +116,9 @@ def _import(name: str) -> None:
 
 
 def _is_application_failure(exc: BaseException, packages: set[str]) -> bool:
-    """Return whether an import stopped partway through the application's code."""
+    """Return whether an import missed one of the application's modules, or stopped partway through its code."""
+    if isinstance(exc, ModuleNotFoundError) and _package(exc.name or "") in packages:
+        return True
     frames = (frame for frame, _ in traceback.walk_tb(exc.__traceback__) if frame.f_code.co_name == "<module>")
     interrupted = {_package(str(frame.f_globals.get("__name__"))) for frame in frames}
     return isinstance(exc, SyntaxError) or any(package in packages or _is_local(package) for package in interrupted)
