@@ -7,7 +7,7 @@ from pathlib import Path
 
 from redrive import Redrive
 from redrive.domain.delivery import Disposition
-from redrive.ledger.queries.search import DeliveryFilter
+from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.records import AttemptView, DeliveryView
 from redrive.testing.checker import check
 from redrive.testing.receiver import RecordedRequest, read_log

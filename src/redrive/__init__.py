@@ -51,10 +51,10 @@ lazy from redrive.runtime.backlog import BurstResult
 lazy from redrive.tasks.batch import Batch
 lazy from redrive.tasks.job import TaskJob
 lazy from redrive.tasks.task import Task
-lazy from redrive.webhooks.destinations import Destination
 lazy from redrive.webhooks.endpoint_template import EndpointTemplate
 lazy from redrive.webhooks.guard import AddressPolicy
 lazy from redrive.webhooks.handler import UnconfirmedDelivery
+lazy from redrive.webhooks.model import Destination
 lazy from redrive.webhooks.publish import Event
 lazy from redrive.webhooks.sender.request import Timeouts
 lazy from redrive.webhooks.settings import DestinationSettings, SigningSecret

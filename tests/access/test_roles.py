@@ -14,7 +14,7 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
 from redrive.domain.units import HOUR
 from redrive.errors import Forbidden, InvalidInput, NotFound, Unauthenticated
-from redrive.ledger.queries.filters import AuditFilter, DeadLetterFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, DeliveryFilter
 from redrive.operations.audit import Audit
 from redrive.operations.operator_api import Operations
 from redrive.operations.pausing import Pausing

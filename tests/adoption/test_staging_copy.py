@@ -16,7 +16,7 @@ from redrive import DestinationSettings, JobSpec, RedriveError, Unauthenticated
 from redrive.adoption.rules import RULES
 from redrive.domain.actor import Role
 from redrive.domain.ports import LaneDemand
-from redrive.ledger.queries.filters import DeadLetterFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.stats.duties import DutyKind
 from redrive.recovery.preview import Selection
 from redrive.recovery.resend import Resend

@@ -14,10 +14,10 @@ from redrive.bridge.broker import ReceivedMessage
 from redrive.bridge.letters import formats
 from redrive.bridge.letters.source import DeadLetterSource
 from redrive.bridge.letters.store import store
-from redrive.bridge.message import QueueMessage
 from redrive.bridge.settings import QueueSettings
 from redrive.contrib.celery.letters import store_results, to_dead_letter
 from redrive.contrib.celery.reports import TaskFailure, TaskRoute
+from redrive.domain.message import QueueMessage
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.ledger.statements import sql
 from redrive.recovery.preview import Selection

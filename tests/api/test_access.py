@@ -20,7 +20,8 @@ from tests.support.wording import mentions
 from redrive import Redrive
 from redrive.api import Api
 from redrive.api.application import beside
-from redrive.api.router import ApiRoute, routes
+from redrive.api.route import ApiRoute
+from redrive.api.router import routes
 from redrive.console import Console
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind

@@ -23,7 +23,7 @@ from redrive.console import Console
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind, Limit
 from redrive.errors import LedgerError
-from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.portal import Portal
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection

@@ -14,7 +14,7 @@ from redrive.bridge.broker import ReceivedMessage
 from redrive.bridge.letters import formats
 from redrive.bridge.letters.source import DeadLetterSource
 from redrive.bridge.letters.store import store
-from redrive.bridge.message import QueueMessage
+from redrive.domain.message import QueueMessage
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx

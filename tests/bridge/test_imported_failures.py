@@ -18,7 +18,6 @@ from redrive.bridge.letters import formats
 from redrive.bridge.letters.silent_tasks import reopen_silent_tasks
 from redrive.bridge.letters.source import DeadLetterSource
 from redrive.bridge.letters.store import store
-from redrive.bridge.message import QueueMessage, decode
 from redrive.bridge.settings import QueueSettings
 from redrive.contrib.celery import FailedTask, capture
 from redrive.contrib.celery.letters import store_results, to_dead_letter
@@ -27,6 +26,7 @@ from redrive.domain.actor import Actor, Role
 from redrive.domain.celery_message import CAPTURED_VERSION
 from redrive.domain.gates import Rate
 from redrive.domain.identity import to_text
+from redrive.domain.message import QueueMessage, decode
 from redrive.domain.message_copy import COPY_VERSION
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.errors import ConfigError, Conflict, Forbidden, PayloadInvalid

@@ -13,9 +13,9 @@ from redrive.bridge.broker import ReceivedMessage
 from redrive.bridge.letters import formats
 from redrive.bridge.letters.source import DeadLetterSource
 from redrive.bridge.letters.store import store
-from redrive.bridge.message import QueueMessage
 from redrive.bridge.settings import parse_queues
 from redrive.domain.gates import Rate
+from redrive.domain.message import QueueMessage
 from redrive.domain.outcome import Outcome
 from redrive.domain.release import ReplayProgress, releasable_count
 from redrive.domain.units import DAY, MINUTE, SECOND

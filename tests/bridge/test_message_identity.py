@@ -11,7 +11,7 @@ from tests.support.source_rig import FIXTURES, Source
 
 from redrive import Permanent, Redrive
 from redrive.bridge.broker import OutgoingMessage
-from redrive.bridge.message import QueueMessage
+from redrive.domain.message import QueueMessage
 from redrive.testing import Clock
 
 pytestmark = pytest.mark.slow

@@ -19,7 +19,7 @@ from tests.support.waiting import until
 
 from redrive import Redrive
 from redrive.bridge.adapters.sqs import SqsAdapter
-from redrive.bridge.message import QueueMessage
+from redrive.domain.message import QueueMessage
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.recovery.preview import Selection
 

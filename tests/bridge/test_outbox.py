@@ -18,8 +18,8 @@ from tests.support.services.process import free_port
 from tests.support.waiting import until
 
 from redrive import JobSpec, Redrive
-from redrive.bridge.message import ID_HEADER
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.message import ID_HEADER
 from redrive.errors import Conflict, InvalidInput, TooMuchWaiting
 
 pytestmark = pytest.mark.slow

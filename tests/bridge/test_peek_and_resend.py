@@ -32,9 +32,9 @@ from tests.support.waiting import until
 from redrive import Redrive
 from redrive.bridge.adapters import sqs_dead_letters
 from redrive.bridge.broker import OutgoingMessage
-from redrive.bridge.message import QueueMessage
 from redrive.console import Console
 from redrive.domain.actor import Role
+from redrive.domain.message import QueueMessage
 from redrive.recovery.resend import Resend
 
 pytestmark = pytest.mark.slow

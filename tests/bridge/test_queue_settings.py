@@ -12,9 +12,9 @@ from tests.support.policies import full_policy
 
 from redrive import Redrive
 from redrive.bridge.adapters import open_broker
-from redrive.bridge.message import QueueMessage, TypedHeader, decode, encode
 from redrive.bridge.settings import parse_queues
 from redrive.domain.handlers import runs_user_code
+from redrive.domain.message import QueueMessage, TypedHeader, decode, encode
 from redrive.errors import ConfigError, PayloadInvalid, PayloadTooLarge, UnknownHandler
 
 RABBIT = {"kind": "rabbitmq", "url": "amqp://shop:hunter2@127.0.0.1:1"}

@@ -25,11 +25,11 @@ from redrive.bridge.letters.evidence import ConsumerFailure
 from redrive.bridge.letters.formats import BrokerDeadLetter
 from redrive.bridge.letters.results import TaskCompletion, close_completed_jobs, store_results
 from redrive.bridge.letters.source import DeadLetterSource
-from redrive.bridge.message import QueueMessage, decode
 from redrive.bridge.settings import QueueSettings
 from redrive.console import Console
 from redrive.domain.actor import Role
 from redrive.domain.gates import Rate
+from redrive.domain.message import QueueMessage, decode
 from redrive.domain.outcome import Category
 from redrive.domain.selectors import without_none
 from redrive.domain.task_identity import fingerprint

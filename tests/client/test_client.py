@@ -24,7 +24,7 @@ from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.identity import UNIQUE
 from redrive.domain.policy import JOBS, policy_table
 from redrive.errors import Conflict, Forbidden, LedgerUnavailable, NotFound, Unauthenticated
-from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.records import Count
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection

@@ -19,7 +19,7 @@ from redrive.domain.recovery_rules import RecoveryRules
 from redrive.errors import ConfigError
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.webhooks.guard import AddressPolicy
-from redrive.webhooks.sender import Proxy
+from redrive.webhooks.sender.request import Proxy
 from redrive.worker.settings import WorkerSettings
 
 # One value for each layer, as text and as the setting it becomes. All differ from each other and the default.

@@ -25,7 +25,7 @@ from redrive.console.application import ACTIONS, PAGES
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import Outcome
-from redrive.ledger.queries.filters import DeadLetterFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.recovery.preview import Selection
 
 

@@ -32,7 +32,7 @@ from tests.support.wording import mentions
 
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind, Rate
-from redrive.ledger.queries.filters import DeadLetterFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
 from redrive.webhooks.settings import SigningSecret

@@ -45,7 +45,7 @@ from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.policy import OnUnknown
 from redrive.domain.units import DAY
 from redrive.errors import LedgerUnavailable
-from redrive.ledger.queries.filters import DeadLetterFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.recovery.plans import Plans
 from redrive.recovery.preview import Selection
 from redrive.webhooks.settings import SigningSecret

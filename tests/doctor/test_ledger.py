@@ -17,7 +17,7 @@ from redrive.doctor.rules import ADVICE, Rule
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.units import HOUR, SECOND
-from redrive.ledger.queries.filters import DeadLetterFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.recovery.plans import Plans
 from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases

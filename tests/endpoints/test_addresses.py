@@ -21,7 +21,8 @@ from redrive.webhooks import endpoint_addresses
 from redrive.webhooks.catalog import DestinationCache
 from redrive.webhooks.compiled import PER_REQUEST_HEADERS
 from redrive.webhooks.observation import Fault
-from redrive.webhooks.sender import Sender, dial, resolver
+from redrive.webhooks.sender import dial, resolver
+from redrive.webhooks.sender.sender import Sender
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("endpoint-addresses")]
 

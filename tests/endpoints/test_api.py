@@ -33,7 +33,7 @@ from redrive.console.server import AsgiServer
 from redrive.domain.actor import Actor, Role
 from redrive.domain.selectors import without_none
 from redrive.endpoints.service import Endpoints
-from redrive.ledger.queries.filters import AuditFilter
+from redrive.ledger.queries.criteria import AuditFilter
 from redrive.webhooks.secrets import SecretUnavailable
 
 CATALOG = {"order.paid": {"description": "An order was paid.", "example": {"order": 0}}, "order.refunded": {}}

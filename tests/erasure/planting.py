@@ -22,7 +22,7 @@ from redrive.contrib.celery.reports import TaskFailure, TaskRoute
 from redrive.contrib.celery.writer import ReportWriter
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind
-from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.stats.duties import DutyKind
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.recovery.preview import Selection

@@ -14,7 +14,7 @@ from redrive import DestinationSettings, Permanent, Policy, Retry
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
-from redrive.ledger.queries.filters import DeadLetterFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.stats import attempt_history
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.recovery.preview import Selection

@@ -19,7 +19,7 @@ from redrive import Context, Permanent, Policy, Redrive, Retry
 from redrive.domain.gates import Gate
 from redrive.errors import LedgerReadOnly
 from redrive.ledger import opening
-from redrive.ledger.queries.filters import DeliveryFilter
+from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.transfer.copy import copy_ledger
 from redrive.testing import Clock
 from redrive.webhooks.settings import DestinationSettings

@@ -31,7 +31,7 @@ from redrive.ledger.integrity.verify import verify
 from redrive.ledger.lifecycle import dead_letter_log
 from redrive.ledger.queries import search, timeline
 from redrive.ledger.queries.ambiguity import effect_of
-from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.records import Count
 from redrive.ledger.stats import in_doubt
 from redrive.operations.operator_api import Operations

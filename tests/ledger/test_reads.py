@@ -36,10 +36,10 @@ from redrive.domain.identity import delivery_id, from_text, to_text
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.units import HOUR, SECOND
 from redrive.errors import InvalidInput, NotFound
-from redrive.ledger.integrity.verify import repair_clock
+from redrive.ledger.integrity.clock_repair import repair_clock
 from redrive.ledger.queries import builder, search, timeline
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.queries.schema import compile_statement
-from redrive.ledger.queries.search import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.records import (
     Count,
     DeadLetterView,

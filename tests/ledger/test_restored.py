@@ -27,7 +27,7 @@ from redrive.domain.policy import JOBS
 from redrive.domain.ports import LaneDemand, Unregistered
 from redrive.domain.results import JobProgress, encode_result
 from redrive.errors import Conflict, EnvironmentMismatch, LedgerVersion
-from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.recovery import bulk
 from redrive.recovery.preview import Selection
 from redrive.runtime.job_control import LedgerJobControl

@@ -38,7 +38,8 @@ from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.errors import Conflict, InvalidInput, LedgerCorrupt
 from redrive.ledger.integrity import verify as verify_module
-from redrive.ledger.integrity.verify import IntegrityReport, repair_clock, verify
+from redrive.ledger.integrity.clock_repair import repair_clock
+from redrive.ledger.integrity.verify import IntegrityReport, verify
 from redrive.ledger.limits import gates
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.opening import open_ledger

@@ -25,11 +25,13 @@ from redrive.domain.policy import WEBHOOKS
 from redrive.domain.units import DAY, HOUR, SECOND
 from redrive.errors import EnvironmentMismatch, InvalidInput, RedriveError
 from redrive.ledger.integrity.audit_chain import Checkpoint, TamperingKind, read_checkpoints
+from redrive.ledger.queries.criteria import AuditFilter
 from redrive.ledger.records import format_span
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import GENESIS, append_audit, audit_digest
 from redrive.ledger.tx import Tx
-from redrive.operations.audit import Audit, AuditChange, AuditFilter, csv_lines
+from redrive.operations.audit import Audit, csv_lines
+from redrive.operations.audit_descriptions import AuditChange
 
 ANN = Actor("ann@example.com", Role.ADMIN, "cli")
 Run = Callable[..., int]

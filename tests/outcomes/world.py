@@ -15,7 +15,7 @@ from tests.outcomes.simulated_time import ignore_other_processes
 from redrive import AddressPolicy, Redrive
 from redrive.recovery.preview import Selection
 from redrive.webhooks.observation import Response
-from redrive.webhooks.sender import Sender
+from redrive.webhooks.sender.sender import Sender
 
 
 class Receivers:

@@ -13,7 +13,7 @@ import pytest
 
 from redrive import DestinationSettings, Event, InvalidInput, JobSpec, Permanent, Redrive
 from redrive.domain.job_options import NO_OPTIONS
-from redrive.ledger.queries.filters import DeliveryFilter
+from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.producer.job_spec import prepare_job
 from redrive.producer.large_batch import LARGE_BATCH
 from redrive.testing import Sandbox

@@ -17,7 +17,7 @@ from tests.support.broker_rig import connect, new_queue, node_worker
 
 from redrive.bridge.broker import OutgoingMessage, QueueMissing
 from redrive.bridge.letters import formats
-from redrive.bridge.message import ID_HEADER, QueueMessage, TypedHeader, decode, encode
+from redrive.domain.message import ID_HEADER, QueueMessage, TypedHeader, decode, encode
 from redrive.queues.broker import check
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:.*BlockingConnection:DeprecationWarning")]

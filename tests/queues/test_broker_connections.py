@@ -19,7 +19,7 @@ from tests.support.services.brokers import RabbitServer, RedisServer
 from tests.support.services.process import free_port
 
 from redrive.bridge.broker import BrokerError
-from redrive.bridge.message import QueueMessage
+from redrive.domain.message import QueueMessage
 
 pytestmark = pytest.mark.slow
 

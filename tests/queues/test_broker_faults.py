@@ -25,8 +25,8 @@ from tests.support.waiting import until
 from redrive import ConfigError, Redrive, RedriveError
 from redrive.bridge.adapters import open_broker
 from redrive.bridge.broker import BrokerError
-from redrive.bridge.message import QueueMessage
 from redrive.bridge.settings import parse_queues
+from redrive.domain.message import QueueMessage
 from redrive.queues.broker import TicketBroker
 
 MESSAGE = QueueMessage(b"{}")

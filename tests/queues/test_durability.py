@@ -11,8 +11,8 @@ from tests.support.services.brokers import RabbitServer, RedisServer
 
 from redrive import Redrive
 from redrive.bridge import health
-from redrive.bridge.message import QueueMessage
 from redrive.bridge.settings import parse_queues
+from redrive.domain.message import QueueMessage
 
 
 def states(table: dict[str, object]) -> list[str]:

@@ -33,7 +33,7 @@ from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.limits import gates
-from redrive.ledger.queries.filters import DeliveryFilter
+from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.statements import sql
 from redrive.operations.limits import Limits
 from redrive.operations.operator_api import Operations

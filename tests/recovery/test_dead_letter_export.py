@@ -14,9 +14,9 @@ from tests.support.cli_rig import ok, run
 from tests.support.reads_support import REFUSED, LedgerHarness, opened
 
 from redrive import Redrive
-from redrive.bridge.message import CONTENT_TYPE, QueueMessage, TypedHeader, decode, encode
 from redrive.console import Console
 from redrive.domain.actor import Actor, Role
+from redrive.domain.message import CONTENT_TYPE, QueueMessage, TypedHeader, decode, encode
 from redrive.errors import Forbidden, LedgerUnavailable
 from redrive.recovery import export
 

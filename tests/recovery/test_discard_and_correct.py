@@ -21,11 +21,11 @@ from redrive.domain.outcome import Outcome
 from redrive.domain.units import SECOND
 from redrive.errors import Conflict, Forbidden, NotFound
 from redrive.ledger.integrity.verify import verify
-from redrive.ledger.queries.filters import DeadLetterFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.ledger.stats.replay_scan import Scanner
 from redrive.operations.operator_api import Operations
 from redrive.recovery import steps
 from redrive.recovery.dead_letters import DeadLetters, close_dead_letters
-from redrive.recovery.obstacles import Scanner
 from redrive.recovery.plans import Pacing, Plans
 from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases

@@ -48,7 +48,7 @@ from redrive.errors import Conflict, InvalidInput
 from redrive.insight.why import Insight
 from redrive.ledger.lifecycle.close import close_held
 from redrive.ledger.maintenance.purge import purge
-from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.tx import Tx

@@ -28,7 +28,7 @@ from redrive.domain.release import ReplayState
 from redrive.domain.units import HOUR, SECOND, Microseconds
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.insight.why import Insight
-from redrive.ledger.queries.filters import DeadLetterFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import append_audit
 from redrive.operations.operator_api import Operations

@@ -21,7 +21,7 @@ from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.identity import to_text
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.units import HOUR, SECOND
-from redrive.ledger.queries.filters import DeliveryFilter
+from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.operations import history
 from redrive.operations.history import MAX_ENTRIES, History
 from redrive.operations.limits import Limits

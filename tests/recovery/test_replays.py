@@ -46,7 +46,7 @@ from redrive.domain.units import DAY, HOUR, SECOND
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound
 from redrive.insight.why import Insight
 from redrive.ledger.maintenance.purge import purge
-from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.sqlite.statements import parse_numbered_sql
 from redrive.ledger.statements import load_statements, prefer_index_scans, sql, strip_comments
 from redrive.ledger.tables.retention import RetentionRules

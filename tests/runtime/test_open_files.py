@@ -10,7 +10,7 @@ from tests.support.scripted_server import ReadRequest, ScriptedServer, Send
 PROGRAM = """
 import asyncio, os, resource, sys
 from redrive.runtime import handlers, open_files
-from redrive.webhooks.sender import HttpEndpoint, Request
+from redrive.webhooks.sender.request import HttpEndpoint, Request
 from redrive.worker.settings import WorkerSettings
 
 async def main(port, application_files, options):

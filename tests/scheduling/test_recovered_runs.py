@@ -8,7 +8,7 @@ import pytest
 from tests.support.copies import copy_of
 
 from redrive import Permanent, Redrive
-from redrive.ledger.queries.filters import DeliveryFilter
+from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.testing.clock import Clock
 
 LONGEST_NAME = "b" * 190 + " " + "b" * 9

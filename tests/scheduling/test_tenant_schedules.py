@@ -28,7 +28,7 @@ from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, UnknownH
 from redrive.insight.missing_handlers import check_handlers
 from redrive.ledger.integrity.clock_repair import repair_clock
 from redrive.ledger.integrity.verify import verify
-from redrive.ledger.queries.filters import DeliveryFilter
+from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.tables import tenant_schedules
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.runtime.periodic import create_scheduler

@@ -7,7 +7,7 @@ from tests.support.api_rig import ApiRig, ApiUser
 from tests.support.console_rig import BUSY, OK
 
 from redrive import JobSpec
-from redrive.api.router import ApiRoute
+from redrive.api.route import ApiRoute
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.policy import JOBS, policy_table

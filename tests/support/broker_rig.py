@@ -18,8 +18,8 @@ from tests.support.services.needs import required
 
 from redrive.bridge.adapters import open_broker
 from redrive.bridge.broker import OutgoingMessage, ReceivedMessage
-from redrive.bridge.message import QueueMessage
 from redrive.bridge.settings import parse_queues
+from redrive.domain.message import QueueMessage
 from redrive.runtime.runner import loop_factory
 
 NODE = Path(__file__).parent / "node"

@@ -5,9 +5,9 @@ import socket
 from collections.abc import Iterable
 
 from redrive.webhooks.observation import Observation
-from redrive.webhooks.sender import HttpEndpoint, IPAddress, Request
 from redrive.webhooks.sender.pool import Pools
 from redrive.webhooks.sender.protocol import SenderConnection
+from redrive.webhooks.sender.request import HttpEndpoint, IPAddress, Request
 
 
 def allow(address: IPAddress) -> str | None:

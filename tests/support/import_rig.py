@@ -16,7 +16,7 @@ from tests.support.cli_rig import ok, spawn, wait_for_exit
 from tests.support.waiting import until
 
 from redrive import Redrive
-from redrive.bridge.message import decode
+from redrive.domain.message import decode
 
 REPLAY = ("replay", "--destination", "orders", "--reason", "fixed", "--yes", "--rate", "100/s", "-o", "json")
 TIMEOUT_S = 180

@@ -11,9 +11,9 @@ from redrive.bridge.broker import ReceivedMessage
 from redrive.bridge.letters import formats
 from redrive.bridge.letters.source import DeadLetterSource
 from redrive.bridge.letters.store import store
-from redrive.bridge.message import QueueMessage, decode
 from redrive.domain.gates import Rate
 from redrive.domain.identity import to_text
+from redrive.domain.message import QueueMessage, decode
 from redrive.domain.message_copy import COPY_VERSION
 from redrive.domain.outcome import Outcome
 from redrive.domain.units import MINUTE, SECOND

@@ -11,8 +11,9 @@ import uvloop
 from tests.support.waiting import until_async
 
 from redrive.webhooks.observation import Fault, Observation, Phase, Response, TransportFailure
-from redrive.webhooks.sender import HttpEndpoint, IPAddress, Proxy, Request, Sender, Timeouts, Tls
 from redrive.webhooks.sender.pool import DEADLINE_CHECK_INTERVAL_S
+from redrive.webhooks.sender.request import HttpEndpoint, IPAddress, Proxy, Request, Timeouts, Tls
+from redrive.webhooks.sender.sender import Sender
 
 Run = Callable[[Coroutine[Any, Any, Any]], Any]
 

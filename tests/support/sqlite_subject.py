@@ -39,7 +39,8 @@ from redrive.ledger.sqlite import enqueue
 from redrive.ledger.sqlite.clock import LedgerClock
 from redrive.ledger.sqlite.ledger import SqliteLedger
 from redrive.ledger.sqlite.statements import sql
-from redrive.ledger.sqlite.tx import RawTx, Row, Tx
+from redrive.ledger.sqlite.tx import RawTx
+from redrive.ledger.tx import Row, Tx
 
 ENVIRONMENT = "test"
 

@@ -20,7 +20,7 @@ from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.policy import JOBS
-from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.statements import sql
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection

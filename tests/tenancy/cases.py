@@ -12,7 +12,7 @@ from redrive.api.derived import SERVICES
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.errors import RedriveError
-from redrive.ledger.queries.filters import AuditFilter, DeadLetterFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, DeliveryFilter
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.recovery.preview import Selection
 from redrive.recovery.resend import Resend

@@ -11,7 +11,7 @@ from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind, Limit
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound
-from redrive.ledger.queries.filters import DeadLetterFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.recovery.preview import Selection
 from redrive.webhooks.settings import SigningSecret
 

@@ -28,7 +28,7 @@ from redrive.domain.policy import JOBS
 from redrive.domain.selectors import without_none
 from redrive.endpoints.service import Endpoints
 from redrive.errors import Forbidden, InvalidInput, NotFound, Unauthenticated
-from redrive.ledger.queries.filters import AuditFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import AuditFilter, DeliveryFilter
 
 pytestmark = pytest.mark.promise("tenant-scope", "customer-role")
 ACME = frozenset({"acme"})

@@ -15,7 +15,8 @@ from redrive.errors import InvalidInput, LedgerUnavailable
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations as destinations_table
 from redrive.ledger.tx import Params, Row, Tx
-from redrive.webhooks.catalog import CACHE_TTL_S, DestinationCache
+from redrive.webhooks.catalog import DestinationCache
+from redrive.webhooks.compiled import CACHE_TTL_S
 from redrive.webhooks.destinations import Destinations
 from redrive.webhooks.model import count_destinations
 

@@ -19,8 +19,10 @@ from redrive.client import Client
 from redrive.errors import LedgerUnavailable, Unauthenticated
 from redrive.webhooks.endpoint_addresses import InternalHosts
 from redrive.webhooks.secrets import SecretUnavailable
-from redrive.webhooks.sender import HttpEndpoint, Proxy, Request, Sender, dial
+from redrive.webhooks.sender import dial
+from redrive.webhooks.sender.request import HttpEndpoint, Proxy, Request
 from redrive.webhooks.sender.resolver import SystemResolver
+from redrive.webhooks.sender.sender import Sender
 
 pytestmark = pytest.mark.slow
 on_sqlite = pytest.mark.parametrize("saas", ["sqlite"], indirect=True)

@@ -28,7 +28,7 @@ from tests.support.waiting import until_async
 
 from redrive import UNIQUE, Conflict, InvalidInput
 from redrive.errors import ForbiddenAddress, NotFound, PayloadInvalid, PayloadTooLarge
-from redrive.webhooks.catalog import CACHE_TTL_S
+from redrive.webhooks.compiled import CACHE_TTL_S
 from redrive.webhooks.publish import Event
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 

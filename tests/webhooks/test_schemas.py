@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from redrive.domain.payload import MAX_LOCATION
+from redrive.domain.payload import MAX_LOCATION, MAX_SCHEMA_BYTES
 from redrive.errors import InvalidInput
-from redrive.webhooks.schemas import MAX_SCHEMA_BYTES, Schemas
+from redrive.webhooks.schemas import Schemas
 
 ORDER: dict[str, Any] = {
     "$schema": "https://json-schema.org/draft/2020-12/schema",

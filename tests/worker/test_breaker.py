@@ -36,7 +36,7 @@ from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import Gate, GateKind
 from redrive.insight.why import Insight
 from redrive.ledger.limits import gates
-from redrive.webhooks.sender import Sender
+from redrive.webhooks.sender.sender import Sender
 from redrive.worker.settings import WorkerSettings
 
 RULES = BreakerRules(volume=5, open_us=300 * MS, open_most_us=300 * MS)

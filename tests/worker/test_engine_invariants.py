@@ -36,10 +36,10 @@ from redrive.domain.outcome import DELIVERED, INTERRUPTED, OWN_FAULT, Outcome
 from redrive.domain.policy import OnUnknown
 from redrive.domain.ports import LeaseGuard
 from redrive.errors import LedgerBusy
-from redrive.webhooks.catalog import CompiledDestination
+from redrive.webhooks.compiled import CompiledDestination
 from redrive.webhooks.handler import UnconfirmedDelivery
 from redrive.webhooks.secrets import SecretUnavailable
-from redrive.webhooks.sender import Timeouts
+from redrive.webhooks.sender.request import Timeouts
 from redrive.worker.closer import OutcomeWriter
 from redrive.worker.engine import Worker
 from redrive.worker.heartbeat import lease_clock
@@ -333,7 +333,7 @@ def test_webhook_still_connecting_at_shutdown_uses_no_attempt(tmp_path: Path, mo
         connecting.set()
         await asyncio.sleep(NEVER_S)
 
-    monkeypatch.setattr("redrive.webhooks.sender.Sender.send", hanging_send)
+    monkeypatch.setattr("redrive.webhooks.sender.sender.Sender.send", hanging_send)
     with rig(tmp_path) as (app, receiver):
         app.destinations.add("a", settings(receiver.url("/a"), secrets=()))
         delivery_id = app.publish("order.paid", {}, event_id=1).deliveries[0]

@@ -39,7 +39,7 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.domain.policy import JOBS
 from redrive.domain.ports import RenewalResult, Withdrawn
 from redrive.errors import LedgerUnavailable
-from redrive.webhooks.sender import Sender
+from redrive.webhooks.sender.sender import Sender
 from redrive.worker import jobs
 from redrive.worker.heartbeat import Heartbeat, HeldLease
 from redrive.worker.settings import WorkerSettings

@@ -27,7 +27,8 @@ from tests.support.worker_time import LeaseClock
 from redrive import Context, Policy, Redrive, Unknown
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import LedgerUnavailable
-from redrive.webhooks.catalog import CACHE_TTL_S, DestinationCache
+from redrive.webhooks.catalog import DestinationCache
+from redrive.webhooks.compiled import CACHE_TTL_S
 from redrive.worker import jobs
 from redrive.worker.settings import WorkerSettings
 

@@ -26,7 +26,8 @@ from redrive.process.threads import to_daemon_thread
 from redrive.webhooks.observation import Response
 from redrive.webhooks.outcomes import OutcomeTable
 from redrive.webhooks.secrets import SecretUnavailable
-from redrive.webhooks.sender import HttpEndpoint, Request, Sender, Timeouts
+from redrive.webhooks.sender.request import HttpEndpoint, Request, Timeouts
+from redrive.webhooks.sender.sender import Sender
 from redrive.worker.jobs import JobHandler
 from redrive.worker.outcomes import TIMED_OUT
 from redrive.worker.threads import Threads

@@ -24,7 +24,8 @@ from redrive.api.openapi import openapi
 from redrive.api.quota import Quota
 from redrive.api.requests import from_query
 from redrive.api.responses import TaggedResponse, serialize_response
-from redrive.api.router import API_PREFIX, ApiRoute, routes
+from redrive.api.route import ApiRoute
+from redrive.api.router import API_PREFIX, routes
 from redrive.auth.denials import DenialRecorder
 from redrive.auth.resolver import ResolveActor, is_same_origin, resolve_actor
 from redrive.domain.actor import Actor, Role

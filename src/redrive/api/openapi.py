@@ -8,7 +8,8 @@ from redrive.api import errors
 from redrive.api.descriptions import describe, describe_field
 from redrive.api.requests import RequestSchemas, object_schema
 from redrive.api.responses import ResponseSchemas
-from redrive.api.router import API_PREFIX, ApiRoute, routes
+from redrive.api.route import ApiRoute
+from redrive.api.router import API_PREFIX, routes
 
 _WIDTH: Final = 140
 _API_DESCRIPTION: Final = """Publish webhook events, enqueue jobs, replay dead letters and operate redrive over HTTP.

@@ -5,7 +5,7 @@ from typing import Final
 
 from redrive.api.derived import derived_routes
 from redrive.api.endpoints import endpoint_routes
-from redrive.api.route import ApiRoute as ApiRoute
+from redrive.api.route import ApiRoute
 from redrive.api.routes import (
     batches,
     bulk,

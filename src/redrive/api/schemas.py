@@ -10,7 +10,7 @@ from redrive.ledger.tables.audit import AuditEntry
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.operations.audit_descriptions import AuditChange
 from redrive.recovery.preview import PlanPreview
-from redrive.webhooks.destinations import Destination
+from redrive.webhooks.model import Destination
 from redrive.webhooks.probe import ProbeResult
 
 Of = Callable[[Any], dict[str, Any]]

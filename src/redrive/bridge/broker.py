@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, Protocol, runtime_checkable
 
-from redrive.bridge.message import QueueMessage
+from redrive.domain.message import QueueMessage
 from redrive.domain.outcome import Category, Outcome
 from redrive.domain.watch import QueueActivity, StallReason
 from redrive.errors import RedriveError

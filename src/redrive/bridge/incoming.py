@@ -12,13 +12,12 @@ from typing import Any, Final, NamedTuple
 from redrive.bridge import sns
 from redrive.bridge.broker import ReceivedMessage
 from redrive.bridge.duplicates import hash_metadata
-from redrive.bridge.message import ID_HEADER, QueueMessage, TypedHeader
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.envelope import RAW_BYTES, payload_hash
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.job_options import NO_OPTIONS
-from redrive.domain.message import CHECK_HEADER, encode_metadata, id_checksum
+from redrive.domain.message import CHECK_HEADER, ID_HEADER, QueueMessage, TypedHeader, encode_metadata, id_checksum
 from redrive.domain.ordering import Ordering
 from redrive.domain.payload import parse_json_bytes
 from redrive.domain.values import MAX_NAME

@@ -7,8 +7,8 @@ from datetime import datetime
 from decimal import Decimal
 from typing import Any, Final
 
-from redrive.bridge.message import ID_HEADER, QueueMessage, TypedHeader, encode
 from redrive.bridge.settings import QueueSettings
+from redrive.domain.message import ID_HEADER, QueueMessage, TypedHeader, encode
 from redrive.domain.payload import check_json_bytes
 from redrive.errors import PayloadInvalid, PayloadTooLarge
 

@@ -12,13 +12,12 @@ from redrive.bridge.adapters.failures import INVALID
 from redrive.bridge.broker import OutgoingMessage
 from redrive.bridge.letters.source import DeadLetterSource, check_body, copy_versions, is_importable
 from redrive.bridge.limits import check_message
-from redrive.bridge.message import QueueMessage, decode
 from redrive.bridge.sending import envelope_versions
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.delivery import Lease
 from redrive.domain.envelope import Decoders, Undecodable
 from redrive.domain.identity import to_text
-from redrive.domain.message import REPLAY_HEADER
+from redrive.domain.message import REPLAY_HEADER, QueueMessage, decode
 from redrive.domain.message_copy import COPY_VERSION
 from redrive.domain.origin import locate_origin
 from redrive.domain.outcome import CONFIRM_FAILED, Category, Outcome, OutcomeKind

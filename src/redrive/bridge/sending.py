@@ -6,11 +6,11 @@ from dataclasses import replace
 from typing import Any, Final
 
 from redrive.bridge.limits import check_message, is_sqs_group
-from redrive.bridge.message import CONTENT_TYPE, QueueMessage, decode, encode
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.celery_message import CAPTURED_VERSION
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
+from redrive.domain.message import CONTENT_TYPE, QueueMessage, decode, encode
 from redrive.domain.payload import canonical_json
 from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge
 

@@ -28,6 +28,7 @@ from redrive.cleanup.deletion.withdrawn_versions import find_withdrawal, reinsta
 from redrive.cleanup.outcomes import OutcomeTracker
 from redrive.cleanup.policies.omissions import SweepOmissions
 from redrive.cleanup.policies.policy import RetentionPolicy
+from redrive.cleanup.policies.scope import Scope
 from redrive.cleanup.reports import ledger_retention, listing, report
 from redrive.cleanup.reports.forecast import Forecast, forecast
 from redrive.cleanup.reports.monitor import Monitor
@@ -46,10 +47,8 @@ from redrive.cleanup.runs import confirmation
 from redrive.cleanup.runs.admission import Queue, admit_sweep, sweep_id
 from redrive.cleanup.runs.assessment import assess_sweep, find_exposed_tenants
 from redrive.cleanup.runs.cancellation import cancel_sweep, check_resumable, reopen_sweep
-from redrive.cleanup.runs.counting import TenantBacklog as TenantBacklog
-from redrive.cleanup.runs.counting import count_by_table, count_by_tenant, count_overdue
+from redrive.cleanup.runs.counting import TenantBacklog, count_by_table, count_by_tenant, count_overdue
 from redrive.cleanup.selection.impact import Impact
-from redrive.cleanup.selection.rows import Scope
 from redrive.cleanup.selection.target import LONG_LOCK_TIMEOUT_MS, SweptDatabase, SweptDatabases, translate_errors
 from redrive.cleanup.setup.backups import check_backups
 from redrive.cleanup.setup.lifecycle import Lifecycle

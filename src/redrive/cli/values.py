@@ -12,7 +12,6 @@ from redrive.domain.text import strip_bom
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, PayloadTooLarge
 from redrive.ledger import times
-from redrive.ledger.times import read_past as read_past
 lazy from redrive.cli.session import CliSession
 lazy from redrive.webhooks.publish import is_json_type
 

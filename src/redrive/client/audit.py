@@ -6,7 +6,7 @@ from typing import Any
 from redrive.client.operations import time_range_params
 from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService
-from redrive.ledger.queries.filters import AuditFilter
+from redrive.ledger.queries.criteria import AuditFilter
 from redrive.ledger.queries.search import Page
 from redrive.ledger.tables.audit import AuditEntry
 from redrive.operations.audit_descriptions import AuditChange

@@ -17,9 +17,10 @@ from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.policy import policy_table
 from redrive.domain.selectors import refuse_missing
 from redrive.domain.values import utc_us
-from redrive.webhooks.destinations import Destination, Destinations
+from redrive.webhooks.destinations import Destinations
 from redrive.webhooks.internal_settings import internal_settings
 from redrive.webhooks.masking import MaskedUrl, check_source, etag_of
+from redrive.webhooks.model import Destination
 from redrive.webhooks.observation import Fault, Phase, Response, TransportFailure
 from redrive.webhooks.settings import DEFAULT_ACKNOWLEDGE, DestinationSettings
 from redrive.worker.parent_tenant import require_tenant

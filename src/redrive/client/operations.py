@@ -16,8 +16,13 @@ from redrive.domain.identity import Key
 from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.limits.pauses import ActivePauses
-from redrive.ledger.queries.criteria import NO_DESTINATION, NO_DESTINATION_LABEL, PARAMETERS
-from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import (
+    NO_DESTINATION,
+    NO_DESTINATION_LABEL,
+    PARAMETERS,
+    DeadLetterFilter,
+    DeliveryFilter,
+)
 from redrive.ledger.queries.search import Page
 from redrive.ledger.records import (
     Count,

@@ -23,9 +23,9 @@ lazy from redrive.cleanup.checks.check import PolicyFinding
 lazy from redrive.cleanup.reports.forecast import Forecast
 lazy from redrive.cleanup.reports.report import ReceiptVerification, SweepView, TenantView
 lazy from redrive.cleanup.restores.restore import RestoreReport
+lazy from redrive.cleanup.runs.counting import TenantBacklog
 lazy from redrive.cleanup.selection.impact import Impact
 lazy from redrive.cleanup.setup.rehearsal import PolicyRehearsal
-lazy from redrive.cleanup.sweeps import TenantBacklog
 lazy from redrive.doctor.diagnosis import Diagnosis
 lazy from redrive.domain.recovery_rules import RecoveryRules
 lazy from redrive.insight.explanation import Explanation
@@ -35,7 +35,7 @@ lazy from redrive.insight.why import StatusExplanation
 lazy from redrive.ledger.lifecycle.expected_causes import ExpectedCause
 lazy from redrive.ledger.limits.gates import GateView
 lazy from redrive.ledger.limits.pauses import ActivePauses
-lazy from redrive.ledger.queries.filters import AuditFilter, DeadLetterFilter, DeliveryFilter
+lazy from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, DeliveryFilter
 lazy from redrive.ledger.queries.search import Page
 lazy from redrive.ledger.records import (
     AttemptView,
@@ -69,7 +69,7 @@ lazy from redrive.recovery.recovery_report import RecoveryPreview, RecoveryRepor
 lazy from redrive.recovery.releases import ReplayReasonCount
 lazy from redrive.recovery.resend import Resend
 lazy from redrive.scheduling.schedules import OccurrenceView, ScheduleView
-lazy from redrive.webhooks.destinations import Destination
+lazy from redrive.webhooks.model import Destination
 lazy from redrive.webhooks.probe import ProbeResult
 lazy from redrive.webhooks.publish import Event
 lazy from redrive.webhooks.removal import RemovalImpact

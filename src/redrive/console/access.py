@@ -10,10 +10,7 @@ from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
 from starlette.responses import Response
 
-from redrive.auth.browser import MAX_FORM_BYTES as MAX_FORM_BYTES
-from redrive.auth.browser import read_form as read_form
 from redrive.auth.browser import set_cookie
-from redrive.auth.browser import with_security_headers as with_security_headers
 from redrive.auth.denials import DenialRecorder
 from redrive.auth.resolver import ResolveActor, is_same_origin, resolve_actor
 from redrive.auth.tokens import SESSION_TTL_US

@@ -11,10 +11,11 @@ from starlette.routing import Route, Router
 from starlette.types import Receive, Scope, Send
 
 from redrive.alerts.health_url import HealthUrl
+from redrive.auth.browser import read_form, with_security_headers
 from redrive.auth.denials import DenialRecorder
 from redrive.auth.resolver import ResolveActor
 from redrive.console import error_page
-from redrive.console.access import TOKEN_FIELD, Access, read_form, with_security_headers
+from redrive.console.access import TOKEN_FIELD, Access
 from redrive.console.arguments import toggle_arguments
 from redrive.console.background_queries import BackgroundQueries
 from redrive.console.metrics import MetricsEndpoint

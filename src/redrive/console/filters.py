@@ -10,9 +10,14 @@ from redrive.console.search_syntax import parse_whole_number
 from redrive.domain.selectors import refuse_missing, without_none
 from redrive.domain.spelling import closest_name
 from redrive.errors import InvalidInput
-from redrive.ledger.queries.criteria import NO_DESTINATION, PARAMETERS, Parameter
-from redrive.ledger.queries.criteria import NO_DESTINATION_LABEL as NO_DESTINATION_LABEL
-from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import (
+    NO_DESTINATION,
+    NO_DESTINATION_LABEL,
+    PARAMETERS,
+    DeadLetterFilter,
+    DeliveryFilter,
+    Parameter,
+)
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import format_iso, read_past
 

@@ -12,8 +12,8 @@ from redrive.domain.actor import is_unrestricted_actor
 from redrive.domain.delivery import Disposition, HoldReason
 from redrive.ledger.base import Ledger
 from redrive.ledger.queries import search, timeline
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.queries.error_groups import error_groups
-from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.queries.search import Page
 from redrive.ledger.records import Count, DeadLetterView, DeliveryView, ErrorGroup
 from redrive.ledger.statements import ledger_now

@@ -40,7 +40,8 @@ from redrive.ledger.stats.load import MAX_SCANNED, WINDOW_US, Live, Load, LoadMe
 from redrive.ledger.stats.throttled import free_capacities
 from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
-lazy from redrive.ledger.queries.search import DeadLetterFilter, count_dead
+lazy from redrive.ledger.queries.criteria import DeadLetterFilter
+lazy from redrive.ledger.queries.search import count_dead
 
 MAX_WINDOW_US: Final = 6 * 3_600_000_000
 """Retention period of statistics."""

@@ -17,7 +17,7 @@ from redrive.ledger.integrity.audit_chain import ChainReport, Checkpoint, checkp
 from redrive.ledger.limits import gate_names
 from redrive.ledger.limits.pauses import SYSTEM_ACTOR
 from redrive.ledger.queries import search
-from redrive.ledger.queries.filters import AuditFilter
+from redrive.ledger.queries.criteria import AuditFilter
 from redrive.ledger.queries.own_reasons import readable_entry
 from redrive.ledger.queries.search import Page
 from redrive.ledger.records import Count, Record
@@ -25,8 +25,6 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import AuditEntry, append_audit
 from redrive.ledger.tx import Tx
 from redrive.operations.audit_descriptions import REFUSED, AuditChange
-
-__all__ = ["Audit", "AuditChange", "AuditFilter", "ChainReport", "Checkpoint", "csv_lines"]
 
 _PAGE_SIZE: Final = 500
 _SCAN_LIMIT: Final = 10_000

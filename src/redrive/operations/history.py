@@ -13,7 +13,7 @@ from redrive.domain.plan_wording import plan_wording
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gate_names, gates
 from redrive.ledger.queries import search, timeline
-from redrive.ledger.queries.filters import AuditFilter, DeadLetterFilter
+from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter
 from redrive.ledger.queries.own_reasons import readable_entry
 from redrive.ledger.records import TimelineEntry
 from redrive.ledger.statements import sql

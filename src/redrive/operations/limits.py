@@ -22,7 +22,6 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 
-__all__ = ["GateView", "Limits"]
 _log = logging.getLogger("redrive")
 
 

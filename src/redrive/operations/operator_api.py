@@ -42,7 +42,8 @@ from redrive.ledger.tx import Tx
 from redrive.operations.arguments import read_arguments
 from redrive.operations.results import JobResult, read_result
 lazy from redrive.domain.recovery_rules import RecoveryRules
-lazy from redrive.ledger.integrity.verify import ClockRepair, IntegrityReport, repair_clock, verify
+lazy from redrive.ledger.integrity.clock_repair import ClockRepair, repair_clock
+lazy from redrive.ledger.integrity.verify import IntegrityReport, verify
 lazy from redrive.ledger.maintenance.purge import purge
 lazy from redrive.ledger.queries import search
 lazy from redrive.ledger.queries.error_groups import error_groups

@@ -17,12 +17,12 @@ from redrive.ledger.lifecycle.task_letters import close_duplicates, lock_queues
 from redrive.ledger.lifecycle.transitions import record_resent, record_transition
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.statements import sql
+from redrive.ledger.stats.replay_scan import ReleaseCandidate
 from redrive.ledger.tables import foreign_letters, message_copies, redrives
 from redrive.ledger.tables.message_copies import Original, PreparedCopy
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tables.resends import COPY_OF, RESEND
 from redrive.ledger.tx import Tx
-from redrive.recovery.obstacles import ReleaseCandidate
 
 
 def enqueue_copy(tx: Tx, now: int, ledger: Ledger, copy: PreparedCopy, kind: Succession = Succession.COPY) -> int:

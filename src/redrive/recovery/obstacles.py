@@ -18,8 +18,6 @@ from redrive.ledger.statements import sql
 from redrive.ledger.stats import backlog
 from redrive.ledger.stats.backlog import BacklogGroup, KeyQueue, ReplayKey
 from redrive.ledger.stats.load import WaitCondition
-from redrive.ledger.stats.replay_scan import ReleaseCandidate as ReleaseCandidate
-from redrive.ledger.stats.replay_scan import Scanner as Scanner
 from redrive.ledger.stats.replays import blocked_groups
 from redrive.ledger.tables.redrives import RedriveView, reserving_replays
 from redrive.ledger.tx import Tx

@@ -9,7 +9,7 @@ from itertools import islice
 from typing import Any, Final, Self
 
 from redrive.access import lookup
-from redrive.access.lookup import MAX_LISTED as MAX_LISTED
+from redrive.access.lookup import MAX_LISTED
 from redrive.domain.actor import Actor, can_access, is_unrestricted_actor, tenants_of
 from redrive.domain.delivery import DeadLetterState, Disposition
 from redrive.domain.effect import Ambiguity

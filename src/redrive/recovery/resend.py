@@ -11,6 +11,7 @@ from functools import cache
 from typing import Any, Final, NamedTuple
 
 from redrive.access import lookup
+from redrive.access.lookup import MAX_LISTED
 from redrive.domain.actor import can_access, event_types_of
 from redrive.domain.channels import listens_to
 from redrive.domain.delivery import Disposition
@@ -33,6 +34,7 @@ from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.queries.receipts import Receipts
 from redrive.ledger.records import DeliveryView
 from redrive.ledger.statements import sql
+from redrive.ledger.stats.replay_scan import ReleaseCandidate
 from redrive.ledger.tables import destinations, resends
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tables.redrives import RedriveView
@@ -40,9 +42,8 @@ from redrive.ledger.tables.resends import ResendItem, StoredEvent
 from redrive.ledger.tables.subscriptions import Subscriptions
 from redrive.ledger.tx import Tx
 from redrive.recovery.copy_order import sort_original_ids
-from redrive.recovery.obstacles import ReleaseCandidate
 from redrive.recovery.order_warnings import RESEND_WARNING
-from redrive.recovery.preview import MAX_LISTED, MAX_PLAN_SIZE, PlanPreview, PreviewGroup, selection_digest
+from redrive.recovery.preview import MAX_PLAN_SIZE, PlanPreview, PreviewGroup, selection_digest
 lazy from redrive.ledger.queries import events, search
 
 FILTERS: Final = ("tenant", "destination", "event_type", "event_id", "since", "until")

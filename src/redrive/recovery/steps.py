@@ -16,12 +16,12 @@ from redrive.ledger.lifecycle import halt as halting
 from redrive.ledger.lifecycle import reservations
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.stats import replays
+from redrive.ledger.stats.replay_scan import Scanner
 from redrive.ledger.tables import counters, redrives
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Tx
 from redrive.recovery.kinds.registry import kind_of
-from redrive.recovery.obstacles import Scanner
 from redrive.recovery.plans import audit_facts
 
 SYSTEM_ACTOR: Final = "redrive"

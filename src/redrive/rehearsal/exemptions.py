@@ -5,7 +5,7 @@ from redrive.domain.gates import inheriting_scopes
 from redrive.domain.handlers import WEBHOOK
 from redrive.ledger.limits import gates
 from redrive.rehearsal.names import administrator
-from redrive.webhooks.destinations import Destination
+from redrive.webhooks.model import Destination
 
 
 def set_exemption(app: Redrive, destination: Destination, reason: str, *, exempt: bool) -> None:

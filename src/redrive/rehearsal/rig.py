@@ -19,10 +19,12 @@ from redrive.rehearsal.processes import WorkerProcess
 from redrive.rehearsal.receiver import Behaviour, RehearsalReceiver, address_policy
 from redrive.rehearsal.report import require
 from redrive.rehearsal.worker import WorkerLaunch
-from redrive.webhooks.catalog import CACHE_TTL_S, FanOut
-from redrive.webhooks.destinations import Destination, Destinations
+from redrive.webhooks.catalog import FanOut
+from redrive.webhooks.compiled import CACHE_TTL_S
+from redrive.webhooks.destinations import Destinations
+from redrive.webhooks.model import Destination
 from redrive.webhooks.publish import Event, fan_out_callback, prepare_event
-from redrive.webhooks.sender import Timeouts
+from redrive.webhooks.sender.request import Timeouts
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 
 TIMEOUT_S: Final = 120.0

@@ -26,7 +26,7 @@ from redrive.rehearsal.receiver import address_policy
 from redrive.runtime.runner import run_loop
 from redrive.webhooks.catalog import DestinationCache
 from redrive.webhooks.handler import WebhookHandler
-from redrive.webhooks.sender import Sender
+from redrive.webhooks.sender.sender import Sender
 from redrive.worker.engine import Worker
 from redrive.worker.maintenance import Maintenance, MaintenanceTask
 from redrive.worker.settings import WorkerSettings

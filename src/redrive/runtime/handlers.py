@@ -16,7 +16,7 @@ from redrive.runtime.periodic import create_auto_disabler
 from redrive.runtime.task_defaults import stores_error_messages
 from redrive.webhooks.catalog import DestinationCache
 from redrive.webhooks.handler import WebhookHandler, wall_us
-from redrive.webhooks.sender import Sender
+from redrive.webhooks.sender.sender import Sender
 from redrive.worker.jobs import JobHandler
 from redrive.worker.middleware import with_middleware
 from redrive.worker.settings import WorkerSettings

@@ -23,7 +23,7 @@ from redrive.worker.failures import FailureStreak
 from redrive.worker.jobs import is_async
 from redrive.worker.middleware import name_of
 from redrive.worker.registration import run_unless_stopped
-lazy from redrive.ledger.queries.filters import DeadLetterFilter
+lazy from redrive.ledger.queries.criteria import DeadLetterFilter
 lazy from redrive.ledger.records import DeadLetterView
 lazy from redrive.runtime.application import Application
 

@@ -25,10 +25,10 @@ from redrive.runtime.task_defaults import register_built_in
 lazy from redrive.access.messages import require_message_permission
 lazy from redrive.bridge.letters.source import copy_versions, describe_queues
 lazy from redrive.bridge.limits import check_message, is_sqs_group
-lazy from redrive.bridge.message import CONTENT_TYPE
 lazy from redrive.bridge.properties import check_properties
 lazy from redrive.bridge.sending import admit_job, build_message, envelope_versions, group_of_sequence, with_message
 lazy from redrive.bridge.settings import QueueSettings, parse_queues
+lazy from redrive.domain.message import CONTENT_TYPE
 lazy from redrive.domain.message_copy import ConfiguredQueue
 lazy from redrive.ledger.records import DeliveryView
 

@@ -13,7 +13,7 @@ from redrive.domain.schedule import CatchUp, Overlap, Schedule
 from redrive.domain.timing import Cron, Every
 from redrive.domain.values import check_event_type, check_event_version, check_label, check_slug, duration_us
 from redrive.errors import InvalidInput
-from redrive.ledger.tables.schedule_timing import time_zone
+from redrive.ledger.times import time_zone
 
 _log = logging.getLogger("redrive.worker")
 

@@ -3,8 +3,6 @@
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from redrive.producer.job_spec import EnqueueOptions as EnqueueOptions
-
 _CELERY_ADVICE: Final = {
     "acks_late": "jobs are always acknowledged after they run",
     "autoretry_for": "use retry_on=; without it, every exception is retried",

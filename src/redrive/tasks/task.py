@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Any, Final, Self, Unpack, cast
 from redrive.domain.outcome import Category
 from redrive.domain.policy import Policy
 from redrive.errors import InvalidInput, PayloadInvalid
-from redrive.producer.job_spec import JobSpec
+from redrive.producer.job_spec import EnqueueOptions, JobSpec
 from redrive.producer.producer import Producer
 from redrive.producer.results import Job
 from redrive.tasks.arguments import Arguments
 from redrive.tasks.job import ReturnValue, TaskJob, task_job
-from redrive.tasks.options import EnqueueOptions, check_options
+from redrive.tasks.options import check_options
 from redrive.worker.context import Context, context_for_call, current_context, direct_call
 from redrive.worker.error_details import InvalidArguments
 from redrive.worker.jobs import Function, is_async

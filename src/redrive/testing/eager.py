@@ -13,7 +13,7 @@ from redrive.domain.delivery import Disposition, NewDelivery
 from redrive.domain.identity import to_text
 from redrive.domain.pools import is_django_queue
 from redrive.ledger.queries import timeline
-from redrive.ledger.queries.filters import DeliveryFilter
+from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.queries.search import search_deliveries
 from redrive.ledger.records import DeliveryView
 from redrive.ledger.statements import sql

@@ -18,15 +18,15 @@ from pathlib import Path
 from typing import Any, Final, Protocol, Self, runtime_checkable
 from unittest.mock import patch
 
-from redrive.bridge.message import decode
 from redrive.domain.delivery import Disposition
 from redrive.domain.identity import key_text
+from redrive.domain.message import decode
 from redrive.domain.pools import handler_names
 from redrive.domain.values import duration_us
 from redrive.errors import ConfigError, Conflict, InvalidInput
 from redrive.ledger.callers import async_connection_error
 from redrive.ledger.queries import timeline
-from redrive.ledger.queries.filters import DeliveryFilter
+from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.queries.search import search_deliveries
 from redrive.ledger.records import DeadLetterView, DeliveryView
 from redrive.ledger.statements import sql
@@ -43,8 +43,7 @@ from redrive.testing import embedded_workers
 from redrive.testing.clock import Clock
 from redrive.testing.eager import EagerRunner, next_due_without_repeats
 from redrive.testing.inbox import SandboxReceiver
-from redrive.testing.ledgers import ENVIRONMENT as ENVIRONMENT
-from redrive.testing.ledgers import ledger_in, temporary_ledger
+from redrive.testing.ledgers import ENVIRONMENT, ledger_in, temporary_ledger
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 lazy from redrive.app import Redrive

@@ -14,7 +14,7 @@ from redrive.ledger.records import Count, PauseView
 from redrive.process.dry_run import dry_run
 from redrive.verbs.context import VerbContext
 from redrive.verbs.scopes import apply_to_gate, resolve_gates, scope_hint, select_gate
-lazy from redrive.webhooks.destinations import Destination
+lazy from redrive.webhooks.model import Destination
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,8 +19,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tables.subscriptions import Subscriptions, catalog_allows, read_catalog
 from redrive.ledger.tx import Tx
-from redrive.webhooks.compiled import CACHE_TTL_S as CACHE_TTL_S
-from redrive.webhooks.compiled import CompiledDestination as CompiledDestination
+from redrive.webhooks.compiled import CACHE_TTL_S, CompiledDestination
 from redrive.webhooks.endpoint_addresses import EndpointAddresses, InternalOrigins
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.model import DestinationRecord, read_records

@@ -37,9 +37,7 @@ from redrive.webhooks.internal_settings import (
     unsubscribe_command,
 )
 from redrive.webhooks.masking import check_source, incomplete_url, is_masked, mask
-from redrive.webhooks.model import Destination as Destination
-from redrive.webhooks.model import DestinationRecord, read_records
-from redrive.webhooks.model import load as load
+from redrive.webhooks.model import Destination, DestinationRecord, load, read_records
 from redrive.webhooks.privileged_settings import may_set_all, permit_settings
 from redrive.webhooks.removal import RemovalImpact
 from redrive.webhooks.saving import insert_destination, new_destination_id, update_destination
@@ -48,8 +46,7 @@ from redrive.webhooks.secret_checks import refuse_malformed_secrets
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 from redrive.webhooks.signing_config import SigningConfig
 from redrive.webhooks.stored_secrets import RekeyResult, rekey
-from redrive.webhooks.switching import GONE as GONE
-from redrive.webhooks.switching import SYSTEM_ACTOR as SYSTEM_ACTOR
+from redrive.webhooks.switching import GONE, SYSTEM_ACTOR
 from redrive.worker.parent_tenant import require_tenant
 lazy from redrive.webhooks.probe import ProbeResult, test
 lazy from redrive.webhooks.schema import CompiledSchema

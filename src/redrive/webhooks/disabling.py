@@ -28,9 +28,10 @@ from redrive.ledger.tables import destinations as destinations_table
 from redrive.ledger.tables.failure_streaks import MIN_FAILURES
 from redrive.ledger.tables.subscriptions import Subscriptions
 from redrive.ledger.tx import Row, Tx
-from redrive.webhooks.destinations import SYSTEM_ACTOR, Destinations
+from redrive.webhooks.destinations import Destinations
 from redrive.webhooks.endpoint_template import DEFAULT_TEMPLATE, stored_template
 from redrive.webhooks.model import read_records
+from redrive.webhooks.switching import SYSTEM_ACTOR
 
 DISABLED: Final = "redrive.destination.disabled"
 """Type of the event published when a destination is disabled automatically."""

@@ -28,8 +28,8 @@ from redrive.domain.units import SECOND
 from redrive.errors import InvalidInput, LedgerError
 from redrive.logs import IS_SUPERSEDED
 from redrive.process.failpoint import hit
-from redrive.webhooks.catalog import CompiledDestination, DestinationCache
-from redrive.webhooks.compiled import STANDARD_HEADERS
+from redrive.webhooks.catalog import DestinationCache
+from redrive.webhooks.compiled import STANDARD_HEADERS, CompiledDestination
 from redrive.webhooks.echoes import mask_echoes
 from redrive.webhooks.job_deaths import JOB_DEAD, add_job_details
 from redrive.webhooks.job_envelope import find_erasure_time, wrap_job
@@ -38,7 +38,8 @@ from redrive.webhooks.observation import Fault, Observation, Response, Transport
 from redrive.webhooks.outcomes import excerpt
 from redrive.webhooks.scheme_signer import SchemeHeaders, SchemeSigner
 from redrive.webhooks.secrets import SecretUnavailable
-from redrive.webhooks.sender import PreparedRequest, Sender
+from redrive.webhooks.sender.request import PreparedRequest
+from redrive.webhooks.sender.sender import Sender
 from redrive.webhooks.signature_formats import OutgoingWebhook
 from redrive.worker import scopes
 from redrive.worker.outcomes import confirm_effect

@@ -19,7 +19,8 @@ from redrive.ledger.records import format_iso
 from redrive.ledger.tables.audit import append_audit
 from redrive.process.dry_run import current_dry_run, stop_if_dry_run
 from redrive.process.event_loops import run_coroutine
-from redrive.webhooks.catalog import CompiledDestination, DestinationCache
+from redrive.webhooks.catalog import DestinationCache
+from redrive.webhooks.compiled import CompiledDestination
 from redrive.webhooks.echoes import mask_echoes
 from redrive.webhooks.endpoint_addresses import EndpointAddresses
 from redrive.webhooks.guard import AddressPolicy
@@ -27,7 +28,7 @@ from redrive.webhooks.handler import WebhookHandler
 from redrive.webhooks.job_outcomes import classify_job
 from redrive.webhooks.model import Destination
 from redrive.webhooks.observation import Observation, Response, TransportFailure
-from redrive.webhooks.sender import Sender
+from redrive.webhooks.sender.sender import Sender
 from redrive.webhooks.signing_config import SigningConfig
 from redrive.webhooks.url import parse_url
 

@@ -10,7 +10,6 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from redrive.domain.delivery import EventToInsert
-from redrive.domain.payload import MAX_SCHEMA_BYTES as MAX_SCHEMA_BYTES
 from redrive.domain.values import check_event_type
 from redrive.errors import PayloadInvalid
 lazy from redrive.webhooks.schema import CompiledSchema

@@ -14,11 +14,11 @@ from tests.support.waiting import until
 from redrive import Redrive
 from redrive.bridge.adapters import open_broker
 from redrive.bridge.broker import OutgoingMessage
-from redrive.bridge.message import QueueMessage
 from redrive.contrib.celery import capture, writer
 from redrive.contrib.celery.backup import BrokerBackup
 from redrive.contrib.celery.messages import to_stored
 from redrive.contrib.celery.reports import TaskFailure, TaskRoute
+from redrive.domain.message import QueueMessage
 from redrive.errors import InvalidInput
 
 NO_BACKUP = BrokerBackup(Celery(broker="memory://", set_as_current=False), "celery")

@@ -20,7 +20,7 @@ from redrive.domain.units import DAY, HOUR, SECOND
 from redrive.ledger.postgres.statements import get_statement
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.queries.builder import delivery_statement
-from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.queries.schema import compile_statement
 from redrive.ledger.queries.search import count_statement, dead_statement
 from redrive.ledger.statements import StatementName, load_statements

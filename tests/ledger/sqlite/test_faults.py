@@ -37,7 +37,8 @@ from redrive.ledger.sqlite import close as close_module
 from redrive.ledger.sqlite import enqueue
 from redrive.ledger.sqlite import reserve as reserve_module
 from redrive.ledger.sqlite.fair import SqliteRotation
-from redrive.ledger.sqlite.tx import Params, RawTx, Row
+from redrive.ledger.sqlite.tx import RawTx
+from redrive.ledger.tx import Params, Row
 
 ROUTE = identity.compute_route_id(*JOB)
 

@@ -43,7 +43,8 @@ from tests.support.sender_rig import (
 from tests.support.services.needs import required
 from tests.support.waiting import DEADLINE_S, NEVER_S
 
-from redrive.webhooks.sender import IPAddress, SystemResolver
+from redrive.webhooks.sender.request import IPAddress
+from redrive.webhooks.sender.resolver import SystemResolver
 
 SERVE = [ReadRequest(), Send(OK)]
 

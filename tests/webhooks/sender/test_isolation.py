@@ -8,8 +8,8 @@ from tests.support.engine_support import Receiver
 from tests.support.sender_rig import Fault, Phase, Response, Sender, Timeouts, TransportFailure, both_loops, endpoint
 from tests.support.waiting import DEADLINE_S, NEVER_S, until_async
 
-from redrive.webhooks.sender import PreparedRequest, pool, resolver
-from redrive.webhooks.sender.request import RequestTemplate
+from redrive.webhooks.sender import pool, resolver
+from redrive.webhooks.sender.request import PreparedRequest, RequestTemplate
 
 PATIENT = Timeouts(dns=DEADLINE_S, first_byte=DEADLINE_S, total=DEADLINE_S)
 

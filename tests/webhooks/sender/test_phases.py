@@ -34,8 +34,9 @@ from tests.support.sender_rig import (
     time_out,
 )
 
-from redrive.webhooks.sender import Sender, dial
+from redrive.webhooks.sender import dial
 from redrive.webhooks.sender.protocol import SenderConnection
+from redrive.webhooks.sender.sender import Sender
 
 HEAD = b"HTTP/1.1 200 OK\r\n"
 

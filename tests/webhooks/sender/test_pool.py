@@ -5,9 +5,9 @@ import socket
 
 import pytest
 
-from redrive.webhooks.sender import HttpEndpoint, IPAddress
 from redrive.webhooks.sender.pool import SLOT, Pools
 from redrive.webhooks.sender.protocol import SenderConnection
+from redrive.webhooks.sender.request import HttpEndpoint, IPAddress
 
 
 def allow(address: IPAddress) -> str | None:

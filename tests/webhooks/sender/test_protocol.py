@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 from tests.support.fake_transport import ENDPOINT, Rig
 
 from redrive.webhooks.observation import Fault, Observation, Phase, Response, TransportFailure
-from redrive.webhooks.sender import Request
 from redrive.webhooks.sender.protocol import MAX_INTERIM
+from redrive.webhooks.sender.request import Request
 
 HEAD = b"HTTP/1.1 200 OK\r\n"
 OK = HEAD + b"Content-Length: 2\r\n\r\nok"

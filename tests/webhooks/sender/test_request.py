@@ -3,8 +3,7 @@
 import pytest
 
 from redrive.errors import InvalidInput
-from redrive.webhooks.sender import HttpEndpoint, IPAddress, Proxy, Request, Timeouts, Tls
-from redrive.webhooks.sender.request import RESERVED_HEADERS
+from redrive.webhooks.sender.request import RESERVED_HEADERS, HttpEndpoint, IPAddress, Proxy, Request, Timeouts, Tls
 
 
 def allow(address: IPAddress) -> str | None:

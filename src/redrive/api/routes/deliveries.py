@@ -10,7 +10,7 @@ from redrive.api.responses import PageResponse
 from redrive.api.route import service_route
 from redrive.api.routes.pagination import After, FilterParams, Limit, Reason, common_filters
 from redrive.domain.delivery import Disposition
-from redrive.ledger.queries.filters import DeliveryFilter
+from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.records import DeliveryView, SearchPage
 from redrive.operations.operator_api import Operations
 from redrive.operations.pausing import Pausing

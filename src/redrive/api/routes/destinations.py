@@ -15,7 +15,8 @@ from redrive.domain.etags import schema_etag
 from redrive.domain.payload import canonical_json
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
-from redrive.webhooks.destinations import Destination, Destinations
+from redrive.webhooks.destinations import Destinations
+from redrive.webhooks.model import Destination
 from redrive.webhooks.probe import ProbeResult
 from redrive.webhooks.settings import DestinationSettings
 

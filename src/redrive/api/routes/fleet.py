@@ -16,9 +16,9 @@ from redrive.domain.values import duration_us
 from redrive.insight.overview import Overview
 from redrive.insight.situation import OverallStatus
 from redrive.insight.why import Insight
+from redrive.ledger.queries.criteria import AuditFilter
 from redrive.ledger.records import Count, Record, TimelineEntry
 from redrive.ledger.tables.retention import RetentionRules, RetentionView
-from redrive.operations.audit import AuditFilter
 from redrive.operations.audit_descriptions import AuditChange
 from redrive.operations.history import History
 from redrive.operations.operator_api import Operations

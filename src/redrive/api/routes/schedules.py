@@ -11,7 +11,8 @@ from redrive.api.responses import PageResponse
 from redrive.api.route import service_route
 from redrive.api.routes.pagination import Limit, PageParams
 from redrive.cleanup.reports.report import SweepView, TenantView
-from redrive.cleanup.sweeps import Sweeps, TenantBacklog
+from redrive.cleanup.runs.counting import TenantBacklog
+from redrive.cleanup.sweeps import Sweeps
 from redrive.domain.values import utc_us
 from redrive.ledger.times import format_iso
 from redrive.scheduling.schedules import OccurrenceView, Schedules

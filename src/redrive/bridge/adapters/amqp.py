@@ -17,8 +17,8 @@ from pika.exceptions import AMQPError, ChannelClosedByBroker, StreamLostError
 
 from redrive.bridge.adapters.failures import INVALID, BrokerErrorFactory
 from redrive.bridge.broker import BrokerError, QueueMissing, Unroutable
-from redrive.bridge.message import ID_HEADER
 from redrive.bridge.settings import QueueSettings
+from redrive.domain.message import ID_HEADER
 from redrive.domain.outcome import DELIVERED, Category, Outcome, OutcomeKind
 from redrive.errors import ConfigError
 

@@ -26,8 +26,8 @@ from redrive.bridge.broker import (
     QueueDepth,
     ReceivedMessage,
 )
-from redrive.bridge.message import QueueMessage
 from redrive.bridge.settings import QueueSettings
+from redrive.domain.message import QueueMessage
 from redrive.domain.outcome import DELIVERED, NO_OP, Category, Outcome, OutcomeKind
 
 _SKEW_MS: Final = 60_000

@@ -24,9 +24,8 @@ from redrive.bridge.broker import (
     ReceivedMessage,
     Unroutable,
 )
-from redrive.bridge.message import QueueMessage, TypedHeader
 from redrive.bridge.settings import QueueSettings
-from redrive.domain.message import id_header_for, published_id
+from redrive.domain.message import QueueMessage, TypedHeader, id_header_for, published_id
 from redrive.domain.origin import RETURN_EXCHANGE, Topology, locate_origin
 from redrive.domain.outcome import DELIVERED, NO_OP, Outcome, OutcomeKind
 from redrive.domain.watch import QueueActivity

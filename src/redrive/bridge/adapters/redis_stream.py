@@ -17,9 +17,8 @@ from redrive.bridge.adapters.redis_connection import create_client, persistence_
 from redrive.bridge.adapters.redis_scripts import COUNT_TRIMMED, DELETE_CONSUMERS
 from redrive.bridge.broker import BrokerError, Hazard, OutgoingMessage, QueueDepth, ReceivedMessage, StartUndecided
 from redrive.bridge.limits import STREAM_BODY
-from redrive.bridge.message import ORIGIN_HEADER, QueueMessage
 from redrive.bridge.settings import QueueSettings
-from redrive.domain.message import id_headers
+from redrive.domain.message import ORIGIN_HEADER, QueueMessage, id_headers
 from redrive.domain.outcome import DELIVERED, Outcome
 from redrive.process.dry_run import current_dry_run
 

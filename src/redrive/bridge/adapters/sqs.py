@@ -26,9 +26,8 @@ from redrive.bridge.broker import (
     ReceivedMessage,
 )
 from redrive.bridge.limits import SQS_ATTRIBUTES, SQS_BYTES, max_bytes, sqs_attribute, sqs_size
-from redrive.bridge.message import ORIGIN_HEADER, QueueMessage, TypedHeader, encode
 from redrive.bridge.settings import SQS_REGION, QueueSettings
-from redrive.domain.message import CHECK_HEADER, id_headers
+from redrive.domain.message import CHECK_HEADER, ORIGIN_HEADER, QueueMessage, TypedHeader, encode, id_headers
 from redrive.domain.outcome import DELIVERED, Category, Outcome
 from redrive.domain.watch import QueueActivity
 from redrive.process.dry_run import current_dry_run

@@ -8,14 +8,13 @@ from typing import Any, Final
 
 from redrive.bridge.broker import ReceivedMessage
 from redrive.bridge.letters.evidence import ConsumerFailure, parse_timestamp_us, read_evidence, to_label
-from redrive.bridge.message import QueueMessage, encode
 from redrive.domain.identity import from_text
-from redrive.domain.message import published_id
+from redrive.domain.message import QueueMessage, encode, published_id
 from redrive.domain.origin import Topology, locate_origin
 from redrive.domain.outcome import Category
 from redrive.domain.task_identity import unwrap_celery_task
 from redrive.errors import InvalidInput, PayloadTooLarge
-from redrive.ledger.tables.foreign_letters import UNKNOWN_ORIGIN as UNKNOWN_ORIGIN
+from redrive.ledger.tables.foreign_letters import UNKNOWN_ORIGIN
 
 MAX_BODY: Final = 16 * 2**20
 """Size limit of an imported message's body, in bytes. It is RabbitMQ's default limit."""

@@ -14,6 +14,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.foreign_letters import UNKNOWN_ORIGIN
 from redrive.ledger.times import format_iso
 from redrive.ledger.tx import Tx
 
@@ -75,7 +76,7 @@ def describe(dead_letter: formats.BrokerDeadLetter) -> dict[str, Any]:
         "location": failure.location,
         "message": failure.message,
         "failed_at": None if failure.at is None else format_iso(failure.at),
-        "origin": None if dead_letter.origin == formats.UNKNOWN_ORIGIN else dead_letter.origin,
+        "origin": None if dead_letter.origin == UNKNOWN_ORIGIN else dead_letter.origin,
         "task": dead_letter.task,
         "category": dead_letter.reason.value,
         "payload": json.loads(dead_letter.payload),

@@ -7,16 +7,16 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from redrive.bridge.letters.formats import UNKNOWN_ORIGIN, BrokerDeadLetter, parse_delivery_id
+from redrive.bridge.letters.formats import BrokerDeadLetter, parse_delivery_id
 from redrive.bridge.letters.source import DeadLetterSource
 from redrive.bridge.letters.task_failures import TaskFailureBatch
-from redrive.bridge.message import CONTENT_TYPE, ID_HEADER, decode
 from redrive.bridge.settings import QueueSettings
 from redrive.domain import identity
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.celery_message import CAPTURED_VERSION
 from redrive.domain.delivery import AcceptResult, DeadLetterCause, Disposition, NewDelivery, ReasonCode
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
+from redrive.domain.message import CONTENT_TYPE, ID_HEADER, decode
 from redrive.domain.ordering import Ordering
 from redrive.domain.outcome import Category
 from redrive.domain.stack import stack_id
@@ -30,6 +30,7 @@ from redrive.ledger.queries.ambiguity import IMPORTED
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import foreign_letters, message_tombstones
 from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.foreign_letters import UNKNOWN_ORIGIN
 from redrive.ledger.tables.foreign_tasks import CHORD_NOTE, key_of
 from redrive.ledger.tables.stacks import store_stack
 from redrive.ledger.tx import Tx

@@ -40,8 +40,6 @@ from redrive.cleanup.database.times import EARLIEST, is_at_or_after, is_not_true
 from redrive.cleanup.legal_holds import holds
 from redrive.cleanup.policies.policy import Holds, RetentionPolicy, RowHold, Tenants, as_tuple, last_name
 
-__all__ = ["AS_OF", "Conditions", "Test", "among"]
-
 AS_OF: Final = sa.bindparam("1as_of", type_=sa.BigInteger())
 """The instant from which retention periods are counted back."""
 

@@ -41,7 +41,7 @@ from redrive.domain.quantities import check_period, parse_duration, size_in
 from redrive.domain.units import DAY, YEAR
 from redrive.domain.values import check_slug, duration_us
 from redrive.errors import InvalidInput
-from redrive.ledger.tables.schedule_timing import time_zone
+from redrive.ledger.times import time_zone
 
 _MAX_TIMEOUT_MS: Final = 600_000
 _NAME_PATTERN: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,62}")

@@ -29,8 +29,8 @@ from redrive.cleanup.deletion.batch import (
 from redrive.cleanup.deletion.rejections import TIMEOUT, TIMEOUT_HINT
 from redrive.cleanup.policies.omissions import OMITS, SweepOmissions
 from redrive.cleanup.policies.policy import RetentionPolicy
-from redrive.cleanup.policies.scope import NO_TENANT_HINT
-from redrive.cleanup.selection.rows import Rows, Scope
+from redrive.cleanup.policies.scope import NO_TENANT_HINT, Scope
+from redrive.cleanup.selection.rows import Rows
 from redrive.cleanup.selection.stuck_rows import count_stuck
 from redrive.domain.text import plural
 from redrive.errors import NotFound

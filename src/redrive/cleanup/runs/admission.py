@@ -20,12 +20,12 @@ from redrive.cleanup.database.tables import PARTITION, SWEEP, add_partitions, ow
 from redrive.cleanup.deletion.batch import PartitionResult
 from redrive.cleanup.policies.omissions import SweepOmissions
 from redrive.cleanup.policies.policy import RetentionPolicy
-from redrive.cleanup.policies.scope import NO_TENANT, ledger_tenant
+from redrive.cleanup.policies.scope import NO_TENANT, Place, Scope, Value, ledger_tenant
 from redrive.cleanup.runs.confirmation import supersede_earlier
 from redrive.cleanup.runs.history import check_within_history
 from redrive.cleanup.runs.positions import erase_earlier
 from redrive.cleanup.selection.custom_partitions import CUSTOM_PARTITIONED, partitions
-from redrive.cleanup.selection.rows import Place, Rows, Scope, Value
+from redrive.cleanup.selection.rows import Rows
 from redrive.cleanup.selection.target import LONG_LOCK_TIMEOUT_MS, LONG_TIMEOUT_MS, SweptDatabase, adjust_batch_size
 from redrive.domain import identity
 from redrive.domain.gates import FOREVER

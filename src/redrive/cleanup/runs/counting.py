@@ -6,10 +6,11 @@ from dataclasses import dataclass, replace
 
 from redrive.cleanup.checks import privileges
 from redrive.cleanup.policies.policy import RetentionPolicy
+from redrive.cleanup.policies.scope import Scope, Value
 from redrive.cleanup.reports import report
 from redrive.cleanup.runs.admission import CHUNK_SIZE
 from redrive.cleanup.selection.impact import Impact, has_first_sweep_limit, measure_impact
-from redrive.cleanup.selection.rows import Rows, Scope, Value
+from redrive.cleanup.selection.rows import Rows
 from redrive.cleanup.selection.survey import scopes
 from redrive.cleanup.selection.target import LONG_TIMEOUT_MS, SweptDatabase, translate_errors
 from redrive.cleanup.selection.tenant_counts import count_each

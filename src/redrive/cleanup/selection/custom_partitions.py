@@ -9,7 +9,8 @@ from uuid import UUID
 from sqlalchemy import Connection
 
 from redrive.cleanup.policies.policy import Divide
-from redrive.cleanup.selection.rows import Rows, Scope
+from redrive.cleanup.policies.scope import Scope
+from redrive.cleanup.selection.rows import Rows
 from redrive.domain.values import check_slug, utc_us
 from redrive.errors import InvalidInput
 from redrive.ledger.times import format_iso

@@ -11,10 +11,10 @@ from typing import Any, Final, NamedTuple
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
+from redrive.cleanup.catalog.joins import Test
 from redrive.cleanup.catalog.periods import find_invalid_periods, name_tenants
 from redrive.cleanup.catalog.unlinked_reads import UnprotectedArchive, require_references
 from redrive.cleanup.database.tables import SWEEP
-from redrive.cleanup.legal_holds.conditions import Test
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.policies.scope import Scope
 from redrive.cleanup.selection.custom_partitions import CHUNK_SIZE, CUSTOM_PARTITIONED

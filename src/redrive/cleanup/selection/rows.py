@@ -33,11 +33,9 @@ from redrive.cleanup.database.columns import (
 )
 from redrive.cleanup.legal_holds.conditions import Conditions
 from redrive.cleanup.policies.policy import RetentionPolicy
-from redrive.cleanup.policies.scope import ALL_ROWS, NO_TENANT, ExpiredRowCounts, Key, Place, Scope, Value
+from redrive.cleanup.policies.scope import ALL_ROWS, NO_TENANT, ExpiredRowCounts, Key, Scope, Value
 from redrive.cleanup.selection.locks import LateRows, RowLocks
 from redrive.errors import ConfigError
-
-__all__ = ["Asked", "ExpiredRowCounts", "Place", "Rows", "Scope", "Value"]
 
 _BYTES: Final = sa.LargeBinary()
 _LIMIT: Final = sa.bindparam("1limit", type_=sa.Integer())

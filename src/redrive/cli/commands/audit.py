@@ -12,10 +12,13 @@ from redrive.cli.command import command
 from redrive.cli.filters import After, All, Limit, filter_option, iter_pages, print_pages
 from redrive.cli.output import escape_controls, format_utc, plural
 from redrive.cli.session import CliSession
-from redrive.cli.values import read_file, read_past
+from redrive.cli.values import read_file
 from redrive.domain.text import decode_text
 from redrive.errors import InvalidInput
-lazy from redrive.operations.audit import AuditChange, AuditFilter, csv_lines
+from redrive.ledger.times import read_past
+lazy from redrive.ledger.queries.criteria import AuditFilter
+lazy from redrive.operations.audit import csv_lines
+lazy from redrive.operations.audit_descriptions import AuditChange
 
 group = typer.Typer(help="List, export and verify the audit log.", no_args_is_help=True)
 

@@ -6,8 +6,7 @@ from typing import Any
 import typer
 from rich.text import Text
 
-from redrive.cli.bulk import Ids as Ids
-from redrive.cli.bulk import read_ids
+from redrive.cli.bulk import Ids, read_ids
 from redrive.cli.command import command
 from redrive.cli.delivery_rows import Arguments, RowDetails, check_arguments_option, print_filled_columns
 from redrive.cli.filters import (

@@ -9,9 +9,10 @@ from typing import Annotated, Any
 
 import typer
 
+from redrive.cli.bulk import Ids
 from redrive.cli.command import WRITE_ERRNOS, command
 from redrive.cli.commands import dead_resolve
-from redrive.cli.commands.dead import FILTERS, Ids, dead_filter
+from redrive.cli.commands.dead import FILTERS, dead_filter
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.errors import Conflict, InvalidInput

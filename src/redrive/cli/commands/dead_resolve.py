@@ -7,9 +7,10 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from redrive.cli.bulk import Ids
 from redrive.cli.command import UnusedYes, Yes, check_reason, command
 from redrive.cli.commands import dead
-from redrive.cli.commands.redrive_output import SELECTION, Ids, build_selection
+from redrive.cli.commands.redrive_output import SELECTION, build_selection
 from redrive.cli.dry_run import PLACEHOLDER_REASON, check_change, run_dry
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession

@@ -33,7 +33,7 @@ from redrive.process.dry_run import describe_change
 from redrive.webhooks.observation import TransportFailure
 from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.url import parse_url
-lazy from redrive.webhooks.destinations import Destination
+lazy from redrive.webhooks.model import Destination
 lazy from redrive.webhooks.probe import ProbeResult
 
 group = typer.Typer(help="Add, test and manage webhook destinations.", no_args_is_help=True)

@@ -5,14 +5,13 @@ from typing import Annotated, Any
 
 import typer
 
-from redrive.cli.bulk import show_event_types
+from redrive.cli.bulk import Ids, show_event_types
 from redrive.cli.command import Reason, WhyNot, check_reason, command
 from redrive.cli.commands.redrive_output import (
     EXCLUSION_LABELS,
     PACING,
     SELECTION,
     TARGET,
-    Ids,
     Mended,
     Redrive,
     build_pacing,

@@ -10,7 +10,6 @@ import typer
 
 from redrive.cli.bulk import read_ids, show_event_types
 from redrive.cli.commands.dead import FILTERS, dead_filter
-from redrive.cli.commands.dead import Ids as Ids
 from redrive.cli.commands.replay_groups import print_groups, subject_names
 from redrive.cli.output import format_time, format_utc, plural, verbatim
 from redrive.cli.session import CliSession

@@ -4,12 +4,12 @@ from typing import Any
 
 import typer
 
+from redrive.cli.bulk import Ids
 from redrive.cli.command import Yes, check_reason, command
 from redrive.cli.commands.redrive_output import (
     PACING,
     SELECTION,
     TARGET,
-    Ids,
     Mended,
     Wait,
     build_pacing,

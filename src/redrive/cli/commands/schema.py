@@ -9,10 +9,11 @@ import typer
 from redrive.cli.command import WhyNot, command
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_payload
+from redrive.domain.payload import MAX_SCHEMA_BYTES
 from redrive.domain.spelling import did_you_mean
 from redrive.domain.text import decode_text
 from redrive.errors import NotFound
-from redrive.webhooks.schemas import MAX_SCHEMA_BYTES, schema_name
+from redrive.webhooks.schemas import schema_name
 
 group = typer.Typer(help="Manage the JSON Schemas that validate event payloads.", no_args_is_help=True)
 EventType = Annotated[str, typer.Argument(help="Event type, such as order.paid", metavar="EVENT_TYPE")]

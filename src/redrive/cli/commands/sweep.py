@@ -36,8 +36,8 @@ lazy from redrive.cleanup.page import report as page
 lazy from redrive.cleanup.reports.forecast import Forecast
 lazy from redrive.cleanup.reports.report import SweepView, TenantView
 lazy from redrive.cleanup.runs.confirmation import SUPERSEDED_BY
+lazy from redrive.cleanup.runs.counting import TenantBacklog
 lazy from redrive.cleanup.selection.impact import Impact
-lazy from redrive.cleanup.sweeps import TenantBacklog
 lazy from redrive.client.protocols import SweepsProtocol
 
 group = typer.Typer(help="Delete expired rows from your tables, and review the results.", no_args_is_help=True)

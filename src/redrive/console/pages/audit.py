@@ -12,7 +12,8 @@ from redrive.console.search import Search
 from redrive.console.search_syntax import SearchKey
 from redrive.domain.actor import Role, require_permission
 from redrive.domain.units import DAY
-from redrive.operations.audit import AuditFilter, csv_lines
+from redrive.ledger.queries.criteria import AuditFilter
+from redrive.operations.audit import csv_lines
 from redrive.operations.audit_descriptions import REFUSED, AuditChange
 
 ACTIONS: Final = {

@@ -4,7 +4,7 @@ from urllib.parse import quote_plus
 
 from starlette.responses import Response
 
-from redrive.console.access import MAX_FORM_BYTES
+from redrive.auth.browser import MAX_FORM_BYTES
 from redrive.console.request_context import UserContext
 from redrive.domain.message import CONTENT_TYPE, decode
 from redrive.domain.payload import parse_json_bytes

@@ -26,7 +26,8 @@ from redrive.domain.values import check_reason
 from redrive.errors import Conflict, InvalidInput, LedgerReadOnly, RedriveError
 from redrive.insight.bounded_queries import BoundedQueries
 from redrive.insight.explanation import last_result, request_count
-from redrive.ledger.queries.filters import DeliveryFilter, intersect_ranges
+from redrive.ledger.queries.criteria import DeliveryFilter
+from redrive.ledger.queries.filters import intersect_ranges
 from redrive.ledger.records import NONE, Count, DeadLetterView, DeliveryView, SearchPage
 
 STATES: Final = {

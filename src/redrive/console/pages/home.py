@@ -9,7 +9,7 @@ from starlette.responses import Response
 
 from redrive.console.blocker_table import build_rows, without_failure_rows
 from redrive.console.failure_table import build_table, subject_name
-from redrive.console.filters import NO_DESTINATION_LABEL, WINDOWS
+from redrive.console.filters import WINDOWS
 from redrive.console.formatting import (
     HEALTH_BADGES,
     REJECTING_BADGE,
@@ -35,6 +35,7 @@ from redrive.insight.health.dead_work import find_unacknowledged
 from redrive.insight.health.records import BlockerCode, BlockerSeverity, BlockerTotal, WorkBlocker
 from redrive.insight.overview import Overview
 from redrive.insight.situation import DestinationSummary, HealthLevel, OverallStatus, SystemSummary
+from redrive.ledger.queries.criteria import NO_DESTINATION_LABEL
 from redrive.ledger.records import PauseView
 from redrive.ledger.times import read_past
 

@@ -35,7 +35,7 @@ from redrive.domain.recovery_rules import is_same_person
 from redrive.domain.release import ReplayState
 from redrive.errors import Conflict, InvalidInput
 from redrive.insight.overview import Overview
-from redrive.ledger.queries.filters import AuditFilter
+from redrive.ledger.queries.criteria import AuditFilter
 from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.operations.audit import csv_lines

@@ -5,6 +5,7 @@ from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
+from redrive.access.lookup import MAX_LISTED
 from redrive.console.charts import progress_segments
 from redrive.console.formatting import (
     AWAITING_APPROVAL_BADGE,
@@ -19,7 +20,7 @@ from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity
 from redrive.domain.release import ReplayState
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.recovery.evidence import CELERY_SENDER, ORIGIN_DEPTH
-from redrive.recovery.preview import MAX_LISTED, PlanPreview, PreviewGroup
+from redrive.recovery.preview import PlanPreview, PreviewGroup
 from redrive.recovery.preview_text import checkpoint_text, chord_text, last_replay_text, retryable_text
 
 _PAGE_SIZE: Final = 50

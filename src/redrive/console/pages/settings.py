@@ -13,7 +13,7 @@ from redrive.domain.values import check_reason, duration_us
 from redrive.errors import ConfigError, Conflict, InvalidInput
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.times import format_span
-from redrive.webhooks.destinations import Destination
+from redrive.webhooks.model import Destination
 from redrive.webhooks.privileged_settings import may_set_all
 from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.url import parse_url

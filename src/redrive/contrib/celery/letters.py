@@ -13,7 +13,7 @@ from pathlib import PurePath
 from typing import Final
 
 from redrive.bridge.letters.evidence import ConsumerFailure, parse_timestamp_us, to_label
-from redrive.bridge.letters.formats import UNKNOWN_ORIGIN, BrokerDeadLetter, parse_delivery_id
+from redrive.bridge.letters.formats import BrokerDeadLetter, parse_delivery_id
 from redrive.bridge.letters.results import TaskCompletion
 from redrive.bridge.letters.results import store_results as store_task_results
 from redrive.bridge.settings import QueueSettings
@@ -26,6 +26,7 @@ from redrive.domain.stack import ExceptionTrace, Stack, StackFrame
 from redrive.domain.task_identity import fingerprint
 from redrive.domain.trace_text import location_in, parse_python, short_path
 from redrive.ledger.base import Ledger
+from redrive.ledger.tables.foreign_letters import UNKNOWN_ORIGIN
 from redrive.ledger.tx import Tx
 from redrive.worker.error_details import application_path
 

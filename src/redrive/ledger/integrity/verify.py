@@ -66,8 +66,6 @@ from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.integrity import audit_chain, ordering
 from redrive.ledger.integrity.batches import batch_problems
-from redrive.ledger.integrity.clock_repair import ClockRepair as ClockRepair
-from redrive.ledger.integrity.clock_repair import repair_clock as repair_clock
 from redrive.ledger.integrity.fold import ConsistencyRules
 from redrive.ledger.lifecycle import unreachable
 from redrive.ledger.lifecycle.unreachable import WakeupKind

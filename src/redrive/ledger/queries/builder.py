@@ -15,10 +15,9 @@ from sqlalchemy.sql.operators import custom_op
 from redrive.domain import identity
 from redrive.domain.delivery import DeadLetterState, Disposition, HoldReason
 from redrive.domain.pools import is_django_queue
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.queries.filters import (
     Clause,
-    DeadLetterFilter,
-    DeliveryFilter,
     Select,
     equality_clauses,
     error_clauses,

@@ -6,7 +6,8 @@ import sqlalchemy as sa
 
 from redrive.domain.identity import to_text
 from redrive.ledger.queries.ambiguity import IMPORTED
-from redrive.ledger.queries.filters import ERROR, DeadLetterFilter, failure_time, last_attempt_value
+from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.ledger.queries.filters import ERROR, failure_time, last_attempt_value
 from redrive.ledger.queries.schema import attempt, compile_statement, dead_letter, delivery
 from redrive.ledger.queries.search import select_dead
 from redrive.ledger.records import ErrorGroup

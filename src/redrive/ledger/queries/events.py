@@ -12,9 +12,9 @@ from redrive.domain.internal import OWN_EVENT_PREFIX
 from redrive.domain.recovery import CORRECTION_KEY_PREFIX, ExclusionReason
 from redrive.ledger.lifecycle.eligibility import cancelled_events
 from redrive.ledger.queries.builder import unindexed
+from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.queries.filters import (
     MAX_SEQ,
-    DeliveryFilter,
     event_id_clauses,
     event_type_clauses,
     keys_between,

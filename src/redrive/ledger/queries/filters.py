@@ -16,9 +16,7 @@ from redrive.domain.pools import is_django_queue
 from redrive.errors import InvalidInput
 from redrive.ledger.queries import schema
 from redrive.ledger.queries.ambiguity import IMPORTED, LATE_SUCCESS_KINDS
-from redrive.ledger.queries.criteria import AuditFilter as AuditFilter
-from redrive.ledger.queries.criteria import DeadLetterFilter as DeadLetterFilter
-from redrive.ledger.queries.criteria import DeliveryFilter as DeliveryFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.queries.schema import attempt, compile_statement, transition
 from redrive.ledger.records import ABSENT
 from redrive.ledger.tables.audit import CLOCK, CLOCK_REPAIRED

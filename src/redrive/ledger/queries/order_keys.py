@@ -7,7 +7,8 @@ from typing import Any, Final
 
 import sqlalchemy as sa
 
-from redrive.ledger.queries.filters import Clause, DeadLetterFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
+from redrive.ledger.queries.filters import Clause
 from redrive.ledger.queries.schema import order_member
 
 _PARITY: Final = {"lock": "0", "sequence": "1"}

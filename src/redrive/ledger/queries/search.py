@@ -22,12 +22,10 @@ from redrive.ledger.queries.builder import (
     small_key_members,
     unindexed,
 )
+from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, DeliveryFilter
 from redrive.ledger.queries.filters import (
     MAX_SEQ,
-    AuditFilter,
     Clause,
-    DeadLetterFilter,
-    DeliveryFilter,
     Select,
     equality_clauses,
     error_clauses,
@@ -64,21 +62,6 @@ from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.audit import AuditEntry
 from redrive.ledger.tx import Tx
-
-__all__ = [
-    "AuditFilter",
-    "DeadLetterFilter",
-    "DeliveryFilter",
-    "Page",
-    "audit_statement",
-    "count_dead",
-    "count_statement",
-    "dead_statement",
-    "delivery_statement",
-    "search_audit",
-    "search_dead",
-    "search_deliveries",
-]
 
 MAX_PAGE: Final = 1000
 

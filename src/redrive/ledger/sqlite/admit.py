@@ -14,8 +14,8 @@ from redrive.errors import TooMuchWaiting
 from redrive.ledger.lifecycle.transitions import record_transition
 from redrive.ledger.limits import admission
 from redrive.ledger.sqlite.statements import sql
-from redrive.ledger.sqlite.tx import Tx
 from redrive.ledger.tables import destinations, pools
+from redrive.ledger.tx import Tx
 
 
 class _Queue(NamedTuple):

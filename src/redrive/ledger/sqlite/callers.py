@@ -25,7 +25,8 @@ from redrive.ledger.sqlite.connect import translate
 from redrive.ledger.sqlite.enqueue import advance_clock
 from redrive.ledger.sqlite.inherited import check_begun_here
 from redrive.ledger.sqlite.statements import sql
-from redrive.ledger.sqlite.tx import CursorTx, SqliteSqlAlchemyTx, Tx
+from redrive.ledger.sqlite.tx import CursorTx, SqliteSqlAlchemyTx
+from redrive.ledger.tx import Tx
 from redrive.process.greenlets import is_patched
 
 LOCK_POLL_S: Final = 0.005

@@ -30,9 +30,9 @@ from redrive.ledger.base import FanOutOf
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.sqlite.admit import admit, count_refused
 from redrive.ledger.sqlite.statements import sql
-from redrive.ledger.sqlite.tx import Params, Tx
 from redrive.ledger.tables.pools import options_row
 from redrive.ledger.tables.subscriptions import Subscriptions
+from redrive.ledger.tx import Params, Tx
 
 
 @lru_cache(maxsize=4096)

@@ -48,13 +48,14 @@ from redrive.ledger.sqlite.connect import connect, connect_ledger, path_of, read
 from redrive.ledger.sqlite.fair import SqliteRotation
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.structure import find_corruption
-from redrive.ledger.sqlite.tx import RawTx, Tx
+from redrive.ledger.sqlite.tx import RawTx
 from redrive.ledger.sqlite.worker_file import record_worker_file
 from redrive.ledger.sqlite.writer import Operation, SqliteWriter
 from redrive.ledger.tables import policies, workers
 from redrive.ledger.tables.event_targets import resolve_destinations
 from redrive.ledger.turn_reviews import AdvanceResult, ReviewRequests
 from redrive.ledger.tx import Operation as AnyOperation
+from redrive.ledger.tx import Tx
 from redrive.ledger.tx import Tx as AnyTx
 from redrive.process import fork
 from redrive.process.fork import FORK_LOCK

@@ -9,9 +9,7 @@ from typing import Final, Literal
 lazy import sqlalchemy as sa
 
 from redrive.ledger.sqlite.statements import get_statement, multi_row_insert, order_params
-from redrive.ledger.tx import Params, Row, Savepoint, Tx
-
-__all__ = ["Params", "RawTx", "Row", "SqliteSqlAlchemyTx", "Tx"]
+from redrive.ledger.tx import Params, Row, Savepoint
 
 _SAVEPOINT: Final = "redrive_part"
 _ROWS_PER_INSERT: Final = 20

@@ -2,7 +2,7 @@
 
 from redrive.domain.timing import Cron, Every, Timing
 from redrive.domain.values import duration_us
-from redrive.ledger.times import time_zone as time_zone
+from redrive.ledger.times import time_zone
 
 
 def read_timing(text: str) -> Timing:

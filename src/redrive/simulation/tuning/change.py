@@ -9,7 +9,7 @@ from typing import Final
 from redrive.domain.handlers import SWEEPS, runs_user_code
 from redrive.domain.policy import JOBS, ResolvedPolicy, policy_table
 from redrive.ledger.records import Record
-from redrive.webhooks.destinations import Destination
+from redrive.webhooks.model import Destination
 
 _BUDGET_FIELDS: Final = ("max_attempts", "cap", "max_age")
 

@@ -9,7 +9,7 @@ from redrive.insight.tuning.outage import longest_outage_us
 from redrive.insight.tuning.recovery import RecoveryEstimate
 from redrive.ledger.times import format_iso, format_span, format_utc
 from redrive.simulation.tuning.change import SuggestedChange, settings
-from redrive.webhooks.destinations import Destination
+from redrive.webhooks.model import Destination
 
 
 class ReportTable(NamedTuple):

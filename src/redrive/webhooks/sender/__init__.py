@@ -13,32 +13,3 @@ writing the request never started.
 ``protocol`` runs one exchange, over ``tls_transport`` for HTTPS. ``pool`` allocates connections and reuses them as
 ``idle_timeouts`` and ``tcp_keepalive`` allow. ``sender`` combines them.
 """
-
-from redrive.webhooks.sender.request import (
-    Guard,
-    HttpEndpoint,
-    IPAddress,
-    PreparedRequest,
-    Proxy,
-    Request,
-    RequestTemplate,
-    Timeouts,
-    Tls,
-)
-from redrive.webhooks.sender.resolver import Resolver, SystemResolver
-from redrive.webhooks.sender.sender import Sender
-
-__all__ = [
-    "Guard",
-    "HttpEndpoint",
-    "IPAddress",
-    "PreparedRequest",
-    "Proxy",
-    "Request",
-    "RequestTemplate",
-    "Resolver",
-    "Sender",
-    "SystemResolver",
-    "Timeouts",
-    "Tls",
-]
