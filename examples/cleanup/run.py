@@ -20,7 +20,7 @@ from pathlib import Path
 import sqlalchemy as sa
 import typer
 
-from redrive.cli.main import app
+from redrive.cli.main import application
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
@@ -28,7 +28,7 @@ NOTES = {"harbour-homes": 2000, "oakfield": 900, "northgate": 400, "quayside": 1
 """Number of expired notes per tenant."""
 YOUNG = 50
 """Number of unexpired notes per tenant."""
-COMMAND = typer.main.get_command(app)
+COMMAND = typer.main.get_command(application())
 """The ``redrive`` CLI. Running it in this process is ten times faster than starting subprocesses."""
 
 

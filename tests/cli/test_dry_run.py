@@ -12,12 +12,12 @@ import pytest
 import typer
 from tests.support.cleanup_rig import AT, POLICY, SWEEP, Shop
 from tests.support.cli_rig import LOCAL, SECRET, CliResult, Receiver, ok, receiver, run
+from tests.support.commands import app as commands
 from tests.support.hangs import stage_stuck_job
 from tests.support.raw_sql import dump
 
 from redrive import AddressPolicy, Redrive
 from redrive.api import Api
-from redrive.cli.main import app as commands
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.policy import JOBS

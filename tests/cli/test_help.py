@@ -5,11 +5,10 @@ import shlex
 from typing import Any
 
 import pytest
-from tests.support.commands import COMMANDS
+from tests.support.commands import COMMANDS, app
 from typer.testing import CliRunner
 
 from redrive.cli.command_index import SUMMARIES, USUAL_OPTIONS
-from redrive.cli.main import app
 
 RUNNABLE = {path: command for path, command in COMMANDS.items() if command.params and path != "redrive"}
 

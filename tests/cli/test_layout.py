@@ -6,9 +6,10 @@ from typing import Any
 
 import pytest
 import typer
+from tests.support.commands import app
 from typer.testing import CliRunner
 
-from redrive.cli.main import app, lazy_application
+from redrive.cli.main import lazy_application
 from redrive.ledger.queries.criteria import PARAMETERS
 
 ROOT_COMMAND: Any = typer.main.get_command(app)

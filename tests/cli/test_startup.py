@@ -5,11 +5,12 @@ from typing import Any
 
 import pytest
 import typer
+from tests.support.commands import app
 from typer.testing import CliRunner
 
 from redrive.cli.command import COMMON_SETTINGS, setting_options
 from redrive.cli.command_index import MODULES, SUMMARIES
-from redrive.cli.main import app, application, lazy_application
+from redrive.cli.main import application, lazy_application
 
 ROOT_COMMAND: Any = typer.main.get_command(app)
 

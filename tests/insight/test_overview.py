@@ -54,7 +54,7 @@ def test_overview_status_shows_the_most_severe_current_problem(harness: LedgerHa
     harness.enqueue("c", destination="other")
     Pausing(harness.ledger).pause(Gate(GateKind.DESTINATION, "other"), reason="moving", actor="ada")
     situation = get_situation(harness)
-    assert (situation.cause, situation.worst and situation.worst.does, situation.worst and situation.worst.waits) == (
+    assert (situation.cause, situation.standings[0].does, situation.standings[0].waits) == (
         OverallStatus.KEPT_BACK,
         HealthLevel.PAUSED,
         1,
@@ -63,8 +63,7 @@ def test_overview_status_shows_the_most_severe_current_problem(harness: LedgerHa
     for number in range(5):
         harness.attempt(UNSURE, harness.enqueue(f"d{number}").seq)
     situation = get_situation(harness)
-    worst = situation.worst
-    assert worst is not None
+    worst = situation.standings[0]
     assert worst.answers is not None
     assert (situation.cause, worst.destination, worst.does) == (OverallStatus.FAILING, "job", HealthLevel.FAILS)
     assert worst.since_at == failing_since, "since the first failure after the last success, which was the refusal"
@@ -142,8 +141,7 @@ def test_overview_shows_a_destinations_errors_even_behind_a_large_backlog(harnes
         harness.attempt(BUSY, harness.enqueue(f"tried {number}").seq)
     for number in range(55):
         harness.enqueue(f"waits {number}")
-    worst = get_situation(harness).worst
-    assert worst is not None
+    worst = get_situation(harness).standings[0]
     assert worst.answers is not None
     assert (worst.does, worst.answers.status, worst.waits > 50) == (HealthLevel.FAILS, 503, True)
 

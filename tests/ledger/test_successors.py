@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.operations.batch_support import POLICY, spec
+from tests.operations.batch_support import POLICY, settle_batches, spec
 from tests.support.policies import full_policy
 from tests.support.reads_support import BUSY, LEDGERS, OK, REFUSED, LedgerHarness, ledger_location, opened
 
@@ -19,7 +19,6 @@ from redrive.ledger.lifecycle import turns
 from redrive.ledger.tables.stored_request import dump_request
 from redrive.recovery.plans import Pacing
 from redrive.recovery.resend import Resend
-from redrive.runtime.batch_watcher import settle_batches
 
 pytestmark = pytest.mark.promise("successor-inherits")
 MERGING = {mode: {"if_pending": mode} for mode in ("keep", "replace", "reschedule")} | {"debounce": {"debounce": "4s"}}

@@ -1,5 +1,6 @@
 """Helpers for tests of batches."""
 
+import threading
 from collections.abc import Iterable
 from typing import Any
 
@@ -7,10 +8,11 @@ from tests.support.console_rig import HOUR, SECOND, ConsoleRig
 from tests.support.policies import full_policy
 
 from redrive import Batch, JobSpec
+from redrive.ledger.base import Ledger
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
-from redrive.runtime.batch_watcher import settle_batches
+from redrive.runtime.batch_watcher import _review_all
 
 POLICY = full_policy(max_attempts=2, max_age=HOUR, base=SECOND)
 
@@ -23,6 +25,11 @@ def create(rig: ConsoleRig, keys: Iterable[Any], name: str = "import", **options
     """Create a batch whose callbacks have handlers that no process knows."""
     callbacks = {"on_success": spec(name, "success"), "on_complete": spec(name, "complete")}
     return rig.app.batch(map(spec, keys), **{"key": name, "allow_unknown": True, **callbacks, **options})
+
+
+def settle_batches(ledger: Ledger) -> bool:
+    """Enqueue every callback that is due. Return False if a lock postponed a batch."""
+    return all(_review_all(ledger, threading.Event()))
 
 
 def enqueued_callbacks(rig: ConsoleRig) -> list[str]:

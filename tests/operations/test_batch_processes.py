@@ -10,13 +10,13 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+from tests.operations.batch_support import settle_batches
 from tests.support.cli_rig import environment, ok
 from tests.support.failover_rig import rewindable
 from tests.support.policies import full_policy
 from tests.support.waiting import until
 
 from redrive import UNIQUE, JobSpec, Redrive
-from redrive.runtime.batch_watcher import settle_batches
 
 pytestmark = [pytest.mark.full, pytest.mark.promise("batch-callbacks")]
 WORKER = """

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from tests.operations.batch_support import create, enqueued_callbacks, replay, spec
+from tests.operations.batch_support import create, enqueued_callbacks, replay, settle_batches, spec
 from tests.support.console_rig import HOUR, OK, REFUSED, ConsoleRig, console_rig
 from tests.support.engine_support import running_worker
 from tests.support.reads_support import LEDGERS, ledger_location
@@ -37,7 +37,7 @@ def rig(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ConsoleRig]:
 def arm_all(app):
     """Let watches move and be armed, and return whether workers have nothing left to poll."""
     for _ in range(2):
-        batch_watcher.settle_batches(app.ledger)
+        settle_batches(app.ledger)
     return not app.ledger.peek_sync(summarize_watches).has_unarmed
 
 
@@ -61,7 +61,7 @@ def idle_page_reads(ledger, monkeypatch):
         for _ in range(3):  # the first rounds arm the watches and pass their old index entries
             counts.clear()
             read_signals(ledger)
-            batch_watcher.settle_batches(ledger)
+            settle_batches(ledger)
     return sum(counts)
 
 

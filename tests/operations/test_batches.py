@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 import sqlalchemy
 from sqlalchemy.ext.asyncio import create_async_engine
-from tests.operations.batch_support import create, enqueued_callbacks, replay, spec
+from tests.operations.batch_support import create, enqueued_callbacks, replay, settle_batches, spec
 from tests.support.api_rig import ApiUser
 from tests.support.cli_rig import ok
 from tests.support.console_rig import HOUR, OK, REFUSED, ConsoleRig, console_rig
@@ -306,7 +306,7 @@ def test_uncommitted_members_postpone_the_callbacks_but_not_outcomes_or_other_me
     with sqlalchemy.create_engine(engine_url(rig), poolclass=sqlalchemy.NullPool).begin() as connection:
         batch.add([spec(2)], connection=connection, allow_unknown=True)
         batch.add([spec(3)], allow_unknown=True)
-        assert (rig.work(), batch_watcher.settle_batches(rig.app.ledger)) == (2, False)
+        assert (rig.work(), settle_batches(rig.app.ledger)) == (2, False)
     assert (enqueued_callbacks(rig), rig.work(), enqueued_callbacks(rig)) == ([], 1, BOTH)
 
 

@@ -14,11 +14,10 @@ from pathlib import Path
 from typing import Any
 
 import typer.testing
+from tests.support.commands import app
 from tests.support.services import python
 from tests.support.services.process_table import alive as alive
 from tests.support.services.process_table import children as children
-
-from redrive.cli.main import app
 
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 LOCAL = 'allow_http = true\nallowed_private = ["127.0.0.0/8"]\nallowed_ports = [{port}]\n'

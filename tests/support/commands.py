@@ -7,7 +7,9 @@ from typing import Any
 
 import typer
 
-from redrive.cli.main import app
+from redrive.cli.main import application
+
+app = application()
 
 ROOT_COMMAND: Any = typer.main.get_command(app)
 COMMAND = re.compile(r"\bredrive((?: [a-z][a-z-]*)+)([^`\n\\#|\"']*)")

@@ -123,18 +123,6 @@ def assert_verified(app: Redrive) -> None:
     assert report.ok, report.problems
 
 
-class FastClock:
-    """A clock that runs ``speed`` times as fast as the host's, in microseconds UTC."""
-
-    def __init__(self, speed: int) -> None:
-        self._speed = speed
-        self._wall = time.time_ns() // 1000
-        self._since = time.monotonic_ns()
-
-    def __call__(self) -> int:
-        return self._wall + (time.monotonic_ns() - self._since) * self._speed // 1000
-
-
 class ManualClock:
     """A clock that moves when it is told to."""
 

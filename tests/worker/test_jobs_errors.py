@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.support.commands import app as cli_app
 from tests.support.engine_support import (
     FAST,
     assert_verified,
@@ -20,7 +21,6 @@ from tests.support.wording import mentions
 from typer.testing import CliRunner
 
 from redrive import Permanent, Retry
-from redrive.cli.main import app as cli_app
 
 
 class Declined(Exception):

@@ -10,7 +10,6 @@ import importlib
 import os
 import sys
 from collections.abc import Sequence
-from functools import cache
 from typing import Annotated, Any
 
 import typer
@@ -182,13 +181,6 @@ def application(first: str | None = None) -> typer.Typer:
                 cls=CliGroup,
             )
     return app
-
-
-@cache
-def __getattr__(name: str) -> Any:
-    if name == "app":
-        return application()
-    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
 def first_word(argv: Sequence[str]) -> str | None:

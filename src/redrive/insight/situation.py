@@ -159,11 +159,6 @@ class SystemSummary(Record):
     """The blockers, from which ``cause`` is derived. ``Overview.system_summary`` always sets this."""
 
     @property
-    def worst(self) -> DestinationSummary | None:
-        """The least healthy destination."""
-        return self.standings[0] if self.standings else None
-
-    @property
     def dead(self) -> int:
         """Number of dead letters in the time window."""
         return sum(health.total for health in self.standings) + self.unlisted_dead

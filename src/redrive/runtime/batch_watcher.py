@@ -70,11 +70,6 @@ class BatchWatcher(Duty):
         return DutyResult(bool(_review_all(self._ledger, stop)))
 
 
-def settle_batches(ledger: Ledger, stop: threading.Event | None = None) -> bool:
-    """Enqueue every callback that is due. Return False if a lock postponed a batch. Blocks."""
-    return all(_review_all(ledger, stop or threading.Event()))
-
-
 def _review_all(ledger: Ledger, stop: threading.Event) -> list[bool]:
     if not ledger.peek_sync(summarize_watches).has_unarmed:
         return []

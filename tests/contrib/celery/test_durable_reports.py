@@ -98,7 +98,9 @@ class Site:
 
     def depths(self) -> tuple[int, int]:
         with self.backup.connect() as transport:
-            return transport.depth(self.backup.queue_name), transport.depth(self.backup.unstorable_queue_name)
+            return transport.depth(self.backup.queue_name), transport.depth(
+                self.backup.name_of(self.backup.queue_id, is_unstorable=True)
+            )
 
     def stored_ids(self) -> list[str]:
         return sorted(letter.key for letter in self.app.operations.dead_letters().items)
@@ -420,7 +422,7 @@ def test_waiting_failure_follows_its_ledger_to_a_new_configuration(
 
 def test_status_reports_unstorable_results_from_before_a_rename(site: Site) -> None:
     with site.start().backup.connect() as transport:
-        transport.publish(site.backup.unstorable_queue_name, b"damaged")
+        transport.publish(site.backup.name_of(site.backup.queue_id, is_unstorable=True), b"damaged")
     renamed = site.beside("redrive", environment="production")
     renamed.app.rename_environment("development", reason="first release")
     assert [status.dead_messages for status in renamed.app.queue_status()] == [1]

@@ -44,7 +44,6 @@ SECRET: Final = "whsec_C2FVsBQIhrscChlQIMV+b5sSYspob7oD"
 SECRET_VARIABLE: Final = "REDRIVE_CRASH_SECRET"
 LEDGER_VARIABLE: Final = "CRASH_LEDGER"
 """The ledger's URL for one process, where its way there is not the others'."""
-MILLISECOND: Final = 1000
 RESPONSES: Final[dict[str, Any]] = {
     "ok": {"answers": [{"status": 200}]},
     "flaky": {"answers": [{"status": 503}, {"status": 200}]},

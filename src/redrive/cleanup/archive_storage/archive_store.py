@@ -250,18 +250,11 @@ def write_rows(db: Connection, archive: str, part: StoredPart, rows: Iterable[Ro
     return records
 
 
-def write_query(
-    db: Connection, archive: str, part: StoredPart, query: Any, parameters: dict[str, Any]
-) -> list[RecordKey]:
-    """Store a new part on PostgreSQL, unless it is empty, and return the result of :func:`write_part`.
+def storing_query(layout: Layout, query: Any) -> sa.Select[Any]:
+    """Build the PostgreSQL statement that stores a part, unless it is empty. :func:`write_part` runs it for each part.
 
     ``query`` is a SELECT or DELETE that returns each row as the array ``cells``. The rows stay in the database.
     """
-    return write_part(db, archive, part, storing_query(part.layout, query), parameters)
-
-
-def storing_query(layout: Layout, query: Any) -> sa.Select[Any]:
-    """Build the statement of :func:`write_query`, which :func:`write_part` can run for many parts."""
     copied = query.cte("redrive_copied")
     keys = sa.select(*(sa.func.json_agg(copied.c.cells[position + 1]) for position in layout.record))
     result = sa.select(sa.func.count()).select_from(copied) if layout.link else keys

@@ -58,8 +58,6 @@ class TableLink:
     where: str | None = None
     enforced: bool = field(default=True, compare=False)
     """Whether a foreign key backs the link. If so, locking a parent row prevents new rows from referring to it."""
-    as_text: tuple[str, ...] = field(default=(), compare=False)
-    """Text ``columns`` that store integer keys. SQLite uses their index only if the key is converted to text."""
     cleared: tuple[str, ...] = field(default=(), compare=False)
     """The ``columns`` that a batch sets to NULL before it deletes the parent row, for a ``set_null`` child."""
     has_partial_key: bool = field(default=False, compare=False)

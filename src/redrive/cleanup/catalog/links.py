@@ -4,8 +4,6 @@ import json
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-import sqlalchemy as sa
-
 from redrive.cleanup.catalog.graph import TableLink, TenantPath
 from redrive.cleanup.catalog.references import ForeignKey, SchemaCatalog
 from redrive.cleanup.catalog.validation import check_columns, check_condition, check_tenant
@@ -115,13 +113,7 @@ def _child_link(
         _check_polymorphic(catalog, link)
     if child.where is None and any(set(key) <= set(fk.referred) for fk in to_parent):
         raise _mismatch_error(link, to_parent, f', or add where = "true" if both columns refer to {parent}')
-    as_text = (
-        column
-        for column, referred in link.pairs
-        if isinstance(catalog.columns(table)[column], sa.String)
-        and isinstance(catalog.columns(parent)[referred], sa.Integer)
-    )
-    return replace(link, as_text=tuple(as_text))
+    return link
 
 
 def _check_polymorphic(catalog: SchemaCatalog, link: TableLink) -> None:

@@ -78,9 +78,9 @@ class Rows:
 
     conditions_type = Conditions
 
-    def __init__(self, policy: RetentionPolicy, schema: Graph, tenant_text: ColumnElement[str] | None = None) -> None:
-        self.graph = self.schema = graph = schema
-        """The swept table, its related tables and their legal holds. ``schema`` is an alias."""
+    def __init__(self, policy: RetentionPolicy, graph: Graph, tenant_text: ColumnElement[str] | None = None) -> None:
+        self.graph = graph
+        """The swept table, its related tables and their legal holds."""
         self.policy = policy
         self.conditions = self.conditions_type(graph, tenant_text)
         self.outdated = False

@@ -470,12 +470,12 @@ def is_lock_conflict(exc: sa.exc.DBAPIError) -> bool:
     code = getattr(exc.orig, "sqlite_errorcode", None)
     if code is not None:
         return code & 0xFF in (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED, sqlite3.SQLITE_INTERRUPT)
-    return (_sqlstate(exc) or "")[:2] in ("55", "57", "40")
+    return (get_sqlstate(exc) or "")[:2] in ("55", "57", "40")
 
 
 def is_statement_timeout(exc: sa.exc.DBAPIError) -> bool:
     """Return whether a statement ran out of time, except while waiting for a row, which the context then names."""
-    return _sqlstate(exc) == "57014" and not re.search(r"user request|CONTEXT: .*\(\d+,\d+\)", str(exc.orig))
+    return get_sqlstate(exc) == "57014" and not re.search(r"user request|CONTEXT: .*\(\d+,\d+\)", str(exc.orig))
 
 
 def describe_violation(exc: sa.exc.DBAPIError) -> str | None:
@@ -483,21 +483,16 @@ def describe_violation(exc: sa.exc.DBAPIError) -> str | None:
     driver_error: Any = exc.orig
     if isinstance(driver_error, sqlite3.IntegrityError):
         return "another table references an expired row" if "FOREIGN KEY" in str(driver_error) else str(driver_error)
-    if (_sqlstate(exc) or "")[:2] != "23":
+    sqlstate = get_sqlstate(exc) or ""
+    if sqlstate[:2] != "23":
         return None
     table, constraint = (
         driver_error.diag.table_name or "a table",
         driver_error.diag.constraint_name or driver_error.sqlstate,
     )
-    return (
-        f"{table} {'references an expired row' if _sqlstate(exc) == '23503' else 'rejects the change'} ({constraint})"
-    )
+    return f"{table} {'references an expired row' if sqlstate == '23503' else 'rejects the change'} ({constraint})"
 
 
 def error_summary(exc: sa.exc.DBAPIError) -> str:
     """Return the error's class and code. Its message is omitted because it may contain row data."""
-    return f"the database reports {type(exc.orig).__name__} {_sqlstate(exc) or ''}".rstrip()
-
-
-def _sqlstate(exc: sa.exc.DBAPIError) -> str | None:
-    return get_sqlstate(exc)
+    return f"the database reports {type(exc.orig).__name__} {get_sqlstate(exc) or ''}".rstrip()

@@ -14,7 +14,6 @@ from redrive.cli.commands.redrive_output import (
     TARGET,
     Mended,
     Redrive,
-    build_pacing,
     build_selection,
     format_replay,
     print_approval_steps,
@@ -36,6 +35,7 @@ from redrive.domain.release import ReplayState
 from redrive.domain.values import utc_us
 from redrive.ledger.records import format_span
 from redrive.process.dry_run import describe_change
+from redrive.verbs.selection import select_pacing
 lazy from redrive.recovery.rules import is_stored
 
 Digest = Annotated[
@@ -52,7 +52,7 @@ def create(session: CliSession, options: dict[str, Any], deliveries: Ids = None,
 
     Example: redrive replay plan --destination orders --since 3h --reason 'receiver fixed'
     """
-    plans, replay_pacing = session.backend().plans, build_pacing(options)
+    plans, replay_pacing = session.backend().plans, select_pacing(options)
     selected = build_selection(session, options, deliveries)
     preview = plans.preview(selected, actor=session.actor)
     if session.out.is_table:

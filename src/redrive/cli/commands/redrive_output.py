@@ -27,7 +27,6 @@ from redrive.ledger.records import ErrorGroup, format_span
 from redrive.ledger.tables.redrives import RedriveView, build_failed_command
 from redrive.recovery.evidence import CELERY_SENDER, ORIGIN_DEPTH
 from redrive.recovery.preview_text import checkpoint_text, chord_text, last_replay_text, retryable_text
-from redrive.verbs.selection import select_pacing
 lazy from redrive.recovery.plans import Pacing
 lazy from redrive.recovery.preview import PlanPreview, Selection
 
@@ -202,11 +201,6 @@ def build_selection(
         to=options.get("to"),
         include_retryable=options.get("include_retryable", False),
     )
-
-
-def build_pacing(options: Mapping[str, Any]) -> Pacing:
-    """Build a replay's rate, canary size, halt threshold and attempt limit from the options."""
-    return select_pacing(options)
 
 
 def is_interactive() -> bool:

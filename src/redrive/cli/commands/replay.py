@@ -12,7 +12,6 @@ from redrive.cli.commands.redrive_output import (
     TARGET,
     Mended,
     Wait,
-    build_pacing,
     build_selection,
     is_interactive,
     show_preview,
@@ -24,6 +23,7 @@ from redrive.cli.session import CliSession
 from redrive.cli.values import read_seconds
 from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter
 from redrive.process.dry_run import current_dry_run, describe_change
+from redrive.verbs.selection import select_pacing
 lazy from redrive.recovery.bulk_selection import to_waiting_filter
 
 
@@ -56,7 +56,7 @@ def replay(
 
     Example: redrive replay --destination orders --since 3h --reason 'receiver fixed'
     """
-    replay_pacing, wait_s = build_pacing(options), read_seconds(wait, "wait")
+    replay_pacing, wait_s = select_pacing(options), read_seconds(wait, "wait")
     plans = session.backend().plans
     selected = build_selection(session, options, deliveries)
     preview = plans.preview(selected, actor=session.actor)

@@ -6,7 +6,7 @@ import typer
 
 from redrive.cli.bulk import read_ids
 from redrive.cli.command import Yes, check_reason, command
-from redrive.cli.commands.redrive_output import PACING, Wait, build_pacing, is_interactive, show_resend
+from redrive.cli.commands.redrive_output import PACING, Wait, is_interactive, show_resend
 from redrive.cli.commands.release import follow_replay
 from redrive.cli.filters import LIST_FILTERS, filter_option
 from redrive.cli.output import plural
@@ -16,7 +16,7 @@ from redrive.cli.values import complete_destination, read_seconds
 from redrive.domain.plan_wording import resend_wording
 from redrive.domain.recovery import ExclusionReason
 from redrive.process.dry_run import describe_change
-from redrive.verbs.selection import select_resend
+from redrive.verbs.selection import select_pacing, select_resend
 
 _OPTIONS: Final = {
     "destination": filter_option(
@@ -77,7 +77,7 @@ def resend(
 
     Example: redrive resend --destination orders --since 3h --reason 'receiver restored from backup'
     """
-    replay_pacing, wait_s = build_pacing(options), read_seconds(wait, "wait")
+    replay_pacing, wait_s = select_pacing(options), read_seconds(wait, "wait")
     overrides = {"backfill": backfill, "include_received": include_received, "doubts_settled": doubts_settled}
     selection = select_resend(verb_context(session), read_ids(deliveries), options | overrides)
     plans = session.backend().plans

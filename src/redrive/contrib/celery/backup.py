@@ -52,11 +52,6 @@ class BrokerBackup:
         """The queue in which this application's results wait."""
         return self.name_of(self.queue_id)
 
-    @property
-    def unstorable_queue_name(self) -> str:
-        """The queue of the results that were set aside."""
-        return self.name_of(self.queue_id, is_unstorable=True)
-
     def name_of(self, queue_id: str, *, is_unstorable: bool = False) -> str:
         """Return a queue's name. With an ID, it has at most 56 characters, because SQS allows 80 with a prefix."""
         stem = self._name if queue_id == SHARED else f"{self._name[:24]}.{queue_id}"
