@@ -17,10 +17,9 @@ _MAX_TRACKED_CALLERS: Final = 10_000
 class Quota:
     """Request limits for one event loop. Each caller gets ``rate``, with a burst of one second's requests."""
 
-    def __init__(self, rate: Rate, at_once: int = MAX_CONCURRENT_REQUESTS) -> None:
+    def __init__(self, rate: Rate) -> None:
         self._rate = rate
         self._burst = max(1, int(rate.per_second))
-        self._max_concurrency = at_once
         self._in_flight = 0
         self._bucket_full_at_ns: dict[Hashable, int] = {}
         """When each caller's bucket is full again."""
@@ -28,7 +27,7 @@ class Quota:
     @contextlib.contextmanager
     def concurrency_slot(self) -> Iterator[None]:
         """Hold a concurrency slot during a request. Raises :class:`Overloaded` if none is free."""
-        if self._in_flight >= self._max_concurrency:
+        if self._in_flight >= MAX_CONCURRENT_REQUESTS:
             raise Overloaded(f"the server is overloaded: {self._in_flight:,} requests are in progress")
         self._in_flight += 1
         try:

@@ -308,9 +308,7 @@ class Sweeps:
         rows, cutoff_at = target.rows(cleanup_policy), self._resolve_due_at(at) - cleanup_policy.keep_us
         first_tenant = next((due.tenant for due in self.plan(policy, at)), "")
         with target.read_transaction() as db:
-            return explain(
-                db, *first_statement(db, rows, cleanup_policy, Scope(first_tenant, cutoff_at), cleanup_policy.batch)
-            )
+            return explain(db, *first_statement(rows, Scope(first_tenant, cutoff_at), cleanup_policy.batch))
 
     @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/forecast", "forecast_sweep"))
     @translate_errors()

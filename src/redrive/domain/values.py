@@ -54,19 +54,19 @@ def tenant_name(tenant: str | int) -> str:
     return str(tenant) if type(tenant) is int else cast("str", tenant)
 
 
-def check_reason(value: object, param: str = "reason") -> str:
+def check_reason(value: object) -> str:
     """Validate an audit reason: non-blank, possibly multi-line text of up to :data:`MAX_REASON` characters.
 
     Also raises :class:`InvalidInput` for NUL and lone surrogates, which not every database can store.
     """
     if not isinstance(value, str):
-        raise InvalidInput(f"{param} must be text, not {type(value).__name__}", param=param)
+        raise InvalidInput(f"reason must be text, not {type(value).__name__}", param="reason")
     if not value.strip():
-        raise InvalidInput(f"a {param} is required", param=param)
+        raise InvalidInput("a reason is required", param="reason")
     if len(value) > MAX_REASON:
-        raise InvalidInput(f"{param} is longer than {MAX_REASON} characters", param=param)
+        raise InvalidInput(f"reason is longer than {MAX_REASON} characters", param="reason")
     if _UNSTORABLE.search(value):
-        raise InvalidInput(f"{param} contains NUL or a lone surrogate", param=param)
+        raise InvalidInput("reason contains NUL or a lone surrogate", param="reason")
     return value
 
 

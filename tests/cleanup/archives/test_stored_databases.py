@@ -20,7 +20,7 @@ from redrive import Redrive
 from redrive.cleanup.archives.known_policies import ledger_address
 from redrive.errors import ConfigError
 from redrive.ledger.maintenance import swept_databases
-from redrive.ledger.maintenance.swept_databases import read_databases, update_locations
+from redrive.ledger.maintenance.swept_databases import forget_databases, read_databases, update_locations
 
 pytestmark = [pytest.mark.promise("copies-stay-apart"), pytest.mark.slow]
 
@@ -74,7 +74,7 @@ def test_same_path_on_another_host_is_a_copy(swept: Swept, monkeypatch: pytest.M
 def test_url_that_an_earlier_release_stored_needs_the_configuration(swept: Swept) -> None:
     sweep = archive_notes(swept)
     with Redrive(swept.ledger) as app:
-        update_locations(app.ledger, {}, ["notes"])
+        forget_databases(app.ledger, read_databases(app.ledger))
         update_locations(app.ledger, {"notes": swept.url})
         with pytest.raises(ConfigError, match="did not connect"):
             app.sweeps.restore(sweep, reason="test")

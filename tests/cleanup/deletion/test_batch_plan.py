@@ -19,5 +19,5 @@ def test_cursor_time_is_a_constant_in_the_query_plan(swept: Swept) -> None:
     with swept.app(notes={**POLICY, "holds": False}) as app, closing(SweptDatabase(swept.url, swept.ledger)) as target:
         rows = target.rows(app.sweeps.policy("notes"))
         with target.read_transaction() as db:
-            plan = "\n".join(explain(db, *first_statement(db, rows, rows.policy, scope, 10)))
+            plan = "\n".join(explain(db, *first_statement(rows, scope, 10)))
     assert "'2020-01-01 00:00:00+00'::timestamp with time zone" in plan

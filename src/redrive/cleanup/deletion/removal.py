@@ -48,9 +48,7 @@ class RemovedRows(NamedTuple):
     """The values by which late rows could refer to the removed ones."""
 
 
-def first_statement(
-    db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope, size: int, secret: str = ""
-) -> Asked:
+def first_statement(rows: Rows, scope: Scope, size: int, secret: str = "") -> Asked:
     """Return the statement that selects a batch. For a simple policy on PostgreSQL, it also deletes the rows."""
     if not rows.graph.single_statement:
         return rows.lock_next_query(scope, limit=size)
@@ -72,7 +70,7 @@ def _is_one_statement(rows: Rows) -> bool:
 def removal_statements(db: Connection, rows: Rows, scope: Scope) -> Iterator[Asked]:
     """Yield the statements with which :func:`remove` handles related tables, with parameters that match no row."""
     graph, parameters = rows.graph, rows.key_parameters(scope, [])
-    yield first_statement(db, rows, rows.policy, scope, 0)
+    yield first_statement(rows, scope, 0)
     if graph.is_postgres and not graph.single_statement:
         yield from ((lock, parameters) for lock in rows.row_locks.initial)
     if graph.is_postgres and (graph.lacks_lock_privileges or not graph.single_statement):
@@ -128,7 +126,7 @@ def _remove(
     db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope, size: int, secret: str, sweep: str
 ) -> RemovedRows:
     """Select and lock the next expired rows, recheck that they are removable, and apply the policy's action."""
-    query = first_statement(db, rows, policy, scope, size, secret)
+    query = first_statement(rows, scope, size, secret)
     archiver = Archiver(db, rows, sweep, str(scope.tenant)) if tables_for(policy) else None
     if _is_one_statement(rows):
         return _remove_in_one_statement(db, query, scope, archiver)

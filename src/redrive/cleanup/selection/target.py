@@ -6,7 +6,7 @@ import re
 import sqlite3
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import Any, Final
 from urllib.parse import quote
@@ -347,9 +347,8 @@ def second_transaction(db: Connection, policy: RetentionPolicy) -> Iterator[Conn
 class SweptDatabases:
     """The databases of an application's policies. ``ledger`` returns the ledger's URL, which is the default."""
 
-    def __init__(self, ledger: Callable[[], str], environ: Mapping[str, str] = os.environ) -> None:
+    def __init__(self, ledger: Callable[[], str]) -> None:
         self.ledger_url = ledger
-        self._environ = environ
         self._targets_by_url: dict[str, SweptDatabase] = {}
         self._open_lock = threading.Lock()
         fork.register_after_fork(self, type(self)._reset_after_fork)
@@ -391,9 +390,9 @@ class SweptDatabases:
         if not database.startswith("env:"):
             return database
         name = database.removeprefix("env:")
-        if not self._environ.get(name, "").strip():
+        if not os.environ.get(name, "").strip():
             raise ConfigError(f"cleanup.{policy.name}: the variable {name} is not set", param="database")
-        return self._environ[name].strip()
+        return os.environ[name].strip()
 
     def _reset_after_fork(self) -> None:
         self._open_lock = threading.Lock()

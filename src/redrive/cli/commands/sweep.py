@@ -236,7 +236,7 @@ def list_(
     return 0
 
 
-def show(session: CliSession, sweep: Sweep) -> int | None:
+def show(session: CliSession, sweep: str) -> int | None:
     """Show a sweep's cutoff and progress."""
     view = _sweeps(session).show(sweep)
     if not session.out.is_table:

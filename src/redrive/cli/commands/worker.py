@@ -276,7 +276,7 @@ def _run_worker(
             probe_fd=probe_fd,
         )
     if announce:
-        session.out.note(_exit_reason(session, app, burst_result, until_idle))
+        session.out.note(_exit_reason(app, burst_result, until_idle))
         if linger_s is not None:
             _print_burst_result(session, burst_result)
     return 0
@@ -306,7 +306,7 @@ def _print_burst_result(session: CliSession, burst_result: BurstResult | None) -
         session.out.line(throttled_text + next_due(burst_result.next_due_at, burst_result.next_due_us, idle_text))
 
 
-def _exit_reason(session: CliSession, app: Redrive, burst_result: BurstResult | None, until_idle: bool) -> str:
+def _exit_reason(app: Redrive, burst_result: BurstResult | None, until_idle: bool) -> str:
     """Describe why the worker exited, and any due deliveries that are blocked or need another worker."""
     if burst_result is None and not (until_idle and is_idle(app)):
         return "drained and stopped"

@@ -6,7 +6,7 @@ at the time, by which a copy of the ledger is recognised.
 """
 
 import json
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
 from redrive.ledger.base import Ledger
@@ -64,10 +64,8 @@ def read_databases(ledger: Ledger) -> list[StoredDatabase]:
     ]
 
 
-def update_locations(
-    ledger: Ledger, locations: Mapping[str, str | None], forget: Collection[str] = (), *, address: str = ""
-) -> None:
-    """Store the current databases of some policies, and delete all those of the policies in ``forget``. Blocks.
+def update_locations(ledger: Ledger, locations: Mapping[str, str | None], *, address: str = "") -> None:
+    """Store the current databases of some policies. Blocks.
 
     ``address`` is where the caller has opened the ledger. A replaced database is kept as a former one.
     """
@@ -76,10 +74,9 @@ def update_locations(
     def update(tx: Tx, now: int) -> None:
         entries = _entries(tx)
         for entry in entries:
-            is_replaced = entry.job.startswith(_CURRENT) and entry.policy in locations and entry.job not in wanted
-            if is_replaced or entry.policy in forget:
+            if entry.job.startswith(_CURRENT) and entry.policy in locations and entry.job not in wanted:
                 tx.run(sql("maintenance_forget"), (entry.job,))
-            if is_replaced and entry.policy not in forget:  # an earlier release wrote no other entry
+                # An earlier release wrote no other entry.
                 tx.run(sql("maintenance_set"), (_USED + json.dumps([entry.policy, entry.location, ""]), now))
         for database in locations.items():
             used = [entry for entry in entries if entry.address and (entry.policy, entry.location) == database]
@@ -88,8 +85,8 @@ def update_locations(
         for job in wanted:
             tx.run(sql("maintenance_set"), (job, now))
 
-    stored = ledger.peek_sync(_entries) if locations or forget else []
-    if set(wanted) - {entry.job for entry in stored} or any(entry.policy in forget for entry in stored):
+    stored = ledger.peek_sync(_entries) if locations else []
+    if set(wanted) - {entry.job for entry in stored}:
         ledger.transact_sync(update, "maintenance")
 
 

@@ -45,13 +45,13 @@ SELECT 1 FROM {schema}.job_schedule WHERE name = $1::text FOR UPDATE
 -- name: schedule_left_out
 -- Workers that started after the schedule's last worker and outlived it, grouped by routes: count, longest uptime and
 -- last heartbeat. Excludes workers that have just started and isolated child processes, which have no schedules.
--- $1 the schedule's last worker $2 calling worker $3 minimum uptime, unless stopped cleanly
--- $4 the maintenance job that records the schedule's last declaration; workers that started earlier are excluded
+-- $1 the schedule's last worker $2 minimum uptime, unless stopped cleanly
+-- $3 the maintenance job that records the schedule's last declaration; workers that started earlier are excluded
 SELECT w.routes, count(*), max(w.seen_at - w.started_at), max(w.seen_at) FROM {schema}.worker w
-WHERE w.worker > $1::integer AND w.worker <> $2::integer AND replace(w.name, '_solo', '') = w.name
+WHERE w.worker > $1::integer AND replace(w.name, '_solo', '') = w.name
   AND w.seen_at > (SELECT l.seen_at FROM {schema}.worker l WHERE l.worker = $1::integer)
-  AND w.started_at > coalesce((SELECT m.ran_at FROM {schema}.maintenance m WHERE m.job = $4::text), -1)
-  AND (w.stopped_at IS NOT NULL OR w.seen_at - w.started_at >= $3::bigint)
+  AND w.started_at > coalesce((SELECT m.ran_at FROM {schema}.maintenance m WHERE m.job = $3::text), -1)
+  AND (w.stopped_at IS NOT NULL OR w.seen_at - w.started_at >= $2::bigint)
 GROUP BY w.routes
 
 -- name: schedule_worker

@@ -229,9 +229,9 @@ def webhook_slots(tx: Tx, now: int) -> list[int]:
 class LoadMeter:
     """Load measurement for several scopes in one transaction. Shared inputs are read once."""
 
-    def __init__(self, tx: Tx, now: int, window_us: int = WINDOW_US) -> None:
+    def __init__(self, tx: Tx, now: int) -> None:
         tx = with_cached_reads(tx)
-        self.tx, self.now, self.window_us = tx, now, window_us
+        self.tx, self.now = tx, now
         self._limits: dict[Gate, GateView | None] = {}
         prefer_index_scans(tx)
         # The handler names and the number of slots of each live worker.
@@ -239,7 +239,7 @@ class LoadMeter:
             ({handler for handler, _ in json.loads(routes)}, slots)
             for routes, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS))
         ]
-        since = now - window_us
+        since = now - WINDOW_US
         *_, attempts, busy_us = tx.rows(sql("figures_work"), (since - since % MINUTE,))[0]
         self.attempt_us = busy_us / attempts if attempts else None
         self.attempts_per_delivery = fairness.expected_attempts(
@@ -316,7 +316,7 @@ class LoadMeter:
         concurrency_gate, max_concurrency = _tightest_concurrency(views)
         max_rate = None if rate is None else rate.per_second
         capacity = fairness.capacity(slots, attempt_us, max_rate, max_concurrency)
-        arrivals = self.arrival_rate(gate, self.window_us)
+        arrivals = self.arrival_rate(gate, WINDOW_US)
         recent_rate = self.arrival_rate(gate, MINUTE) * self.attempts_per_delivery
         offered_rate = arrivals * self.attempts_per_delivery
         is_overloaded = fairness.is_overloaded(capacity, offered_rate, recent_rate, waiting.count)
@@ -340,7 +340,7 @@ class LoadMeter:
             admit_at=self.names.options(self._admission_scope(gate)) if is_overloaded else None,
             per_second=capacity.per_second,
             bound=capacity.bound.value,
-            window_us=self.window_us,
+            window_us=WINDOW_US,
             arrivals_per_second=round(arrivals, 4),
             attempts_each=round(self.attempts_per_delivery, 3),
             offered_per_second=round(offered_rate, 4),
@@ -432,7 +432,7 @@ def limited_overloads(meter: LoadMeter) -> list[Load]:
     measured = sorted(filter(_is_measured, groups))
     behind = [gate for gate in measured if scan.total(groups[gate]).count > capacities[gate]]
     if behind:
-        meter.load_arrivals([_EVERYTHING, *behind], meter.window_us)
+        meter.load_arrivals([_EVERYTHING, *behind], WINDOW_US)
     growing = [gate for gate in behind if meter.arrival_rate(gate, MINUTE)]
     backlogged = [view.gate for view in meter.limits(growing) if view.rate or view.concurrency]
     meter.names.load(backlogged)

@@ -106,11 +106,11 @@ def lock(tx: Tx, now: int, name: str) -> ScheduleState | None:
     return next(iter(list_schedules(tx, now, name)), None)
 
 
-def last_undeclared_at(tx: Tx, standing: ScheduleState, worker: int = 0) -> int | None:
+def last_undeclared_at(tx: Tx, standing: ScheduleState) -> int | None:
     """Return the last time that the application ran without this schedule, or None if it has not.
 
     This detects a schedule that was removed from the code. It looks for workers of the same application that are newer
-    than the schedule's last worker (``standing.worker``), other than the calling ``worker``.
+    than the schedule's last worker (``standing.worker``).
 
     A worker belongs to the same application if it has the schedule's handler or shares one with that last worker.
     Built-in handlers are ignored, so the result is always None for an application that has no others.
@@ -119,7 +119,7 @@ def last_undeclared_at(tx: Tx, standing: ScheduleState, worker: int = 0) -> int 
         name for (routes,) in tx.rows(sql("schedule_worker"), (standing.worker,)) for name in _parse_handlers(routes)
     }
     app_handlers = (previous_handlers | {standing.handler}) - {WEBHOOK, SWEEP, CLEANUP}
-    params = (standing.worker, worker, LIVE_US, _declaration_key(standing.name))
+    params = (standing.worker, LIVE_US, _declaration_key(standing.name))
     runs_without = [
         (count, lifetime_us, until)
         for routes, count, lifetime_us, until in tx.rows(sql("schedule_left_out"), params)

@@ -15,7 +15,7 @@ import logging
 import os
 import socket
 import ssl
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from redrive.process import fork
@@ -56,18 +56,12 @@ def _dial_error(phase: Phase, fault: Fault, detail: str) -> DialFailed:
 
 
 class Dialler:
-    """Opens connections. ``connect_hook`` is called with the address and port before each TCP connect."""
+    """Opens connections."""
 
-    def __init__(
-        self,
-        resolver: Resolver,
-        *,
-        connect_hook: Callable[[str, int], None] | None = None,
-    ) -> None:
+    def __init__(self, resolver: Resolver) -> None:
         self._resolver = resolver
         self._contexts = TlsContexts()
         self._handshaker = Handshaker()
-        self._connect_hook = connect_hook
 
     def close(self) -> None:
         """Stop the handshake threads."""
@@ -217,8 +211,6 @@ class Dialler:
         raise failure
 
     async def _connect(self, address: str, port: int, until: float) -> socket.socket:
-        if self._connect_hook is not None:
-            self._connect_hook(address, port)
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         sock: socket.socket | None = None
         try:
