@@ -16,9 +16,8 @@ class RedisTickets:
     depth_lags = False
 
     def __init__(self, url: str, queue: str) -> None:
-        tls = {"ssl_check_hostname": True} if url.startswith("rediss:") else {}  # off by default before redis 6
         # One retry replaces a pooled connection that the server has closed. A duplicate ticket is harmless.
-        client = Redis.from_url(url, socket_timeout=None, retry=Retry(NoBackoff(), 1), **tls)
+        client = Redis.from_url(url, socket_timeout=None, retry=Retry(NoBackoff(), 1))
         pool = client.connection_pool
         pool.connection_class(**pool.connection_kwargs)  # validates the URL's options without connecting
         reconnect_after_failover(pool)

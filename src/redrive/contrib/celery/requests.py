@@ -21,11 +21,6 @@ def is_captured(task: Any) -> bool:
     return bool(getattr(task, "redrive_capture", True))
 
 
-def acks_on_failure(task: Any) -> bool:
-    """Return whether Celery acknowledges a task that fails. Celery 5.5 has one option for failures and timeouts."""
-    return bool(task.acks_on_failure if hasattr(task, "acks_on_failure") else task.acks_on_failure_or_timeout)
-
-
 class TrackedRequest:
     """A mixin for Celery's ``Request``, which reports a result before the message is acknowledged."""
 
@@ -125,7 +120,7 @@ class TrackedRequest:
             return
         self._redrive_report_failure(exc, traceback=format_exc())
         if is_captured(task):
-            if acks_on_failure(task):
+            if task.acks_on_failure:
                 self.acknowledge()
             else:
                 self.reject(requeue=False)

@@ -21,7 +21,6 @@ from redrive.contrib.celery.replacements import follow_replacements
 from redrive.contrib.celery.reports import TaskFailure, TaskReport, TaskSuccess
 from redrive.contrib.celery.requests import (
     TrackedRequest,
-    acks_on_failure,
     is_captured,
     report_abandoned_requests,
     watch_pool,
@@ -61,7 +60,7 @@ class RequestObserver:
         follow_replacements(self._celery_app)  # a spawned process inherits nothing
 
     def on_received(self, sender: Any, request: Any, **_: Any) -> None:
-        """Track a request. Celery's failure signal lacks the original message, and misses rejections in Celery 5.5."""
+        """Track a request. Celery's failure signal lacks the original message."""
         if sender.app is self._celery_app and hasattr(request.message, "redrive_arrival"):
             request.__class__ = self._tracked_class(request.__class__)
 
@@ -106,7 +105,7 @@ class RequestObserver:
                 at=time.time_ns() // 1000,
                 size=len(message.body or b"") + len(traceback),
                 redelivery_us=arrival.channel.redelivery_us if task is not None and task.acks_late else None,
-                stays_in_broker=task is not None and arrival.stays_in_broker(is_rejected=not acks_on_failure(task)),
+                stays_in_broker=task is not None and arrival.stays_in_broker(is_rejected=not task.acks_on_failure),
             )
         except Exception:
             headers = getattr(message, "headers", {})
