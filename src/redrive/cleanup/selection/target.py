@@ -102,7 +102,8 @@ class SqliteWriteLock:
 class _StatementCache:
     """A policy's statements for one reading of the schema.
 
-    Threads never use one copy at the same time. Batches borrow a copy, and other callers have one for each thread.
+    Threads never use one copy at the same time, because a copy builds and discards its statements without a lock.
+    Batches borrow a copy, and other callers have one for each thread.
     """
 
     def __init__(self, rows: Rows) -> None:
