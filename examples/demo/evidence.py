@@ -5,11 +5,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from checker import check
+
 from redrive import Redrive
 from redrive.domain.delivery import Disposition
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.records import AttemptView, DeliveryView
-from redrive.testing.checker import check
 from redrive.testing.receiver import RecordedRequest, read_log
 
 LEDGER = "redrive.db"

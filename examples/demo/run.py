@@ -16,13 +16,13 @@ import time
 from pathlib import Path
 
 import show
+from checker.evidence import ProducerLog
 from evidence import LEDGER, PRODUCER, CrossCheck, Evidence, Kill
 from scenario import ANSWERS, INVOICES, LEASE_S, ORDERS, REPEATS, SLOW_S, TENANT, application, events, register
 from scenario import worker_environment as environment
 
 from redrive import Conflict, Redrive
 from redrive.domain.identity import event_id, to_text
-from redrive.testing.evidence import ProducerLog
 from redrive.testing.receiver import Receiver, RecordedRequest
 from redrive.webhooks.signing import generate_secret
 

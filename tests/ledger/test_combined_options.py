@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from examples.demo.checker import check
 from tests.support.reads_support import LEDGERS, LedgerHarness, ledger_location, opened
 
 from redrive import UNIQUE, Context, JobSpec, Policy, Redrive, Retry
@@ -26,7 +27,6 @@ from redrive.ledger.queries.timeline import resolve_seq
 from redrive.ledger.tables.pools import stored_options
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.transfer.copy import copy_ledger
-from redrive.testing.checker import check
 
 OPTIONS: dict[str, Any] = {
     "lock": "account",

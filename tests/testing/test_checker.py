@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from examples.demo.checker import RULES, CheckerReport, check
+from examples.demo.checker.evidence import EffectsLog, ProducerLog, read_lines
 from tests.worker.crash.rig import KILLED, Rig, receiver
 from tests.worker.crash.scenario import Scenario
 
 from redrive.domain import identity
-from redrive.testing.checker import RULES, CheckerReport, check
-from redrive.testing.evidence import EffectsLog, ProducerLog, read_lines
 
 pytestmark = pytest.mark.slow
 

@@ -8,6 +8,7 @@ from datetime import timedelta
 
 import pytest
 import sqlalchemy as sa
+from examples.demo.checker import check
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from starlette.testclient import TestClient
 from tests.support.cli_rig import ok, run
@@ -24,7 +25,6 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.errors import Conflict
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.testing import Sandbox
-from redrive.testing.checker import check
 from redrive.worker.context import LeaseLost
 
 pytestmark = pytest.mark.promise("checkpoints")

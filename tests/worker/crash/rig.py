@@ -11,6 +11,9 @@ from pathlib import Path
 from typing import Any, Final, Self
 
 import psycopg
+from examples.demo.checker import CheckerReport, check
+from examples.demo.checker.evidence import read_lines
+from examples.demo.checker.rules import STATE_NAMES
 from psycopg.rows import dict_row
 from tests.support.services import process_table, python
 from tests.support.waiting import DEADLINE_S, until
@@ -29,10 +32,7 @@ from redrive.domain.identity import to_text
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.opening import open_ledger
 from redrive.ledger.postgres.connect import PostgresUrl
-from redrive.testing.checker import CheckerReport, check
-from redrive.testing.evidence import read_lines
 from redrive.testing.receiver import Receiver
-from redrive.testing.rules import STATE_NAMES
 
 ROOT: Final = Path(__file__).resolve().parents[3]
 KILLED: Final = -signal.SIGKILL

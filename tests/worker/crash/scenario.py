@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import psycopg
+from examples.demo.checker.evidence import EffectsLog, ProducerLog
 from tests.support.policies import full_policy
 
 from redrive import Permanent, Policy, Redrive, Retry
@@ -33,7 +34,6 @@ from redrive.domain.policy import Jitter
 from redrive.errors import LedgerError
 from redrive.ledger.opening import is_postgres
 from redrive.ledger.postgres.connect import PostgresUrl
-from redrive.testing.evidence import EffectsLog, ProducerLog
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.sender.request import Timeouts
 from redrive.webhooks.settings import DestinationSettings, SigningSecret

@@ -14,9 +14,8 @@ def main() -> None:
     skew_s = int(sys.argv.pop(1))
     time.time_ns = lambda: _real_time_ns() + skew_s * 1_000_000_000
     time.time = lambda: _real_time() + skew_s
+    from examples.demo.checker import evidence
     from tests.worker.crash import scenario
-
-    from redrive.testing import evidence
 
     vars(evidence)["time"] = SimpleNamespace(time_ns=_real_time_ns)
     scenario.main()

@@ -9,6 +9,7 @@ from typing import Any
 
 import psycopg
 import pytest
+from examples.demo.checker import CheckerReport
 from tests.support.services.pgbouncer import PgBouncer
 from tests.support.services.postgres import PostgresServer
 from tests.support.services.proxy import Proxy
@@ -17,8 +18,6 @@ from tests.worker.crash.conftest import MakeRig
 from tests.worker.crash.rig import Process, Rig
 from tests.worker.crash.scenario import STOP_FILE
 from tests.worker.crash.story import RUNS, prefix, run_crash
-
-from redrive.testing.checker import CheckerReport
 
 LOAD = {"events": {"ok": 6, "flaky": 2}, "jobs": {"plain": 2, "sync": 2}}
 """One turn of the stream."""

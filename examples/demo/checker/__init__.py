@@ -33,7 +33,8 @@ from typing import Any, Final
 
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import to_text
-from redrive.testing.evidence import (
+
+from .evidence import (
     LedgerSnapshot,
     Lines,
     attach_effects,
@@ -41,7 +42,7 @@ from redrive.testing.evidence import (
     read_ledger,
     read_lines,
 )
-from redrive.testing.rules import STATE_NAMES, GuaranteeRules
+from .rules import STATE_NAMES, GuaranteeRules
 
 RULES: Final = (
     "lost",
@@ -108,7 +109,7 @@ def check(
 ) -> CheckerReport:
     """Cross-check the logs against the ledger.
 
-    Each log is a JSON Lines file or an iterable of its objects; see :mod:`redrive.testing.evidence`.
+    Each log is a JSON Lines file or an iterable of its objects; see :mod:`.evidence`.
 
     Args:
         producer_log: The work that producers submitted and had acknowledged.

@@ -7,7 +7,7 @@ from fractions import Fraction
 from itertools import pairwise
 from typing import Final
 
-from redrive.testing.evidence import DeliveryEvidence, LedgerRow, LedgerSnapshot, ObservedAttempt
+from .evidence import DeliveryEvidence, LedgerRow, LedgerSnapshot, ObservedAttempt
 
 STATE_NAMES: Final = ("waiting", "leased", "delivered", "no_op", "dead", "cancelled")
 """State names, indexed by their stored number."""

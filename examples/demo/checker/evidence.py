@@ -18,7 +18,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from functools import cache
-from importlib import resources
 from pathlib import Path
 from typing import Any, Protocol
 from urllib.parse import quote
@@ -146,7 +145,7 @@ def read_lines(source: Lines) -> list[Mapping[str, Any]]:
 
 @cache
 def _sql(dialect: Dialect) -> dict[str, str]:
-    return statements.read(resources.files("redrive.testing") / "sql", dialect)
+    return statements.read(Path(__file__).with_name("sql"), dialect)
 
 
 def read_ledger(place: Path | str) -> LedgerSnapshot:
