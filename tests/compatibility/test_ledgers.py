@@ -101,7 +101,7 @@ def application_objects(url: str) -> set[str]:
     scripts = "".join(migration.text for migration in sqlite_migrate.migrations())
     with closing(sqlite3.connect(url.removeprefix("sqlite:///"))) as conn:
         rows = conn.execute("SELECT name, tbl_name FROM sqlite_schema").fetchall()
-    ledger_tables = {"schema_migration", *re.findall(r"(?:TABLE|VIEW) (?:IF EXISTS )?(\w+)", scripts)}
+    ledger_tables = {"schema_migration", *re.findall(r"(?:TABLE|VIEW|RENAME TO) (?:IF EXISTS )?(\w+)", scripts)}
     return {name for name, table in rows if table not in ledger_tables}
 
 

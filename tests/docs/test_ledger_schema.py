@@ -38,4 +38,4 @@ def test_architecture_page_describes_exactly_the_tables_of_the_schema() -> None:
     schemas = "".join(path.read_text("utf-8") for path in FOLDER.glob("*.sql"))
     section = (ROOT / "docs/architecture.md").read_text("utf-8").partition("\n## Tables")[2].partition("\n## ")[0]
     first_cells = "".join(re.findall(r"(?m)^\|[^|]+", section))
-    assert set(re.findall(r"`(\w+)`", first_cells)) == set(re.findall(r"CREATE TABLE (\w+)", schemas))
+    assert set(re.findall(r"`(\w+)`", first_cells)) == set(re.findall(r'CREATE TABLE "?(\w+)', schemas))

@@ -17,7 +17,9 @@ _PREFIX: Final = "redrive_"
 _VERSIONS: Final = "schema_migration"
 _LEDGER_MARKERS: Final = frozenset({_VERSIONS, "delivery_state"})
 _PACKAGES: Final = {"sqlite": "redrive.ledger.sqlite", "postgresql": "redrive.ledger.postgres"}
-_CREATE_TABLE: Final = re.compile(r"^CREATE (?:UNLOGGED )?TABLE (?:\{schema\}\.)?(\w+)", re.MULTILINE)
+_NEW_TABLE: Final = re.compile(
+    r"^(?:CREATE (?:UNLOGGED )?TABLE|ALTER TABLE \S+ RENAME TO) (?:\{schema\}\.)?(\w+)", re.MULTILINE
+)
 
 
 def ignore_redrive_tables(
@@ -74,4 +76,4 @@ def _ledger_tables(connection: Connection) -> set[str]:
             "a newer release of redrive has migrated the ledger, so this release cannot list its tables",
             hint="upgrade redrive where you run Alembic",
         )
-    return {_VERSIONS, *(name for migration in migrations for name in _CREATE_TABLE.findall(migration.text))}
+    return {_VERSIONS, *(name for migration in migrations for name in _NEW_TABLE.findall(migration.text))}

@@ -55,4 +55,6 @@ END;
 
 -- Every write of an earlier release begins by updating this table. A producer that was left running checks the version
 -- only when it connects, so the new name is what stops it.
+PRAGMA writable_schema = ON;  -- or a broken view of the application would make ALTER TABLE fail
 ALTER TABLE clock RENAME TO ledger_time;
+PRAGMA writable_schema = OFF;
