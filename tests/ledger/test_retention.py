@@ -820,7 +820,7 @@ def test_retention_works_on_a_ledger_from_release_0_1_0(tmp_path: Path) -> None:
     path, url = tmp_path / "ledger.db", f"sqlite:///{tmp_path / 'ledger.db'}"
     with closing(sqlite3.connect(path)) as conn:
         conn.executescript(RELEASE_0_1_0.read_text(encoding="utf-8"))
-        (latest,) = conn.execute("SELECT now FROM ledger_time").fetchone()
+        (latest,) = conn.execute("SELECT now FROM clock").fetchone()
         (identities,) = conn.execute("SELECT count(*) FROM identity").fetchone()
         (finished,) = conn.execute(
             "SELECT count(*) FROM delivery_state s WHERE disposition > 1 AND NOT EXISTS"

@@ -318,7 +318,7 @@ def test_row_that_has_kept_one_timestamp_is_followed(swept: Swept) -> None:
 @pytest.mark.parametrize("is_archived", [False, True], ids=["live", "archived"])
 def test_updated_row_shows_that_its_tenant_has_not_moved(swept: Swept, is_archived: bool) -> None:
     create_with_reusable_keys(swept)
-    swept.do(f"INSERT INTO note VALUES (101, '{ACME}', '{AT - timedelta(days=179, hours=12):%F %T}')")
+    swept.do(f"INSERT INTO note VALUES (101, '{ACME}', '{AT - timedelta(days=180):%F %T}')")
     with swept.app(notes=ARCHIVED) as app:
         sweep = run_sweep(app)
         swept.do(
