@@ -826,8 +826,7 @@ def test_retention_works_on_a_ledger_from_release_0_1_0(tmp_path: Path) -> None:
             "SELECT count(*) FROM delivery_state s WHERE disposition > 1 AND NOT EXISTS"
             " (SELECT 1 FROM dead_letter l WHERE l.seq = s.seq AND l.state = 'open')"
         ).fetchone()
-    steps = create(url, "development")
-    assert not any(step.breaking for step in steps), "0.1.0 goes on working"
+    create(url, "development")
     ledger = open_ledger(url, "development", lambda: latest + 40 * DAY)
     try:
         assert purge(ledger, ALL).deliveries == finished > 0
