@@ -123,7 +123,7 @@ def test_lost_response_to_an_early_claim_neither_exceeds_the_slots_nor_costs_an_
     with Proxy.start(postgres.url()) as proxy, closing(Redrive(proxy.url_of(database), worker=SETTINGS)) as app:
         app.init()
         backlog = Backlog(app)
-        fault = proxy.cut_after("FROM redrive.reserve_", nth=2, times=lost_responses)
+        fault = proxy.cut_after("FROM redrive.reserve(", nth=2, times=lost_responses)
         asyncio.run(backlog.fill_slots_and_finish())
         assert fault.done
         backlog.assert_ran_once(JOB_COUNT)

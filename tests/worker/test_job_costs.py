@@ -27,7 +27,7 @@ MAX_STATEMENTS_PER_JOB = 0.5
 MAX_CONNECTIONS_PER_JOB = 0.15
 MAINTENANCE_PER_S = 2
 """How often a worker can repeat a statement or reconnect regardless of its jobs, which adds up on a slow machine."""
-PER_BATCH = (".reserve_", ".close_", "WITH RECURSIVE r (route", "enable_seqscan", "BEGIN", "COMMIT", "ROLLBACK")
+PER_BATCH = (".reserve(", ".close_", "WITH RECURSIVE r (route", "enable_seqscan", "BEGIN", "COMMIT", "ROLLBACK")
 """Claims, outcomes and priority surveys. The size of their batches depends on the machine's load."""
 JOB_QUERY, SESSION_RESET = "shop.tenant", "RESET ALL"
 
