@@ -132,6 +132,7 @@ def check_upgrade(url: str, before: dict[str, Any], monkeypatch: pytest.MonkeyPa
         app.init()
         assert evidence.changes(before, app) == []
         checkpoint = app.audit.verify().checkpoint
+        app.sweeps.install()
 
         admin, revoked, scoped = (
             column(f"SELECT secret FROM api_token WHERE name = '{name}'")[0] for name in ("admin", "revoked", "scoped")
