@@ -2,6 +2,7 @@
 
 import json
 from pathlib import Path
+from urllib.error import HTTPError
 from urllib.parse import urlencode
 from urllib.request import urlopen
 
@@ -17,5 +18,8 @@ def query(address: str, expression: str) -> list[float] | None:
             f"http://{address}/api/v1/query?{urlencode({'query': expression})}", timeout=DEADLINE_S
         ) as response:
             return [float(sample["value"][1]) for sample in json.load(response)["data"]["result"]]
+    except HTTPError as response:
+        response.close()
+        return None
     except OSError:
         return None
