@@ -241,7 +241,7 @@ def test_django_worker_registers_tasks_and_middleware_behind_lazy_imports(on_sql
         "tasks/deferred.py": "lazy import shop.mail, shop.audit",
         "mail.py": "from django.tasks import task\n@task\ndef send(order): print('sent', order)",
         "audit.py": "from redrive.contrib.django import app\n"
-        "@app.hooks.around_job\ndef audit(ctx, payload):\n    print('audited', ctx.handler)\n    yield",
+        "@app.hooks.around_job\ndef audit(ctx, payload):\n    print(f'audited {ctx.handler}')\n    yield",
     }
     for name, source in files.items():
         (on_sqlite.folder / "shop" / name).write_text(source)
