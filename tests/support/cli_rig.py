@@ -86,7 +86,7 @@ class CliResult:
 def run(*arguments: str, stdin: bytes | str | None = None, env: dict[str, str] | None = None) -> CliResult:
     """In this process. What the command did not handle is raised here."""
     result = typer.testing.CliRunner().invoke(app, list(arguments), input=stdin, env=env or {}, catch_exceptions=False)
-    assert "Traceback" not in result.stderr
+    assert "Traceback" not in result.stderr, result.stderr
     return CliResult(result.exit_code, result.stdout, result.stderr)
 
 

@@ -16,7 +16,7 @@ from redrive.process.dry_run import DryRunComplete, DryRunReport
 
 _READING_MEMBERS: Final = frozenset(
     {"environment", "where", "estimate", "now", "policy", "read", "read_sync", "peek_sync", "check_structure"}
-    | {"lookup_sync"}
+    | {"lookup", "lookup_sync"}
     | {"submit_own", "accept_own"}  # these write in a transaction that transact_sync has opened
 )
 _AUDIT_FIELDS: Final = ("action", "target", "reason", "before", "after", "did", "change")
