@@ -14,6 +14,7 @@ from redrive.domain.gates import Gate, Limit
 from redrive.domain.identity import is_id
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.schedule import Schedule
+from redrive.domain.values import DEFAULT_APPLICATION, check_slug
 from redrive.erasure.entry import EraseTenantMixin
 from redrive.errors import LedgerVersion, NotFound
 from redrive.ledger.base import PublishRequest
@@ -132,6 +133,8 @@ class Redrive(
     Args:
         ledger: URL of the SQLite or PostgreSQL database, or a reference to it such as ``env:DATABASE_URL``.
             To choose it later, use :meth:`bind`.
+        name: The application's name, such as ``billing``. Applications that share a ledger each need their own.
+            Defaults to ``default``.
         environment: Environment name, which must match the one stored in the ledger. Defaults to ``development``.
         mechanism: How idle workers learn of due deliveries: ``database``, or the URL of a Redis, RabbitMQ or SQS queue.
         worker: Worker settings, such as concurrency and lease duration.
@@ -185,6 +188,7 @@ class Redrive(
         self,
         ledger: str = UNSPECIFIED_LEDGER,
         *,
+        name: str | None = None,
         environment: str | None = None,
         mechanism: str | None = None,
         worker: WorkerSettings | None = None,
@@ -227,6 +231,7 @@ class Redrive(
             schedules=schedules,
             random=random,
         )
+        self.name = DEFAULT_APPLICATION if name is None else check_slug(name, "name")
         self._task_defaults = check_task_defaults({} if task_defaults is None else task_defaults)
         self.mechanism = DATABASE if mechanism is None else check_mechanism(self._resolve_url(mechanism, "mechanism"))
         self.alerts = None if alerts is None else alert_target.parse_alert_target(alerts)
@@ -259,6 +264,7 @@ class Redrive(
         )
         self._load_settings(
             ledger=None if self._is_ledger_unspecified else ledger,
+            name=name,
             environment=environment,
             mechanism=mechanism,
             max_payload_bytes=max_payload_bytes,

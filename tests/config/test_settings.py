@@ -26,6 +26,7 @@ from redrive.worker.settings import WorkerSettings
 VALUES: dict[str, list[tuple[str, Any]]] = {
     "ledger": [(f"sqlite:///{c}.db", f"sqlite:///{c}.db") for c in "abcde"],
     "environment": [(c, c) for c in ("prod", "staging", "qa", "dev2", "e")],
+    "name": [(c, c) for c in ("billing", "shop", "crm", "app2", "n")],
     "app": [(f"m{c}:app", f"m{c}:app") for c in "abcde"],
     "mechanism": [(f"redis://127.0.0.1/{n}",) * 2 for n in range(5)],
     "slots": [(str(n), n) for n in (1, 2, 3, 4, 5)],
@@ -257,7 +258,7 @@ def test_an_unknown_variable_is_an_error(tmp_path: Path) -> None:
     assert caught.value.hint == "did you mean REDRIVE_LEASE?"
     with pytest.raises(ConfigError, match="REDRIVE_ZZZZ") as caught:
         load(environ={"REDRIVE_ZZZZ": "1"}, cwd=tmp_path)
-    assert "ledger, environment, app" in (caught.value.hint or "")
+    assert "ledger, environment, name, app" in (caught.value.hint or "")
 
 
 def test_variables_that_hold_secrets_are_not_settings(tmp_path: Path) -> None:

@@ -1,8 +1,8 @@
 """New ledgers as copies of a template, which is several times faster than running every migration.
 
 While :func:`copied_ledgers` is active, ``app.init()`` and ``redrive init`` in the test process copy a template into a
-new SQLite file or an untouched ``database``. Each copy gets its own environment and creation time. Anything else runs
-the real migrations, and so does every test marked ``real_migrations``.
+new SQLite file or an untouched ``database``. Each copy gets its own ID, environment and creation time. Anything else
+runs the real migrations, and so does every test marked ``real_migrations``.
 """
 
 import os
@@ -74,6 +74,7 @@ def new_ledger(path: Path, environment: str, now: int) -> None:
         path.write_bytes(_sqlite_template())
         with closing(sqlite3.connect(path)) as connection, connection:
             connection.execute("UPDATE ledger SET environment = ?, created_at = ?", (environment, now))
+            connection.execute("UPDATE ledger SET id = lower(hex(randomblob(16)))")
             connection.execute("UPDATE ledger_time SET now = ?", (now,))
             connection.execute("UPDATE schema_migration SET applied_at = ?", (now,))
 
@@ -122,6 +123,7 @@ def _replace_database(
         with server.connect(name) as connection:
             now = clock() if clock else time.time_ns() // 1000
             connection.execute("UPDATE redrive.ledger SET environment = %s, created_at = %s", (environment, now))
+            connection.execute("UPDATE redrive.ledger SET id = DEFAULT")
             connection.execute("UPDATE redrive.schema_migration SET applied_at = %s", (now,))
         return list(applied)
 

@@ -24,6 +24,7 @@ from redrive.ledger.maintenance.shared_retention import forget_periods
 from redrive.ledger.migrate import Progress
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.ledger_id import replace_ledger_id
 from redrive.ledger.tx import Tx
 from redrive.process.dry_run import stop_if_dry_run
 
@@ -155,6 +156,7 @@ class EnvironmentChanger:
                 f"new {', '.join(kinds)} appeared in ledger {self._where} during its adoption",
                 hint=f"stop the processes that use it as {self.previous_environment!r}, and run the command again",
             )
+        replace_ledger_id(tx)
         append_audit(tx, now, self.actor, "ledger.adopted", "ledger", self.reason, *self._names)
         # Last, because even an update that is rolled back would make a repeat mistake the copy for an original.
         tx.run(sql("adoption_stop_workers"), (now,))

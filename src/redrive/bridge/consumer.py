@@ -14,7 +14,7 @@ from redrive.bridge.duplicates import adopt_typed_ids, find_difference, typed_id
 from redrive.bridge.letters.formats import parse_delivery_id
 from redrive.bridge.settings import QueueSettings
 from redrive.bridge.sns import adopt_first_envelopes, is_envelope_job
-from redrive.bridge.stream_groups import read_ledger_id, record_start
+from redrive.bridge.stream_groups import record_start
 from redrive.domain.delivery import AcceptResult, EnqueueResult, NewDelivery
 from redrive.domain.identity import to_text
 from redrive.domain.message import published_id
@@ -23,6 +23,7 @@ from redrive.errors import InvalidInput
 from redrive.ledger.base import EnqueueRequest, Ledger
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.maintenance.queue_stops import StopRecorder
+from redrive.ledger.tables.ledger_id import read_ledger_id
 from redrive.ledger.tables.message_tombstones import find_erased
 from redrive.ledger.tx import Tx
 from redrive.worker.failures import FailureStreak

@@ -14,13 +14,13 @@ from redrive.bridge.backpressure import backpressure, is_publishing_blocked
 from redrive.bridge.broker import BrokerError, Hazard, QueueDepth, QueueMissing, StartUndecided, StreamBroker
 from redrive.bridge.letters.readers import ReportReader, has_reports_queue, open_reader
 from redrive.bridge.settings import QueueSettings
-from redrive.bridge.stream_groups import read_ledger_id
 from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.checks import CheckResult, failed, ok, warning
 from redrive.ledger.records import Record
 from redrive.ledger.stats import fleet
 from redrive.ledger.tables import foreign_letters
+from redrive.ledger.tables.ledger_id import read_ledger_id
 from redrive.ledger.tx import Tx
 from redrive.process.event_loops import run_coroutine
 

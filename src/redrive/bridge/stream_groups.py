@@ -8,14 +8,9 @@ from redrive.bridge.broker import Broker, StartUndecided, StreamBroker
 from redrive.bridge.settings import QueueSettings
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
+from redrive.ledger.tables.ledger_id import read_ledger_id
 from redrive.ledger.tx import Tx
 from redrive.process.dry_run import current_dry_run
-
-
-def read_ledger_id(tx: Tx) -> str:
-    """Return the name under which a ledger claims groups. A restore or move keeps it, and an adoption changes it."""
-    environment, created_at, *_ = tx.rows(sql("status_ledger"), (0,))[0]
-    return f"{environment}@{created_at}"
 
 
 def record_start(queue: QueueSettings, tx: Tx, now: int) -> None:

@@ -11,6 +11,7 @@ lazy from redrive.webhooks.secret_keys import SecretKeys
 
 _ATTRIBUTES: Final = {
     "environment": "environment",
+    "name": "name",
     "mechanism": "mechanism",
     "max_payload": "max_payload_bytes",
     "retention": "_retention",

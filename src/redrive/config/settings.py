@@ -37,7 +37,7 @@ from redrive.domain.options import errors_at
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.spelling import closest_name, did_you_mean
 from redrive.domain.text import decode_text
-from redrive.domain.values import check_label
+from redrive.domain.values import DEFAULT_APPLICATION, check_label
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.process.unix import IS_UNIX
@@ -78,6 +78,7 @@ _KUBERNETES_VARIABLE: Final = re.compile(
 """Suffixes of the variables that Kubernetes sets per Service. For ``redrive-...`` they also start with ``REDRIVE_``."""
 _SYNONYMS: Final = {
     "allow_private": "allowed_private",
+    "app_name": "name",
     "application": "app",
     "broker": "mechanism",
     "broker_url": "mechanism",
@@ -151,6 +152,11 @@ class Settings:
         secret=True,
     )
     environment: str = setting("development", types.SLUG, "Environment that the ledger must belong to.")
+    name: str = setting(
+        DEFAULT_APPLICATION,
+        types.SLUG,
+        "Application's name. Applications that share a ledger each need their own.",
+    )
     app: str | None = setting(
         None, types.IMPORT_PATH, "Import path of your ``Redrive`` object, such as ``shop.tasks:app``."
     )

@@ -17,6 +17,8 @@ MAX_NAME = 200
 """Longest tenant, scope, handler or destination name and event type, in characters."""
 MAX_REASON = 4_000
 """Longest reason, in characters."""
+DEFAULT_APPLICATION = "default"
+"""The name of an application that sets none."""
 
 # C0, DEL and C1 controls, line and paragraph separators, bidirectional overrides and isolates (they make
 # one name look like another in a terminal or a console), surrogates.

@@ -31,6 +31,8 @@ _COMPARED_BY: Final[Mapping[str, Callable[[Any], object]]] = {
 class Configured(EngineBinding):
     """The part of :class:`~redrive.app.Redrive` that applies the configuration."""
 
+    name: str
+    """The application's name, which tells it from other applications that share the ledger."""
     _settings: Settings
     _settings_directory: str | None = None
     """The directory whose configuration applies. Child processes read it again, even after a change of directory."""
@@ -57,7 +59,7 @@ class Configured(EngineBinding):
         self._settings = settings
         names = (name for name in settings.origins if not settings.is_reference(name))
         if self._skip_reasons:
-            kept = ("environment", *(() if "sandbox" in self._skip_reasons else _KEPT_FOR_TEST_DATABASES))
+            kept = ("environment", "name", *(() if "sandbox" in self._skip_reasons else _KEPT_FOR_TEST_DATABASES))
             names = (name for name in names if settings.is_flag(name) or name in kept)
         settings = settings.only(list(names))
         changes: dict[tuple[str, str | None], Any] = {
@@ -87,7 +89,7 @@ class Configured(EngineBinding):
         return self._settings_directory if self._settings.origins and not self._skip_reasons else None
 
     def _skip_settings(self, reason: str, is_skipped: bool) -> None:
-        """Withdraw the settings during a test, or apply them again. The environment is only a name, so it stays."""
+        """Withdraw the settings during a test, or apply them again. The environment and the name stay."""
         reasons = self._skip_reasons | {reason} if is_skipped else self._skip_reasons - {reason}
         if reasons != self._skip_reasons:
             self._skip_reasons = reasons

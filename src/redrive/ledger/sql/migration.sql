@@ -105,7 +105,7 @@ WHERE version = 0 AND name = $2
 INSERT INTO {schema}.ledger (environment, created_at) VALUES ($1, coalesce($2, (SELECT {schema}.clock_us())))
 
 -- name: ledger_insert (sqlite)
-INSERT INTO ledger (one, environment, created_at) VALUES (1, ?1, ?2)
+INSERT INTO ledger (one, environment, created_at, id) VALUES (1, ?1, ?2, lower(hex(randomblob(16))))
 
 -- name: clock_insert (sqlite)
 INSERT INTO ledger_time (one, now) VALUES (1, ?1)

@@ -3,6 +3,12 @@
 -- name: environment
 SELECT environment FROM {schema}.ledger
 
+-- name: ledger_id
+SELECT id FROM {schema}.ledger
+
+-- name: ledger_id_set
+UPDATE {schema}.ledger SET id = $1::text
+
 -- name: clock_read (postgres)
 SELECT {schema}.clock_us()
 
