@@ -215,7 +215,7 @@ def test_stored_arguments_that_no_longer_validate_are_dead_lettered_with_the_fie
 
 
 @pytest.mark.slow
-def test_task_called_directly_receives_the_current_context_if_there_is_one(app, box):
+def test_task_called_directly_receives_no_context(app, box):
     results = []
 
     @app.task
@@ -233,7 +233,7 @@ def test_task_called_directly_receives_the_current_context_if_there_is_one(app, 
         outer(1)
     outer.enqueue(5)
     box.drain()
-    assert results == [(2, 5)]
+    assert results == [(None, 5)]
     assert len(box.deliveries()) == 1
 
 

@@ -433,20 +433,19 @@ def test_task_that_is_called_directly_does_not_share_its_callers_checkpoint(sand
     app, pages = sandbox.app, []
 
     @app.task
-    def export_event(ctx: Context, event: int) -> None:
-        for page in range(ctx.saved or 0, 3):
+    def export_event(ctx: Context | None, event: int) -> None:
+        for page in range((ctx and ctx.saved) or 0, 3):
             pages.append((event, page))
-            ctx.checkpoint(page + 1)
+            if ctx is not None:
+                ctx.checkpoint(page + 1)
 
     @app.task
     def export_without_parameter(event: int) -> None:
         export_event.function(current_context(), event)
 
     @app.task
-    async def export_async(ctx: Context, event: int) -> None:
-        for page in range(ctx.saved or 0, 3):
-            pages.append((event, page))
-            await ctx.checkpoint_async(page + 1)
+    async def export_async(event: int) -> None:
+        export_event.function(current_context(), event)
 
     @app.task(max_attempts=1)
     async def export_all(ctx: Context) -> None:

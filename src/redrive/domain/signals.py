@@ -114,7 +114,3 @@ class NoOp(Signal):
 
 class NoOpInCalledTask(NoOp):
     """The ``NoOp`` of a task that a job called directly. If uncaught, it dead-letters the job, which is unfinished."""
-
-
-class SharedDeliveryId(Exception):
-    """A directly called task read an ID that another call may have used. It always dead-letters the job."""

@@ -85,14 +85,14 @@ class BatchRegistry(Producer):
         """Return the batch of the running member or callback. For a member of several, return the oldest open batch.
 
         Raises:
-            NotFound: No job is running, or the job does not belong to a batch.
+            NotFound: No job is running, the task was called directly, or the job does not belong to a batch.
         """
         if (context := current_context()) is not None:
             params = (from_text("dlv", context.delivery_id), 1)
             for raw_id, tenant, _ in self.ledger.peek_sync(lambda tx: tx.rows(sql("batch_of_delivery"), params)):
                 return Batch(self, to_text(PREFIX, bytes(raw_id)), tenant)
         raise NotFound(
-            "current_batch() was called outside a batch's member or callback",
+            "current_batch() was called outside a batch's member or callback, or in a task that was called directly",
             hint="enqueue the job with app.batch(...), or use app.get_batch(batch_id)",
         )
 

@@ -6,9 +6,10 @@ from typing import Any, Final
 from redrive.domain.delivery import Lease, lease_key
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
+from redrive.process.ownership import own_job
 from redrive.producer.producer import Producer
 from redrive.worker.commit_hooks import run_after_commit_hooks
-from redrive.worker.context import NO_CHECKPOINT, CheckpointWrite, StoppedAtCheckpoint, current_context
+from redrive.worker.context import NO_CHECKPOINT, CheckpointWrite, StoppedAtCheckpoint
 
 _WRITE_KIND: Final = "checkpoint"
 
@@ -49,7 +50,7 @@ class LedgerCheckpoints:
 
 
 def _stop_attempt() -> None:
-    if (context := current_context()) is not None:
+    if (context := own_job()) is not None:
         context._stop()
     raise StoppedAtCheckpoint
 

@@ -9,13 +9,14 @@ from typing import TYPE_CHECKING, Any, Final, Self, Unpack, cast
 from redrive.domain.outcome import Category
 from redrive.domain.policy import Policy
 from redrive.errors import InvalidInput, PayloadInvalid
+from redrive.process.ownership import current_owner
 from redrive.producer.job_spec import EnqueueOptions, JobSpec
 from redrive.producer.producer import Producer
 from redrive.producer.results import Job
 from redrive.tasks.arguments import Arguments
 from redrive.tasks.job import ReturnValue, TaskJob, task_job
 from redrive.tasks.options import check_options
-from redrive.worker.context import Context, context_for_call, current_context, direct_call
+from redrive.worker.context import Context, direct_call
 from redrive.worker.error_details import InvalidArguments
 from redrive.worker.jobs import Function, is_async
 lazy from redrive.operations.results import Results
@@ -36,6 +37,8 @@ _CELERY_ADVICE: Final = {
 
 class Task[**P, R]:
     """A function registered with :meth:`Redrive.task`. Calling it runs the function directly, without a job.
+
+    Such a call has no context, even inside a job. To share a job with the task, call ``task.function(ctx, ...)``.
 
     Attributes:
         name: The name of the task's handler, which is stored with each job.
@@ -58,18 +61,24 @@ class Task[**P, R]:
         return f"<Task {self.name}>"
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
-        context = current_context()
-        if context is None and self._arguments.takes_context and self._arguments.requires_context:
-            raise InvalidInput(
-                f"task {self.name} needs a Context, but was called outside a job",
-                hint="use .enqueue(...), call .function(context, ...), or annotate the parameter Context | None",
-            )
-        contexts = (
-            [context and context_for_call(context, self.name, args, kwargs)] if self._arguments.takes_context else []
-        )
+        context_args = self._context_args_without_job()
         with direct_call():
-            result = self.function(*contexts, *args, **kwargs)
-        return cast("R", _await_directly(result)) if context is not None and isinstance(result, Coroutine) else result
+            result = self.function(*context_args, *args, **kwargs)
+        if isinstance(result, Coroutine) and current_owner() is not None:
+            return cast("R", _await_directly(result))  # an async function's body has not started yet
+        return result
+
+    def _context_args_without_job(self) -> list[None]:
+        """Return the arguments that a direct call passes for the function's context, or refuse the call."""
+        if not self._arguments.takes_context:
+            return []
+        if self._arguments.requires_context:
+            raise InvalidInput(
+                f"task {self.name} needs a Context, but a direct call has no job",
+                hint="use .enqueue(...) to give the task its own job, or .function(ctx, ...) to share the caller's job "
+                "and delivery ID. If the task can run without a job, annotate the parameter Context | None",
+            )
+        return [None]
 
     def using(self, **options: Unpack[EnqueueOptions]) -> Self:
         """Return a copy of this task that enqueues with the given options.

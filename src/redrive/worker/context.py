@@ -5,7 +5,7 @@ import json
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
-from typing import Any, Final, NamedTuple, NoReturn, Protocol, cast
+from typing import Any, Final, NamedTuple, NoReturn, Protocol
 
 from redrive.domain.delivery import CompletionStatus, Lease
 from redrive.domain.identity import attempt_id, to_text
@@ -15,10 +15,10 @@ from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.pools import DEFAULT_POOL
 from redrive.domain.ports import LeaseGuard
 from redrive.domain.results import EncodedResult, JobProgress, check_progress, encode_checkpoint
-from redrive.domain.signals import NoOp, NoOpInCalledTask, SharedDeliveryId
-from redrive.errors import Conflict, InvalidInput, LedgerError
-from redrive.process.ownership import own_job
-from redrive.process.running_job import RUNNING_JOB, running_job
+from redrive.domain.signals import NoOp, NoOpInCalledTask
+from redrive.errors import Conflict, LedgerError
+from redrive.process.ownership import current_owner, own_job
+from redrive.process.running_job import RUNNING_JOB
 
 CloseIn = Callable[[Any, Lease, Outcome], CompletionStatus]
 CloseInAsync = Callable[[Any, Lease, Outcome], Awaitable[CompletionStatus]]
@@ -94,13 +94,11 @@ class Context:
         "_close_in",
         "_close_in_async",
         "_control",
-        "_first_calls",
         "_guard",
         "_has_progress",
         "_has_stopped",
         "_lease",
         "_outcome",
-        "_refusal",
         "_saved",
         "_stops_next",
         "_uses_checkpoints",
@@ -132,10 +130,6 @@ class Context:
         """Whether the next checkpoint ends the attempt even inside a transaction."""
         self._uses_checkpoints = False
         """Whether the attempt has read or saved a checkpoint. Until then, it repeats the steps of earlier attempts."""
-        self._first_calls: dict[str, object] = {}
-        """The arguments with which the attempt first called each task directly."""
-        self._refusal: SharedDeliveryId | None = None
-        """The error that ends the job even if it is caught, because a call has not done its work."""
 
     @property
     def delivery_id(self) -> str:
@@ -215,8 +209,6 @@ class Context:
     @property
     def saved(self) -> Any:
         """The last value that an earlier attempt passed to :meth:`checkpoint`, or None."""
-        if is_direct_call():
-            return None
         return json.loads(self._initial_checkpoint())
 
     def checkpoint(self, value: object, connection: Any = None) -> None:
@@ -224,7 +216,7 @@ class Context:
 
         If the worker is stopping, this also ends the attempt by raising a ``BaseException``. That ending uses no
         attempt if the value has changed. Inside a transaction, the call returns so that you can commit, and the next
-        checkpoint ends the attempt. A task that the job calls directly saves nothing, and its :attr:`saved` is None.
+        checkpoint ends the attempt.
 
         Args:
             value: Up to 4 KiB of JSON, such as the last ID that was processed.
@@ -236,7 +228,8 @@ class Context:
             InvalidInput: The value is not JSON or is too large, or the connection is unsuitable.
         """
         encoded = encode_checkpoint(value)
-        if store := self._checkpoint_store():
+        if self._control is not None:
+            store = self._control.checkpoints
             self._after_checkpoint(store, store.save(self._lease, encoded, self._initial_checkpoint(), connection))
 
     async def checkpoint_async(self, value: object, connection: Any = None) -> None:
@@ -247,16 +240,10 @@ class Context:
             connection: An async connection or session with an open transaction on the ledger's database.
         """
         encoded = encode_checkpoint(value)
-        if store := self._checkpoint_store():
+        if self._control is not None:
+            store = self._control.checkpoints
             write = await store.save_async(self._lease, encoded, self._initial_checkpoint(), connection)
             self._after_checkpoint(store, write)
-
-    def _checkpoint_store(self) -> CheckpointStore | None:
-        """Return the store for a checkpoint, or None if the checkpoint only shows that the job is making progress."""
-        if is_direct_call():
-            self._guard.note_progress()
-            return None
-        return None if self._control is None else self._control.checkpoints
 
     def _committed_checkpoint(self) -> str | None:
         """Return the checkpoint from which the next attempt would reach the current step, or None for the beginning."""
@@ -389,11 +376,6 @@ class Context:
     def _success_outcome(self, no_op: bool) -> Outcome:
         if self._has_stopped:
             self._stop()
-        if self._refusal is not None:
-            raise self._refusal
-        if is_direct_call():
-            hint = "roll back the transaction, and enqueue that task instead of calling it"
-            raise InvalidInput("complete_in in a directly called task would complete its caller's job", hint=hint)
         if no_op:
             return Outcome(OutcomeKind.NO_OP, Category.NOTHING_TO_DO, flags=Flag.CLOSED_IN_HANDLER)
         return Outcome(OutcomeKind.DELIVERED, Category.OK, flags=Flag.CLOSED_IN_HANDLER)
@@ -409,56 +391,29 @@ class Context:
 
 
 def current_context() -> Context | None:
-    """Return the context of the running job, or None outside a job and in code that other tenants' jobs may share."""
+    """Return the context of the running job.
+
+    Returns None outside a job, in a task that is called directly, and in code that other tenants' jobs may share.
+    """
+    if _CALLING_JOB.get() is RUNNING_JOB.get():
+        return None
     context: Context | None = own_job()
     return context
 
 
-class _RepeatedCallContext:
-    """The context of a task that already ran in this job with other arguments. It withholds the job's ID."""
-
-    def __init__(self, context: Context, task: str) -> None:
-        self._context, self._task = context, task
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._context, name)
-
-    @property  # type: ignore[misc]
-    def __class__(self) -> type:  # for isinstance()
-        return Context
-
-    @property
-    def delivery_id(self) -> NoReturn:
-        self._context._refusal = SharedDeliveryId(
-            f"the job called {self._task} again, and both calls would get the same ctx.delivery_id. Use "
-            "current_context().delivery_id instead, with the item's ID in any idempotency key. The first call has run"
-        )
-        raise self._context._refusal
-
-
-def context_for_call(context: Context, task: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Context:
-    """Return the context for a task that the running job calls directly."""
-    call = (args, kwargs)
-    with contextlib.suppress(Exception):  # arrays, for example, cannot be compared
-        if task != context.handler and context._first_calls.setdefault(task, call) == call:
-            return context
-    return cast("Context", _RepeatedCallContext(context, task))
-
-
 @contextlib.contextmanager
 def direct_call() -> Iterator[None]:
-    """Wrap a direct call of a task, which can neither use the checkpoint of the calling job nor complete that job."""
+    """Run a task's function without the context of the calling job, and keep its ``NoOp`` from finishing that job.
+
+    The other signals pass unchanged, because they leave the job unfinished.
+    """
     token = _CALLING_JOB.set(RUNNING_JOB.get())
     try:
         yield
     except NoOp as exc:
-        if running_job() is None:
+        # The owner is also set in a pool's thread or process, whose future would pass the signal on to the job.
+        if current_owner() is None:
             raise
         raise NoOpInCalledTask("catch NoOp around the call, or enqueue the task instead of calling it") from exc
     finally:
         _CALLING_JOB.reset(token)
-
-
-def is_direct_call() -> bool:
-    """Return whether the running job has called the current code as a task."""
-    return (caller := _CALLING_JOB.get()) is not None and caller is RUNNING_JOB.get()

@@ -36,7 +36,7 @@ from redrive.domain.outcome import (
 )
 from redrive.domain.policy import OnUnknown, Policy, ResolvedPolicy
 from redrive.domain.ports import HandlerDefaults, LeaseGuard
-from redrive.domain.signals import NoOp, Permanent, Retry, SharedDeliveryId, Unknown
+from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.errors import ConfigError, RedriveError
 from redrive.process.argument_types import read_signature
 from redrive.process.ownership import WorkOwner
@@ -299,7 +299,7 @@ class JobHandler:
             return await self._outcome_of_error(context, exc)
         if children.pid != pid:
             children.exit_child()
-        if value is None and context._outcome is None and not (context._has_stopped or context._refusal):
+        if value is None and context._outcome is None and not context._has_stopped:
             return DELIVERED
         return await self._outcome_of_return(context, value)
 
@@ -396,7 +396,7 @@ class JobHandler:
 
         If the handler recorded its own outcome with ``complete_in``, that counts only if its transaction committed.
         """
-        if (implied_error := context._refusal or invalid_result_error(value)) is not None:
+        if (implied_error := invalid_result_error(value)) is not None:
             return await self._outcome_of_error(context, implied_error)
         recorded_outcome = context._outcome
         if recorded_outcome is None:
@@ -423,7 +423,6 @@ class JobHandler:
         if context._outcome is not None and await self._was_closed(context._lease):
             self._log_failure(logging.ERROR, context, "raised after its outcome was committed", exc)
             return context._outcome
-        exc = context._refusal or exc
         if self._control is not None and checkpoints.is_checkpoint_stop(exc):
             return await checkpoints.outcome_of_stop(self._control.checkpoints, context)
         if timed_out:
@@ -466,7 +465,7 @@ class JobHandler:
             return outcome if error is None else replace(outcome, error=error)
         has_message = exc.reason if isinstance(exc, Permanent) else not isinstance(exc, Retry)
         message = message_of(exc) if self._store_error_message and has_message else None
-        if isinstance(exc, InvalidArguments | SharedDeliveryId):
+        if isinstance(exc, InvalidArguments):
             message = message_of(exc)
         elif is_pool_timeout(exc):  # the advice contains no personal data, so it is always stored
             message = f"{POOL_TIMEOUT_ADVICE}. {message or ''}".rstrip()[:MAX_MESSAGE]

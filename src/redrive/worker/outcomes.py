@@ -17,16 +17,7 @@ from redrive.domain.outcome import (
     OutcomeKind,
     outcome_from_confirmation,
 )
-from redrive.domain.signals import (
-    NoOp,
-    NoOpInCalledTask,
-    Permanent,
-    Postponed,
-    Retry,
-    SharedDeliveryId,
-    Snooze,
-    Unknown,
-)
+from redrive.domain.signals import NoOp, NoOpInCalledTask, Permanent, Postponed, Retry, Snooze, Unknown
 from redrive.errors import ConfigError, PayloadInvalid, TransactionTooLong
 
 HANDLER_FAILED: Final = Outcome(OutcomeKind.RETRYABLE, Category.HANDLER_ERROR)
@@ -35,7 +26,7 @@ _UNKNOWN: Final = Outcome(OutcomeKind.UNKNOWN, Category.HANDLER_ERROR)
 SIGNALS: Final = (Retry, Snooze, Permanent, NoOp, Unknown)
 NOT_RETRIED: Final = Permanent(Category.HANDLER_ERROR)
 """The signal for an exception that ``retry_on`` does not list. Its category leaves the job's effect in doubt."""
-_NEVER_RETRIED: Final = (NoOpInCalledTask, PayloadInvalid, SharedDeliveryId, TransactionTooLong)
+_NEVER_RETRIED: Final = (NoOpInCalledTask, PayloadInvalid, TransactionTooLong)
 _LAZY_TYPES: Final = (GeneratorType, AsyncGeneratorType, map, filter)
 """Lazy iterators, which do no work unless consumed."""
 

@@ -22,7 +22,7 @@ from redrive.domain.envelope import payload_hash
 from redrive.domain.handlers import customer_tenant
 from redrive.domain.identity import from_text
 from redrive.domain.ports import LeaseGuard
-from redrive.domain.signals import NoOp
+from redrive.domain.signals import NoOp, NoOpInCalledTask
 from redrive.errors import JobFailed, ResultUnavailable
 from redrive.ledger.base import Ledger
 from redrive.ledger.queries import timeline
@@ -98,9 +98,9 @@ class ImmediateJobs:
                 value = async_to_sync(_wait_for)(value)
             if (error := invalid_result_error(value)) is not None:
                 raise error
-        except NoOp:
-            return None
         except Exception as exc:
+            if isinstance(exc, NoOp) and not isinstance(exc, NoOpInCalledTask):
+                return None
             _log.warning("%s: handler %s raised", context.delivery_id, handler.name, exc_info=exc)
             failure = JobFailed(f"job {context.delivery_id} ({handler.name}) raised {error_name(exc)}")
             failure.__cause__ = exc

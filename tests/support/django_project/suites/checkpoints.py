@@ -42,19 +42,16 @@ def create_groups_on_commit():
 
 
 @task
-def count_to_three():
-    ctx = current_context()
-    numbers = range(ctx.saved or 0, 3)
-    for number in numbers:
-        ctx.checkpoint(number + 1)
-    return len(numbers)
+def has_job():
+    return current_context() is not None
 
 
 @task
 def create_groups_with_calls():
     ctx = current_context()
     for number in range(ctx.saved or 0, 3):
-        assert count_to_three.call() == async_to_sync(count_to_three.acall)() == 3
+        assert not has_job.call()
+        assert not async_to_sync(has_job.acall)()
         Group.objects.create(name=number)
         ctx.checkpoint(number + 1)
     return ctx.fence

@@ -29,7 +29,7 @@ _IS_LOGGED: Final = ContextVar("redrive_failure_is_logged", default=False)
 
 
 class _Task(Task):  # type: ignore[misc]
-    """A task whose direct calls do not share the checkpoint of the job that makes them."""
+    """A task whose direct calls do not share the context of the job that makes them."""
 
     __slots__ = ()
 

@@ -23,7 +23,7 @@ from redrive.contrib.django.backend.results import (
     with_value,
 )
 from redrive.domain.outcome import Category
-from redrive.domain.signals import NoOp, Snooze
+from redrive.domain.signals import NoOp, NoOpInCalledTask, Snooze
 from redrive.errors import LedgerError, PayloadInvalid, UnknownHandler
 from redrive.worker.context import Context
 from redrive.worker.error_details import InvalidArguments
@@ -58,6 +58,8 @@ class QueueHandler:
         self._signal_start(result)
         try:
             value = _call(result)
+        except NoOpInCalledTask:
+            raise
         except NoOp:
             self._signal_success(result, None, deadline)
             raise
@@ -78,6 +80,8 @@ class QueueHandler:
     ) -> object:
         try:
             value = await awaitable
+        except NoOpInCalledTask:
+            raise
         except NoOp:
             await sync_to_async(self._signal_success)(result, None, deadline + session_wait_s(context._guard))
             raise
