@@ -131,6 +131,12 @@ class _Draft:
                 "block the deletion until you add them to children. Use set_null only if a row without a tenant is "
                 "not shared with every tenant."
             )
+        if self._options.get("tenant"):
+            self._add_comment(
+                "REVIEW: with an archive, every tenant's holds and pauses keep all archived rows. If rows never change "
+                "tenant, or you record each rename and merger with redrive sweep move-tenant, set permanent_tenants "
+                "to true. Otherwise set it to false."
+            )
         self._suggest_references()
         if rows := self._suggest_holds(name):
             self._list_consequences(rows)

@@ -471,6 +471,10 @@ OPTIONS: Final = options_of(
         "How long a finished sweep's [report and receipts](sweeps.md#sweep-history) are kept.",
         default_text="forever",
     ),
+    permanent_tenants=Option(
+        boolean,
+        "``true`` limits the holds and pauses on archived rows to [their own tenant's](holds.md#renamed-tenants).",
+    ),
     after_delete=Option(_read_after_delete, "[Jobs to enqueue](../sweeps/archives.md) for each deleted row."),
     max_attempts=Option(
         integer_in(1, 1000),

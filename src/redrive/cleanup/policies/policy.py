@@ -265,6 +265,8 @@ class RetentionPolicy:
     """Tables, and columns as ``table.column``, that are only named like legal holds."""
     triggers: tuple[tuple[str, tuple[str, ...]], ...] = ()
     """The names of the application's triggers, each with the tables that it deletes from."""
+    permanent_tenants: bool | None = None
+    """Whether rows change tenant only by recorded moves. Otherwise every tenant's holds apply to archived rows."""
 
     @property
     def sweeps_without_tenant(self) -> bool:
@@ -438,12 +440,12 @@ def last_name(table: str) -> str:
 _UNVERSIONED: Final = frozenset(
     {"database", "batch", "partition", "divide", "tenants", "health", "lock_timeout", "statement_timeout"}
     | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate", "allow_scans", "history_us"}
-    | {"not_references", "not_holds", "triggers"}
+    | {"not_references", "not_holds", "triggers", "permanent_tenants"}
 )
 _OMITTED_IF_UNSET: Final = frozenset(
     {"where", "active", "extra_holds", "expires", "soft_delete", "max_share", "peers", "without_tenant"}
     | {"not_owned_by", "delete_unexpired", "set_null", "timezone", "forever", "references", "not_references"}
-    | {"not_holds", "triggers"}
+    | {"not_holds", "triggers", "permanent_tenants"}
     | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate", "allow_scans", "history_us"}
 )
 
