@@ -170,6 +170,20 @@ def test_tenant_columns_with_different_names_need_a_policy_or_a_reference(swept:
             assert archived_counts(app) == [0, 1]
 
 
+def test_tenant_columns_with_one_name_that_refer_to_different_tables_need_a_policy(swept: Swept) -> None:
+    policies = {}
+    for name, owners in (("project", "org"), ("media", "person")):
+        table(swept, owners, ID, (7,))
+        table(swept, name, f"{ID}, owner INTEGER REFERENCES {owners}, at {swept.time}", (1, 7, OLD))
+        policies[name] = {**NOTES, "table": name, "tenant": "owner", "archive": "30d"}
+    with swept.app(**policies) as app:
+        for policy in policies:
+            run_sweep(app, policy)
+        report = app.sweeps.erase("7", reason="closed")
+        assert (report.erased, report.ambiguous_policies) == (0, ("media", "project"))
+        assert app.sweeps.erase("7", policies=["project"], reason="closed").erased == 1
+
+
 @contextmanager
 def project_files(swept: Swept, clock: Clock, failures: int = 0) -> Iterator[tuple[Redrive, list[tuple[str, str]]]]:
     """Project 7 of organisation 8 has an expired file. Also yield the tenant and path of each job that runs."""

@@ -60,8 +60,8 @@ def job_separator(
 class TenantKinds:
     """Groups the policies of all databases by the kind of tenant that a name could identify in them.
 
-    Tenant columns are of one kind if they have the same name other than ``id``, or refer to the same column through
-    foreign keys, declared references, ``children`` or ``tenants``.
+    Tenant columns are of one kind if they refer to the same column through foreign keys, declared references,
+    ``children`` or ``tenants``. So are columns of the same name other than ``id``, unless they refer to different keys.
     """
 
     def __init__(self, configured: Iterable[RetentionPolicy], name: str) -> None:
@@ -70,6 +70,7 @@ class TenantKinds:
         """For each policy, the columns that stand for its tenant column, unless the name does not fit its type."""
         self._unresolved = {policy.name: _shared_name(policy) for policy in self._configured if policy.tenant}
         """The tenant columns of the policies that count even if no database has their table."""
+        self._has_different_keys = False
 
     def read(self, db: Connection) -> None:
         """Add the tenant columns of one database."""
@@ -81,12 +82,17 @@ class TenantKinds:
             if policy.tenant and policy.name in archiving:
                 self._unresolved.setdefault(policy.name, _shared_name(policy))
         located, children = _locate_tenants(catalog, [*self._configured, *recorded])
+        references = []
         for policy, (table, column) in located:
             kinds = self._resolved.setdefault(policy.name, [])
             if fits_type(self._name, catalog.columns(table)[column]):
-                kinds.append(column_origins(catalog, children, table, column) | _shared_name(policy))
+                origins = column_origins(catalog, children, table, column)
                 if (tenants := policy.tenants) and catalog.has_columns(tenants.table, {tenants.column}):
-                    kinds[-1].add((catalog.canonical_name(tenants.table), tenants.column))
+                    origins.add((catalog.canonical_name(tenants.table), tenants.column))
+                kinds.append(origins | _shared_name(policy))
+                if len(origins) > 1:
+                    references.append(origins)
+        self._has_different_keys |= _count_kinds(references) > 1
 
     def are_several(self) -> bool:
         """Return whether the name may identify more than one kind of tenant."""
@@ -94,11 +100,16 @@ class TenantKinds:
         columns += [
             names or {(policy, "")} for policy, names in self._unresolved.items() if policy not in self._resolved
         ]
-        kinds: list[set[tuple[str, str]]] = []
-        for origins in columns:
-            merged = origins.union(*(kind for kind in kinds if kind & origins))
-            kinds = [merged, *(kind for kind in kinds if not kind & origins)]
-        return len(kinds) > 1
+        return self._has_different_keys or _count_kinds(columns) > 1
+
+
+def _count_kinds(columns: Iterable[set[tuple[str, str]]]) -> int:
+    """Return the number of groups that remain after merging the sets which have a column in common."""
+    kinds: list[set[tuple[str, str]]] = []
+    for origins in columns:
+        merged = origins.union(*(kind for kind in kinds if kind & origins))
+        kinds = [merged, *(kind for kind in kinds if not kind & origins)]
+    return len(kinds)
 
 
 def _shared_name(policy: RetentionPolicy) -> set[tuple[str, str]]:
