@@ -122,6 +122,33 @@ def test_legal_hold_protects_an_archived_row_after_its_key_column_is_renamed(swe
         assert app.sweeps.show(sweep).archive.held == 1
 
 
+@pytest.mark.promise("sweep-archive-holds")
+def test_owners_hold_keeps_a_record_whose_reference_was_replaced_by_another_type(swept_postgres: Swept) -> None:
+    swept = swept_postgres
+    swept.make()
+    add_notes(swept, 1, 2)
+    swept.do(
+        f"CREATE TABLE matter (id INTEGER PRIMARY KEY, at {swept.time}, is_held BOOLEAN DEFAULT false)",
+        "INSERT INTO matter (id) VALUES (1), (2)",
+        "ALTER TABLE note ADD matter INTEGER REFERENCES matter",
+        "UPDATE note SET matter = id",
+    )
+    matters = {**POLICY, "table": "matter", "tenant": False, "holds": {"column": "is_held"}}
+    with swept.app(notes=ARCHIVED, matters=matters) as app:
+        sweep = run_sweep(app)
+        swept.do(
+            "ALTER TABLE note DROP matter",
+            "ALTER TABLE matter ALTER id TYPE text",
+            "ALTER TABLE note ADD matter_key TEXT REFERENCES matter",
+            "UPDATE matter SET is_held = true WHERE id = '1'",
+        )
+        app.sweeps.install(forget=["notes"])
+        end_undo_period(swept)
+        upkeep(app)
+        archive = app.sweeps.show(sweep).archive
+        assert (archive.held, archive.erased) == (1, 1)
+
+
 @pytest.mark.full_except("sqlite")
 def test_no_archive_is_erased_while_legal_holds_cannot_be_read(swept: Swept, caplog: pytest.LogCaptureFixture) -> None:
     swept.make()

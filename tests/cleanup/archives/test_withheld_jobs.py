@@ -151,10 +151,12 @@ def test_only_values_that_name_something_withhold_a_job(swept: Swept, policy: di
     cases = {
         "key": ({"columns": ["id", "path"]}, 1),
         "tenant": ({"columns": ["tenant", "path"]}, 1),
-        "references": ({"columns": ["tenant", "folder"]}, 0),
-        "attributes": ({"columns": ["bucket", "size", "at", "path"]}, 1),
+        "references": ({"columns": ["tenant", "folder"], "check_reuse": False}, 0),
+        "only-tenant": ({"columns": ["tenant"], "check_reuse": ["tenant"]}, 10),
+        "named-reference": ({"columns": ["folder", "path"], "check_reuse": ["folder", "path"]}, 10),
+        "attributes": ({"columns": ["bucket", "size", "at", "path"], "check_reuse": ["path"]}, 1),
         "two-files": ({"columns": ["path", "thumb"]}, 2),
-        "shared-by-all": ({"columns": ["id", "bucket"]}, 10),
+        "shared-by-all": ({"columns": ["id", "bucket"], "check_reuse": ["id", "bucket"]}, 10),
         "binary": ({"columns": ["digest"]}, 1),
         "json": ({"columns": ["meta"], "check_reuse": ["meta"]}, 1),
         "child": ({"columns": ["note", "path"], "table": "line"}, 1),
@@ -217,7 +219,12 @@ def test_job_is_skipped_only_if_one_row_has_all_of_its_values(swept: Swept) -> N
         "UPDATE note SET path = 'F4' WHERE id = 5",
     )
     jobs = [
-        {"handler": "all", "columns": ["path", "bucket", "thumb"], "skip_if_in_use": True},
+        {
+            "handler": "all",
+            "columns": ["path", "bucket", "thumb"],
+            "check_reuse": ["path", "thumb"],
+            "skip_if_in_use": True,
+        },
         {"handler": "chosen", "columns": ["id", "path"], "check_reuse": ["path"], "skip_if_in_use": True},
     ]
     with swept.app(notes={**PLAIN, "after_delete": jobs}) as app:
@@ -228,16 +235,58 @@ def test_job_is_skipped_only_if_one_row_has_all_of_its_values(swept: Swept) -> N
         assert (runs, sorted(view.handler for view in held)) == ([[], []], ["all", "all", "all", "chosen"])
 
 
-def test_check_follows_a_renamed_column_after_the_policy_is_removed(swept: Swept) -> None:
+@pytest.mark.parametrize("is_declared", [True, False], ids=["declared", "undeclared"])
+def test_job_of_a_replaced_column_runs_only_if_the_policy_names_the_new_one(swept: Swept, is_declared: bool) -> None:
     add_files(swept)
     upload_again(swept, 1)
+    swept.do("ALTER TABLE note ADD bucket TEXT DEFAULT 'eu'")
+    job = {**JOB, "columns": ["bucket", "path"], "check_reuse": ["path"]}
+    with swept.app(notes={**FILES, "after_delete": job}) as app:
+        run_sweep(app)
+    swept.do(
+        "ALTER TABLE note ADD location VARCHAR(9)", "UPDATE note SET location = path", "ALTER TABLE note DROP path"
+    )
+    job = {**JOB, "columns": ["bucket", "location"], "check_reuse": ["location"]}
+    with swept.app(notes={**FILES, "after_delete": job}) if is_declared else Redrive(swept.ledger) as app:
+        removed = []
+        app.handler("remove")(lambda context, payload: removed.append(payload["path"]))
+        expire(swept, app)
+        assert (removed, len(withheld(app))) == ((["f2"], 1) if is_declared else ([], 2))
+
+
+def test_jobs_of_a_dropped_column_are_withheld(swept: Swept) -> None:
+    add_files(swept)
     with swept.app(notes=FILES) as app:
         run_sweep(app)
-    swept.do("ALTER TABLE note RENAME COLUMN path TO location")
-    with Redrive(swept.ledger) as app:
+    swept.do("CREATE TABLE file AS SELECT 'f1' AS path", "ALTER TABLE note DROP path")
+    with swept.app(notes=ARCHIVED) as app:
         removed = record_jobs(app)
         expire(swept, app)
-        assert (removed, len(withheld(app))) == (["f2"], 1)
+        assert (removed, len(withheld(app))) == ([], 2)
+
+
+@pytest.mark.parametrize("column", ["thumb_type TEXT", "thumb TEXT REFERENCES blob (id)"], ids=["name", "reference"])
+def test_column_that_only_looks_descriptive_keeps_its_file_and_needs_a_declaration(swept: Swept, column: str) -> None:
+    add_files(swept)
+    upload_again(swept, 1)
+    name = column.split()[0]
+    swept.do(
+        "CREATE TABLE blob (id TEXT PRIMARY KEY)",
+        "INSERT INTO blob VALUES ('f1'), ('f2')",
+        f"ALTER TABLE note ADD {column}",
+        f"UPDATE note SET {name} = path, path = 'p' || id",
+    )
+    job = {**JOB, "columns": ["path", name]}
+    with swept.app(notes={**FILES, "after_delete": {**job, "check_reuse": ["path", name]}}) as app:
+        run_sweep(app)
+    with swept.app(notes={**FILES, "after_delete": job}) as app:
+        with pytest.raises(ConfigError) as refusal:
+            app.sweeps.run("notes")
+        assert 'check_reuse = ["path"]' in refusal.value.hint
+        assert f'check_reuse = ["path", "{name}"]' in refusal.value.hint
+        removed = record_jobs(app)
+        expire(swept, app)
+        assert (removed, len(withheld(app))) == (["p2"], 1)
 
 
 def test_key_is_compared_within_its_tenant(swept: Swept) -> None:
@@ -397,16 +446,15 @@ def test_tenant_erasure_waits_for_a_decision_on_another_tenants_file(swept: Swep
 def test_path_that_most_rows_share_is_protected_and_check_warns_of_it(swept: Swept, caplog: Any) -> None:
     add_files(swept, 30)
     upload_again(swept, 1)
-    swept.do("ALTER TABLE note ADD title TEXT", "ALTER TABLE note ADD user_id INTEGER")
-    job = {"handler": "remove", "columns": ["path", "title", "user_id"]}
-    swept.do("UPDATE note SET title = path, path = 'stock', user_id = 1")
+    swept.do("ALTER TABLE note ADD title TEXT")
+    job = {"handler": "remove", "columns": ["path", "title"]}
+    swept.do("UPDATE note SET title = path, path = 'stock'")
     with swept.app(notes={**ARCHIVED, "after_delete": job}) as app:
         assert [finding.stops for finding in app.sweeps.check() if "note(path)" in str(finding)] == [False]
         removed, _ = record_jobs(app), run_sweep(app)
         expire(swept, app)
         assert (removed, len(withheld(app))) == ([], 30)
     assert any("note(path)" in message and "note(title)" in message for message in caplog.messages)
-    assert "user_id" not in caplog.text
 
 
 def test_check_warns_of_a_large_table_without_an_index(swept: Swept, monkeypatch: Any) -> None:

@@ -34,10 +34,6 @@ class LiveColumn(NamedTuple):
     default: str | None
 
 
-def _type_family(name: str) -> str:
-    return {"smallint": "bigint", "integer": "bigint", "character varying": "text"}.get(name, name)
-
-
 @dataclass(frozen=True)
 class Layout:
     """The meaning of the values in a part's rows."""
@@ -60,15 +56,13 @@ class Layout:
     def possible_names(self, columns: Sequence[str], live: Mapping[str, LiveColumn]) -> list[tuple[str, ...]]:
         """Return the names under which some of a table's ``live`` columns may have been archived.
 
-        A column that the rows lack may be the new name of any column of a similar type that has since disappeared.
+        A column that the rows lack may have replaced any column that has since disappeared, whatever its type.
         """
-        vanished = {
-            name: _type_family(kind) for name, kind in zip(self.columns, self.types, strict=True) if name not in live
-        }
+        vanished = [name for name in self.columns if name not in live]
         choices = [[column] for column in columns]
         for column, names in zip(columns, choices, strict=True):
             if column in live and column not in self.columns:
-                names += (name for name, family in vanished.items() if family == _type_family(live[column].type))
+                names += vanished
         return [choice for choice in itertools.product(*choices) if len(set(choice)) == len(columns)]
 
     def dumps(self) -> str:

@@ -91,14 +91,17 @@ class ArchivedTable:
         table: sa.FromClause,
         values: Mapping[str, ColumnElement[Any]],
         condition: Callable[[sa.FromClause], _Test] | None = None,
+        *,
+        may_be_renamed: bool = True,
     ) -> _Test:
         """Test whether a deleted row has ``values``, by column, and satisfies ``condition``.
 
         The row has the columns of ``table``. The test is also true if some rows are hidden from the role.
+        Pass ``may_be_renamed=False`` if a match permits a deletion, so that an unrelated column cannot cause one.
         """
         tests = [] if self.is_readable else [self.has_hidden_rows()]
         types = {name: column.type for name, column in self.columns.items()}
-        for archived_names in self.possible_names(list(values)):
+        for archived_names in self.possible_names(list(values)) if may_be_renamed else [tuple(values)]:
             renamed = dict(zip(values, archived_names, strict=True))
             retyped = {name for name in values if self._has_other_type(name, renamed[name])}
             query = _select_typed(self.dialect, table, types | dict.fromkeys(retyped, "text"), renamed)

@@ -3,7 +3,6 @@
 import hashlib
 import itertools
 import secrets
-from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
@@ -215,12 +214,12 @@ def resolve_jobs(catalog: SchemaCatalog, graph: Graph) -> list[AfterDelete]:
     return jobs
 
 
-def reuse_lookups(catalog: SchemaCatalog, graph: Graph) -> Iterator[outbox.ReuseLookup]:
-    """Yield the lookups of a policy's jobs in columns other than keys, which may lack an index."""
-    for job in resolve_jobs(catalog, graph):
-        lookups = ReusePlanner.read(catalog, graph, job.table or graph.root.table).plan(job.columns)
-        selected = select_lookups(catalog, lookups, job.check_reuse)
-        yield from (lookup for lookup in selected if lookup.table == job.table and not lookup.is_key)
+def reuse_lookups(catalog: SchemaCatalog, graph: Graph, job: AfterDelete) -> list[outbox.ReuseLookup]:
+    """Return the lookups of a resolved job in columns other than keys, which may lack an index."""
+    planner = ReusePlanner.read(catalog, graph, job.table or graph.root.table)
+    links = [node.path[-1].columns if node.path else () for node in graph.nodes if node.table == planner.table]
+    lookups = select_lookups([lookup for link in links for lookup in planner.plan(job.columns, link)], job.check_reuse)
+    return [lookup for lookup in dict.fromkeys(lookups) if lookup.table == job.table and not lookup.is_key]
 
 
 def row_key_of(catalog: SchemaCatalog, link: TableLink) -> tuple[str, ...]:

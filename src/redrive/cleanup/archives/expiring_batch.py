@@ -259,7 +259,9 @@ class ExpiringBatch:
                     *(~is_blank(value) for value in key.values()),
                     ~any_row(parent, join_condition(link, row, parent)),
                 )
-                is_archived = self._resolved.archives[link.parent].any_row(graph.table(link.parent, key), key)
+                is_archived = self._resolved.archives[link.parent].any_row(
+                    graph.table(link.parent, key), key, may_be_renamed=False
+                )
                 yield from (sa.case((sa.and_(hold, is_lost), ~is_archived), else_=sa.false()) for hold in holds)
 
     def archived_owners(self) -> list[tuple[RecordKey, RowLocation]]:
@@ -309,15 +311,11 @@ class ExpiringBatch:
     # Jobs
 
     def reuse_lookups(self, part: StoredPart, job: AfterDelete) -> list[ReuseLookup]:
-        """Return the lookups for a part's jobs, under every name that their columns may have now."""
+        """Return the lookups for a part's jobs, on each path by which its rows may have been deleted."""
         lookups: list[ReuseLookup] = []
         for relation in self._relations:
             if relation.part.id == part.id and (planner := self._resolved.planners.get(relation.node.table)):
-                live, names = self._resolved.archives[planner.table].columns, relation.archived_names
-                lookups += planner.plan(job.columns, part.layout.link, names)
-                for column in sorted(live.keys() - names.keys()):
-                    for (name,) in part.layout.possible_names([column], live):
-                        lookups += planner.plan(job.columns, part.layout.link, names | {column: name})
+                lookups += planner.plan_archived(job, part.layout.link, relation.archived_names)
         return list(dict.fromkeys(lookups))
 
 

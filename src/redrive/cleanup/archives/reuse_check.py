@@ -20,6 +20,7 @@ from redrive.cleanup.catalog.archived_references import read_archive
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.database.archive_values import Row, export_value
 from redrive.cleanup.database.columns import TEXT, table_clause
+from redrive.cleanup.policies.naming import STORAGE, matching_names
 from redrive.cleanup.policies.policy import AfterDelete, RetentionPolicy
 from redrive.cleanup.selection.target import SweptDatabase
 
@@ -47,11 +48,13 @@ def find_withheld(target: SweptDatabase, policy: RetentionPolicy, entries: Seque
     with target.read_transaction(statement_ms=policy.statement_timeout, snapshot=True) as db, lossless_text(db):
         use_exact_text(db)
         catalog = SchemaCatalog(db)
-        check, selected = _ReuseCheck(catalog, entries), select_lookups(catalog, lookups, setting)
+        check, selected = _ReuseCheck(catalog, entries), select_lookups(lookups, setting)
         reasons = check.run(selected, withholds_lists=setting is True)
         skipped = set[str]()
         if {job.skip_if_in_use for job in _configured_jobs(policy, entries[0])} == {True}:
-            fields = entries[0].fields if isinstance(setting, bool) else setting
+            fields = entries[0].fields
+            if isinstance(setting, tuple):  # a match in what may be another bucket is left to an operator
+                fields = frozenset([*setting, *matching_names(fields, STORAGE)])
             skipped = check.find_shared(selected, fields, reasons)
         return {key: Reuse(reason, key in skipped) for key, reason in reasons.items()}
 
@@ -78,7 +81,10 @@ class _ReuseCheck:
         """Return every match of each job, so that a harmless one cannot hide another from the operator."""
         for lookup in lookups:
             if not set(lookup.columns) <= set(live_columns(self._db, lookup.table)):
-                reason = f"{lookup} was renamed or dropped, so another row may have this job's value"
+                reason = (
+                    f"{lookup} was renamed or dropped, so another row may have this job's value; for the jobs of"
+                    " archived rows, put its new name in the policy's after_delete.columns"
+                )
                 return {key: reason for entry in self._entries for key in entry.payloads}
         matches = defaultdict(list)
         for lookup in lookups:

@@ -5,47 +5,24 @@ The deleting transaction only stores the plan. The relay runs it later without l
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import product
 from typing import Final, Self
 
 import sqlalchemy as sa
 
-from redrive.cleanup.archive_storage.archive_format import live_columns
 from redrive.cleanup.archive_storage.outbox import ReuseLookup
 from redrive.cleanup.catalog.graph import Graph, TableLink
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.database.columns import split_name
-from redrive.cleanup.policies.naming import matching_names
 from redrive.cleanup.policies.policy import AfterDelete, RetentionPolicy
 
 CONTAINER_TYPES: Final = (sa.ARRAY, sa.JSON)
 """The types whose values can list several files. A lookup compares only whole values."""
-_DESCRIPTIVE_TYPES: Final = (sa.Boolean, sa.Enum, sa.Date, sa.DateTime, sa.Time)
-_OWNER: Final = r"(account|org|organi[sz]ation|owner|project|team|tenant|user|workspace)_id"
-"""The name of a foreign key, even if it has no constraint."""
-_ATTRIBUTE: Final = (
-    r"(.*_)?(bucket(_name)?|region|provider|(mime)?type|mime|kind|status|extension|size|bytes|width|height)"
-)
-"""The name of a column that describes a file which another column identifies."""
 
 
-def select_lookups(
-    catalog: SchemaCatalog, lookups: Sequence[ReuseLookup], check_reuse: bool | tuple[str, ...]
-) -> list[ReuseLookup]:
-    """Return the lookups that a job's ``check_reuse`` selects.
-
-    The default depends only on the schema. By its values, a path that many rows share would look like a bucket.
-    """
-    if check_reuse is not True:
-        return [lookup for lookup in lookups if set(lookup.fields) & set(check_reuse or ())]
-    keys = [lookup for lookup in lookups if lookup.is_key]
-    values = [lookup for lookup in lookups if not lookup.is_key and _may_identify(catalog, lookup)]
-    return keys + ([lookup for lookup in values if not matching_names(lookup.columns, _ATTRIBUTE)] or values)
-
-
-def _may_identify(catalog: SchemaCatalog, lookup: ReuseLookup) -> bool:
-    (name,) = lookup.columns
-    column_type = catalog.columns(lookup.table)[name] if name in live_columns(catalog.db, lookup.table) else None
-    return not (isinstance(column_type, _DESCRIPTIVE_TYPES) or matching_names([name], _OWNER))
+def select_lookups(lookups: Sequence[ReuseLookup], check_reuse: bool | tuple[str, ...]) -> list[ReuseLookup]:
+    """Return the lookups that a job's ``check_reuse`` selects. By default, any column may identify a file."""
+    return [lookup for lookup in lookups if check_reuse is True or set(lookup.fields) & set(check_reuse or ())]
 
 
 def _jobs_in_schema(catalog: SchemaCatalog, policy: RetentionPolicy, table: str) -> Iterator[tuple[str, AfterDelete]]:
@@ -64,39 +41,33 @@ class ReusePlanner:
     table: str
     key: tuple[str, ...]
     tenant: str | None
-    references: frozenset[str]
     text_columns: frozenset[str]
     parents: tuple[TableLink, ...]
     """The links to the rows with which this table's rows are deleted."""
     shared_columns: tuple[tuple[str, str], ...]
     """The tables and columns from which other jobs pass the same field to a handler of this table's jobs."""
+    jobs: tuple[AfterDelete, ...]
+    """The jobs that the policies have on this table now."""
 
     @classmethod
     def read(cls, catalog: SchemaCatalog, graph: Graph, table: str) -> Self:
         """Describe one of the graph's tables."""
         parents = tuple(node.path[-1] for node in graph.nodes if node.path and node.table == table)
-        links = [*parents, *graph.owner_links, *(graph.tenant.links if graph.tenant else ())]
-        references = {name for link in links if link.table == table for name in link.columns}
-        references.update(*(foreign_key.columns for foreign_key in catalog.of(table)))
         key = graph.policy.key_columns if table == graph.root.table else catalog.primary_key(table)
         tenant = graph.tenant.column if graph.tenant and not graph.tenant.links else None
         jobs = list(_jobs_in_schema(catalog, graph.policy, table))
-        handlers = {job.handler for source, job in jobs if source == table}
-        for job in (job for source, job in jobs if source == table):
-            default = job.columns if job.skip_if_in_use else ()
-            chosen = job.check_reuse if isinstance(job.check_reuse, tuple) else default
-            if set(chosen) <= {*references, *key, tenant}:  # only a reference can identify the file
-                references -= set(chosen)
+        own_jobs = tuple(job for source, job in jobs if source == table)
+        handlers = {job.handler for job in own_jobs}
         sources = ((catalog.whole_table(source), job) for source, job in jobs if job.handler in handlers)
         shared = ((source, name) for source, job in sources for name in job.columns)
         return cls(
             table=table,
             key=key,
             tenant=tenant,
-            references=frozenset(references),
             text_columns=frozenset(name for name, kind in graph.types[table].items() if isinstance(kind, sa.String)),
             parents=parents,
             shared_columns=tuple((source, name) for source, name in dict.fromkeys(shared) if source != table),
+            jobs=own_jobs,
         )
 
     def plan(
@@ -115,14 +86,37 @@ class ReusePlanner:
             covered -= self.text_columns  # a path can name the same file under another tenant or version
         for parent in self.parents:
             if [names.get(column, column) for column in parent.columns] == list(link):
-                lookups += self._key_lookup(parent.parent, parent.referred, parent.columns, fields)
-        ignored = {*covered, *self.references, self.tenant}
+                for lookup in self._key_lookup(parent.parent, parent.referred, parent.columns, fields):
+                    lookups.append(lookup)
+                    covered.update(parent.columns)
+        ignored = {*covered, self.tenant} if len(payload) > 1 else covered
         lookups += (ReuseLookup(self.table, (name,), (fields[name],), False) for name in fields if name not in ignored)
         compared = {field for name, field in fields.items() if name not in ignored}
         lookups += (
             ReuseLookup(table, (name,), (name,), False) for table, name in self.shared_columns if name in compared
         )
         return lookups
+
+    def plan_archived(self, job: AfterDelete, link: Sequence[str], names: Mapping[str, str]) -> list[ReuseLookup]:
+        """Return the lookups for a job that was stored with archived rows, whose columns may have changed since.
+
+        Only the handler's present jobs declare which columns have replaced the stored ones. Otherwise the lookup of a
+        vanished column keeps its former name, so that the check withholds the job.
+        """
+        present = [other for other in self.jobs if other.handler == job.handler]
+        columns = {name for other in present for name in other.columns}
+        added, removed = sorted(columns.difference(job.columns)), [name for name in job.columns if name not in columns]
+        vanished = {} if added else {name: name for name in job.columns if name not in names.values()}
+        lookups = self.plan(job.columns, link, {**vanished, **names})
+        for new, old in product(added, removed):
+            lookups += self.plan(job.columns, link, {**names, new: old})
+        if not (added or removed):
+            return lookups
+        # The check finds a job's check_reuse by its columns, so it cannot apply the setting to these jobs.
+        compared = {*removed}
+        for other in present:
+            compared.update(other.columns if other.check_reuse is True else other.check_reuse or ())
+        return select_lookups(lookups, tuple(compared))
 
     def _key_lookup(
         self, table: str, key: tuple[str, ...], own_columns: tuple[str, ...], fields: Mapping[str, str]

@@ -14,6 +14,8 @@ TENANTS: Final = tuple(
     rf"{word}(_?(id|uuid))?" for word in ("tenant", "org(ani[sz]ation)?", "workspace", "company", "account", "team")
 )
 """The names of a tenant column, the likeliest first."""
+STORAGE: Final = r"(.*_)?(bucket(_name)?|region|provider)"
+"""The name of a column that stores where a file is kept."""
 _PLURAL_ENDINGS: Final = {
     "y": "ies",
     "fe?": "ves",

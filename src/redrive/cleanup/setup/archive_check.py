@@ -21,6 +21,7 @@ from redrive.cleanup.checks.hold_check import Problem
 from redrive.cleanup.checks.privileges import RequiredPrivilege, find_missing_privileges
 from redrive.cleanup.database.archive_tables import ARCHIVE, tables_for
 from redrive.cleanup.database.columns import TEXT
+from redrive.cleanup.policies.naming import STORAGE, matching_names
 from redrive.cleanup.policies.policy import AfterDelete, Holds, RetentionPolicy
 from redrive.cleanup.restores.restore_rehearsal import restore_privileges, restore_triggers
 from redrive.cleanup.selection.rows import Rows
@@ -28,6 +29,12 @@ from redrive.errors import ConfigError
 
 _SMALL_TABLE_ROWS: Final = 10_000
 _MAX_REPEATED_SHARE: Final = 0.01
+_DESCRIPTIVE_TYPES: Final = (sa.Boolean, sa.Enum, sa.Date, sa.DateTime, sa.Time)
+_DESCRIPTIVE_NAMES: Final = (
+    r"(account|org|organi[sz]ation|owner|project|team|tenant|user|workspace)_id",
+    STORAGE,
+    r"(.*_)?((mime)?type|mime|kind|status|extension|size|bytes|width|height)",
+)
 
 
 def check_archive(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding]:
@@ -47,6 +54,7 @@ def check_archive(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding
     rows = Rows(policy, graph)
     if policy.archive_us is not None:
         problems += run_if_permitted(_restore_warnings, catalog, rows)
+    problems += run_if_permitted(_undeclared_reuse, catalog, rows)
     problems += run_if_permitted(_reuse_warnings, catalog, rows)
     problems += run_if_permitted(_missing_job_warnings, catalog, rows)
     notes = run_if_permitted(_rename_notes, catalog, rows) if policy.archive_us is not None else []
@@ -74,6 +82,33 @@ def _rename_notes(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
         yield False, f"holds can miss an archive if {table}.{path.column} changes and no live row links the names", hint
 
 
+def _undeclared_reuse(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
+    """Ask for ``check_reuse`` if a compared column looks like one that unrelated rows share, such as a bucket.
+
+    Comparing it would withhold nearly every job, and ignoring it could remove a file that is in use.
+    """
+    graph, path = rows.graph, rows.graph.tenant
+    tenant_columns = (path.links[0].columns if path.links else [path.column]) if path else ()
+    for job in (job for job in resolve_jobs(catalog, graph) if job.check_reuse is True):
+        table = job.table or graph.root.table
+        compared = [lookup.columns[0] for lookup in reuse_lookups(catalog, graph, job)]
+        if any(isinstance(graph.types[table][name], CONTAINER_TYPES) for name in compared):
+            continue  # _reuse_warnings asks for check_reuse, and explains when it is safe to name such a column
+        common = {name for key in catalog.of(table) for name in key.columns}
+        common.update(name for link in graph.owner_links if link.table == table for name in link.columns)
+        common.update(name for name in compared if isinstance(graph.types[table][name], _DESCRIPTIVE_TYPES))
+        common.update(matching_names(compared, *_DESCRIPTIVE_NAMES), tenant_columns)
+        doubtful = [name for name in compared if name in common]
+        if doubtful and not (job.skip_if_in_use and doubtful == compared):
+            others, names = [name for name in job.columns if name not in doubtful], ", ".join(doubtful)
+            message = f"the after_delete job {job.handler} does not declare whether {table}({names}) identifies a file"
+            hint = (
+                f"if the job removes nothing that is named by {names} alone, add check_reuse = "
+                f"{json.dumps(others or False)} to it; otherwise add check_reuse = {json.dumps(job.columns)}"
+            )
+            yield True, message, hint
+
+
 def _reuse_warnings(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
     """Report the columns that the reuse check cannot compare, that would withhold many jobs, or that need a scan."""
     graph = rows.graph
@@ -81,7 +116,8 @@ def _reuse_warnings(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
         name for job in graph.policy.after_delete if job.check_reuse is not True for name in job.check_reuse or ()
     }
     shared = {name for job in graph.policy.after_delete if job.skip_if_in_use for name in job.columns}
-    for lookup in dict.fromkeys(reuse_lookups(catalog, graph)):
+    lookups = (lookup for job in resolve_jobs(catalog, graph) for lookup in reuse_lookups(catalog, graph, job))
+    for lookup in dict.fromkeys(lookups):
         (column,) = graph.table(lookup.table, lookup.columns).c
         value = sa.func.nullif(sa.cast(column, TEXT), "").label("value")
         sample = sa.select(value).limit(_SMALL_TABLE_ROWS + 1).subquery().c.value

@@ -11,7 +11,7 @@ from sqlalchemy import Connection, Table
 from redrive.cleanup.archive_storage.archive_format import Layout
 from redrive.cleanup.archive_storage.archive_keys import cell_text, index_name, indexed_columns, quote_text, stored_key
 from redrive.cleanup.archive_storage.archive_store import stores_tags
-from redrive.cleanup.archives.archive import reuse_lookups
+from redrive.cleanup.archives.archive import resolve_jobs, reuse_lookups
 from redrive.cleanup.archives.archive_access import access_fragments, source_tables
 from redrive.cleanup.catalog.graph import Graph
 from redrive.cleanup.catalog.references import SchemaCatalog
@@ -171,7 +171,8 @@ class ArchiveDdl:
         yield from (graph.key for graph in archiving)
         for graph in archiving:
             with suppress(ConfigError):  # the policy's check reports it
-                yield from (lookup.columns for lookup in reuse_lookups(catalog, graph))
+                for job in resolve_jobs(catalog, graph):
+                    yield from (lookup.columns for lookup in reuse_lookups(catalog, graph, job))
         layouts = self._db.scalars(sa.select(ARCHIVE_PART.c.layout).distinct()) if self._ddl.exists(ARCHIVE) else ()
         for layout in map(Layout.loads, layouts):
             if layout.deleted:
