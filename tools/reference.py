@@ -71,7 +71,7 @@ INTERNAL = {
     "Destinations": "disable_automatically disable_gone reconcile record_probe",
     "EndpointTemplate": "apply digest spec",
     "Limits": "apply",
-    "Operations": "cursor decode_cursor exceeded_limits find_similar_key has_result naming",
+    "Operations": "cursor decode_cursor exceeded_limits has_result naming",
     "Redrive": _PLUMBING,
     "Releases": "run step",
     "Schedules": "rules timing",

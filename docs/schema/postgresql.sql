@@ -839,6 +839,7 @@ CREATE TABLE ledger (
   created_at bigint NOT NULL,
   registry bigint NOT NULL DEFAULT 0,
   id text DEFAULT replace(gen_random_uuid()::text, '-'::text, ''::text),
+  legacy_seq bigint,
   CONSTRAINT ledger_one_check CHECK (one = 1),
   CONSTRAINT ledger_pkey PRIMARY KEY (one)
 );

@@ -143,9 +143,9 @@ def test_text_key_matches_the_job_whose_key_is_that_integer_or_uuid(
         app.enqueue("ship", 1, key=2)
         app.enqueue("ship", 2, key=order_id)
         app.run(until_idle=True)
-        app.enqueue("ship", 3, key=5)  # a redelivery of "5" still belongs to its own job
+        assert not app.enqueue("ship", 0, key=5).created
         for payload, key in [(0, "5"), (1, "2"), (2, str(order_id)), (4, "02"), (5, "2")]:
             source.publish([payload], {"order": key})
         app.run(until_idle=True)
         assert app.operations.verify().ok
-    assert (sorted(payloads), source.remaining(), source.dead_bodies()) == ([0, 1, 2, 3, 4], 0, ["5"])
+    assert (sorted(payloads), source.remaining(), source.dead_bodies()) == ([0, 1, 2, 4], 0, ["5"])

@@ -46,13 +46,13 @@ def test_embedded_worker_runs_the_jobs_that_are_due(shop):
     assert shop.app.operations.result(job.id).state == "delivered"
 
 
-def test_key_deduplicates_and_distinguishes_integers_from_strings(shop):
+def test_key_deduplicates_and_an_integer_matches_its_text(shop):
     keyed_task = shop.send_invoice.using(key="A-2", tenant="acme")
     assert keyed_task.enqueue("A-2", total=20).created
     assert not keyed_task.enqueue("A-2", total=20).created
     with pytest.raises(Conflict):
         keyed_task.enqueue("A-2", total=21)
-    assert all(shop.send_invoice.using(key=key).enqueue("A-3", total=1).created for key in (7, "7"))
+    assert [shop.send_invoice.using(key=key).enqueue("A-3", total=1).created for key in (7, "7")] == [True, False]
 
 
 def test_sandbox_matches_typed_arguments(shop):

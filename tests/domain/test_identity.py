@@ -32,6 +32,9 @@ from tests.support.identity_reference import (
 from redrive.domain import identity
 from redrive.errors import InvalidInput
 
+RESPELLED = {"delivery: text 1": "delivery: integer 1", "delivery: UUID": "delivery: UUID as text"}
+"""The vectors that are legacy IDs, each with the vector that has its key's current ID."""
+
 # ---- the golden file --------------------------------------------------------------------------
 
 
@@ -62,7 +65,9 @@ def test_id_derivation_reproduces_the_golden_vectors(name: str) -> None:
             assert identity.webhook_delivery_id(tenant, event, destination) == raw
             assert identity.delivery_id("webhook", tenant, (event, destination)) == raw
         case "delivery", (handler, tenant, key):
-            assert identity.delivery_id(handler, tenant, key) == raw
+            assert identity.possible_delivery_ids(handler, tenant, key)[0] == raw
+            current = frozen()[RESPELLED.get(name, name)]
+            assert identity.delivery_id(handler, tenant, key).hex() == current["id_hex"]
         case "event", (tenant, key):
             assert identity.event_id(tenant, key) == raw
         case "generation", (delivery, generation):
@@ -131,14 +136,20 @@ def test_ids_are_equal_only_when_key_values_and_types_are_equal(one: list[Any], 
 @pytest.mark.parametrize(
     ("key", "other_key"),
     [
-        (1, "1"),
+        (2, "02"),
+        (2, "+2"),
+        (2, "2.0"),
+        (2, "2\n"),
+        (2, "\u0662"),
+        (0, "-0"),
         (1, True),
         ("1", True),
         (0, False),
         ("True", True),
         (b"1", "1"),
         ("b'1'", b"1"),
-        (SAMPLE_UUID, str(SAMPLE_UUID)),
+        (SAMPLE_UUID, str(SAMPLE_UUID).upper()),
+        (SAMPLE_UUID, SAMPLE_UUID.hex),
         (SAMPLE_UUID, SAMPLE_UUID.bytes),
         (("ab", "c"), ("a", "bc")),
         (("a", "b"), "ab"),
@@ -161,6 +172,16 @@ def test_different_keys_produce_different_ids(key: Any, other_key: Any) -> None:
     assert identity.event_id("t", key) != identity.event_id("t", other_key)
 
 
+@pytest.mark.promise("key-spellings")
+@pytest.mark.parametrize("value", [0, 666, -5, 2**256 - 1, 1 - 2**256, SAMPLE_UUID])
+def test_integer_or_uuid_has_the_same_ids_as_its_text(value: Any) -> None:
+    for key, text in [(value, str(value)), (("a", (value, str(value))), ("a", (str(value), value)))]:
+        assert identity.delivery_id("h", "t", key) == identity.delivery_id("h", "t", text)
+        assert identity.event_id("t", key) == identity.event_id("t", text)
+        assert identity.batch_id("t", key) == identity.batch_id("t", text)
+        assert set(identity.possible_event_ids("t", key)) == set(identity.possible_event_ids("t", text))
+
+
 def test_unicode_test_strings_differ_only_in_nfc_versus_nfd_normalization() -> None:
     assert unicodedata.normalize("NFC", NFD) == NFC != NFD
 
@@ -169,7 +190,7 @@ def test_unicode_test_strings_differ_only_in_nfc_versus_nfd_normalization() -> N
 def test_single_element_key_has_the_same_id_as_its_bare_value(value: Any) -> None:
     bare = identity.delivery_id("h", "t", value)
     assert bare == identity.delivery_id("h", "t", (value,)) == identity.delivery_id("h", "t", [value])
-    assert identity.encode_key(value) == identity.encode_part((value,))
+    assert identity.encode_key(value) == identity.encode_part((str(value) if value == SAMPLE_UUID else value,))
 
 
 def test_lists_encode_as_tuples_and_enums_as_their_values() -> None:

@@ -2,7 +2,6 @@
 
 import pytest
 
-from redrive.domain.identity import delivery_id, look_alikes
 from redrive.domain.payload import parse_json_bytes
 from redrive.domain.text import decode_text
 from redrive.errors import InvalidInput, PayloadInvalid
@@ -34,24 +33,3 @@ def test_utf16_and_utf32_are_refused_by_name(data: bytes) -> None:
 def test_windows_code_page_is_refused_with_its_line(mark: bytes) -> None:
     with pytest.raises(InvalidInput, match=r"not UTF-8: line 3 .*0xE4"):
         decode_text(mark + "a\nb\nä".encode("cp1252"), "a.txt")
-
-
-@pytest.mark.promise("look-alike-keys-refused")
-@pytest.mark.parametrize(
-    ("key", "similar_keys"),
-    [
-        ("666", [666]),
-        (666, ["666"]),
-        ("-5", [-5]),
-        ("0666", []),
-        ("6.5", []),
-        (True, []),
-        (("user", "7"), [("user", 7)]),
-        (("7", "8"), [("7", 8), (7, "8"), (7, 8)]),
-    ],
-)
-def test_numeric_key_and_its_string_form_are_flagged_as_lookalikes_and_get_different_ids(
-    key: object, similar_keys: list[object]
-) -> None:
-    assert look_alikes(key) == similar_keys
-    assert len({delivery_id("h", "t", candidate) for candidate in (key, *similar_keys)}) == 1 + len(similar_keys)

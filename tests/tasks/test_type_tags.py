@@ -1,6 +1,5 @@
 """Values whose type no annotation names."""
 
-import asyncio
 import json
 from collections import UserString, defaultdict
 from dataclasses import dataclass
@@ -15,9 +14,8 @@ from django.utils.functional import lazystr
 from pydantic import BaseModel, ConfigDict, Field, TypeAdapter
 from tests.tasks.recorder import recorder
 
-from redrive import Conflict, PayloadInvalid, Redrive, Retry
+from redrive import Conflict, PayloadInvalid, Redrive
 from redrive.domain.payload import canonical_json
-from redrive.producer.large_batch import LARGE_BATCH
 from redrive.testing import Sandbox
 
 ID = UUID(int=7)
@@ -97,61 +95,27 @@ def test_partial_update_keeps_its_unset_fields_and_their_values(annotation, valu
     assert dump(restored) == dump(value)
 
 
-@pytest.mark.parametrize("count", [1, pytest.param(LARGE_BATCH, marks=pytest.mark.slow)])
-@pytest.mark.parametrize("options", [{}, {"sequence": "edits"}])
-def test_call_that_was_stored_without_its_unset_fields_is_a_duplicate(url, count, options):
+@pytest.mark.parametrize("options", [{}, {"sequence": "edits"}, {"if_pending": "keep"}])
+def test_omitted_field_conflicts_with_its_default_in_either_order(url, options):
     with Redrive(url) as app:
         app.init()
         task, _ = recorder(app, dict[int, Patch])
-
-        def specs(patch, keys):
-            return [task.using(key=key, **options).spec({1: patch}) for key in keys]
-
-        complete = Patch(name="a", note=ID, owner=ID, children=[])  # has the payload that 0.10.0 gave the partial one
-        partial = Patch(name="a", note=ID, owner=ID)
-        app.enqueue_many(specs(complete, range(count)))
-        jobs = app.enqueue_many(specs(partial, range(count + 1)))
-        assert [job.created for job in jobs] == [False] * count + [True]
-        assert not asyncio.run(app.enqueue_many_async(specs(partial, [0])))[0].created
-        with pytest.raises(Conflict):
-            app.enqueue_many(specs(Patch(name="b", note=ID, owner=ID), [0]))
-        first = app.batch([task.spec({1: complete})], key="edits")
-        assert app.batch([task.spec({1: partial})], key="edits").id == first.id
-        members = app.batch(specs(partial, [0, -1])).members()
-        assert [member.delivery for member in members][:1] == [jobs[0].id]
-        assert first.add(specs(partial, [0])) == 1
-        with pytest.raises(Conflict):
-            app.batch(specs(Patch(name="b", note=ID, owner=ID), [0]))
+        complete, partial = Patch(name="a", note=ID, owner=ID, children=[]), Patch(name="a", note=ID, owner=ID)
+        for key, (first, second) in enumerate([(complete, partial), (partial, complete)]):
+            call = task.using(key=key, **options)
+            assert call.enqueue({1: first}).id == call.enqueue({1: first}).id
+            with pytest.raises(Conflict):
+                call.enqueue({1: second})
+            with pytest.raises(Conflict):
+                app.batch([call.spec({1: second})])
 
 
-@pytest.mark.parametrize("is_attempted", [False, True])
-def test_keep_matches_a_pending_job_that_was_stored_without_its_unset_fields(url, is_attempted):
+def test_batch_digest_ignores_unset_fields_as_earlier_releases_did(url):
     with Redrive(url) as app:
         app.init()
-        received = []
-
-        @app.task
-        def edit(patch: Patch) -> None:
-            received.append(patch.model_fields_set)
-            if is_attempted and len(received) == 1:
-                raise Retry("1h")
-
-        def run_due_jobs():
-            asyncio.run(app.work(burst=True))
-
-        unique = edit.using(key=1, if_pending="keep")
-        complete = Patch(name="a", note=ID, owner=ID, children=[])  # has the payload that 0.10.0 gave the partial one
-        partial = Patch(name="a", note=ID, owner=ID)
-        first = unique.enqueue(complete)
-        if is_attempted:
-            run_due_jobs()
-        for _ in range(2):
-            assert (unique.enqueue(partial).id == first.id) is not is_attempted
-        with pytest.raises(Conflict):
-            unique.enqueue(Patch(name="b", note=ID, owner=ID))
-        assert edit.using(key=2, if_pending="keep").enqueue(partial).created
-        run_due_jobs()
-        assert sorted(received, key=len) == [partial.model_fields_set, complete.model_fields_set]
+        task, _ = recorder(app, dict[int, Patch])
+        first = app.batch([task.spec({1: Patch(name="a", note=ID, owner=ID, children=[])})], key="edits")
+        assert app.batch([task.spec({1: Patch(name="a", note=ID, owner=ID)})], key="edits").id == first.id
 
 
 def test_dictionary_for_a_model_sets_only_its_own_fields():

@@ -1,7 +1,7 @@
 import { type Connection, queryRow, quoteIdentifier } from './database.js'
 import { encodeJson } from './json.js'
 
-/** An idempotency key, such as `['receipt', 1001]`. `1001` and `'1001'` are different keys. */
+/** An idempotency key, such as `['receipt', 1001]`. `1001` and `'1001'` are the same key. */
 export type Key = string | number | boolean | readonly Key[]
 
 // The Temporal types are structural, so that a project compiles without TypeScript's declarations for them.

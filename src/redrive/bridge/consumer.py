@@ -10,7 +10,7 @@ from typing import Final
 from redrive import tracing
 from redrive.bridge.backpressure import backpressure
 from redrive.bridge.broker import Broker, ReceivedMessage, StreamBroker
-from redrive.bridge.duplicates import adopt_typed_ids, find_difference, typed_ids
+from redrive.bridge.duplicates import find_difference
 from redrive.bridge.letters.formats import parse_delivery_id
 from redrive.bridge.settings import QueueSettings
 from redrive.bridge.sns import adopt_first_envelopes, is_envelope_job
@@ -153,6 +153,9 @@ class Consumer:
         # Queue depth limits do not apply on this path, because one full tenant would block the whole queue.
         request = EnqueueRequest(ENGINES_PATH, f"queue:{self._queue.name}", deliveries, is_ordered=is_ordered)
         results = await self._ledger.submit_async(request, {})
+        deliveries = [
+            job._replace(delivery_id=result.delivery_id) for job, result in zip(deliveries, results, strict=True)
+        ]
         self.found_messages = True
         conflicts = {
             index: "a different payload"
@@ -207,12 +210,10 @@ class Consumer:
     async def _match_earlier_jobs(
         self, batch: list[tuple[ReceivedMessage, NewDelivery]]
     ) -> list[tuple[ReceivedMessage, NewDelivery]]:
-        """Make jobs duplicates if they differ only in their key's type or in their SNS envelope."""
+        """Make jobs duplicates if they differ only in their SNS envelope."""
         if self._queue.key is None:
             return batch
         jobs = [delivery for _, delivery in batch]
-        if ids := typed_ids(jobs):
-            jobs = await self._ledger.read(partial(adopt_typed_ids, deliveries=jobs, ids=ids))
         if self._queue.kind == "sqs" and not self._queue.unwrap_sns and any(map(is_envelope_job, jobs)):
             jobs = await self._ledger.read(partial(adopt_first_envelopes, deliveries=jobs))
         return [(received, job) for (received, _), job in zip(batch, jobs, strict=True)]

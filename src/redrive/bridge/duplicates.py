@@ -1,13 +1,11 @@
-"""Finds the job that a consumed message duplicates, and tells a copy from another event with its key and body."""
+"""Tells a copy of a consumed message from another event with the same key."""
 
 import hashlib
 import json
-from collections.abc import Sequence
 from typing import Final
 
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.delivery import NewDelivery
-from redrive.domain.identity import delivery_id, look_alikes
 from redrive.domain.job_options import NO_OPTIONS, options_of
 from redrive.domain.message import ORIGIN_HEADER
 from redrive.domain.task_identity import stable_headers
@@ -26,23 +24,6 @@ _VOLATILE_HEADERS: Final = frozenset(
 _EVENT_PROPERTIES: Final = ("type", "subject", "topic_arn")
 
 
-def typed_ids(deliveries: Sequence[NewDelivery]) -> dict[bytes, bytes]:
-    """Map the ID of each job with a text key, such as "7", to its ID with the integer or UUID that the text spells."""
-    return {
-        job.delivery_id: delivery_id(job.handler, job.tenant, key)
-        for job in deliveries
-        for key in look_alikes(job.key_text)
-        if job.delivery_id == delivery_id(job.handler, job.tenant, job.key_text)
-    }
-
-
-def adopt_typed_ids(tx: Tx, deliveries: Sequence[NewDelivery], ids: dict[bytes, bytes]) -> list[NewDelivery]:
-    """Give each job its ID from :func:`typed_ids` if the ledger knows only that one, because headers have no types."""
-    known = {bytes(raw) for _, raw in tx.rows(sql("successor_seqs"), (b"".join([*ids, *ids.values()]),))}
-    adopted = {text_id: typed_id for text_id, typed_id in ids.items() if typed_id in known and text_id not in known}
-    return [job._replace(delivery_id=adopted.get(job.delivery_id, job.delivery_id)) for job in deliveries]
-
-
 def hash_metadata(queue: QueueSettings, metadata: str | None) -> str:
     """Hash the route, headers and properties that can name a message's event. Return "" if there are none.
 
@@ -59,7 +40,10 @@ def hash_metadata(queue: QueueSettings, metadata: str | None) -> str:
 
 
 def find_difference(tx: Tx, queue: QueueSettings, seq: int, duplicate: NewDelivery) -> str | None:
-    """Describe why a message may be another event than the job ``seq``, which has its key and payload."""
+    """Describe why a message may be another event than the job ``seq``, which the ledger took it to duplicate."""
+    for _, stored_hash in tx.rows(sql("identity_find"), (duplicate.delivery_id,)):
+        if bytes(stored_hash) != duplicate.payload_hash:  # the ledger does not compare a legacy job's payload
+            return "a different payload"
     digest = hash_metadata(queue, (duplicate.options or NO_OPTIONS).message)
     if (stored := options_of(stored_options(tx, seq)).message) is not None:  # an enqueued job matches any message
         return None if hash_metadata(queue, stored) == digest else "a different route or headers"

@@ -10,6 +10,7 @@ from redrive.domain.envelope import payload_hash
 from redrive.domain.payload import canonical_json, parse_json_bytes
 from redrive.errors import PayloadInvalid
 from redrive.ledger.statements import sql
+from redrive.ledger.tables.legacy_keys import first_stored_id
 from redrive.ledger.tx import Tx
 
 ENVELOPE_MARK: Final = b'"TopicArn"'
@@ -72,7 +73,8 @@ def adopt_first_envelopes(tx: Tx, deliveries: Sequence[NewDelivery]) -> list[New
 
 
 def _stored_payload(tx: Tx, delivery: NewDelivery) -> bytes | None:
-    for seq, _ in tx.rows(sql("identity_find"), (delivery.delivery_id,)):
+    stored_id = first_stored_id(tx, "identity_find", delivery.possible_ids, delivery.delivery_id)
+    for seq, _ in tx.rows(sql("identity_find"), (stored_id,)):
         for _, payload in tx.rows(sql("payload"), (seq,)):
             return bytes(payload or b"")
     return None

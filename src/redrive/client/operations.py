@@ -205,10 +205,6 @@ class RemoteOperations(RemoteService):
         """Return an empty list. The API does not report exceeded queue depth limits."""
         return []
 
-    def find_similar_key(self, key: Key, identities: Callable[[Key], bytes], *, event: bool = False) -> Key | None:
-        """Return None. The API cannot search for similar keys."""
-        return None
-
     def event_payload(self, tenant: str, key: Key) -> tuple[str, bytes] | None:
         """Return None. The API cannot look up a payload by event key."""
         return None

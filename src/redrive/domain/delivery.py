@@ -208,6 +208,8 @@ class NewDelivery(NamedTuple):
     pool: str | None = None
     """The job's named pool, or None for the default pool. Set it with :meth:`with_options`."""
     options: JobOptions | None = None
+    possible_ids: tuple[bytes, ...] = ()
+    """The IDs under which an earlier release may have stored the job. The first that exists replaces its own."""
 
     def with_options(self, options: JobOptions) -> NewDelivery:
         """Return a copy of this job with the given options, in the pool that they name."""
@@ -237,6 +239,8 @@ class EventToInsert(NamedTuple):
     channels: tuple[str, ...] = ()
     is_listed: bool | None = None
     """Whether the publisher's event catalog lists the type. None leaves that to the stored catalog."""
+    possible_ids: tuple[bytes, ...] = ()
+    """The IDs under which an earlier release may have stored the event. The first that exists replaces its own."""
 
     def delayed_until(self, now: int) -> int | None:
         """Return when the event is due if it is accepted at ``now``, or None if it is due at once."""

@@ -21,14 +21,18 @@ tag     type       content
 ``l``   tuple      the items, one after another
 ======  =========  =================================================
 
-The type is part of the value: ``1``, ``"1"`` and ``True`` are three different keys.
+In an idempotency key, text that spells an integer is encoded as that integer, and a UUID as its lower-case text. ``2``
+and ``"2"`` are therefore one key, while ``"02"`` and ``True`` are others.
+
+Earlier releases encoded each part in the type that it was given, and their tombstones have no key to hash again. A
+ledger that has such *legacy* IDs therefore looks up the ID of every spelling of a key.
 """
 
 import enum
 import hashlib
 import itertools
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from functools import lru_cache
 from typing import Final
 from uuid import UUID
@@ -49,11 +53,13 @@ _DECODE: Final = {
     **dict.fromkeys("oO", 0),
     **dict.fromkeys("iIlL", 1),
 }
-_NUMBER: Final = re.compile("0|-?[1-9][0-9]{0,37}")
+_NUMBER: Final = re.compile("0|-?[1-9][0-9]{0,77}")  # 256 bits need 78 digits
 _UUID: Final = re.compile("[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 MAX_KEY_BYTES: Final = 4096
 """Maximum size of an encoded idempotency key, in bytes."""
 _SHORT_KEY: Final = 255
+_MAX_SPELLINGS: Final = 16
+"""Enough for every spelling of a key with four integers or UUIDs. A longer key varies only its last four."""
 
 
 class Unique(enum.Enum):
@@ -104,22 +110,38 @@ def encode_part(part: KeyPart) -> bytes:
     )
 
 
-def look_alikes(key: Key) -> list[Key]:
-    """Return keys that print the same but differ in type, such as the integer 666 and the string "666"."""
-    parts: tuple[KeyPart, ...] = tuple(key) if isinstance(key, tuple | list) else (key,)  # type: ignore[assignment]
-    choices = [(part, *_other_types(part)) for part in parts[:4]]
-    variants = [(*combination, *parts[4:]) for combination in itertools.product(*choices)][1:]
-    return [variant if isinstance(key, tuple | list) else variant[0] for variant in variants]
+def _encode_canonical(part: KeyPart) -> bytes:
+    """Encode a part of an idempotency key, in the same way for each of its spellings."""
+    if isinstance(part, tuple | list):
+        return _encode_tagged(b"l", b"".join(map(_encode_canonical, part)))
+    if isinstance(part, str) and _NUMBER.fullmatch(part):
+        return _encode_tagged(b"i", part.encode())
+    return encode_part(str(part) if isinstance(part, UUID) else part)
 
 
-def _other_types(part: KeyPart) -> Iterator[KeyPart]:
-    if isinstance(part, int | UUID) and not isinstance(part, bool):
-        yield str(part)
-    elif isinstance(part, str):
+def _encode_spellings(part: KeyPart) -> list[bytes]:
+    """Return the encodings that earlier releases had for the spellings of a valid part, the given one first."""
+    if isinstance(part, tuple | list):
+        combinations = itertools.islice(itertools.product(*map(_encode_spellings, part)), _MAX_SPELLINGS)
+        return [_encode_tagged(b"l", b"".join(combination)) for combination in combinations]
+    given = encode_part(part)
+    if isinstance(part, str):
         if _NUMBER.fullmatch(part):
-            yield int(part)
-        elif _UUID.fullmatch(part):
-            yield UUID(part)
+            return [given, b"i" + given[1:]]
+        return [given, encode_part(UUID(part))] if _UUID.fullmatch(part) else [given]
+    if isinstance(part, UUID):
+        return [given, encode_part(str(part))]
+    return [given, b"s" + given[1:]] if given.startswith(b"i") else [given]
+
+
+def _encode_key_spellings(key: Key) -> list[bytes]:
+    """Return :func:`_encode_spellings` for a whole key. The list includes the result of :func:`encode_key`."""
+    canonical = encode_key(key)
+    if isinstance(key, tuple | list):
+        spellings = _encode_spellings(tuple(key))
+    else:
+        spellings = [_encode_tagged(b"l", part) for part in _encode_spellings(key)]  # type: ignore[arg-type]
+    return spellings if canonical in spellings else [*spellings, canonical]
 
 
 def derive_id(kind: str, *parts: KeyPart) -> bytes:
@@ -158,7 +180,8 @@ def encode_key(key: Key) -> bytes:
         content = b"%d" % key
         return _single_header(b"i", len(content)) + content
     if type(key) is str and key.isascii() and 0 < len(key) <= _SHORT_KEY:
-        return _single_header(b"s", len(key)) + key.encode()
+        is_number = key[0] <= "9" and _NUMBER.fullmatch(key)
+        return _single_header(b"i" if is_number else b"s", len(key)) + key.encode()
     if type(key) is bytes and 0 < len(key) <= _SHORT_KEY:
         return _single_header(b"b", len(key)) + key
     parts: tuple[KeyPart, ...] = tuple(key) if isinstance(key, tuple | list) else (key,)  # type: ignore[assignment]
@@ -172,10 +195,10 @@ def encode_key(key: Key) -> bytes:
             hint="pass a key such as an order ID, or UNIQUE to skip deduplication",
         )
     try:
-        encoded = encode_part(parts)
+        encoded = _encode_canonical(parts)
     except RecursionError:
         raise InvalidInput("a key is nested too deeply", param="key") from None
-    if len(encoded) > MAX_KEY_BYTES:
+    if len(encoded) > MAX_KEY_BYTES and len(encode_part(parts)) > MAX_KEY_BYTES:  # a UUID is shorter than its text
         raise InvalidInput(f"a key is limited to {MAX_KEY_BYTES} encoded bytes", param="key")
     return encoded
 
@@ -203,6 +226,37 @@ def delivery_id(handler: str, tenant: str, key: Key) -> bytes:
 def event_id(tenant: str, key: Key) -> bytes:
     """Derive an event's ID from its tenant and the publisher's event ID."""
     return _digest(_encode_prefix("event", tenant), encode_key(key))
+
+
+def batch_id(tenant: str, key: Key) -> bytes:
+    """Derive a batch's ID from its tenant and idempotency key."""
+    return derive_id("batch", tenant, encode_key(key))
+
+
+def possible_delivery_ids(handler: str, tenant: str, key: Key) -> tuple[bytes, ...]:
+    """Derive the current and legacy IDs of a job. The first that a ledger has is the job's."""
+    prefix = _encode_prefix("delivery", handler, tenant)
+    return tuple([_digest(prefix, spelling) for spelling in _encode_key_spellings(key)])
+
+
+def possible_event_ids(tenant: str, key: Key) -> tuple[bytes, ...]:
+    """Derive the current and legacy IDs of an event. The first that a ledger has is the event's."""
+    prefix = _encode_prefix("event", tenant)
+    return tuple([_digest(prefix, spelling) for spelling in _encode_key_spellings(key)])
+
+
+def possible_batch_ids(tenant: str, key: Key) -> tuple[bytes, ...]:
+    """Derive the current and legacy IDs of a batch. The first that a ledger has is the batch's."""
+    return tuple([derive_id("batch", tenant, spelling) for spelling in _encode_key_spellings(key)])
+
+
+def has_spellings(key: Key) -> bool:
+    """Return whether a valid key can be written in several ways, because it contains an integer or a UUID."""
+    if isinstance(key, str):
+        return bool(_NUMBER.fullmatch(key) or _UUID.fullmatch(key))
+    if isinstance(key, tuple | list):
+        return any(map(has_spellings, key))
+    return isinstance(key, int | UUID) and not isinstance(key, bool)
 
 
 def webhook_delivery_id(tenant: str, event: bytes, destination: str) -> bytes:

@@ -26,6 +26,8 @@ class Merge(NamedTuple):
     mode: MergeMode
     max_wait: int = 0
     """The longest that debouncing may postpone a job after its first enqueue."""
+    possible_ids: tuple[bytes, ...] = ()
+    """The IDs under which an earlier release may have stored the key. The first that exists replaces ``key_id``."""
 
 
 class PendingTiming(NamedTuple):

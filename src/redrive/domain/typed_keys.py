@@ -5,20 +5,19 @@ import re
 from contextlib import suppress
 from typing import Final
 
-from redrive.domain.identity import Key, encode_key, key_text, look_alikes
+from redrive.domain.identity import Key, encode_key, key_text
 from redrive.errors import InvalidInput
 
 _STRING: Final = re.compile(r""""(?:[^"\\]|\\.)*"?|'((?:[^'\\]|\\.)*)'?""")
 
 
 def candidate_keys(text: str) -> list[Key]:
-    """Return the text as a string, as a number or UUID, and as the parts of ``a/1``, ``["a", 1]`` or ``['a', 1]``."""
-    keys: list[Key] = [text, *look_alikes(text)]
+    """Return the text as a string, and as the parts of ``a/1``, ``["a", 1]`` or ``['a', 1]``."""
+    keys: list[Key] = [text]
     if parts := _json_parts(text):
         keys.append(parts)
     elif "/" in text:
-        parts = tuple(text.split("/"))
-        keys += [parts, *look_alikes(parts)]
+        keys.append(tuple(text.split("/")))
     return list(filter(_is_valid, keys))
 
 

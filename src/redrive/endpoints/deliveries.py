@@ -45,6 +45,7 @@ from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.records import hold_word
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.legacy_keys import first_stored_id
 from redrive.ledger.times import read_past
 from redrive.ledger.tx import Tx
 from redrive.recovery.renewals import automatic_caller
@@ -282,13 +283,13 @@ class EndpointDeliveries(TenantService):
             NotFound: The tenant has no such event.
         """
         is_customer = role_of(actor) is Role.CUSTOMER
-        candidates = [identity.event_id(self.tenant, event_id)]
+        candidates = list(identity.possible_event_ids(self.tenant, event_id))
         if isinstance(event_id, str) and event_id.startswith("evt_") and identity.is_id(event_id):
             candidates.append(identity.from_text("evt", event_id))
 
         def write(tx: Tx, now: int) -> None:
             spend_quota(tx, now, self.tenant, "resends", None)  # a concurrent resend could add a delivery
-            raw_id = candidates[0] if tx.rows(sql("event_find"), (candidates[0],)) else candidates[-1]
+            raw_id = first_stored_id(tx, "event_find", candidates, candidates[-1])
             redelivery.erase_payload(tx, now, self.tenant, raw_id, actor, endpoints_only=is_customer)
 
         self._change(actor, write)

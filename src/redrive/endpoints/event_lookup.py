@@ -27,8 +27,8 @@ def find_candidates(tx: Tx, tenant: str, endpoint_id: str, text: str) -> list[in
 
 def _derive_event_ids(tenant: str, text: str) -> list[bytes]:
     """Derive the IDs of the keys that are displayed as ``text``, such as ``"paid/7"`` and ``("paid", 7)``."""
-    event_ids = []
+    event_ids = list[bytes]()
     for parts in dict.fromkeys([(text,), tuple(text.split("/"))]):
         with suppress(InvalidInput):  # too long or empty, so no event has this key
-            event_ids += [identity.event_id(tenant, key) for key in (parts, *identity.look_alikes(parts))]
+            event_ids += identity.possible_event_ids(tenant, parts)
     return event_ids

@@ -65,6 +65,8 @@ class BatchToInsert(NamedTuple):
     key_text: str | None
     digest: bytes
     callbacks: Mapping[str, EnqueueRequest]
+    legacy_ids: Sequence[bytes] = ()
+    """The other IDs under which an earlier release may have stored the batch."""
 
 
 class BatchWriteResult(NamedTuple):
@@ -94,6 +96,8 @@ class Ledger(WorkLedger, Protocol):
 
     environment: str
     turn_reviews: ReviewRequests
+    has_legacy_ids: bool
+    """Whether the ledger was upgraded from a release that gave each spelling of a key its own ID."""
 
     @property
     def where(self) -> str:

@@ -9,7 +9,7 @@ import json
 from collections.abc import Collection, Sequence
 from typing import Final
 
-from redrive.domain.identity import Key, delivery_id, event_id, from_text, is_id, key_text
+from redrive.domain.identity import Key, from_text, is_id, key_text, possible_delivery_ids, possible_event_ids
 from redrive.domain.typed_keys import candidate_keys
 from redrive.ledger.limits.gate_names import waiting_handlers
 from redrive.ledger.statements import ALL_ROWS, sql
@@ -28,12 +28,18 @@ def find_seqs(tx: Tx, text: str, tenants: Collection[str] | None, *, scans_if_mi
     keys = candidate_keys(text)
     names = [name for (name,) in tx.rows(sql("tenants_with_deliveries"))] if tenants is None else tenants
     tenant_keys = [(tenant, key) for tenant in names for key in keys]
-    seqs = _of_events(tx, [event_id(*tenant_key) for tenant_key in tenant_keys])
+    event_ids = [raw_id for tenant_key in tenant_keys for raw_id in possible_event_ids(*tenant_key)]
+    seqs = _of_events(tx, event_ids)
     seqs += foreign_letters.seqs_with_key(tx, text, ALL_ROWS)
     handlers = _known_handlers(tx)
-    may_derive = len(handlers) * len(tenant_keys) <= _MAX_CANDIDATE_IDS
+    may_derive = len(handlers) * len(event_ids) <= _MAX_CANDIDATE_IDS
     if may_derive:
-        job_ids = (delivery_id(handler, *tenant_key) for tenant_key in tenant_keys for handler in handlers)
+        job_ids = (
+            raw_id
+            for tenant_key in tenant_keys
+            for handler in handlers
+            for raw_id in possible_delivery_ids(handler, *tenant_key)
+        )
         seqs += [seq for (seq,) in tx.rows(sql("identities_among"), (b"".join(job_ids),))]
     seqs = [seq for seq in seqs if tx.rows(sql("stands"), (seq,))]  # a deleted delivery keeps its identity
     if not may_derive or (scans_if_missing and not seqs):

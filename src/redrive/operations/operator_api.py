@@ -9,7 +9,7 @@ from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, get, operation, post
 from redrive.domain.actor import Role, can_access, is_unrestricted_actor, tenants_of
 from redrive.domain.delivery import Disposition
-from redrive.domain.identity import Key, event_id, from_text, look_alikes, to_text
+from redrive.domain.identity import Key, from_text, possible_event_ids, to_text
 from redrive.domain.job_options import metadata_of
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.results import JobProgress
@@ -366,26 +366,13 @@ class Operations:
 
         return self._ledger.read_sync(query)
 
-    def find_similar_key(self, key: Key, identities: Callable[[Key], bytes], *, event: bool = False) -> Key | None:
-        """Find an existing key that differs from an unknown ``key`` only in type, such as 666 for ``"666"``.
-
-        Args:
-            key: Key to look up.
-            identities: Function that derives the delivery or event ID from a key.
-            event: Search events instead of jobs.
-        """
-        statement = sql("event_find" if event else "identity_find")
-
-        def query(tx: Tx) -> Key | None:
-            if tx.rows(statement, (identities(key),)):
-                return None
-            return next((variant for variant in look_alikes(key) if tx.rows(statement, (identities(variant),))), None)
-
-        return self._ledger.read_sync(query)
-
     def event_payload(self, tenant: str, key: Key) -> tuple[str, bytes] | None:
         """Return (content type, bytes) of the event that ``tenant`` published with ``key``, or None if not found."""
-        rows = self._ledger.read_sync(lambda tx: tx.rows(sql("event_payload"), (event_id(tenant, key),)))
+        rows = self._ledger.read_sync(
+            lambda tx: [
+                row for raw_id in possible_event_ids(tenant, key) for row in tx.rows(sql("event_payload"), (raw_id,))
+            ]
+        )
         return (rows[0][0], bytes(rows[0][1])) if rows else None
 
     @operation(

@@ -19,7 +19,6 @@ WORKER_MODULES: Final = frozenset(
         "redrive.ledger.lifecycle.close",
         "redrive.ledger.lifecycle.reap",
         "redrive.ledger.lifecycle.turns",
-        "redrive.ledger.lifecycle.unset_fields",
         "redrive.ledger.lifecycle.worker_report",
         "redrive.ledger.limits.gates",
         "redrive.ledger.postgres.hot_path",

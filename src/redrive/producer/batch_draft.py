@@ -33,10 +33,10 @@ from redrive.errors import Conflict, InvalidInput
 from redrive.ledger import opening
 from redrive.ledger.base import BatchRequest, BatchToInsert, BatchWriteResult, EnqueueRequest, MergingEnqueueRequest
 from redrive.ledger.lifecycle.batches import Awaits, callback_request, settle, watch
-from redrive.ledger.lifecycle.unset_fields import earlier_job, earlier_payload, earlier_request
 from redrive.ledger.limits.admission import queue_full_error
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import batches
+from redrive.ledger.tables.legacy_keys import first_stored_id
 from redrive.ledger.tables.stored_request import dump_request
 from redrive.ledger.tx import Operation, Tx
 from redrive.process.dry_run import current_dry_run
@@ -45,6 +45,7 @@ from redrive.producer.batch_members import add_members
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB, Producer, webhook_targets
 from redrive.producer.results import created_jobs, to_jobs
+from redrive.producer.unset_fields import earlier_payload, earlier_payload_hash
 from redrive.worker.parent_tenant import parent_tenant
 lazy from redrive.ledger.postgres.connect import PostgresUrl
 
@@ -174,7 +175,7 @@ class BatchDraft:
             request = self._producer._prepare_jobs(specs, self._allow_unknown, self._connection)
             self._webhook_targets |= webhook_targets(request.items)
             chain.result = created_jobs(request.items) if self._producer.hooks.registered.enqueue else []
-        self._digest.update(b"".join([job.handler.encode() + earlier_job(job).payload_hash for job in request.items]))
+        self._digest.update(b"".join([job.handler.encode() + earlier_payload_hash(job) for job in request.items]))
         policies = {id(item.policy): item.policy for item in request.items}  # hashing a policy is slow
         self._policies.update((policy.version, policy) for policy in policies.values())
         return request
@@ -251,15 +252,18 @@ class BatchDraft:
     def create(self, key: Key | Unique) -> Operation[int]:
         """Return the operation that stores a new batch. It returns 1, or 0 if the batch already exists."""
         tenant = self._choose_tenant(DEFAULT_TENANT)
-        is_keyless = key is UNIQUE
-        raw_id = (
-            secrets.token_bytes(16) if key is UNIQUE else identity.derive_id("batch", tenant, identity.encode_key(key))
+        own_id = secrets.token_bytes(16) if key is UNIQUE else identity.batch_id(tenant, key)
+        key_text = None if key is UNIQUE else identity.key_text(key)
+        possible_ids = (
+            identity.possible_batch_ids(tenant, key) if key is not UNIQUE and self._ledger.has_legacy_ids else ()
         )
-        key_text = None if is_keyless else identity.key_text(key)  # type: ignore[arg-type]
-        self.batch_id, digest = identity.to_text(batches.PREFIX, raw_id), self._digest.digest()
-        self._new_batch = BatchToInsert(tenant=tenant, key_text=key_text, digest=digest, callbacks=self._callbacks)
+        self.batch_id, digest = identity.to_text(batches.PREFIX, own_id), self._digest.digest()
+        legacy_ids = [raw_id for raw_id in possible_ids if raw_id != own_id]
+        self._new_batch = BatchToInsert(tenant, key_text, digest, self._callbacks, legacy_ids)
 
         def operation(tx: Tx, now: int) -> int:
+            raw_id = first_stored_id(tx, "batch_find", possible_ids, own_id)
+            self.batch_id = identity.to_text(batches.PREFIX, raw_id)
             inserted = tx.rows(sql("batch_insert"), (raw_id, tenant, key_text, self._first_handler, digest, now))
             if not inserted:
                 if bytes(batches.get_batch(tx, self.batch_id).digest) != digest:
@@ -314,7 +318,7 @@ class BatchDraft:
             if request := self._as_one_request(operation, connection):
                 ledger = self._ledger
                 stored = ledger.submit(request, {}) if connection is None else ledger.submit_in(connection, request)
-                if stored is not None and not earlier_request(request.members, stored.results):
+                if stored is not None:
                     return self._finish(self._result_of(request, stored), is_committed=connection is None)
             self._store_policies()
             if connection is None:
@@ -330,7 +334,7 @@ class BatchDraft:
         with self._producer.rejections:
             if request := self._as_one_request(operation, self._connection):
                 stored = await self._ledger.submit_in_async(self._connection, request)
-                if stored is not None and not earlier_request(request.members, stored.results):
+                if stored is not None:
                     return self._finish(self._result_of(request, stored))
             await asyncio.to_thread(self._store_policies)
             return self._finish(await self._ledger.run_in_async(self._connection, self._in_savepoint(operation)))
@@ -410,8 +414,6 @@ class BatchDraft:
         self._traced.clear()
         for request in self._requests():
             results = self._ledger.submit_own(tx, now, request)
-            if earlier := earlier_request(request, results):
-                results = self._ledger.submit_own(tx, now, earlier)
             pairs = list(zip(request.items, results, strict=True))
             created = [(item, result) for item, result in pairs if result.decided is AcceptResult.CREATED]
             _check_total_depth(results, enqueued)

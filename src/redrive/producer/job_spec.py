@@ -133,10 +133,12 @@ def prepare_job(
     max_payload_bytes: int,
     clock: Callable[[], int],
     registered_policy: Callable[[str], ResolvedPolicy | None] = lambda handler: None,
+    has_legacy_ids: bool = True,
 ) -> NewDelivery:
     """Validate a job and build its delivery.
 
     ``known`` is its handler, if registered in this application. Otherwise, ``registered_policy`` looks up its policy.
+    ``has_legacy_ids`` is false if the ledger is known to have none, which saves deriving them.
     """
     name = spec.handler
     tenant, scope, destination, key = spec.tenant, spec.scope, spec.destination, spec.key
@@ -158,10 +160,13 @@ def prepare_job(
             param="payload",
             hint="raise max_payload_bytes, or enqueue a reference to the data",
         )
+    possible_ids: tuple[bytes, ...] = ()
     if key is UNIQUE:
         key = delivery_id = keyless.generated_id(time.time_ns(), secrets.token_bytes(keyless.RANDOM_BYTES))
     else:
         delivery_id = identity.delivery_id(name, tenant, key)
+        if has_legacy_ids and identity.has_spellings(key):
+            possible_ids = identity.possible_delivery_ids(name, tenant, key)
     delivery = NewDelivery(  # positional arguments are faster
         delivery_id,
         name,
@@ -178,6 +183,7 @@ def prepare_job(
         None if spec.at is None else due_time_us(spec.at, clock()),
         _NOT_HELD,
         identity.key_text(key),
+        possible_ids=possible_ids,
     )
     delivery = _apply_options(spec, known, delivery)
     # Built-in queue handlers have an admit hook, which validates and completes the delivery.
@@ -226,7 +232,8 @@ def _apply_merge_options(spec: JobSpec, delivery: NewDelivery) -> NewDelivery:
         merge = Merge(delivery.delivery_id, MergeMode(str(spec.if_pending)))
     else:
         raise InvalidInput("if_pending must be keep, replace or reschedule", param="if_pending")
-    return delivery._replace(delivery_id=secrets.token_bytes(16), delay_us=delay, merge=merge)
+    merge = merge._replace(possible_ids=delivery.possible_ids)
+    return delivery._replace(delivery_id=secrets.token_bytes(16), possible_ids=(), delay_us=delay, merge=merge)
 
 
 def prepare_scheduled_job(

@@ -41,11 +41,10 @@ from redrive.producer.job_spec import EnqueueOptions, JobSpec, prepare_job
 from redrive.producer.large_batch import LARGE_BATCH, LargeBatch
 from redrive.producer.registered_policies import preload_policies, registered_policy
 from redrive.producer.rejections import RejectionCounter
-from redrive.producer.results import Job, Publication, has_conflict, to_jobs, to_publications, with_state_reader
+from redrive.producer.results import Job, Publication, to_jobs, to_publications, with_state_reader
 from redrive.worker.jobs import JobHandler
 from redrive.worker.middleware import Chain
 from redrive.worker.parent_tenant import require_tenant
-lazy from redrive.ledger.lifecycle import unset_fields
 lazy from redrive.ledger.records import DeliveryView
 lazy from redrive.operations.dry_run import DryRunLedger
 lazy from redrive.operations.results import read_state
@@ -477,10 +476,7 @@ class Producer(ReportsWrongTypes):
                 request = EnqueueRequest(self.path, self.producer, batch.items)
                 return self._to_jobs(request.items, _emit_spans(request, batch.results(), started_ns))
         request = self._job_request(specs, allow_unknown, connection)
-        results = self._submit(request, connection)
-        if has_conflict(results) and (earlier := unset_fields.earlier_request(request, results)):
-            results = self._submit(earlier, connection)
-        return self._to_jobs(request.items, results)
+        return self._to_jobs(request.items, self._submit(request, connection))
 
     async def enqueue_async(
         self, handler: str, payload: Any = None, *, allow_unknown: bool = False, **arguments: Unpack[EnqueueOptions]
@@ -511,10 +507,7 @@ class Producer(ReportsWrongTypes):
         if allow_unknown:
             await preload_policies(self.ledger, {spec.handler for spec in specs} - self._known_handlers.keys())
         request = self._job_request(specs, allow_unknown, connection)
-        results = await self._submit_async(request, connection)
-        if has_conflict(results) and (earlier := unset_fields.earlier_request(request, results)):
-            results = await self._submit_async(earlier, connection)
-        return self._to_jobs(request.items, results)
+        return self._to_jobs(request.items, await self._submit_async(request, connection))
 
     def _to_jobs(self, items: Sequence[NewDelivery], results: Sequence[EnqueueResult]) -> list[Job]:
         return with_state_reader(to_jobs(items, results), self._read_state)
@@ -534,13 +527,19 @@ class Producer(ReportsWrongTypes):
     def _registered_policy(self, handler: str) -> ResolvedPolicy | None:
         return registered_policy(self.ledger, handler)
 
+    def _may_have_legacy_ids(self) -> bool:
+        """Return False if the ledger has no IDs of an earlier release. This never opens the ledger."""
+        ledger = self._ledger
+        return ledger is None or ledger.has_legacy_ids
+
     def _prepare_jobs(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> EnqueueRequest:
         """Validate jobs and build their request, without writing to the ledger."""
         clock, max_bytes, handlers = self._clock or wall_us, self.max_payload_bytes, self._known_handlers
-        lookup = self._registered_policy
+        lookup, has_legacy_ids = self._registered_policy, self._may_have_legacy_ids()
         items = self.rejections.count_error(
             lambda: [
-                prepare_job(spec, handlers.get(spec.handler), allow_unknown, max_bytes, clock, lookup) for spec in specs
+                prepare_job(spec, handlers.get(spec.handler), allow_unknown, max_bytes, clock, lookup, has_legacy_ids)
+                for spec in specs
             ]
         )
         if (parent_job := own_job()) is not None:
@@ -689,7 +688,9 @@ class Producer(ReportsWrongTypes):
 
         def prepare(event: Event) -> Any:
             require_tenant(event.tenant, "publish an event")
-            return publish.prepare_event(event, self.max_payload_bytes, dump_object=self._dump_object)
+            return publish.prepare_event(
+                event, self.max_payload_bytes, dump_object=self._dump_object, has_legacy_ids=self._may_have_legacy_ids()
+            )
 
         prepared = self.rejections.count_error(lambda: [prepare(event) for event in events])
         return PublishRequest(

@@ -92,11 +92,6 @@ def created_jobs(deliveries: Sequence[NewDelivery | EnqueueResult]) -> list[Job]
     return [Job(identity.to_text("dlv", delivery.delivery_id), True, "waiting") for delivery in deliveries]
 
 
-def has_conflict(results: Sequence[EnqueueResult]) -> bool:
-    """Return whether any key was already used with a different payload."""
-    return any(result.decided is AcceptResult.CONFLICT for result in results)
-
-
 def to_jobs(items: Sequence[NewDelivery], results: Sequence[EnqueueResult]) -> list[Job]:
     """Convert ledger results to jobs, or raise :class:`Conflict` or :class:`TooMuchWaiting`."""
     if all(type(result) is EnqueueResult and result.decided is _CREATED for result in results):

@@ -81,7 +81,9 @@ class Event:
             object.__setattr__(self, "tenant", tenant_name(self.tenant))
 
 
-def prepare_event(event: Event, max_payload_bytes: int, *, dump_object: DumpObject | None = None) -> EventToInsert:
+def prepare_event(
+    event: Event, max_payload_bytes: int, *, dump_object: DumpObject | None = None, has_legacy_ids: bool = True
+) -> EventToInsert:
     """Validate and encode an event without accessing the ledger."""
     tenant = "default" if event.tenant is DEFAULT_TENANT else event.tenant
     names = (event.event_type, tenant, event.scope)
@@ -117,6 +119,7 @@ def prepare_event(event: Event, max_payload_bytes: int, *, dump_object: DumpObje
         delay_us=0 if event.delay is None else duration_us(event.delay, "delay"),
         available_at=None if event.at is None else due_time_us(event.at, time.time_ns() // 1000),
         channels=() if event.channels == () else read_channels(event.channels),
+        possible_ids=identity.possible_event_ids(tenant, key) if has_legacy_ids and identity.has_spellings(key) else (),
     )
 
 

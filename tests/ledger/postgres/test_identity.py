@@ -20,7 +20,7 @@ from tests.ledger.postgres.sql_support import (
     some_json,
     some_text,
 )
-from tests.support.identity_reference import CASES, from_json, frozen, reference_item
+from tests.support.identity_reference import CASES, SAMPLE_UUID, from_json, frozen, reference_item
 from tests.support.policies import full_policy
 from tests.support.services.postgres import PostgresServer
 
@@ -167,7 +167,9 @@ def random_key(rng: random.Random, depth: int = 0) -> Any:
         case 3:
             return rng.choice((1, -1)) * rng.getrandbits(rng.choice((63, 64, 128, 256)))
         case 4:
-            return some_text(rng)
+            return rng.choice(
+                (some_text(rng), str(rng.randrange(-99, 99)), "02", "2\n", "9" * 78, "9" * 79, str(SAMPLE_UUID))
+            )
         case _:
             return [random_key(rng, depth + 1) for _ in range(rng.randrange(4))]
 
@@ -188,6 +190,9 @@ def test_sql_encodes_json_idempotency_keys_like_python(sql: Sql) -> None:
     assert [text not in accepted for text in texts] == refused
     assert True in refused
     assert select_each(sql, "@key_of(v::json)", list(accepted)) == list(accepted.values())
+    assert select_each(sql, "@possible_ids('h', 't', v::json)", list(accepted)) == [
+        list(identity.possible_delivery_ids("h", "t", json.loads(text))) for text in accepted
+    ]
     assert select_each(sql, "@delivery_id('h', 't', @key_of(v::json))", list(accepted)) == [
         identity.delivery_id("h", "t", json.loads(text)) for text in accepted
     ]

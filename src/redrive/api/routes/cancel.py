@@ -49,15 +49,15 @@ def cancel_by_key(caller: Caller, given: KeyCancellation) -> KeyCancellationResu
         raise InvalidInput("key cannot be null", param="key")
     lookup.resolve_tenants(caller.actor, given.tenant)
     if not given.handler:
-        key_id = identity.event_id(given.tenant, given.key)
+        key_ids = identity.possible_event_ids(given.tenant, given.key)
     else:
         handler = check_slug(given.handler, "handler")
-        key_id = identity.delivery_id(handler, given.tenant, given.key)
+        key_ids = identity.possible_delivery_ids(handler, given.tenant, given.key)
 
     def find_deliveries(tx: Tx) -> list[str]:
         prefer_index_scans(tx)
         statements = ("deliveries_of_event_key", "deliveries_of_job_key", "dead_letters_of_pending_key")
-        seqs = {seq for statement in statements for (seq,) in tx.rows(sql(statement), (key_id,))}
+        seqs = {seq for key_id in key_ids for statement in statements for (seq,) in tx.rows(sql(statement), (key_id,))}
         return [delivery.id for delivery in bulk_selection.load(tx, sorted(seqs), caller.actor)]
 
     if not (delivery_ids := caller.app.ledger.read_sync(find_deliveries)):

@@ -50,7 +50,7 @@ JsonKey = Annotated[
     KEY_FORMAT,
     field_doc(
         'Idempotency key: a string, integer, boolean, `{"uuid": "..."}`, `{"hex": "..."}` or a list of these. '
-        '`5` and `"5"` are different keys. Required unless `unique` is true.'
+        '`5` and `"5"` are the same key. Required unless `unique` is true.'
     ),
 ]
 Time = Annotated[

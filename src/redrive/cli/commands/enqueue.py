@@ -1,10 +1,7 @@
 """``enqueue`` and ``publish``: submit jobs and events, which are durable once the command returns."""
 
-import json
-import shlex
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
-from functools import partial
 from typing import Annotated, Any, cast
 
 import typer
@@ -22,8 +19,6 @@ from redrive.cli.values import (
     read_payload,
 )
 from redrive.domain.identity import UNIQUE
-from redrive.domain.identity import delivery_id as delivery_identity
-from redrive.domain.identity import event_id as event_identity
 from redrive.domain.job_options import DEFAULT_PRIORITY
 from redrive.domain.key_json import read_key
 from redrive.domain.ordering import OnDead
@@ -95,7 +90,7 @@ def enqueue(
         str | None,
         typer.Option(
             "--key-json",
-            help="Idempotency key as JSON, for keys that are not strings, such as the number 5",
+            help="Idempotency key as JSON, for keys with parts that are booleans, null, bytes or lists",
             metavar="JSON",
         ),
     ] = None,
@@ -176,7 +171,7 @@ def enqueue(
 
     Example: redrive enqueue send_receipt '{"order": 42}' --key order-42 --app shop.tasks:app
     """
-    identity = _read_job_key(session, handler, key, key_json, unique=unique)
+    identity = _read_job_key(key, key_json, unique=unique)
     app = session.backend(handlers=not allow_unknown)
     max_bytes = app.max_payload_bytes
     body = app.rejections.count_error(
@@ -226,9 +221,7 @@ def enqueue(
     return 0
 
 
-def _read_job_key(
-    session: CliSession, handler: str, key: list[str] | None, key_json: str | None, *, unique: bool
-) -> Any:
+def _read_job_key(key: list[str] | None, key_json: str | None, *, unique: bool) -> Any:
     """Return the idempotency key that ``--key``, ``--key-json`` or ``--unique`` specifies."""
     if sum((bool(key), key_json is not None, unique)) > 1:
         raise InvalidInput(
@@ -238,9 +231,7 @@ def _read_job_key(
         )
     if not key:
         return UNIQUE if key_json is None else _parse_json_key(key_json, "key_json")
-    identity = key[0] if len(key) == 1 else tuple(key)
-    _refuse_look_alike(session, identity, "key", partial(delivery_identity, handler, session.tenant))
-    return identity
+    return key[0] if len(key) == 1 else tuple(key)
 
 
 def _default_policy(app: object, handler: str, allow_unknown: bool) -> Policy:
@@ -307,26 +298,6 @@ def _parse_json_key(text: str, param: str) -> Any:
         raise InvalidInput(message, param=param) from None
 
 
-def _refuse_look_alike(session: CliSession, key: Any, param: str, key_to_id: Callable[[Any], bytes]) -> None:
-    """Reject a string key that looks like a stored key of another type, since it would not be deduplicated."""
-    try:
-        similar_key = session.operations.find_similar_key(key, key_to_id, event=param == "event_id")
-    except RedriveError:
-        return  # The ledger is unreadable or the role is producer-only. Submitting reports any real problem.
-    if similar_key is None:
-        return
-    flag = f"--{param.replace('_', '-')}"
-    raise InvalidInput(
-        f"{flag} is the string {_key_to_json(key)}, but the ledger has {_key_to_json(similar_key)}; "
-        "keys of different types are not deduplicated, so the work would run again",
-        param=param,
-        hint=(
-            f"to match the existing key, pass {flag}-json {shlex.quote(_key_to_json(similar_key))}; "
-            f"to use the string, pass {flag}-json {shlex.quote(_key_to_json(key))}"
-        ),
-    )
-
-
 def _as_published(session: CliSession, key: Any, body: bytes, content_type: str) -> bytes:
     """Return the bytes already published under this event ID if they are equivalent JSON, otherwise ``body``.
 
@@ -340,10 +311,6 @@ def _as_published(session: CliSession, key: Any, body: bytes, content_type: str)
     except RedriveError:
         pass  # Publishing reports any problem with the payload or the ledger.
     return body
-
-
-def _key_to_json(key: Any) -> str:
-    return json.dumps(key, default=lambda part: {"uuid": str(part)}, ensure_ascii=False)
 
 
 def publish(
@@ -361,7 +328,7 @@ def publish(
         str | None,
         typer.Option(
             "--event-id-json",
-            help="Event ID as JSON, for IDs that are not strings, such as the number 5",
+            help='Event ID as JSON, for IDs with several parts, such as ["paid", 5]',
             metavar="JSON",
         ),
     ] = None,
@@ -412,7 +379,6 @@ def publish(
         identity = _parse_json_key(event_id_json, "event_id_json")
     elif event_id is not None:
         identity = event_id
-        _refuse_look_alike(session, identity, "event_id", lambda candidate: event_identity(session.tenant, candidate))
     app = session.backend()
     body = app.rejections.count_error(lambda: read_event(payload, app.max_payload_bytes, content_type))
     if identity is not UNIQUE:

@@ -16,6 +16,7 @@ from typing import Final
 
 from redrive.domain import identity
 from redrive.domain.delivery import AcceptResult, EnqueueResult, HoldReason, NewDelivery
+from redrive.domain.typed_keys import candidate_keys
 from redrive.ledger.base import EnqueueRequest, Ledger
 from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel, followers_first
 from redrive.ledger.limits.admission import ENGINES_PATH
@@ -108,6 +109,15 @@ def _enqueue_callbacks(ledger: Ledger, tx: Tx, now: int, batch: int, batch_id: s
             tx.run(sql("batch_callback_enqueued"), (batch, name, now, result.seq, result.delivery_id))
 
 
+def _with_current_id(job: NewDelivery) -> NewDelivery:
+    """Replace the ID of a callback that an earlier release stored, if a key with the callback's text derives it."""
+    for key in candidate_keys(job.key_text):
+        if job.delivery_id in (ids := identity.possible_delivery_ids(job.handler, job.tenant, key)):
+            own_id = identity.delivery_id(job.handler, job.tenant, key)
+            return job._replace(delivery_id=own_id, possible_ids=job.possible_ids or (job.delivery_id, *ids))
+    return job
+
+
 def _enqueue_callback(
     ledger: Ledger, tx: Tx, now: int, request: EnqueueRequest, batch_id: str, name: str
 ) -> EnqueueResult:
@@ -116,11 +126,13 @@ def _enqueue_callback(
     No caller is left to hear of a conflict. The callback is then held for an operator, under a derived key that is the
     same again after a failover.
     """
-    (result,) = ledger.submit_own(tx, now, request)
+    (result,) = ledger.submit_own(tx, now, replace(request, items=[_with_current_id(request.items[0])]))
     if result.decided is AcceptResult.CONFLICT:
         (item,), key = request.items, (batch_id, name)
         delivery_id = identity.delivery_id(item.handler, item.tenant, key)
-        held = item._replace(delivery_id=delivery_id, key_text=identity.key_text(key), hold=HoldReason.OPERATOR)
+        held = item._replace(
+            delivery_id=delivery_id, possible_ids=(), key_text=identity.key_text(key), hold=HoldReason.OPERATOR
+        )
         (result,) = ledger.submit_own(tx, now, replace(request, items=[held]))
         _log.warning(
             "%s: a job with another payload has the key of %s, so the callback is on hold; release or cancel %s",

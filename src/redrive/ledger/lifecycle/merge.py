@@ -30,9 +30,9 @@ from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel
 from redrive.ledger.lifecycle.enrolment import enrol_deliveries, load_ordering
 from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.lifecycle.successor import Predecessor, Succession, create_successor
-from redrive.ledger.lifecycle.unset_fields import earlier_job
 from redrive.ledger.limits.admission import queue_full_error
 from redrive.ledger.statements import ledger_now, sql
+from redrive.ledger.tables.legacy_keys import first_stored_id, is_legacy_job
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tx import Tx
 
@@ -113,7 +113,8 @@ class _Merger:
 
     def accept(self, item: NewDelivery, merge: Merge) -> EnqueueResult:
         """Merge a new job into the pending job with the same key, or store it if no such job can absorb it."""
-        newest_seq, earlier_seqs_json, first_at = self.tx.rows(sql("pending_key_lock"), (merge.key_id,))[0]
+        key_id = first_stored_id(self.tx, "pending_key_find", merge.possible_ids, merge.key_id)
+        newest_seq, earlier_seqs_json, first_at = self.tx.rows(sql("pending_key_lock"), (key_id,))[0]
         unfinished_jobs = [
             job for seq in (newest_seq, *json.loads(earlier_seqs_json)) if seq and (job := self._read_job(seq))
         ]
@@ -122,8 +123,6 @@ class _Merger:
         if pending := self._lock_pending(unfinished_jobs, item, pauses, now):
             if not (isinstance(self.order, MergingEnqueueRequest) and self.order.is_for_batch):
                 self.tx.post(sql("batch_member_share"), (pending.seq,))
-            if merge.mode is MergeMode.KEEP and (earlier := earlier_job(item)).payload_hash == pending.payload_hash:
-                item = earlier
             timing = current = self._timing(pending, item, pauses, now)
             due_at = now + item.delay_us if item.available_at is None else item.available_at
             if merge.mode is MergeMode.DEBOUNCE:
@@ -145,7 +144,7 @@ class _Merger:
         else:
             result, first_at = self.store(item)[0], now
         earlier_seqs_json = json.dumps([job.seq for job in unfinished_jobs])
-        self.tx.run(sql("pending_key_set"), (merge.key_id, result.seq, earlier_seqs_json, first_at))
+        self.tx.run(sql("pending_key_set"), (key_id, result.seq, earlier_seqs_json, first_at))
         return result
 
     def store(self, *items: NewDelivery) -> list[EnqueueResult]:
@@ -185,11 +184,24 @@ class _Merger:
         for job in jobs:
             is_expiring = not job.is_blocked and self._timing(job, item, pauses, now).expiring(now)
             can_merge = job.disposition == Disposition.WAITING and not is_expiring
-            if can_merge and self.tx.rows(sql("pending_job_lock"), (job.seq,)):
+            if (
+                can_merge
+                and not self._is_incomparable_retry(job, item)
+                and self.tx.rows(sql("pending_job_lock"), (job.seq,))
+            ):
                 if job.is_blocked:
                     self.tx.run(sql("order_settle"), (job.seq, now))
                 return self._read_job(job.seq)
         return None
+
+    def _is_incomparable_retry(self, job: _PendingJob, item: NewDelivery) -> bool:
+        """Return whether ``keep`` meets an attempted legacy job with another hash, which needs a new job beside it.
+
+        Neither a renewal nor a conflict is safe, because the payloads may or may not be the same call.
+        """
+        is_keep = item.merge is not None and item.merge.mode is MergeMode.KEEP
+        is_changed = bytes(job.payload_hash) != item.payload_hash
+        return is_keep and is_changed and job.fence > 0 and is_legacy_job(self.tx, job.seq)
 
     def _timing(self, job: _PendingJob, item: NewDelivery, pauses: _Pauses, now: int) -> PendingTiming:
         """Return a pending job's timing, with its paused time so far added to its deadline."""

@@ -10,7 +10,7 @@ from typing import Any, Final, cast
 from redrive.domain import identity
 from redrive.domain.channels import stored_channels
 from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, MatchedJob, NewDelivery, PublishResult
-from redrive.domain.pending import Merge, MergeMode, changed_payload_error, past_deadline_error
+from redrive.domain.pending import Merge, changed_payload_error, past_deadline_error
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.pools import route_name
 from redrive.errors import RedriveError
@@ -23,7 +23,6 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables.event_targets import unknown_destination_error
 from redrive.ledger.tables.pools import options_row
 from redrive.ledger.tx import Params, Row, Tx
-lazy from redrive.ledger.lifecycle.unset_fields import earlier_job
 
 MODE_RETRY: Final = 1
 """Mode flag for a retry after a lost response. Rows inserted by the earlier try are reported as ``created``."""
@@ -34,6 +33,7 @@ MODE_LONG_WAIT: Final = 8
 """Mode flag to wait at most 1 s for a lock."""
 _POLICY: Final = attrgetter("policy")
 _OPTIONS: Final = attrgetter("options")
+_POSSIBLE_IDS: Final = attrgetter("possible_ids")
 _KIND: Final = attrgetter(
     *("handler", "tenant", "scope", "destination", "content_type", "envelope_version", "policy", "priority", "hold"),
     *("delay_us", "available_at", "parent", "merge", "budget", "pool"),
@@ -113,17 +113,23 @@ def encode_parts(environment: str, request: EnqueueRequest, mode: int, payloads:
     # Locking in key order prevents deadlocks between calls.
     merges = sorted((item.merge.key_id, position, item.merge) for position, item in numbered_items if item.merge)
     is_for_batch = isinstance(request, MergingEnqueueRequest) and request.is_for_batch
-    parts = [
-        part_of([position]) | {"merge": merge._asdict() | {"key_id": key_id.hex(), "is_for_batch": is_for_batch}}
-        for key_id, position, merge in merges
-    ]
-    for part, (_, position, merge) in zip(parts, merges, strict=True):
-        item = request.items[position - 1]
-        if merge.mode is MergeMode.KEEP and (earlier := earlier_job(item)) is not item:
-            part["earlier"] = part_of([position], earlier)
+    parts = [part_of([position]) | {"merge": _encode_merge(merge, is_for_batch)} for _, position, merge in merges]
     if unmerged_positions := [position for position, item in numbered_items if item.merge is None]:
         parts.append(part_of(unmerged_positions))
     return parts
+
+
+def _encode_merge(merge: Merge, is_for_batch: bool) -> dict[str, Any]:
+    ids = {"key_id": merge.key_id.hex(), "possible_ids": [raw_id.hex() for raw_id in merge.possible_ids]}
+    return merge._asdict() | ids | {"is_for_batch": is_for_batch}
+
+
+def _encode_ids(own_ids: list[bytes], work: Sequence[NewDelivery] | Sequence[EventToInsert]) -> bytes:
+    """Concatenate the IDs of jobs or events and their possible IDs, as the SQL function ``stored_ids`` expects."""
+    if not any(map(_POSSIBLE_IDS, work)):
+        return b"".join(own_ids)
+    numbered_ids = [index.to_bytes(4) + raw_id for index, item in enumerate(work) for raw_id in item.possible_ids]
+    return b"".join(own_ids + numbered_ids)
 
 
 def decode_jobs(items: Sequence[NewDelivery], rows: Iterable[Sequence[Any]]) -> list[EnqueueResult]:
@@ -178,13 +184,15 @@ def accept_each(
 def send(tx: PsycopgTx, environment: str, order: EnqueueRequest, mode: int) -> Callable[[], dict[int, EnqueueResult]]:
     """Send an enqueue request and its retry policies to the server without waiting for the result (pipeline mode).
 
-    Return a function that reads the results of the items that were not created, by index. ``mode`` is a bit mask of the
+    Return a function that reads the results of the items whose IDs were known, by index. ``mode`` is a bit mask of the
     ``MODE_`` flags.
     """
     items = order.items
     params = _accept_params(environment, items, [1] * len(items), order.path, order.producer, mode, policies_of(order))
     rows = tx.deferred_rows(*_with_options(sql("accept_part"), params, items))
-    return lambda: {row[0] - 1: _decode_enqueued(items[row[0] - 1], row) for row in rows() if row[2] != "created"}
+    return lambda: {
+        row[0] - 1: _decode_enqueued(items[row[0] - 1], row) for row in rows() if row[2] != "created" or row[3]
+    }
 
 
 def _with_options(statement: str, params: Params, items: Sequence[NewDelivery]) -> tuple[str, Params]:
@@ -196,10 +204,12 @@ def _with_options(statement: str, params: Params, items: Sequence[NewDelivery]) 
 
 def _decode_enqueued(item: NewDelivery, row: Row) -> EnqueueResult:
     """Convert a row of the enqueue statement to a result. A duplicate's result includes the existing job's state."""
-    _, seq, decided, rejection, state = row
+    _, seq, decided, info, state = row
+    if info is not None and info.isalnum():  # the stored ID, as opposed to a rejection in JSON
+        item, info = item._replace(delivery_id=bytes.fromhex(info)), None
     if decided == "created":
         return tuple.__new__(EnqueueResult, (seq, item.delivery_id, _CREATED, None))  # twice as fast as the constructor
-    result = EnqueueResult(seq, item.delivery_id, AcceptResult(decided), parse_rejection(rejection))
+    result = EnqueueResult(seq, item.delivery_id, AcceptResult(decided), parse_rejection(info))
     return MatchedJob.of(result, state=state) if result.decided is AcceptResult.DUPLICATE else result
 
 
@@ -255,7 +265,7 @@ def _accept_params(
         array_literal(kind_numbers),
         array_literal(call_numbers),
         json.dumps([item.key_text for item in items]),
-        b"".join([item.delivery_id for item in items]),
+        _encode_ids([item.delivery_id for item in items], items),
         b"".join([item.payload_hash for item in items]),
         b"".join(payloads),
         array_literal(accumulate(map(len, payloads))),
@@ -325,7 +335,7 @@ def _publish(tx: Tx, environment: str, requests: Sequence[PublishRequest], mode:
     params = (
         environment,
         json.dumps([_event_header(event, request) for request in requests for event in request.events]),
-        b"".join([event.event_id for event in events]),
+        _encode_ids([event.event_id for event in events], events),
         b"".join([event.payload_hash for event in events]),
         b"".join([event.payload for event in events]),
         array_literal(accumulate(len(event.payload) for event in events)),
@@ -343,10 +353,7 @@ def _publish(tx: Tx, environment: str, requests: Sequence[PublishRequest], mode:
             raise unknown_destination_error(*rejection.details) from None
     else:
         rows = iter(tx.rows(sql("publish"), params))
-    return [
-        [_decode_published(event, *row) for event, row in zip(request.events, rows, strict=False)]
-        for request in requests
-    ]
+    return [[_decode_published(*row) for row in islice(rows, len(request.events))] for request in requests]
 
 
 def _event_header(event: EventToInsert, request: PublishRequest) -> dict[str, Any]:
@@ -375,20 +382,20 @@ def _event_header(event: EventToInsert, request: PublishRequest) -> dict[str, An
 
 
 def _decode_published(
-    event: EventToInsert, _: int, seq: int, decision_text: str, seqs: str, ids: str, info: str | None
+    _: int, seq: int, decision_text: str, seqs: str, ids: str, info: str | None, event_hex: str
 ) -> PublishResult:
     """Convert a row of the publish statement to an event's result.
 
     ``seqs`` (comma-separated) and ``ids`` (concatenated, in hex) identify the event's deliveries. ``info`` describes a
     rejection by a queue depth limit, or is ``private`` for an event that was kept from tenants.
     """
-    decided = AcceptResult(decision_text)
+    event_id, decided = bytes.fromhex(event_hex), AcceptResult(decision_text)
     if info == "private":
-        return PublishResult(event.event_id, decided, is_private=True)
+        return PublishResult(event_id, decided, is_private=True)
     raw_ids = bytes.fromhex(ids)
     delivery_seqs = map(int, seqs.split(",")) if seqs else ()
     deliveries = tuple(
         EnqueueResult(number, raw_ids[16 * index : 16 * index + 16], decided)
         for index, number in enumerate(delivery_seqs)
     )
-    return PublishResult(event.event_id, decided, deliveries, parse_rejection(info))
+    return PublishResult(event_id, decided, deliveries, parse_rejection(info))

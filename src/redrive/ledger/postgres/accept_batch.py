@@ -43,6 +43,7 @@ def _encode_new_batch(environment: str, batch: BatchToInsert, mode: int, payload
         "tenant": batch.tenant,
         "key": batch.key_text,
         "digest": batch.digest.hex(),
+        "legacy_ids": [raw_id.hex() for raw_id in batch.legacy_ids],
         "callbacks": [
             {"name": name, "handler": request.items[0].handler, "request": dump_request(request)}
             for name, request in batch.callbacks.items()

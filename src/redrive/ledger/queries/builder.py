@@ -47,7 +47,6 @@ from redrive.ledger.queries.schema import (
     state,
     worker,
 )
-from redrive.ledger.queries.schema import identity as identities
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Tx
 
@@ -266,11 +265,11 @@ def _plan_search(
     states = _state_clauses(tx, filters) + disposition_clauses
     deliveries = equality_clauses(d, filters, ("key",))
     access_path: Start | None = None
-    if (seq := _find_delivery_seq(tx, filters)) is not None:
-        deliveries.append(d.seq == seq)
+    if seqs := _find_delivery_seqs(tx, filters):
+        deliveries.append(sa.or_(*(d.seq == seq for seq in seqs)))
         access_path = "seq"
-    if (event_seq := _find_event_seq(tx, filters)) is not None:
-        deliveries.append(d.event_seq == event_seq)
+    if event_seqs := _find_event_seqs(tx, filters):
+        deliveries.append(sa.or_(*(d.event_seq == event_seq for event_seq in event_seqs)))
         access_path = access_path or "event"
     else:
         events += event_id_clauses(filters)
@@ -351,22 +350,20 @@ def _delivery_clauses(tx: Tx, filters: DeliveryFilter, access_path: Start) -> li
     return clauses
 
 
-def _find_delivery_seq(tx: Tx, filters: DeliveryFilter) -> int | None:
-    """Look up the delivery whose ID derives from the filters' handler, tenant and key, if all three are set."""
+def _find_delivery_seqs(tx: Tx, filters: DeliveryFilter) -> list[int]:
+    """Look up the deliveries whose IDs derive from the filters' handler, tenant and key, if all three are set."""
     if filters.handler is None or filters.tenant is None or not filters.key or is_django_queue(filters.handler):
-        return None
-    raw_id = identity.delivery_id(filters.handler, filters.tenant, filters.key)
-    rows = tx.rows(*compile_statement(tx, sa.select(identities.c.seq).where(identities.c.delivery_id == raw_id)))
-    return rows[0][0] if rows else None
+        return []
+    raw_ids = identity.possible_delivery_ids(filters.handler, filters.tenant, filters.key)
+    return [row[0] for raw_id in raw_ids for row in tx.rows(sql("identity_find"), (raw_id,))]
 
 
-def _find_event_seq(tx: Tx, filters: DeliveryFilter) -> int | None:
-    """Look up the event whose ID derives from the filters' tenant and event key, if both are set."""
+def _find_event_seqs(tx: Tx, filters: DeliveryFilter) -> list[int]:
+    """Look up the events whose IDs derive from the filters' tenant and event key, if both are set."""
     if filters.tenant is None or not filters.event_key:
-        return None
-    raw_id = identity.event_id(filters.tenant, filters.event_key)
-    rows = tx.rows(*compile_statement(tx, sa.select(event.c.event_seq).where(event.c.event_id == raw_id)))
-    return rows[0][0] if rows else None
+        return []
+    raw_ids = identity.possible_event_ids(filters.tenant, filters.event_key)
+    return [row[0] for raw_id in raw_ids for row in tx.rows(sql("event_find"), (raw_id,))]
 
 
 def _choose_key_path(tx: Tx, filters: DeliveryFilter, dispositions: set[Disposition]) -> Start | None:

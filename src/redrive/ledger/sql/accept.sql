@@ -12,19 +12,21 @@ FROM {schema}.accept($1::text, $2::text, $3::text::int[], $4::text::int[], $5::t
                      $14::boolean)
 
 -- name: accept_part (postgres)
--- As accept, but omits the new deliveries from the result.
+-- As accept, but omits the deliveries that were created with their own IDs from the result.
 SELECT ord, seq, decided, info, CASE WHEN decided = 'duplicate' THEN {schema}.disposition(seq) END
 FROM {schema}.accept($1::text, $2::text, $3::text::int[], $4::text::int[], $5::text, $6::bytea, $7::bytea, $8::bytea,
                      $9::text::int[], $10::text, $11::text, $12::text, $13::int, $14::boolean)
-WHERE decided <> 'created'
+WHERE decided <> 'created' OR info IS NOT NULL
 
 -- name: publish (postgres)
 -- See publish_events. Returns the seqs comma-separated and the delivery IDs concatenated, because array results cost some
--- drivers a catalog query.
+-- drivers a catalog query. The last column is the event's ID. $3 the IDs, as for stored_ids
 SELECT ord, event_seq, decided, array_to_string(seqs, ','),
-       array_to_string(array(SELECT encode(d, 'hex') FROM unnest(delivery_ids) d), ''), info
-FROM {schema}.publish_events($1::text, $2::text, $3::bytea, $4::bytea, $5::bytea, $6::text::int[], $7::text::int[], $8::text,
-                             $9::text, $10::int, $11::boolean)
+       array_to_string(array(SELECT encode(d, 'hex') FROM unnest(delivery_ids) d), ''), info,
+       encode(substr(stored.event_ids, 16 * ord - 15, 16), 'hex')
+FROM {schema}.stored_ids($3::bytea, cardinality($6::text::int[]), true) AS stored (event_ids),
+     {schema}.publish_events($1::text, $2::text, stored.event_ids, $4::bytea, $5::bytea, $6::text::int[], $7::text::int[],
+                             $8::text, $9::text, $10::int, $11::boolean)
 
 -- name: submit_jobs (postgres)
 SELECT error_state, outcome FROM {schema}.submit_jobs($1::text::json, $2::bytea)
@@ -60,6 +62,9 @@ FROM json_array_elements_text($1::text::json) j (id)
 
 -- name: destination_owners (sqlite)
 SELECT j.value, (SELECT tenant FROM destination WHERE destination_id = j.value) FROM json_each(?1) j
+
+-- name: legacy_seq
+SELECT legacy_seq FROM {schema}.ledger
 
 -- name: identity_find
 SELECT seq, payload_hash FROM {schema}.identity WHERE delivery_id = $1::bytea

@@ -7,6 +7,9 @@ INSERT INTO {schema}.pending_key (key_id, seq, earlier, first_at) VALUES ($1::by
 ON CONFLICT (key_id) DO UPDATE SET first_at = pending_key.first_at
 RETURNING seq, earlier, first_at
 
+-- name: pending_key_find
+SELECT seq FROM {schema}.pending_key WHERE key_id = $1::bytea
+
 -- name: pending_key_set
 -- $1 key_id $2 seq $3 earlier $4 first_at
 UPDATE {schema}.pending_key SET seq = $2::bigint, earlier = $3::text, first_at = $4::bigint WHERE key_id = $1::bytea

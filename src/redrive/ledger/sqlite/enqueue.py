@@ -30,6 +30,7 @@ from redrive.ledger.base import FanOutOf
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.sqlite.admit import admit, count_refused
 from redrive.ledger.sqlite.statements import sql
+from redrive.ledger.tables.legacy_keys import first_stored_id, is_legacy_job
 from redrive.ledger.tables.pools import options_row
 from redrive.ledger.tables.subscriptions import Subscriptions
 from redrive.ledger.tx import Params, Tx
@@ -148,12 +149,22 @@ def accept(
     return results
 
 
+def with_stored_ids(tx: Tx, items: Sequence[NewDelivery]) -> list[NewDelivery]:
+    """Give each job the first of its possible IDs that exists."""
+    all_ids = b"".join([raw_id for item in items for raw_id in item.possible_ids])
+    if not all_ids or not tx.rows(sql("identities_known"), (all_ids,))[0][0]:
+        return list(items)
+    return [
+        item._replace(delivery_id=first_stored_id(tx, "identity_find", item.possible_ids, item.delivery_id))
+        for item in items
+    ]
+
+
 def _handle_existing(tx: Tx, now: int, item: NewDelivery, first_seq: int, *, path: str, producer: str) -> EnqueueResult:
     """Record a repeated ID. Seqs from ``first_seq`` on belong to the current batch, whose rows are not yet inserted."""
     seq, known_hash = tx.rows(sql("identity_find"), (item.delivery_id,))[0]
-    result = _record_repeat(
-        tx, now, seq, item.delivery_id, same_payload=known_hash == item.payload_hash, path=path, producer=producer
-    )
+    same_payload = known_hash == item.payload_hash or is_legacy_job(tx, seq)
+    result = _record_repeat(tx, now, seq, item.delivery_id, same_payload=same_payload, path=path, producer=producer)
     state = [(Disposition.WAITING,)] if seq >= first_seq else tx.rows(sql("stands"), (seq,))
     return MatchedJob.of(result, state=state[0][0] if state else None)
 
@@ -285,6 +296,7 @@ def accept_all(tx: Tx, now: int, items: Sequence[NewDelivery], *, path: str, pro
 
     Conflicts are still recorded and returned, and a rejection is counted.
     """
+    items = with_stored_ids(tx, items)
     needs_savepoint = _may_fail(tx, "identities_known", [item.delivery_id for item in items])
     if needs_savepoint:
         tx.run("SAVEPOINT redrive_accept")
@@ -326,6 +338,12 @@ def publish_all(
     tx: Tx, now: int, events: Sequence[EventToInsert], fan_out: FanOutOf, *, path: str, producer: str
 ) -> list[PublishResult]:
     """Publish all events, or none if one conflicts or a queue depth limit rejects the call."""
+    events = [
+        event._replace(event_id=first_stored_id(tx, "event_find", event.possible_ids, event.event_id))
+        if event.possible_ids
+        else event
+        for event in events
+    ]
     needs_savepoint = _may_fail(tx, "events_known", [event.event_id for event in events])
     if needs_savepoint:
         tx.run("SAVEPOINT redrive_publish")

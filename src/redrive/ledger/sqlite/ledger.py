@@ -53,6 +53,7 @@ from redrive.ledger.sqlite.worker_file import record_worker_file
 from redrive.ledger.sqlite.writer import Operation, SqliteWriter
 from redrive.ledger.tables import policies, workers
 from redrive.ledger.tables.event_targets import resolve_destinations
+from redrive.ledger.tables.legacy_keys import read_legacy_seq
 from redrive.ledger.turn_reviews import AdvanceResult, ReviewRequests
 from redrive.ledger.tx import Operation as AnyOperation
 from redrive.ledger.tx import Tx
@@ -106,6 +107,7 @@ class SqliteLedger:
         with FORK_LOCK, contextlib.closing(connect(self.path)) as conn:
             migrate.check(conn, self.path)
             migrate.check_environment(conn, self.path, environment)
+            self.has_legacy_ids = read_legacy_seq(RawTx(conn)) is not None
         self.writer = SqliteWriter(self.path, self.clock, environment)
         self.turn_reviews = ReviewRequests()
         self._readers: list[sqlite3.Connection] = []
@@ -178,7 +180,7 @@ class SqliteLedger:
 
     def accept_own(self, tx: AnyTx, now: int, items: Sequence[NewDelivery]) -> list[EnqueueResult]:
         """Enqueue deliveries that redrive itself generated, independently and ignoring queue depth limits."""
-        return enqueue.accept(tx, now, items, path=ENGINES_PATH, producer=ENGINES_PATH)
+        return enqueue.accept(tx, now, enqueue.with_stored_ids(tx, items), path=ENGINES_PATH, producer=ENGINES_PATH)
 
     def run_in[T](self, connection: Any, operation: AnyOperation[T]) -> T:
         with FORK_LOCK:

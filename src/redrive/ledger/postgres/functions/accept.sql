@@ -5,14 +5,15 @@
 --   kinds        JSON array of the distinct attribute sets, with the fields of the type delivery_kind
 --   kind         each item's 1-based index into kinds
 --   calls        each item's call number; the items of one call are inserted atomically
---   ids, hashes  concatenated fixed-width values
+--   ids, hashes  concatenated fixed-width values. Possible IDs may follow the IDs: see stored_ids
 --   payloads     concatenated payloads, with their end offsets in ends
 --   mode         bit flags: 1 = retry after a lost response, first sent mode / 16 milliseconds ago;
 --                2 = notify workers; 4 = lock timeout of 50 ms; 8 = lock timeout of 1 s
 --   ceilings     whether to enforce queue depth limits
 --
 -- decided is created, duplicate, conflict or refused, and none of these raises an error. A call with a conflict or a
--- refusal inserts nothing. For a refusal, info describes the queue depth limit in JSON.
+-- refusal inserts nothing. For a refusal, info describes the queue depth limit in JSON. If an item has a legacy ID,
+-- the info of every item that is not refused is its ID in hex.
 CREATE OR REPLACE FUNCTION {schema}.accept(env text, kinds text, kind int[], calls int[], keys text, ids bytea,
                                            hashes bytea, payloads bytea, ends int[], policies text, path text,
                                            producer text, mode int, ceilings boolean DEFAULT true)
@@ -22,10 +23,23 @@ SET enable_seqscan = off SET plan_cache_mode = force_generic_plan SET jit = off 
 DECLARE
   now_us   bigint := {schema}.clock_us();
   limited  boolean := ceilings AND {schema}.has_ceilings();
+  own_ids  bytea;
 BEGIN
   PERFORM {schema}.check_environment(env);
   IF mode & 12 > 0 THEN
     PERFORM set_config('lock_timeout', CASE WHEN mode & 4 = 4 THEN '50ms' ELSE '1s' END, true);
+  END IF;
+  IF length(ids) > 16 * cardinality(kind) THEN
+    own_ids := substr(ids, 1, 16 * cardinality(kind));
+    ids := {schema}.stored_ids(ids, cardinality(kind), false);
+    IF ids <> own_ids THEN
+      RETURN QUERY
+      SELECT a.ord, a.seq, a.decided,
+             CASE a.decided WHEN 'refused' THEN a.info ELSE encode(substr(ids, 16 * a.ord - 15, 16), 'hex') END
+      FROM {schema}.accept_calls(kinds, kind, calls, keys, ids, hashes, payloads, ends, policies, path, producer, mode,
+                                 limited, now_us) a;
+      RETURN;
+    END IF;
   END IF;
   IF cardinality(kind) = 1 AND policies = '{}' AND NOT limited THEN
     -- The short path for the most common call, a single new job. It needs no subtransaction.
@@ -112,7 +126,8 @@ BEGIN
         -- Some IDs already exist. A new statement sees the rows that were committed while the insert waited.
         SELECT array_agg(CASE WHEN x.purged_at IS NULL THEN x.seq END ORDER BY i.o),
                array_agg(CASE WHEN i.o = ANY (opposed) OR (x.payload_hash <> substr(hashes, wide * (i.o::int - 1) + 1, wide)
-                                                           AND NOT i.seq = ANY (fresh)) THEN 'conflict'
+                                                           AND NOT i.seq = ANY (fresh)
+                                                           AND NOT {schema}.is_legacy_job(x.seq)) THEN 'conflict'
                               WHEN i.seq = ANY (fresh) OR calls[i.o] = ANY (refused) AND x.seq IS NULL THEN 'created'
                               WHEN x.seq IS NULL THEN 'gone'
                               WHEN mode & 1 = 1 AND x.first_seen >= again_us THEN 'again'

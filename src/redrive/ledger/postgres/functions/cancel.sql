@@ -55,15 +55,17 @@ BEGIN
   PERFORM {schema}.check_environment(environment);
   PERFORM {schema}.check_label(tenant, 'tenant');
   PERFORM {schema}.check_label(cause, 'reason');
-  IF handler IS NULL THEN
-    of_key := {schema}.event_id(tenant, {schema}.key_of(key, 'key'));
-    seqs := ARRAY({statement deliveries_of_event_key(of_key)});
-  ELSE
+  IF handler IS NOT NULL THEN
     PERFORM {schema}.check_slug(handler, 'handler');
-    of_key := {schema}.delivery_id(handler, tenant, {schema}.key_of(key, 'key'));
   END IF;
+  FOREACH of_key IN ARRAY {schema}.possible_ids(handler, tenant, key) LOOP
+    IF handler IS NULL THEN
+      seqs := seqs || ARRAY({statement deliveries_of_event_key(of_key)});
+    END IF;
+    seqs := seqs || {schema}.pending_dead_letters(of_key);
+  END LOOP;
   SELECT 0, 0, 0 INTO cancelled, running, finished;
-  seqs := ARRAY(SELECT DISTINCT unnest(seqs || {schema}.pending_dead_letters(of_key)) ORDER BY 1);
+  seqs := ARRAY(SELECT DISTINCT unnest(seqs) ORDER BY 1);
   WHILE seqs <> '{}' LOOP
     SELECT s.seq, s.disposition, s.generation, s.fence INTO state FROM {schema}.delivery_state s WHERE s.seq = seqs[1] FOR UPDATE;
     seqs := seqs[2:];

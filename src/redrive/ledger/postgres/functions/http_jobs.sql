@@ -94,6 +94,8 @@ BEGIN
   draft.due := head ->> 'due';
   draft.delay := head -> 'delay';
   draft.policy_version := 0;  -- publish_events chooses the policy, so the merge reads the pending job's
+  of_key := {schema}.stored_pending_key(
+    jsonb_build_object('key_id', encode(of_key, 'hex'), 'possible_ids', head -> 'possible_ids'));
   {statement pending_key_lock(of_key)} INTO key_row;
   -- A tenant's event types share their keys, and a job must never replace one of another type.
   IF EXISTS (SELECT FROM {schema}.delivery d, {schema}.delivery_state s

@@ -210,14 +210,20 @@ CREATE OR REPLACE FUNCTION {schema}.bare(value json) RETURNS text LANGUAGE sql S
   SELECT btrim(value::text, ' ' || chr(9) || chr(10) || chr(13))
 $$;
 
+-- Encode a part of an idempotency key. A string that spells an integer is that integer.
 CREATE OR REPLACE FUNCTION {schema}.key_part(value json, depth integer) RETURNS bytea
 LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE AS $$
 DECLARE
-  token text := {schema}.bare(value);
+  token   text := {schema}.bare(value);
+  content bytea;
 BEGIN
   CASE left(token, 1)
     WHEN '"' THEN
-      RETURN {schema}.item('s', {schema}.json_string_bytes(token, 'a key part'));
+      content := {schema}.json_string_bytes(token, 'a key part');
+      IF encode(content, 'escape') COLLATE "C" ~ '^(0|-?[1-9][0-9]{0,77})$' THEN
+        RETURN {schema}.item('i', content);
+      END IF;
+      RETURN {schema}.item('s', content);
     WHEN 'n' THEN
       RETURN {schema}.item('n', decode('', 'hex'));
     WHEN 't', 'f' THEN

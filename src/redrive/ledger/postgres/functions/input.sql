@@ -323,6 +323,9 @@ BEGIN
     SELECT t.wait, t.due INTO wait, due FROM {schema}.timing_of(delay, at, place) AS t;
   END IF;
   id := {schema}.delivery_id(handler, tenant, {schema}.key_of(key, place || 'key'));
+  IF {schema}.has_legacy_ids() THEN
+    id := {schema}.first_stored_id({schema}.possible_ids(handler, tenant, key), id, false);
+  END IF;
   key_shown := {schema}.key_text(key);
   body := {schema}.utf8({schema}.canonical_json(payload, place || 'the payload'));
   PERFORM {schema}.check_size(octet_length(body), place || 'the payload');
@@ -364,7 +367,9 @@ CREATE OR REPLACE FUNCTION {schema}.event_of(event_type text, payload json, even
                                              OUT head text, OUT id bytea, OUT hash bytea, OUT bytes bytea)
 LANGUAGE plpgsql AS $$
 DECLARE
-  media text := lower(btrim(split_part(content_type, ';', 1)));
+  media        text := lower(btrim(split_part(content_type, ';', 1)));
+  possible_ids bytea[];
+  hex_ids      text[];  -- for merge_http_job
 BEGIN
   PERFORM {schema}.check_event_type(event_type, place || 'event_type');
   PERFORM {schema}.check_label(tenant, place || 'tenant');
@@ -377,9 +382,14 @@ BEGIN
   bytes := {schema}.body_of(payload, body, media = 'application/json' OR right(media, 5) = '+json', place);
   PERFORM {schema}.check_size(octet_length(bytes), place || 'the payload');
   id := {schema}.event_id(tenant, {schema}.key_of(event_id, place || 'event_id'));
+  IF {schema}.has_legacy_ids() THEN
+    possible_ids := {schema}.possible_ids(NULL, tenant, event_id);
+    id := {schema}.first_stored_id(possible_ids, id, true);
+    hex_ids := ARRAY(SELECT encode(unnest, 'hex') FROM unnest(possible_ids));
+  END IF;
   hash := {schema}.payload_hash(content_type, bytes);
   head := json_build_object('key', {schema}.key_text(event_id), 'type', event_type, 'tenant', tenant, 'scope', scope,
-    'content_type', content_type, 'envelope_version', 1,
+    'content_type', content_type, 'envelope_version', 1, 'possible_ids', hex_ids,
     'occurred_at', {schema}.instant_us(occurred_at, place || 'occurred_at'))::text;
 END
 $$;

@@ -1,7 +1,7 @@
 -- Merging a job into the pending job of its key. lifecycle/merge.py and domain/pending.py explain the rules, and apply
 -- them on SQLite with the same statements. tests/producer/test_backend_parity.py compares the two.
 
--- Merge or store the single job of a part (see submit.sql), whose merge has key_id, mode, max_wait and is_for_batch.
+-- Merge or store the single job of a part (see submit.sql), whose merge is a domain.pending.Merge with is_for_batch.
 -- unenrolled has, by seq, the orderings that the call has not stored yet.
 --
 -- Return the row of store_part, with the ID of the replaced job and the seq of the pending job, or else of the new one.
@@ -11,7 +11,7 @@ LANGUAGE plpgsql AS $$
 DECLARE
   draft        constant {schema}.delivery_kind :=
                  json_populate_record(NULL::{schema}.delivery_kind, (part ->> 'kinds')::json -> 0);
-  of_key       constant bytea := decode(part #>> '{merge, key_id}', 'hex');
+  of_key       constant bytea := {schema}.stored_pending_key(part -> 'merge');
   merge_mode   constant text := part #>> '{merge, mode}';
   started_at   constant timestamptz := clock_timestamp();
   has_waited   boolean;
@@ -39,6 +39,8 @@ BEGIN
     CONTINUE WHEN NOT FOUND;
     unfinished := unfinished || job_seq;
     CONTINUE WHEN pending_seq IS NOT NULL OR job.disposition <> 0;
+    CONTINUE WHEN merge_mode = 'keep' AND job.fence > 0 AND job.payload_hash <> decode(part ->> 'hashes', 'hex')
+      AND NOT part ? 'event' AND {schema}.is_legacy_job(job_seq);  -- see _is_incomparable_retry
     max_age_us := draft.max_age;
     IF job.policy_version <> draft.policy_version THEN
       SELECT spec::json ->> 'max_age' INTO STRICT max_age_us FROM ({statement policy_find(job.policy_version)}) p;
@@ -73,9 +75,6 @@ BEGIN
 
   IF part #> '{merge, is_for_batch}' = 'false' THEN
     PERFORM FROM ({statement batch_member_share(job.seq)}) shared;
-  END IF;
-  IF job.payload_hash = decode(part #>> '{earlier, hashes}', 'hex') THEN
-    part := part || (part -> 'earlier');
   END IF;
   credited_end := {schema}.credited_deadline(job, max_age_us, pauses::json, now_us);
   requested_at := coalesce(draft.due, now_us + draft.delay);

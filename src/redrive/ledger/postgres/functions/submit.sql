@@ -10,7 +10,6 @@
 --   options                     as in the statement accept_with_options, or null
 --   orderings                   each job's lock and sequence as in enrol_new, or null
 --   merge                       for a single job that may be merged, see merge_job
---   earlier                     for such a job that keeps a pending one, its part as releases up to 0.10.0 stored it
 --   event                       for a single job of a service, its event's id and head. See http_jobs.sql
 --   must_succeed                whether a conflict or a full queue rejects the other parts too
 
@@ -48,10 +47,11 @@ BEGIN
     END IF;
     resolved := array_append(resolved, head);
   END LOOP;
-  WITH published (ord, event_seq, decided, seqs, delivery_ids, info) AS MATERIALIZED (
+  WITH published (ord, event_seq, decided, seqs, delivery_ids, info, event_id) AS MATERIALIZED (
     {statement publish(env, to_json(resolved), ids, hashes, payloads, ends, calls, path, producer, mode, ceilings)}
   )
-  SELECT (SELECT json_agg(json_build_array(ord, event_seq, decided, seqs, delivery_ids, info) ORDER BY ord) FROM published),
+  SELECT (SELECT json_agg(json_build_array(ord, event_seq, decided, seqs, delivery_ids, info, event_id) ORDER BY ord)
+          FROM published),
          array_agg(d.seq ORDER BY d.seq), array_agg(heads -> (p.ord - 1) -> 'ordering' ORDER BY d.seq)
   INTO outcome, new_seqs, orderings
   FROM published p, unnest(string_to_array(p.seqs, ',')::bigint[]) d (seq)
@@ -156,7 +156,7 @@ BEGIN
     IF decided IN ('conflict', 'refused') AND part -> 'must_succeed' = 'true' THEN
       PERFORM {schema}.reject_call(decided, json_build_object('position', ord, 'limit', info));
     END IF;
-    id := encode(substr(ids, 16 * n - 15, 16), 'hex');
+    id := CASE WHEN info COLLATE "C" ~ '^[0-9a-f]+$' THEN info ELSE encode(substr(ids, 16 * n - 15, 16), 'hex') END;
     ordering := orderings -> (n - 1);
     RETURN NEXT;
   END LOOP;

@@ -3,7 +3,7 @@
 -- Rare cases are rejected as needs_steps, so that their rules exist only in producer/batch_draft.py and
 -- lifecycle/batches.py.
 
--- header has the batch's id, env and the handler of each job. For a new batch it also has tenant, key, digest,
+-- header has the batch's id, env and the handler of each job. For a new batch it also has tenant, key, digest, legacy_ids,
 -- callbacks and callback_jobs. The outcome is [whether the batch is new, its number, members added, job rows].
 CREATE OR REPLACE FUNCTION {schema}.submit_batch(header jsonb, parts json, payloads bytea, OUT error_state text,
                                                  OUT outcome text)
@@ -13,6 +13,7 @@ DECLARE
   raw_id      constant bytea := decode(header ->> 'id', 'hex');
   new_digest  constant bytea := decode(header ->> 'digest', 'hex');
   of_batch    bigint;
+  legacy_id   bytea;
   callback    jsonb;
   jobs        json;
   is_rejected boolean;
@@ -23,6 +24,9 @@ BEGIN
   IF new_digest IS NULL THEN
     SELECT b.batch INTO of_batch FROM ({statement batch_share(raw_id)}) b WHERE coalesce(b.closed_at, b.cancelled_at) IS NULL;
   ELSE
+    FOR legacy_id IN SELECT decode(jsonb_array_elements_text(header -> 'legacy_ids'), 'hex') LOOP
+      PERFORM {schema}.reject_call('needs_steps') FROM ({statement batch_find(legacy_id)}) b;
+    END LOOP;
     {statement batch_insert(raw_id, header ->> 'tenant', header ->> 'key', header -> 'handlers' ->> 0, new_digest, now_us)}
     INTO of_batch;
   END IF;
