@@ -9,6 +9,7 @@ from datetime import timedelta
 from unittest import mock
 
 from asgiref.sync import async_to_sync
+from django import tasks
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import call_command
@@ -20,7 +21,7 @@ from shop import background
 from shop.background import calls, create_group, echo, flaky, hang, unserializable, urgent
 from shop.tasks import groups
 
-from redrive import UNIQUE, Policy
+from redrive import UNIQUE, NoOp, Policy
 from redrive.contrib.django import app
 from redrive.contrib.django.backend import RedriveBackend
 from redrive.contrib.django.backend.calls import DECLARED
@@ -29,6 +30,21 @@ from redrive.contrib.django.testing import DjangoSandbox
 from redrive.errors import JobCancelled, ResultUnavailable
 
 TaskResultDoesNotExist, TaskResultMismatch = exceptions.TaskResultDoesNotExist, exceptions.TaskResultMismatch
+
+
+@tasks.task
+def skip():
+    raise NoOp
+
+
+@tasks.task
+def call_skip():
+    skip.call()
+
+
+@tasks.task
+async def call_skip_async():
+    await skip.acall()
 
 
 class Enqueue(TestCase):
@@ -95,6 +111,10 @@ class Run(TransactionTestCase):
         for result in results:
             result.refresh()
         return results
+
+    def test_no_op_of_a_called_task_is_not_signalled_as_the_callers_success(self):
+        for result in self.drain(call_skip.enqueue(), call_skip_async.enqueue()):
+            assert self.signals[result.id] == ["READY", "RUNNING", "FAILED"]
 
     def test_successful_task_stores_its_result_timestamps_and_sends_signals(self):
         moved = background.declared_elsewhere.using(backend="default").enqueue()

@@ -12,7 +12,7 @@ from django.db import connection, transaction
 from django.test import SimpleTestCase, TestCase, TransactionTestCase, override_settings
 from shop.tasks.groups import create_group, create_group_in_child
 
-from redrive import Context, Retry
+from redrive import Context, NoOp, Retry, current_context
 from redrive.contrib.django import app
 from redrive.contrib.django.testing import DjangoSandbox
 from redrive.errors import ConfigError, InvalidInput, JobFailed, ResultUnavailable
@@ -51,6 +51,17 @@ def create_once(ctx: Context, name: str) -> None:
     with transaction.atomic():
         create_group.enqueue(name)
         ctx.complete_in(connection)
+
+
+@app.task
+def skip() -> None:
+    assert current_context() is None
+    raise NoOp
+
+
+@app.task
+def call_skip() -> None:
+    skip()
 
 
 @app.task
@@ -188,6 +199,10 @@ class Immediate(TestCase):
         create_once.enqueue("nested")
         assert names() == {"staff", "nested"}
         assert count_groups.enqueue().result() == 2
+
+    def test_called_task_has_no_job_and_its_no_op_fails_the_caller(self):
+        with self.assertLogs("redrive.django", "WARNING"):
+            self.assertRaisesMessage(JobFailed, "NoOpInCalledTask", call_skip.enqueue().result)
 
     def test_task_reads_its_options_and_ignores_its_lock(self):
         job = describe.using(pool="reports", metadata={"user": 7}, lock=1, sequence=1).enqueue()
