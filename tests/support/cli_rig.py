@@ -19,6 +19,8 @@ from tests.support.services import python
 from tests.support.services.process_table import alive as alive
 from tests.support.services.process_table import children as children
 
+from redrive.process.subprocesses import UNMARKED
+
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 LOCAL = 'allow_http = true\nallowed_private = ["127.0.0.0/8"]\nallowed_ports = [{port}]\n'
 APP = """
@@ -99,7 +101,7 @@ def ok(*arguments: str, **options: Any) -> CliResult:
 
 def environment(**extra: str) -> dict[str, str]:
     """A child's environment: this process's packages, and no setting that happens to be here."""
-    clean = {name: value for name, value in os.environ.items() if not name.startswith("REDRIVE_")}
+    clean = {name: value for name, value in os.environ.items() if not name.startswith("REDRIVE_")} | UNMARKED
     source = str(Path(sys.modules["redrive"].__file__ or "").parents[1])
     return {**clean, "PYTHONPATH": source, **extra}
 

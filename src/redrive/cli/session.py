@@ -12,7 +12,7 @@ from redrive.cli.binding import bind
 from redrive.cli.garbage import restore_collections_at_exit
 from redrive.cli.output import Output, OutputMode
 from redrive.config.settings import ADDRESS_SETTINGS, Settings, env_var_name, load, use_settings
-from redrive.domain.actor import Actor, Role
+from redrive.domain.actor import DEFAULT_TENANT, Actor, Role
 from redrive.domain.hints import HintBuilder
 from redrive.domain.options import errors_at
 from redrive.errors import ConfigError, Conflict, RedriveError
@@ -25,6 +25,7 @@ lazy from redrive.insight.why import Insight
 lazy from redrive.operations.history import History
 lazy from redrive.operations.operator_api import Operations
 lazy from redrive.tasks.lazy_imports import describe_import_error, import_lazy_modules
+lazy from redrive.worker.parent_tenant import require_tenant
 
 LAUNCHER_VARIABLE: Final = "_REDRIVE_LAUNCHER"
 """Set by a framework's command for itself and its children: the ``--app`` that it adds, a space, and its program."""
@@ -72,7 +73,9 @@ class CliSession:
 
     @property
     def tenant(self) -> str:
-        """The tenant that owns the command's new work and destinations."""
+        """The tenant that owns the command's new work and destinations. A job's command must name it."""
+        if not self.settings.is_set("tenant"):
+            require_tenant(DEFAULT_TENANT, "run this command")
         return self.settings.tenant
 
     @property

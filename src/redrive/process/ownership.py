@@ -23,6 +23,7 @@ from typing import Any, Final
 from weakref import WeakKeyDictionary
 
 from redrive.process.running_job import RUNNING_JOB
+from redrive.process.subprocesses import mark_subprocesses
 
 
 class WorkOwner:
@@ -37,7 +38,9 @@ class WorkOwner:
 
     def __enter__(self) -> None:
         global _has_tenants
-        _has_tenants = _has_tenants or self.tenant is not None
+        if self.tenant is not None:
+            _has_tenants = True
+            mark_subprocesses()
         self._token = _OWNER.set(self)
         adopt_task()
 

@@ -24,6 +24,7 @@ from typing import Final, NamedTuple
 
 from redrive.errors import ConfigError
 from redrive.ledger import opening
+from redrive.process.subprocesses import UNMARKED
 from redrive.process.threads import start_thread
 from redrive.runtime import main_guard
 from redrive.runtime.child_leases import keep_child_leases
@@ -344,7 +345,7 @@ def build_launch(app: Application, command: Sequence[str] | None, idle_s: float)
     Use ``command`` if given. A process that is itself a child reuses its own command. Otherwise the child is sent a
     handshake that names the application (``solo_app``, or found by search) and the modules of its handlers and hooks.
     """
-    environment = child_environment(app)
+    environment = {**child_environment(app), **UNMARKED}
     if command is not None:
         return ChildLaunch(lambda fd: [*command, "--parent-pipe", str(fd)], environment)
     if _own_launch is not None and _child.is_set():

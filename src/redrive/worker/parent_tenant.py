@@ -4,6 +4,7 @@ from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.handlers import SWEPT_TENANT_PREFIX
 from redrive.errors import InvalidInput
 from redrive.process.ownership import UNKNOWN, current_owner, has_tenants, own_job
+from redrive.process.subprocesses import is_marked_subprocess
 
 
 def parent_tenant() -> str | None:
@@ -12,6 +13,13 @@ def parent_tenant() -> str | None:
     Raises:
         InvalidInput: The code may be working for a customer, but there is no telling which.
     """
+    if is_marked_subprocess():
+        raise InvalidInput(
+            "the tenant is required in a program that a worker started, because it may be working for any tenant's job",
+            param="tenant",
+            hint='pass ctx.tenant to the program and use it as tenant= or --tenant, or "default" if no customer owns '
+            "the work",
+        )
     if not has_tenants() or (owner := current_owner()) is None:
         return None
     if owner is UNKNOWN or owner.has_ended:

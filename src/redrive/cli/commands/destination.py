@@ -139,8 +139,8 @@ def list_(
 
     Example: redrive destination list --tenant acme
     """
-    all_tenants = session.all_tenants
-    destinations = session.backend().destinations.list(tenant=None if all_tenants else session.tenant, removed=removed)
+    all_tenants, tenant = session.all_tenants, session.settings.tenant
+    destinations = session.backend().destinations.list(tenant=None if all_tenants else tenant, removed=removed)
     active_pauses = session.operations.pausing.active_pauses()
     paused_ids = {
         destination.destination_id
@@ -157,7 +157,7 @@ def list_(
         session.out.note("no destinations; add one with: redrive destination add NAME URL")
         if not all_tenants:
             session.out.note(
-                f"this list is for the tenant {session.tenant}; for internal ones and every tenant's, add --all-tenants"
+                f"this list is for the tenant {tenant}; for internal ones and every tenant's, add --all-tenants"
             )
         return 0
     headers = ["NAME", "STATE", "WHERE", "EVENTS", "ATTEMPTS", "DUPLICATES"] + (["TENANT"] if all_tenants else [])

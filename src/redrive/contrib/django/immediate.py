@@ -32,6 +32,7 @@ from redrive.ledger.tx import Tx
 from redrive.operations.results import Results
 from redrive.process.ownership import WorkOwner, adopt_task, track_threads_and_processes
 from redrive.process.running_job import RUNNING_JOB
+from redrive.process.subprocesses import marking_subprocesses
 from redrive.producer.results import Job
 from redrive.worker import scopes
 from redrive.worker.awaitables import JOB_LOOP, await_nested
@@ -72,7 +73,8 @@ class ImmediateJobs:
                 handler = self._app.job_handlers.get(lease.handler)
                 if is_due and handler and handler.dump_result and inspect.isfunction(handler.function):
                     owner, attempt = WorkOwner(customer_tenant(lease.tenant)), partial(self._attempt, handler, lease)
-                    self._outcomes[job.delivery_id] = contextvars.copy_context().run(owner.call, attempt)
+                    with marking_subprocesses():
+                        self._outcomes[job.delivery_id] = contextvars.copy_context().run(owner.call, attempt)
 
     def _read(self, delivery_id: str) -> tuple[Lease, bool]:
         query, connection = partial(_read_job, delivery_id), self._app.current_transaction()

@@ -19,6 +19,7 @@ from contextvars import Context
 from typing import Any
 
 from redrive.process.ownership import track_threads_and_processes
+from redrive.process.subprocesses import marking_subprocesses
 from redrive.worker.scopes import django, django_reuse
 lazy from redrive.worker.scopes import flask
 
@@ -29,11 +30,13 @@ ScopedLoopThreads = django.FreshLoopThreads
 close = django_reuse.close_idle_connections
 
 
-def worker_scope(flask_app: object) -> contextlib.AbstractContextManager[None]:
-    """Return a context manager in which each new scope has a context of ``flask_app``, unless that is None."""
+@contextlib.contextmanager
+def worker_scope(flask_app: object) -> Iterator[None]:
+    """Surround a worker's run, in which each new scope has a context of ``flask_app``, unless that is None."""
     track_threads_and_processes()
     django.forget_cache_clients()
-    return contextlib.nullcontext() if flask_app is None else flask.use_app(flask_app)
+    with marking_subprocesses(), contextlib.nullcontext() if flask_app is None else flask.use_app(flask_app):
+        yield
 
 
 def claim_locals(variables: Context) -> Context:
