@@ -274,8 +274,9 @@ def test_sqs_replay_sends_the_trace_header(project, sqs, monkeypatch):
 @pytest.mark.full_except("sqlite-redis")
 @pytest.mark.parametrize("broker", ["redis", "rabbitmq"])
 def test_celery_task_waits_in_its_queue_while_a_lost_task_of_another_queue_has_no_result(project, request, broker):
+    name = f"shop-{secrets.token_hex(4)}"  # tests share the broker
     celery = project.stack.enter_context(Celery(broker=request.getfixturevalue(f"{broker}_url"), set_as_current=False))
-    project.app = app = project.stack.enter_context(Redrive(project.url, clock=project.clock))
+    project.app = app = project.stack.enter_context(Redrive(project.url, name=name, clock=project.clock))
     capture(celery, app, name="orders", idempotent=True, watch=4)
     app.init()
     queue, (waiting, lost) = app.queues["orders"], (celery.amqp.queues[secrets.token_hex(4)].name for _ in range(2))

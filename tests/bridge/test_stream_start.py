@@ -11,6 +11,7 @@ from tests.support.cli_rig import ok, run
 from tests.support.source_rig import Source, captured_log
 
 from redrive import Redrive
+from redrive.bridge.broker import ClaimRefused
 from redrive.errors import ConfigError
 
 
@@ -133,7 +134,8 @@ def test_second_handler_cannot_take_entries_from_the_first_handlers_group(
     with connect(source.create(consume="pay")["orders"]) as payments:
         payments.receive(1, 0)
     source.publish(range(3))
-    assert consume(app, source.configure()) == []
+    with pytest.raises(ClaimRefused, match="handler pay"):
+        consume(app, source.configure())
     assert source.remaining() == 3
     assert not app.queue_status()[0].is_up
     hint = run("queue", "setup", "orders", "-o", "json").error["hint"]
@@ -156,7 +158,9 @@ def test_second_ledger_cannot_take_entries_from_the_group_of_a_handler_with_the_
     source.publish(range(3))
     with Redrive("sqlite:///other.db") as other:
         other.init()
-        assert (consume(other, queues), source.remaining()) == ([], 3)
+        with pytest.raises(ClaimRefused):
+            consume(other, queues)
+        assert source.remaining() == 3
         (status,) = other.queue_status()
         assert not status.is_up
         assert run("check", "--ledger", "sqlite:///other.db").code == 1
@@ -180,19 +184,37 @@ def test_restored_ledger_keeps_its_group_and_a_staging_copy_is_refused(
     source.publish([1])
     with Redrive("sqlite:///staging.db", environment="staging") as staging:
         staging.adopt_ledger(app.environment, reason="refresh", force=True)
-        assert consume(staging, queues) == []
+        with pytest.raises(ClaimRefused):
+            consume(staging, queues)
     with Redrive("sqlite:///restored.db") as restored:
         assert consume(restored, queues) == [1]
 
 
 @pytest.mark.slow
-def test_user_who_cannot_check_the_groups_owner_is_warned(request: pytest.FixtureRequest, app: Redrive) -> None:
+def test_renamed_environment_keeps_its_group(request: pytest.FixtureRequest, app: Redrive) -> None:
+    source = Source("redis-stream", request)
+    queues = source.create()
+    assert consume(app, queues) == []
+    source.publish([0])
+    with Redrive(environment="production") as renamed:
+        renamed.rename_environment(app.environment, reason="first release")
+        assert consume(renamed, queues) == [0]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("denied", ["-xinfo -eval", "-xgroup"])
+def test_user_who_cannot_check_the_groups_owner_must_declare_it_exclusive(
+    request: pytest.FixtureRequest, app: Redrive, denied: str
+) -> None:
     source = Source("redis-stream", request)
     source.create()
     source.publish([0])
-    with captured_log() as log:
-        assert consume(app, source.configure(url=restricted_url(request, source, "+@all -xinfo -eval"))) == [0]
-    assert ("XINFO" in log.getvalue(), source.remaining()) == (True, 0)
+    url = restricted_url(request, source, f"+@all {denied}")
+    with pytest.raises(ClaimRefused) as refusal:
+        consume(app, source.configure(url=url))
+    assert ("exclusive_group" in refusal.value.hint, source.remaining()) == (True, 1)
+    with Redrive() as declared:
+        assert consume(declared, source.configure(url=url, exclusive_group=True)) == [0]
 
 
 def restricted_url(request: pytest.FixtureRequest, source: Source, commands: str) -> str:

@@ -278,7 +278,7 @@ class Planter:
             10,
         )
         writer = ReportWriter(
-            self.app, self.app.queues["celery"], lambda task: self.tenant, BrokerBackup(celery, "celery")
+            self.app, self.app.queues["celery"], lambda task: self.tenant, BrokerBackup(celery, "celery", self.app)
         )
         writer.add(failure)
         writer.flush()

@@ -41,8 +41,8 @@ class Shop:
 
     def configure(self, ledger: str = "sqlite:///redrive.db", celery: Any = None, **options: Any) -> None:
         self.app.close()
-        self.app = Redrive(ledger)
-        all_options = {"ledger": ledger, "celery": self.settings | (celery or {}), **options}
+        self.app = Redrive(ledger, name=self.queue)  # tests share the broker
+        all_options = {"ledger": ledger, "name": self.queue, "celery": self.settings | (celery or {}), **options}
         Path("shop.json").write_text(json.dumps(all_options))
 
     def close(self) -> None:

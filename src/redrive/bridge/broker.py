@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple, Protocol, runtime_checkable
 from redrive.domain.message import QueueMessage
 from redrive.domain.outcome import Category, Outcome
 from redrive.domain.watch import QueueActivity, StallReason
-from redrive.errors import RedriveError
+from redrive.errors import ConfigError, RedriveError
 
 BATCH_BYTES: Final = 32 * 2**20
 """Size after which an adapter stops adding messages to a received batch, where the protocol allows."""
@@ -59,6 +59,10 @@ class StartUndecided(BrokerError):
 
     def __init__(self, message: str, hint: str) -> None:
         super().__init__(message, Category.POLICY, hint=hint)
+
+
+class ClaimRefused(ConfigError):
+    """A Redis consumer group or a queue of Celery's results has another owner, or its owner cannot be checked."""
 
 
 class Hazard(NamedTuple):
@@ -172,6 +176,10 @@ class StreamBroker(Broker, Protocol):
 
     ledger_id: str | None
     """The ledger for which the adapter reads. Until it is set, only the group's handler is checked."""
+
+    async def claim(self) -> None:
+        """Claim the group, which must exist, unless it has an owner. Raises :class:`ClaimRefused` for another owner."""
+        ...
 
     async def setup(self, *, skip_entries: bool = False) -> list[str]:
         """Create a missing group: at the end of the stream with ``skip_entries``, and otherwise as a worker would."""

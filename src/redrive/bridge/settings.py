@@ -39,7 +39,9 @@ KINDS: Final = {
     ),
     "sqs": BrokerKind("sqs", ("https", "http"), _DEAD_LETTER_QUEUE | {"region", "ordered", "unwrap_sns"}),
     "redis-stream": BrokerKind(
-        "redis", ("redis", "rediss"), _CONSUME_OPTIONS | _CLIENT_CERTIFICATE | {"group", "reclaim", "start"}
+        "redis",
+        ("redis", "rediss"),
+        _CONSUME_OPTIONS | _CLIENT_CERTIFICATE | {"group", "exclusive_group", "reclaim", "start"},
     ),
     "bullmq": BrokerKind("bullmq", ("redis", "rediss"), _IMPORT_OPTIONS | _CLIENT_CERTIFICATE | {"prefix"}),
 }
@@ -123,6 +125,12 @@ class QueueSettings:
     )
     prefix: str = option("bull", _read_name, "The BullMQ key prefix.")
     group: str = option("redrive", _read_name, "The Redis consumer group.")
+    exclusive_group: bool = option(
+        False,
+        boolean,
+        "Declare that no other handler or ledger reads the group. Required if the Redis user may not run ``XINFO`` "
+        "and ``XGROUP``, with which workers check this.",
+    )
     reclaim: float = option(
         30.0, _read_seconds, "Time after which another worker takes over an unacknowledged entry.", unit="s"
     )

@@ -8,9 +8,11 @@ from typing import Final
 
 from redrive.bridge.adapters import open_broker
 from redrive.bridge.broker import ReceivedMessage
+from redrive.bridge.claims import claim_queues
 from redrive.bridge.consumer import Consumer
 from redrive.bridge.health import statuses
 from redrive.bridge.incoming import MessageReader
+from redrive.bridge.letters.readers import has_reports_queue
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.delivery import NewDelivery
 from redrive.errors import RedriveError
@@ -52,12 +54,16 @@ class Consumers:
         self._stopping = asyncio.Event()
         self._consumers: list[Consumer] = []
         self._other_queues: list[QueueSettings] = []
+        self._read_queues: list[QueueSettings] = []
         wait_s = _BOUNDED_WAIT_S if bounded else _WAIT_S
         for queue in queues:
             if queue.consume and queue.consume in app.job_handlers and app.worker_settings.runs(queue.consume):
                 self._consumers.append(self._create_consumer(app, queue, app.job_handlers[queue.consume], wait_s))
+                self._read_queues.append(queue)
             elif queue.consume:
                 self._other_queues.append(queue)
+            elif has_reports_queue(queue):
+                self._read_queues.append(queue)
 
     def _create_consumer(self, app: Application, queue: QueueSettings, handler: JobHandler, wait_s: float) -> Consumer:
         ledger, max_bytes = app.ledger, app.max_payload_bytes
@@ -79,6 +85,10 @@ class Consumers:
             wait_s=wait_s,
             random=app.random,
         )
+
+    async def claim(self) -> None:
+        """Raise :class:`ClaimRefused` if the worker would read the messages of another ledger or handler."""
+        await claim_queues(self._ledger, self._read_queues)
 
     @contextlib.asynccontextmanager
     async def running(self, stop: asyncio.Event | None) -> AsyncIterator[None]:

@@ -217,6 +217,7 @@ async def _work(
     consumers = Consumers(
         app, app.queues.values(), partial(hooks.has_more, lambda: duties.has_more()), bounded=exits_when_idle
     )
+    await consumers.claim()
     recycler = create_recycler(settings, app.job_handlers, siblings, wake, solo=False)
     async with open_handlers(app, webhook_slots, child_command) as handlers:
         worker = _create_worker(

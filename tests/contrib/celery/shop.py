@@ -20,7 +20,7 @@ from redrive import Redrive
 from redrive.contrib.celery import capture
 
 options = json.loads(Path("shop.json").read_text())
-redrive_app = Redrive(options["ledger"])
+redrive_app = Redrive(options["ledger"], name=options["name"])
 app = Celery("shop", **options["celery"])
 capture(app, redrive_app)
 if "capture" in options:

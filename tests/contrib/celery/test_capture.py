@@ -18,6 +18,7 @@ from tests.support.cli_rig import children, ok
 from tests.support.waiting import until
 
 from redrive.console import Console
+from redrive.contrib.celery import capture
 from redrive.domain.actor import Role
 from redrive.recovery.preview import Selection
 
@@ -244,10 +245,24 @@ def test_gevent_pool_keeps_running_tasks_while_the_sqlite_ledger_is_locked(shop:
         assert sorted(letter.key for letter in shop.dead_letters(6)) == sorted(task_ids)
 
 
+@pytest.mark.slow
+@pytest.mark.promise("celery-own-ledger")
+def test_celery_worker_exits_before_any_task_if_another_ledger_has_its_applications_name(shop: Shop) -> None:
+    capture(shop.producer, shop.app)
+    shop.app.run(burst=True)
+    shop.configure("sqlite:///other.db")
+    shop.app.init()
+    shop.send("note", 1)
+    with shop.celery_worker("--pool", "solo") as worker:
+        assert worker.wait(TIMEOUT_S) == 1
+    assert ("Redrive(name=" in Path("celery.log").read_text(), shop.completed()) == (True, [])
+
+
 DJANGO_PROJECT = {
     "__init__.py": "from project.celery import app as celery_app\n",
     "settings.py": """\
 SECRET_KEY = "test"
+REDRIVE = {"OPTIONS": {"name": "project"}}
 INSTALLED_APPS = ["redrive.contrib.django"]
 DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "redrive.db"}}
 DATABASES["default"]["OPTIONS"] = {"transaction_mode": "IMMEDIATE"}

@@ -21,7 +21,7 @@ from redrive.contrib.celery.reports import TaskFailure, TaskRoute
 from redrive.domain.message import QueueMessage
 from redrive.errors import InvalidInput
 
-NO_BACKUP = BrokerBackup(Celery(broker="memory://", set_as_current=False), "celery")
+NO_BACKUP = BrokerBackup(Celery(broker="memory://", set_as_current=False), "celery", Redrive())
 FAILURE = TaskFailure(
     *("shop.charge", "task-1", {"task": "shop.charge", "id": "task-1"}, {}, "application/json", b"[[], {}, {}]", None),
     *(TaskRoute("celery", "", "celery"), "KeyError", None, "", None, "shop", 1, 10),

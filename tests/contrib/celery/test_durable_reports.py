@@ -1,9 +1,11 @@
 """A task's result survives outages of the ledger and the broker, killed importers and reports that cannot be stored."""
 
 import asyncio
+import hashlib
 import json
 import logging
 import secrets
+import shlex
 import socket
 import sys
 import threading
@@ -11,6 +13,7 @@ import time
 from collections.abc import Iterator
 from contextlib import ExitStack, aclosing, closing
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -25,6 +28,7 @@ from tests.support.services.brokers import RabbitServer, RedisServer
 from tests.support.waiting import until
 
 from redrive import Redrive
+from redrive.bridge.broker import ClaimRefused
 from redrive.bridge.letters.background import import_duties
 from redrive.bridge.letters.report_importer import ReportImporter
 from redrive.contrib.celery import capture, import_thread, reader, transports, writer
@@ -35,6 +39,7 @@ from redrive.domain.identity import from_text
 from redrive.domain.message import decode
 from redrive.errors import LedgerFull
 from redrive.ledger import opening
+from redrive.ledger.statements import sql
 from redrive.recovery.preview import Selection
 
 RABBITMQ, SQS = (pytest.param(name, marks=pytest.mark.full) for name in ("rabbitmq", "sqs"))
@@ -61,7 +66,10 @@ class Site:
         url, environment = settings.pop("url", f"sqlite:///{folder}/redrive.db"), settings.pop("environment", None)
         self.app = stack.enter_context(
             Redrive(
-                url, environment=environment or "development", clock=lambda: time.time_ns() // 1000 + self.skipped_us
+                url,
+                name=settings.pop("application", None),
+                environment=environment or "development",
+                clock=lambda: time.time_ns() // 1000 + self.skipped_us,
             )
         )
         self.celery = Celery(broker=broker, broker_transport_options=options, set_as_current=False, **settings)
@@ -79,7 +87,12 @@ class Site:
     def start(self) -> Site:
         """Create the ledger, and reach it as a Celery worker does when it starts."""
         self.app.init()
-        asyncio.run(ReportImporter(self.app.ledger, self.queue).register())
+
+        async def register() -> None:
+            async with aclosing(ReportImporter(self.app.ledger, self.queue)) as importer:
+                await importer.register()
+
+        asyncio.run(register())
         return self
 
     def fail(self, *task_ids: str, queue: str = "celery") -> None:
@@ -370,12 +383,12 @@ own_ledger = pytest.mark.promise("celery-own-ledger")
 @own_ledger
 @pytest.mark.slow
 @every_broker
-@pytest.mark.parametrize("other", ["staging", "application", "twin", "copy"])
+@pytest.mark.parametrize("other", ["staging", "application", "copy"])
 def test_failure_reaches_only_the_ledger_that_captured_it(site: Site, other: str) -> None:
     site.start()
     if other == "copy":
         opening.backup(site.app.url, "development", site.folder / "other.db")
-    settings = {"application": {"main": "blog"}, "twin": {}}.get(other, {"environment": "staging"})
+    settings = {"application": "blog"} if other == "application" else {"environment": "staging"}
     neighbour = site.beside(**settings)
     if other == "copy":
         neighbour.app.adopt_ledger("development", reason="refresh")
@@ -389,7 +402,82 @@ def test_failure_reaches_only_the_ledger_that_captured_it(site: Site, other: str
 
 
 @own_ledger
-@pytest.mark.parametrize("settings", [{"environment": "staging"}, {}], ids=["staging", "twin"])
+@pytest.mark.slow
+@every_broker
+def test_second_unnamed_application_is_refused_until_it_has_a_name(site: Site) -> None:
+    site.start().fail("a")
+    twin = site.beside(main="blog", task_default_queue="blog")
+    twin.app.init()
+    for start in (partial(twin.app.run, burst=True), twin.import_all):
+        with pytest.raises(ClaimRefused):
+            start()
+    assert [status.is_up for status in (*site.app.queue_status(), *twin.app.queue_status())] == [True, False]
+    twin.fail("x")  # a worker that started during an outage of its ledger keeps running
+    until(lambda: twin.stored_ids() == ["x"])
+    named = site.beside(application="blog").start()
+    named.fail("y")
+    assert (named.imported_ids(), site.imported_ids()) == (["x", "y"], ["a"])
+
+
+@own_ledger
+@pytest.mark.slow
+@every_broker
+def test_replacement_ledger_takes_over_the_queue_as_the_hint_says(site: Site, request: pytest.FixtureRequest) -> None:
+    site.start().fail("a")
+    replacement = site.beside()
+    with pytest.raises(ClaimRefused) as refusal:
+        replacement.start()
+    words = shlex.split(refusal.value.hint.replace("'s", "").replace(",", ""))
+    if "DEL" in words:
+        with redis.Redis.from_url(site.celery.conf.broker_url) as client:
+            client.execute_command(*words[-2:])
+    elif "exchange" in words:
+        with site.celery.connection_for_write() as connection:
+            connection.default_channel.exchange_delete(words[words.index("exchange") + 1])
+    else:
+        with closing(boto3.client("sqs", endpoint_url=request.getfixturevalue("sqs_url"))) as client:
+            client.untag_queue(QueueUrl=words[-3], TagKeys=[words[-1]])
+    replacement.start().fail("x")
+    assert replacement.imported_ids() == ["x"]
+    until(lambda: replacement.depths() == (1, 0))
+
+
+@own_ledger
+@every_broker
+def test_status_claims_no_queue(site: Site) -> None:
+    onlooker = site.beside()
+    onlooker.app.init()
+    assert [status.state for status in onlooker.app.queue_status()] == ["ok"]
+    site.start()
+
+
+@own_ledger
+@pytest.mark.slow
+@pytest.mark.critical
+def test_upgrade_imports_the_results_in_the_queues_of_earlier_releases(site: Site) -> None:
+    site = site.beside(application="shop", main="shop")
+    site.app.init()
+    site.app.ledger.transact_sync(lambda tx, now: tx.run(sql("ledger_id_set"), ("development@1234",)))  # as migrated
+    queue_id = hashlib.sha256(repr(("development", site.name, "shop", "celery")).encode()).hexdigest()[:12]
+    owner = {"queue": queue_id, "location": "0123456789ab"}
+    waiting = {
+        "own": (queue_id, {**owner, "ledger": 1234}),
+        "unreached": (queue_id, {**owner, "ledger": None}),
+        "twin": (queue_id, {**owner, "ledger": 234}),
+        "shared": ("", {**owner, "ledger": 1234}),
+        "staging": ("", {**owner, "queue": "ba9876543210", "ledger": 1234}),
+        "ownerless": ("", None),
+    }
+    with site.backup.connect() as transport:
+        for task_id, (queue, result_owner) in waiting.items():
+            letter = to_dead_letter(failure(task_id), site.queue, None)
+            transport.publish(site.backup.name_of(queue), encode_result(letter, result_owner))
+        assert site.imported_ids() == ["own", "ownerless", "shared", "unreached"]
+        assert [transport.depth(site.backup.name_of(queue)) for queue in (queue_id, "")] == [1, 1]
+
+
+@own_ledger
+@pytest.mark.parametrize("settings", [{"environment": "staging"}, {"application": "blog"}], ids=["staging", "blog"])
 def test_failure_waits_for_a_ledger_that_was_down_when_its_worker_started(site: Site, settings: Any) -> None:
     site.fail("a", queue="billing")
     assert site.beside(**settings).start().imported_ids() == []
@@ -398,7 +486,7 @@ def test_failure_waits_for_a_ledger_that_was_down_when_its_worker_started(site: 
 
 @own_ledger
 @pytest.mark.parametrize(
-    "change", ["rename", "default_queue", "mistyped_url", pytest.param("copy", marks=pytest.mark.postgres)]
+    "change", ["rename", "name", "default_queue", "mistyped_url", pytest.param("copy", marks=pytest.mark.postgres)]
 )
 def test_waiting_failure_follows_its_ledger_to_a_new_configuration(
     site: Site, change: str, request: pytest.FixtureRequest
@@ -411,6 +499,8 @@ def test_waiting_failure_follows_its_ledger_to_a_new_configuration(
     if change == "rename":
         changed = site.beside("redrive", environment="production")
         changed.app.rename_environment("development", reason="first release")
+    elif change == "name":
+        changed = site.beside("redrive", application="shop")
     elif change == "default_queue":
         changed = site.beside("redrive", task_default_queue="shop")
     elif change == "copy":

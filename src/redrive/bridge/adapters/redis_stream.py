@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import json
 import logging
+import re
 import secrets
 import shlex
 import time
@@ -15,7 +16,15 @@ from redis.exceptions import NoPermissionError, RedisError, ResponseError
 from redrive.bridge.adapters.failures import BrokerErrorFactory
 from redrive.bridge.adapters.redis_connection import create_client, persistence_hazards, translate, translate_errors
 from redrive.bridge.adapters.redis_scripts import COUNT_TRIMMED, DELETE_CONSUMERS
-from redrive.bridge.broker import BrokerError, Hazard, OutgoingMessage, QueueDepth, ReceivedMessage, StartUndecided
+from redrive.bridge.broker import (
+    BrokerError,
+    ClaimRefused,
+    Hazard,
+    OutgoingMessage,
+    QueueDepth,
+    ReceivedMessage,
+    StartUndecided,
+)
 from redrive.bridge.limits import STREAM_BODY
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.message import ORIGIN_HEADER, QueueMessage, id_headers
@@ -87,13 +96,7 @@ class RedisStreamAdapter:
         """Take over entries that a consumer left unacknowledged, or else read new ones."""
         settings, start = self._settings, self._reclaim_from.get(stream, b"0-0")
         if settings.consume and time.monotonic() >= self._prune_at.get(stream, 0.0):
-            try:
-                await self._check_owners(stream, claim=True)
-            except NoPermissionError:  # an upgrade must not need more permissions
-                _log.warning(
-                    "queue %s: cannot check whether another service reads group %s; permit XINFO and XGROUP",
-                    *(settings.name, settings.group),
-                )
+            await self._claim_group(stream)
         self._reclaim_from[stream], abandoned_entries, *deleted = await self._client.xautoclaim(
             stream, settings.group, self._consumer, int(settings.reclaim * 1000), start, limit
         )
@@ -115,6 +118,25 @@ class RedisStreamAdapter:
         self._last_read.update((stream, entries[-1][0]) for _, entries in reply if entries)
         return [_to_received(stream, entry_id, fields, False) for _, entries in reply for entry_id, fields in entries]
 
+    async def claim(self) -> None:
+        with translate_errors(self._failures):
+            await self._claim_group(self._settings.queue)
+
+    async def _claim_group(self, stream: str) -> None:
+        name, group = self._settings.name, self._settings.group
+        try:
+            await self._check_owners(stream, claim=True)
+        except NoPermissionError as error:
+            if not re.search("'(xinfo|xgroup)", str(error)):  # the user lacks access to the stream itself
+                raise
+            if not self._settings.exclusive_group:
+                raise ClaimRefused(
+                    f"queue {name}: the Redis user may not check whether group {group} of stream {stream} has another"
+                    " reader, which would get some of the entries",
+                    hint="permit XINFO and XGROUP; or, if no other handler, application or environment uses this group,"
+                    f" set exclusive_group = true in [queues.{name}]",
+                ) from None
+
     async def _check_owners(self, stream: str, *, claim: bool) -> None:
         """Refuse the group of another handler or ledger, in which each entry would reach only one of the two.
 
@@ -131,7 +153,7 @@ class RedisStreamAdapter:
                 if (owners := await self._list_claims(stream, prefix)) != {owner}:  # two claimed it at once
                     await self._client.xgroup_delconsumer(stream, group, prefix + owner)
             for other in owners - {owner}:
-                raise BrokerError(
+                raise ClaimRefused(
                     f"queue {name}: group {group} of stream {stream} belongs to the {kind} {other}, not {owner}",
                     hint=f"set another group in [queues.{name}]; if {owner} replaces {other}, stop the old workers and "
                     f"run in Redis: XGROUP DELCONSUMER {shlex.join([stream, group, prefix + other])}",

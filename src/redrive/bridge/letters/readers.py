@@ -38,14 +38,18 @@ class ReportReader(Broker, Protocol):
     poll_interval_s: float
 
     def load(self, tx: Tx) -> None:
-        """Read the ledger's identity and the names of its queues."""
+        """Read the ledger's ID and the names of its queues."""
+        ...
+
+    async def claim(self) -> None:
+        """Claim the application's queue after :meth:`load`. Raises :class:`ClaimRefused` if another ledger has it."""
         ...
 
     async def has_reports(self) -> bool:
         """Return whether any report is waiting, or held by another reader. False also ends a pass over foreign ones."""
         ...
 
-    def is_foreign(self, tx: Tx, now: int, received: ReceivedMessage) -> bool:
+    def is_foreign(self, tx: Tx, received: ReceivedMessage) -> bool:
         """Return whether a report of the current batch belongs to another ledger."""
         ...
 

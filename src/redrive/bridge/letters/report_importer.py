@@ -40,6 +40,8 @@ class ReportImporter(Importer):
 
     async def register(self) -> None:
         """Record the queue's settings, which also shows that the ledger accepts writes."""
+        await self._ledger.read(self.reader.load)
+        await self.reader.claim()  # first, because the ledger keeps reading a queue that it has recorded
         await self._store([])
 
     async def run(self, progress: Callable[[int], None] = lambda count: None, *, limit: int | None = None) -> None:
@@ -88,7 +90,7 @@ class ReportImporter(Importer):
         own: list[ReceivedMessage] = []
         foreign: list[ReceivedMessage] = []
         for received in batch:
-            (foreign if self.reader.is_foreign(tx, self._ledger.estimate(), received) else own).append(received)
+            (foreign if self.reader.is_foreign(tx, received) else own).append(received)
         return own, foreign
 
     async def _store_or_set_aside(self, batch: Sequence[ReceivedMessage], finished: list[ReceivedMessage]) -> None:

@@ -9,13 +9,12 @@ from dataclasses import asdict, fields
 from typing import Any, Final
 
 from redrive.app import Redrive
+from redrive.bridge.broker import ClaimRefused
 from redrive.bridge.letters.evidence import ConsumerFailure
 from redrive.bridge.letters.formats import BrokerDeadLetter
 from redrive.contrib.celery import transports
 from redrive.contrib.celery.reports import TaskSuccess
 from redrive.domain.outcome import Category
-from redrive.ledger import opening
-from redrive.process import fork
 
 TaskResult = BrokerDeadLetter | TaskSuccess
 SHARED: Final = ""
@@ -24,28 +23,27 @@ SHARED: Final = ""
 class BrokerBackup:
     """The queue ``redrive.NAME.ID.unsaved``, and ``redrive.NAME.ID.unstorable`` for results that the ledger refuses.
 
-    All ledgers share the queues without an ID. A worker uses those if its broker refuses the others, and results from
-    before an upgrade can wait in them. A name must be known while the ledger is down, so it cannot be unique, and each
-    result names its owner.
+    The first ledger that uses these queues claims them. All ledgers share the queues without an ID. A worker uses
+    those if its broker refuses the others, and results from before an upgrade can wait in them. Each result therefore
+    also names its owner.
     """
 
-    def __init__(self, celery_app: Any, name: str, app: Redrive | None = None) -> None:
+    def __init__(self, celery_app: Any, name: str, app: Redrive) -> None:
         self._celery_app, self._name, self._app = celery_app, name, app
-        self.ledger_id: int | None = None
-        """The ledger's creation time, once this process has read it."""
+        self.ledger_id: str | None = None
+        """The ledger's ID, once this process has read it."""
+        self._claimed: tuple[str, str] | None = None
+        """The queue and the ledger ID of the last successful claim."""
 
     @property
     def queue_id(self) -> str:
-        """The ID of this application's queues. It omits the ledger's URL, which a deploy can get wrong."""
-        parts = (self._name, self._celery_app.main, self._celery_app.conf.task_default_queue)
-        return _hash(self._app.environment, *parts) if self._app else SHARED
+        """The ID of this application's queues. It omits the ledger's ID, which is unknown while the ledger is down."""
+        return _hash(self._app.environment, self._app.name, self._name)
 
     @property
-    def location(self) -> str:
-        """A hash of the ledger's URL without the password."""
-        url = self._app.place if self._app else ""
-        with fork.FORK_LOCK:  # a fork must not interrupt an import
-            return _hash(opening.redact_url(url))
+    def earlier_queue_id(self) -> str:
+        """The ID that earlier releases used. The ledger has not recorded it if their workers never reached it."""
+        return _hash(self._app.environment, self._name, self._celery_app.main, self._celery_app.conf.task_default_queue)
 
     @property
     def queue_name(self) -> str:
@@ -56,6 +54,22 @@ class BrokerBackup:
         """Return a queue's name. With an ID, it has at most 56 characters, because SQS allows 80 with a prefix."""
         stem = self._name if queue_id == SHARED else f"{self._name[:24]}.{queue_id}"
         return f"redrive.{stem}.{'unstorable' if is_unstorable else 'unsaved'}"
+
+    def check_owner(self, transport: transports.ReportTransport, *, claim: bool) -> None:
+        """Raise :class:`ClaimRefused` if another ledger has the queue. With ``claim``, take it if none has."""
+        queue, ledger_id = self.queue_name, self.ledger_id
+        if ledger_id is None or self._claimed == (queue, ledger_id):
+            return
+        if release := transport.find_other_owner(queue, ledger_id, claim=claim):
+            raise ClaimRefused(
+                f"queue {self._name}: another ledger captures Celery's tasks on this broker as application "
+                f"{self._app.name!r} in environment {self._app.environment!r}",
+                param="name",
+                hint="check the ledger's URL, or give this application its own name with Redrive(name=...); "
+                f"if this ledger replaces the other, stop the old workers and {release}",
+            )
+        if claim:
+            self._claimed = queue, ledger_id
 
     @contextlib.contextmanager
     def connect(self) -> Iterator[transports.ReportTransport]:
@@ -71,10 +85,16 @@ class BrokerBackup:
     def open(self) -> Iterator[Callable[[TaskResult], None]]:
         """Connect, and yield a function that adds one result. Raises an exception if the broker cannot keep results."""
         with self.connect() as transport:
-            queue, owner = self.queue_name, {"queue": self.queue_id, "location": self.location}
+            queue = self.queue_name
             if transport.probe(queue, transport.declare) is None:
                 queue = self.name_of(SHARED)
-            yield lambda result: transport.publish(queue, encode_result(result, {**owner, "ledger": self.ledger_id}))
+
+            def publish(result: TaskResult) -> None:
+                owner = {"queue": self.queue_id, "ledger": self.ledger_id}
+                self.check_owner(transport, claim=True)  # a refused result goes directly to the ledger
+                transport.publish(queue, encode_result(result, owner))
+
+            yield publish
 
 
 def _hash(*parts: object) -> str:

@@ -10,6 +10,8 @@ from importlib import import_module
 from typing import Final, cast
 
 from redrive.app import Redrive
+from redrive.bridge.broker import ClaimRefused
+from redrive.bridge.claims import CLAIM_TIMEOUT_S, claim_queues
 from redrive.bridge.letters.readers import ReportReader, open_reader
 from redrive.bridge.letters.report_importer import ReportImporter
 from redrive.bridge.settings import QueueSettings
@@ -84,6 +86,24 @@ class ImportThread:
         self._stopping.wait(_LINGER_S)
         self._wakeup.clear()
         return True
+
+
+def refuse_collision(app: Redrive, queue: QueueSettings) -> None:
+    """Exit if another ledger has claimed the queue. After an outage, the importer logs such a collision instead."""
+    refusals: list[ClaimRefused] = []
+
+    def claim() -> None:
+        try:
+            with open_own_ledger(app) as ledger:
+                run_coroutine(claim_queues(ledger, [queue]))
+        except ClaimRefused as refusal:
+            refusals.append(refusal)
+        except Exception:  # noqa: S110 - the importer reports an unusable ledger
+            pass
+
+    start_thread(claim, "redrive-celery-claim").join(CLAIM_TIMEOUT_S)
+    if refusals:  # Celery only logs any other exception of a signal's receiver
+        raise SystemExit(f"redrive: {refusals[0].message}\nhint: {refusals[0].hint}")
 
 
 @contextlib.contextmanager

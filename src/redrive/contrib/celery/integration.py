@@ -1,6 +1,7 @@
 """Connects a Celery application's workers to the ledger, and adds the queue that replays its tasks."""
 
 import atexit
+from collections.abc import Callable
 from datetime import timedelta
 from functools import partial
 from typing import Any, Final
@@ -12,6 +13,7 @@ from redrive.bridge.letters.formats import MAX_BODY
 from redrive.bridge.settings import QueueSettings
 from redrive.contrib.celery.adapter import CeleryAdapter
 from redrive.contrib.celery.backup import BrokerBackup
+from redrive.contrib.celery.import_thread import refuse_collision
 from redrive.contrib.celery.letters import TenantFunction, find_tenants
 from redrive.contrib.celery.reader import CeleryReportReader
 from redrive.contrib.celery.tracking import RequestObserver
@@ -38,7 +40,8 @@ def capture(
 
     Args:
         celery_app: The Celery application.
-        app: The redrive application.
+        app: The redrive application. Applications with different ledgers on one broker each need their own
+            ``Redrive(name=...)`` or environment. Otherwise, only the first one's workers start.
         name: The dead letters' destination. Each Celery application that shares a ledger needs its own name.
         tenant: A function that receives a :class:`FailedTask` and returns its tenant, or None for ``default``.
         idempotent: Whether every task can safely run twice. Otherwise, a replay must be confirmed.
@@ -69,7 +72,7 @@ def capture(
         find_tenants=partial(find_tenants, tenant),
     )
     app.add_queues({name: queue})
-    _connect_signals(celery_app, ReportWriter(app, queue, tenant, backup))
+    _connect_signals(celery_app, ReportWriter(app, queue, tenant, backup), partial(refuse_collision, app, queue))
 
 
 def _check_types(celery_app: object, app: object, tenant: object) -> None:
@@ -85,9 +88,13 @@ def _check_types(celery_app: object, app: object, tenant: object) -> None:
         raise InvalidInput("tenant must be a function of the failed task", param="tenant", hint=hint)
 
 
-def _connect_signals(celery_app: Celery, writer: ReportWriter) -> None:
+def _connect_signals(celery_app: Celery, writer: ReportWriter, check_start: Callable[[], None]) -> None:
     """Observe the application's workers. All these signals are sent in a worker's main process."""
     RequestObserver(celery_app, writer.add).install()
+
+    def on_init(sender: Any, **_: Any) -> None:
+        if sender.app is celery_app:
+            check_start()
 
     def on_ready(sender: Any, **_: Any) -> None:
         if sender.app is celery_app:
@@ -100,6 +107,7 @@ def _connect_signals(celery_app: Celery, writer: ReportWriter) -> None:
 
     receiver_id = f"redrive-capture-{id(celery_app)}"
     for signal, receiver in (
+        (signals.worker_init, on_init),
         (signals.worker_ready, on_ready),
         (signals.worker_shutdown, on_shutdown),
     ):

@@ -6,58 +6,65 @@ import json
 import logging
 from collections import Counter
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any, Final
 
-from redrive.bridge.broker import BrokerError, QueueDepth, ReceivedMessage
+from redrive.bridge.broker import BrokerError, ClaimRefused, QueueDepth, ReceivedMessage
 from redrive.bridge.settings import QueueSettings
 from redrive.contrib.celery.adapter import CeleryAdapter
 from redrive.contrib.celery.backup import SHARED, BrokerBackup, decode_result
 from redrive.contrib.celery.letters import store_results
 from redrive.contrib.celery.reports import TaskSuccess
 from redrive.contrib.celery.transports import ReportTransport, connect
-from redrive.domain.message import QueueMessage, decode
+from redrive.domain.message import QueueMessage
 from redrive.domain.outcome import Category
-from redrive.domain.units import DAY
 from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
+from redrive.ledger.tables.ledger_id import read_ledger_id
 from redrive.ledger.tx import Tx
 from redrive.process.threads import to_daemon_thread
 
 _log = logging.getLogger("redrive.celery")
 _TIMEOUT_S: Final = 30.0
-UNCLAIMED_US: Final = DAY
-"""Age from which any ledger takes a result that names none, because no application seems to recognise it."""
 
 
 class CeleryReportReader(CeleryAdapter):
     """Implements :class:`~redrive.bridge.letters.readers.ReportReader`."""
 
-    def __init__(self, celery_app: Any, settings: QueueSettings, backup: BrokerBackup | None = None) -> None:
+    def __init__(self, celery_app: Any, settings: QueueSettings, backup: BrokerBackup) -> None:
         super().__init__(celery_app, settings)
-        self._backup = backup or BrokerBackup(celery_app, settings.name)
+        self._backup = backup
         self._recorded_ids: list[str] = []
         """The IDs of the ledger's queues, including those from before a change of the environment or configuration."""
         self._batch_id = self._batch_queue = SHARED
         self._returned = Counter[str]()
         """For each queue, the number of reports that this pass has moved to its end, and so does not read again."""
-        self._has_warned = False
+        self._warnings: set[str] = set()
         self._transport: ReportTransport | None = None
         self.poll_interval_s = ReportTransport.poll_interval_s
 
     def load(self, tx: Tx) -> None:
         self._recorded_ids = [queue_id for (queue_id,) in tx.rows(sql("report_queues"), (self._settings.name,))]
-        self._backup.ledger_id = tx.rows(sql("status_ledger"), (0,))[0][1]
+        self._backup.ledger_id = read_ledger_id(tx)
+
+    async def claim(self) -> None:
+        await self._call(partial(self._backup.check_owner, claim=True))
+
+    @property
+    def _own_ids(self) -> tuple[str, ...]:
+        return self._backup.queue_id, *self._recorded_ids, self._backup.earlier_queue_id
 
     def _queues(self, *, dead: bool = False) -> dict[str, str]:
         """Return the ID of each queue to read, by name."""
-        queue_ids = (self._backup.queue_id, *self._recorded_ids, SHARED)
+        queue_ids = (*self._own_ids, SHARED)
         return {self._backup.name_of(queue_id, is_unstorable=dead): queue_id for queue_id in queue_ids}
 
     async def depth(self) -> QueueDepth:
         def count(transport: ReportTransport, dead: bool) -> int:
             return sum(transport.probe(queue) or 0 for queue in self._queues(dead=dead))
 
+        await self._call(partial(self._backup.check_owner, claim=False))
         return await self._call(lambda transport: QueueDepth(count(transport, False), count(transport, True)))
 
     async def has_reports(self) -> bool:
@@ -81,30 +88,35 @@ class CeleryReportReader(CeleryAdapter):
 
         return await self._call(read)
 
-    def is_foreign(self, tx: Tx, now: int, received: ReceivedMessage) -> bool:
-        backup = self._backup
+    def is_foreign(self, tx: Tx, received: ReceivedMessage) -> bool:
         try:
             owner, result = json.loads(received.message.body).get("owner"), decode_result(received.message.body)
-            if owner and self._batch_id == SHARED and owner["queue"] not in (backup.queue_id, *self._recorded_ids):
-                return True
-            if owner and owner["ledger"] is not None:
-                return bool(owner["ledger"] != backup.ledger_id)
-            # Its worker had not reached the ledger yet, or an earlier release wrote the result.
-            if owner and owner["location"] == backup.location:
-                return False
-            if not isinstance(result, TaskSuccess):
-                queue = self.queue_of(decode(result.payload))
-                is_unknown = bool(queue) and queue not in self._celery_app.amqp.queues
-                return is_unknown and (result.failure.at or 0) > now - UNCLAIMED_US
+            if owner:
+                return self._is_other_owner(owner)
         except ValueError, TypeError, LookupError, AttributeError, RecursionError:  # storing it sets it aside
             return False
-        is_unknown = bool(result.delivery_id) and not tx.rows(sql("foreign_parent_by_id"), (result.delivery_id,))
-        return is_unknown and (result.at or 0) > now - UNCLAIMED_US
+        # Releases up to 0.10.0 wrote their results for any reader, but a replay's success names its delivery.
+        if isinstance(result, TaskSuccess) and result.delivery_id:
+            return not tx.rows(sql("foreign_parent_by_id"), (result.delivery_id,))
+        return False
+
+    def _is_other_owner(self, owner: dict[str, Any]) -> bool:
+        if self._batch_id == SHARED and owner["queue"] not in self._own_ids:
+            return True
+        if owner["ledger"] is None:
+            self._warn_once("importing task results of a Celery worker that had not reached its ledger, from %s")
+            return False
+        if isinstance(owner["ledger"], int):  # earlier releases wrote the creation time, which became part of the ID
+            return not str(self._backup.ledger_id).endswith(f"@{owner['ledger']}")
+        return bool(owner["ledger"] != self._backup.ledger_id)
+
+    def _warn_once(self, message: str) -> None:
+        if message not in self._warnings:
+            self._warnings.add(message)
+            _log.warning(message, self._batch_queue)
 
     async def pass_over(self, batch: Sequence[ReceivedMessage]) -> list[ReceivedMessage]:
-        if not self._has_warned:
-            self._has_warned = True
-            _log.warning("leaving task results of other ledgers or unknown Celery queues in %s", self._batch_queue)
+        self._warn_once("leaving task results of other ledgers in %s")
         return await self._copy(self._batch_queue, batch)
 
     def store(self, tx: Tx, now: int, ledger: Ledger, batch: Sequence[ReceivedMessage]) -> Counter[str]:
@@ -171,6 +183,8 @@ class CeleryReportReader(CeleryAdapter):
 
         try:
             self._transport, response = await asyncio.wait_for(to_daemon_thread(call), _TIMEOUT_S)
+        except ClaimRefused:
+            raise
         except Exception as error:  # each transport has its own exceptions
             raise self._error(Category.CONNECT, error) from None
         finally:

@@ -4,6 +4,7 @@ import contextlib
 import hashlib
 import json
 import re
+import shlex
 from base64 import b64decode
 from collections.abc import Callable, Sequence
 from typing import Any, ClassVar, Final
@@ -15,6 +16,7 @@ from redrive.errors import ConfigError
 
 REDIS_LEASE_MS: Final = 10_000
 SQS_VISIBILITY_S: Final = 60
+_SQS_OWNER_TAG: Final = "redrive-ledger"
 _BATCH_BYTES: Final = 8 * 2**20
 _CONNECT_TIMEOUT_S: Final = 3.0
 _TIMEOUT_S: Final = 10
@@ -75,6 +77,21 @@ class ReportTransport:
             if queue == self._shared_queue or not _REFUSAL.search(repr(error)):
                 raise
             self._refused.add(queue)
+        return None
+
+    def find_other_owner(self, queue: str, ledger_id: str, *, claim: bool) -> str | None:
+        """If another ledger has claimed a queue, return how to release it. With ``claim``, take an unclaimed queue.
+
+        A broker that does not permit claims has none, and only the ledger ID in each result separates its ledgers.
+        """
+        try:
+            return self._find_other_owner(queue, ledger_id, claim)
+        except Exception as error:  # each transport has its own exceptions
+            if not _REFUSAL.search(repr(error)):
+                raise
+            return None
+
+    def _find_other_owner(self, queue: str, ledger_id: str, claim: bool) -> str | None:
         return None
 
     def depth(self, queue: str) -> int:
@@ -146,6 +163,18 @@ class _AmqpTransport(ReportTransport):
     def prepare_polling(self, queue: str) -> None:
         self.declare(queue)  # RabbitMQ logs an error for each poll of a missing queue
 
+    def _find_other_owner(self, queue: str, ledger_id: str, claim: bool) -> str | None:
+        """The claim is an unused exchange, because RabbitMQ refuses to declare it again with another argument."""
+        arguments = {"alternate-exchange": f"{queue}.{ledger_id}"}
+        with self._connection.channel() as channel, contextlib.suppress(NotFound):
+            if not claim:
+                channel.exchange_declare(queue, "direct", passive=True)
+            try:
+                channel.exchange_declare(queue, "direct", durable=True, auto_delete=False, arguments=arguments)
+            except PreconditionFailed:
+                return f"delete RabbitMQ's exchange {queue}, but not the queue of that name"
+        return None
+
     def _inspect(self, queue: str) -> Any:
         with self._connection.channel() as channel, contextlib.suppress(NotFound):
             return channel.queue_declare(queue, passive=True)
@@ -205,6 +234,16 @@ class _RedisTransport(ReportTransport):
             if not message then break end
             if stored[redis.sha1hex(message)] then redis.call('LREM', KEYS[1], -1, message) else index = index - 1 end
         end"""
+    _CLAIM: Final = """
+        if ARGV[1] ~= '' then redis.pcall('SET', KEYS[1], ARGV[1], 'NX') end -- a full Redis must still be imported
+        return redis.call('GET', KEYS[1])"""
+
+    def _find_other_owner(self, queue: str, ledger_id: str, claim: bool) -> str | None:
+        key = f"{queue}.owner"
+        owner = self._channel.client.register_script(self._CLAIM)([key], [ledger_id if claim else ""])
+        if owner in (None, ledger_id.encode()):
+            return None
+        return f"run in Redis: DEL {shlex.quote(self._channel.global_keyprefix + key)}"
 
     def depth(self, queue: str) -> int:
         return int(self._channel.client.llen(queue))
@@ -241,6 +280,20 @@ class _SqsTransport(ReportTransport):
         url = self._channel._resolve_queue_url(queue)
         client = self._channel.sqs(queue=self._channel.canonical_queue_name(queue))
         return getattr(client, action)(QueueUrl=url, **parameters)
+
+    def _find_other_owner(self, queue: str, ledger_id: str, claim: bool) -> str | None:
+        from kombu.transport.SQS import DoesNotExistQueueException
+
+        if claim:
+            self.declare(queue)
+        with contextlib.suppress(DoesNotExistQueueException):
+            owner = self._request("list_queue_tags", queue).get("Tags", {}).get(_SQS_OWNER_TAG)
+            if owner is None and claim:
+                self._request("tag_queue", queue, Tags={_SQS_OWNER_TAG: ledger_id})
+            if owner not in (None, ledger_id):
+                url = shlex.quote(self._channel._resolve_queue_url(queue))
+                return f"run: aws sqs untag-queue --queue-url {url} --tag-keys {_SQS_OWNER_TAG}"
+        return None
 
     def depth(self, queue: str) -> int:
         from kombu.transport.SQS import DoesNotExistQueueException, UndefinedQueueException

@@ -20,4 +20,4 @@ LOGGING = {"version": 1, "handlers": {"stderr": {"class": "logging.StreamHandler
 LOGGING |= {"disable_existing_loggers": False, "loggers": {"django.request": {"handlers": ["stderr"]}}}
 _ports = [int(os.environ["STORE_RECEIVER_PORT"])]
 _local = AddressPolicy.build(allowed_private=["127.0.0.0/8"], allowed_ports=_ports, allow_http=True)
-REDRIVE = {"OPTIONS": {"address_policy": _local}}
+REDRIVE = {"OPTIONS": {"name": os.environ["STORE_QUEUE"], "address_policy": _local}}  # tests share the broker
