@@ -19,7 +19,7 @@ from tests.support.services import python
 from tests.support.services.process_table import alive as alive
 from tests.support.services.process_table import children as children
 
-from redrive.process.subprocesses import UNMARKED
+from redrive.process.ownership import UNMARKED
 
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 LOCAL = 'allow_http = true\nallowed_private = ["127.0.0.0/8"]\nallowed_ports = [{port}]\n'

@@ -8,11 +8,15 @@ to serve other jobs, and a pool's thread or process may have none. Code certainl
 
 Any other task, thread or process that an owner starts or submits a call to has the owner :data:`UNKNOWN`. Code that has
 nothing to do with an owner, such as a web request, has none.
+
+A program started with ``subprocess`` learns only that its worker runs tenants' jobs, from an environment variable. All
+of the worker's jobs share that variable, so it cannot name the tenant.
 """
 
 import asyncio
 import contextlib
 import functools
+import os
 import sys
 import threading
 from collections.abc import Callable, Iterator
@@ -23,7 +27,6 @@ from typing import Any, Final
 from weakref import WeakKeyDictionary
 
 from redrive.process.running_job import RUNNING_JOB
-from redrive.process.subprocesses import mark_subprocesses
 
 
 class WorkOwner:
@@ -40,7 +43,7 @@ class WorkOwner:
         global _has_tenants
         if self.tenant is not None:
             _has_tenants = True
-            mark_subprocesses()
+            _mark_subprocesses()
         self._token = _OWNER.set(self)
         adopt_task()
 
@@ -76,6 +79,12 @@ _OWNER: Final[ContextVar[WorkOwner | None]] = ContextVar("redrive_owner", defaul
 _submitters: Final[WeakKeyDictionary[threading.Thread, WorkOwner | None]] = WeakKeyDictionary()
 """For a thread that runs calls from other code, the owner of that code."""
 _has_tenants = False
+_MARK_VARIABLE: Final = "_REDRIVE_TENANT_WORKER"
+"""The process ID of the worker that has run a tenant's job. It is empty until then."""
+UNMARKED: Final = {_MARK_VARIABLE: ""}
+"""The environment for a worker's own child processes, which know the tenant of each job that they run."""
+_workers: Final[list[None]] = []
+"""One entry for each worker that is running in this process."""
 
 
 def has_tenants() -> bool:
@@ -122,6 +131,31 @@ def sharing_running_threads() -> Iterator[None]:
     finally:
         for thread in shared:
             _submitters[thread] = None
+
+
+@contextlib.contextmanager
+def marking_subprocesses() -> Iterator[None]:
+    """Let :func:`_mark_subprocesses` take effect while a worker runs, and undo it when the last worker stops."""
+    _workers.append(None)
+    # Add the variable before jobs run. Adding one is unsafe while other threads read the environment from C.
+    os.environ.setdefault(_MARK_VARIABLE, "")
+    try:
+        yield
+    finally:
+        if len(_workers) == 1 and os.environ.get(_MARK_VARIABLE) in ("", str(os.getpid())):
+            os.environ.pop(_MARK_VARIABLE, None)
+        _workers.pop()
+
+
+def _mark_subprocesses() -> None:
+    """Mark the programs that this process starts from now on, and their descendants."""
+    if _workers and not os.environ.get(_MARK_VARIABLE):
+        os.environ[_MARK_VARIABLE] = str(os.getpid())
+
+
+def is_marked_subprocess() -> bool:
+    """Return whether this program is marked. A worker's own process is not, because it may also serve web requests."""
+    return not _workers and bool(os.environ.get(_MARK_VARIABLE))
 
 
 def track_threads_and_processes() -> None:

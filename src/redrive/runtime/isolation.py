@@ -24,7 +24,7 @@ from typing import Final, NamedTuple
 
 from redrive.errors import ConfigError
 from redrive.ledger import opening
-from redrive.process.subprocesses import UNMARKED
+from redrive.process.ownership import UNMARKED
 from redrive.process.threads import start_thread
 from redrive.runtime import main_guard
 from redrive.runtime.child_leases import keep_child_leases

@@ -3,8 +3,7 @@
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.handlers import SWEPT_TENANT_PREFIX
 from redrive.errors import InvalidInput
-from redrive.process.ownership import UNKNOWN, current_owner, has_tenants, own_job
-from redrive.process.subprocesses import is_marked_subprocess
+from redrive.process.ownership import UNKNOWN, current_owner, has_tenants, is_marked_subprocess, own_job
 
 
 def parent_tenant() -> str | None:

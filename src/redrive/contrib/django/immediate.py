@@ -30,9 +30,8 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables.pools import stored_options
 from redrive.ledger.tx import Tx
 from redrive.operations.results import Results
-from redrive.process.ownership import WorkOwner, adopt_task, track_threads_and_processes
+from redrive.process.ownership import WorkOwner, adopt_task, marking_subprocesses, track_threads_and_processes
 from redrive.process.running_job import RUNNING_JOB
-from redrive.process.subprocesses import marking_subprocesses
 from redrive.producer.results import Job
 from redrive.worker import scopes
 from redrive.worker.awaitables import JOB_LOOP, await_nested

@@ -18,8 +18,7 @@ from collections.abc import Callable, Iterator
 from contextvars import Context
 from typing import Any
 
-from redrive.process.ownership import track_threads_and_processes
-from redrive.process.subprocesses import marking_subprocesses
+from redrive.process.ownership import marking_subprocesses, track_threads_and_processes
 from redrive.worker.scopes import django, django_reuse
 lazy from redrive.worker.scopes import flask
 
