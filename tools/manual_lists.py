@@ -86,6 +86,7 @@ AUDIT_DETAILS = {
     "sweep.exported sweep.restore sweep.restored": "`sweep POLICY:TIME` | The tenants, and the restored counts",
     "sweep.extended": "`sweep POLICY:TIME` | The tenants, and the new end of the undo period",
     "sweep.policy_version": "`policy NAME@VERSION` | The restored sweep that withdrew the version. Null if reinstated",
+    "sweep.tenant_moved": "`sweep archives` | The old and the new tenant, and the records by policy",
     "tenant.erased tenant.erasure_started": "`tenant NAME` | The erased counts",
     "tenant.redacted": "`audit log` | The tenant, and a seal for each redacted entry",
     "token.created token.revoked": "`token NAME` | Role, tenants, event types and expiry",

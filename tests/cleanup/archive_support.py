@@ -21,7 +21,7 @@ from redrive.cleanup.checks.check import check_policy
 from redrive.cleanup.setup.installation import plan_install
 
 AT = datetime(2026, 8, 21, 2, tzinfo=UTC)
-ARCHIVED = {**POLICY, "holds": HOLDS, "archive": "30d"}
+ARCHIVED = {**POLICY, "holds": HOLDS, "archive": "30d", "permanent_tenants": True}
 
 
 def add_notes(swept: Swept, *ids: int, tenant: str = "acme") -> None:

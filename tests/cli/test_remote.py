@@ -42,6 +42,7 @@ DATABASE_ONLY_COMMANDS: Final = {
     "ledger rename-environment": ("--from", "production"),
     "ledger rekey": (),
     "ledger audit export": (),
+    "sweep move-tenant": ("acme", "apex"),
     "sweep export": (SWEEP,),
     "ledger audit verify": (),
     "ledger audit checkpoint": (),

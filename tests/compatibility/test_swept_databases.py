@@ -12,6 +12,7 @@ from tests.support import stored
 from tests.support.swept_support import Swept
 
 from redrive import Redrive
+from redrive.cleanup.setup.installation import plan_install
 from redrive.errors import ConfigError
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("upgrade-deletes-no-more")]
@@ -96,14 +97,23 @@ def test_earlier_format_is_refused_until_it_is_upgraded(version: str, swept: Swe
 
 @pytest.mark.parametrize("version", WITH_CURRENT_FORMAT)
 @pytest.mark.full_except(LAST_BUILD)
-def test_current_format_needs_no_upgrade(version: str, swept: Swept) -> None:
+def test_archive_is_kept_and_reported_until_it_is_upgraded(version: str, swept: Swept) -> None:
     stored.load(version, swept.url, "swept")
-    add_notes(swept, 6)
+    swept.do("DELETE FROM hold")
     with without_installing(swept, version) as app:
-        sweep = run_sweep(app)
-        assert swept.notes() == [1, 4, 5]
-        assert app.sweeps.restore(SWEEP, reason="mistake").restored == 2
-        assert expire(swept, app, sweep) == []
+        for action in (
+            lambda: app.sweeps.run("notes"),
+            lambda: app.sweeps.restore(SWEEP, reason="mistake"),
+            lambda: app.sweeps.move_tenant("acme", "apex"),
+        ):
+            with pytest.raises(ConfigError) as refusal:
+                action()
+            assert "redrive sweep install" in refusal.value.hint
+        assert "redrive sweep install" in app.sweeps.erase("acme", reason="request").problems[0]
+        assert expire(swept, app, SWEEP) == ["acme", "zenith"]
+        assert app.sweeps.show(SWEEP).archive.records == 2
+        app.sweeps.install()
+        assert expire(swept, app, SWEEP) == []
 
 
 @pytest.mark.full
@@ -115,7 +125,8 @@ def test_current_format_needs_no_upgrade(version: str, swept: Swept) -> None:
 def test_upgrade_keeps_an_obsolete_column_that_others_read(swept: Swept, statement: str) -> None:
     stored.load(LAST_BUILD, swept.url, "swept")
     swept.do(statement)
-    with swept.app(notes=notes_policy(LAST_BUILD)) as app:
+    with without_installing(swept, LAST_BUILD) as app:
+        app.sweeps.install(allow_published=True)
         assert app.sweeps.install_sql() == ""
     assert any("redrive_archive r due_at" in text for text in installed_objects(swept))
 
@@ -124,6 +135,10 @@ def test_upgrade_keeps_an_obsolete_column_that_others_read(swept: Swept, stateme
 @pytest.mark.parametrize("url", ["postgres"], indirect=True)
 def test_upgrade_leaves_the_obsolete_objects_of_another_role(swept: Swept) -> None:
     stored.load(LAST_BUILD, swept.url, "swept")
+    with without_installing(swept, LAST_BUILD) as app, swept.engine.begin() as db:
+        for statement in app.sweeps.install_sql().split(";\n\n"):
+            if "DROP due_at" not in statement and "DROP TABLE" not in statement and "DROP FUNCTION" not in statement:
+                db.exec_driver_sql(statement, execution_options={"no_parameters": True})
     grant = "SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public, redrive_cleanup"
     with role_url(swept, grant) as url, without_installing(swept, LAST_BUILD, url) as app:
         assert app.sweeps.install() == ["notes"]
@@ -154,11 +169,35 @@ def test_hold_keeps_an_archived_record_until_it_is_released(version: str, swept:
 
 
 @pytest.mark.parametrize("version", stored.versions("swept.sqlite.sql", since="1.0.0rc2.dev0"))
-def test_archive_follows_its_stored_samples_to_a_renamed_tenant(version: str, swept: Swept) -> None:
+@pytest.mark.parametrize("route", ["install", "script", "archived"])
+def test_archive_follows_its_stored_samples_to_a_renamed_tenant(version: str, swept: Swept, route: str) -> None:
     stored.load(version, swept.url, "swept")
-    swept.do("UPDATE note SET tenant = 'apex' WHERE tenant = 'zenith'", "UPDATE hold SET tenant = 'apex', note = NULL")
-    with swept.app(notes=notes_policy(version)) as app:
+    swept.do("UPDATE note SET tenant = 'apex' WHERE tenant = 'zenith'", "DELETE FROM hold")
+    policy = {**notes_policy(version), "permanent_tenants": True, "database": swept.url}
+    with Redrive(swept.ledger, cleanup={"notes": policy}) as app:
+        app.init()
+        if route == "install":
+            app.sweeps.install()
+        else:
+            with app.cleanup_policies.target("notes").write_transaction() as db:
+                plan_install(db, [app.sweeps.policy("notes")]).apply(db)
+        if route == "archived":
+            swept.do("UPDATE note SET at = '2020-01-01' WHERE tenant = 'apex'")
+            with pytest.MonkeyPatch.context() as patch:
+                patch.setattr("redrive.cleanup.upkeep.migrate_samples", lambda target: None)
+                run_sweep(app)
+            app.sweeps.install()
+        swept.do("INSERT INTO hold (id, tenant) VALUES (9, 'apex')")
         assert expire(swept, app, SWEEP) == ["zenith"]
+    with swept.engine.begin() as db:
+        assert not [name for (name,) in db.exec_driver_sql("SELECT archive FROM redrive_archive_part") if "/" in name]
+
+
+def test_upgraded_archive_obeys_every_tenants_holds_by_default(swept: Swept) -> None:
+    stored.load(LAST_BUILD, swept.url, "swept")
+    swept.do("UPDATE hold SET tenant = 'apex', note = NULL")
+    with swept.app(notes=notes_policy(LAST_BUILD)) as app:
+        assert expire(swept, app, SWEEP) == ["acme", "zenith"]
 
 
 @pytest.mark.parametrize("version", VERSIONS)

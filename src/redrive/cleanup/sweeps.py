@@ -8,6 +8,7 @@ from dataclasses import replace
 from datetime import datetime
 from functools import partial
 from typing import Any
+from uuid import UUID
 
 from redrive.access import lookup
 from redrive.access.declaration import get, operation, post
@@ -17,6 +18,7 @@ from redrive.cleanup.archives.former_databases import find_abandoned_archives, f
 from redrive.cleanup.archives.known_policies import KnownPolicies, unknown_policy
 from redrive.cleanup.archives.requested_erasure import ArchiveErasure, ArchiveErasureReport
 from redrive.cleanup.archives.stranded_archives import find_stranded_archives
+from redrive.cleanup.archives.tenant_moves import TenantMove, TenantMoveReport
 from redrive.cleanup.checks.check import PolicyFinding, by_severity
 from redrive.cleanup.checks.explain import explain
 from redrive.cleanup.checks.suggest import suggest
@@ -66,6 +68,7 @@ from redrive.ledger.maintenance.overdue_erasures import record_overdue
 from redrive.ledger.maintenance.sweep_outcomes import forget_outcomes
 from redrive.ledger.records import format_iso
 from redrive.ledger.tables.audit import append_audit
+from redrive.process.dry_run import describe_change
 
 _log = logging.getLogger("redrive.cleanup")
 
@@ -553,6 +556,39 @@ class Sweeps:
             extend_undo_period(db, sweep, tenants, until_at)
             archive_report.require_archive(db, sweep, tenants)  # a worker may have erased it meanwhile
         return self.show(sweep)
+
+    @operation(Role.ADMIN, "move tenants' archives", selectors=("policies",))
+    @translate_errors()
+    def move_tenant(
+        self,
+        old: str | int | UUID,
+        new: str | int | UUID,
+        *,
+        policies: tuple[str, ...] | None = None,
+        reason: str | None = None,
+        actor: str = "library",
+    ) -> TenantMoveReport:
+        """Record in the archives that a tenant was renamed or merged. Call it once your own change has committed.
+
+        The archived records then belong to ``new``, and the holds and pauses under both keys apply to them. Live rows
+        and the ledger's jobs do not change. Safe to repeat until another tenant reuses ``old``.
+
+        Args:
+            old: The key that the tenant had in the swept tables.
+            new: Its key now, or that of the tenant that it was merged into.
+            policies: Move only these policies' archives. Required if the policies have several kinds of tenant.
+            reason: Reason to record in the audit log.
+            actor: Who records the move.
+        """
+        if reason is not None:
+            check_reason(reason)
+        old, new = (str(key) if isinstance(key, str | UUID) else tenant_name(key) for key in (old, new))
+        move = TenantMove(self._known, old, new, policies)
+        describe_change(f"move {move.records.total():,} archived records from tenant {old} to {new}")
+        details = {"tenants": [old, new], "records": move.records}
+        # The ledger may be another database. Write to it first, so that no move lacks an audit entry.
+        self._audit("sweep.tenant_moved", "archives", reason, actor, json.dumps(details))
+        return move.run()
 
     @operation(Role.ADMIN, "export sweep archives", changes=False, selectors=("tenant",))
     @translate_errors()

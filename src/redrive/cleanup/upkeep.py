@@ -17,6 +17,7 @@ from redrive.cleanup.archives.erasure import Eraser
 from redrive.cleanup.archives.expiry import ArchiveExpiry
 from redrive.cleanup.archives.expiry_pauses import ExpiryPauses, read_expiry_pauses
 from redrive.cleanup.archives.known_policies import KnownPolicies
+from redrive.cleanup.archives.sample_migration import migrate_samples
 from redrive.cleanup.archives.tenant_kinds import ambiguous_names, separate_tenant
 from redrive.cleanup.database.archive_tables import tables_for
 from redrive.cleanup.deletion.orphans import OrphanWatch
@@ -28,7 +29,7 @@ from redrive.cleanup.runs.late_jobs import LateJobs
 from redrive.cleanup.runs.outbox_relay import JobQueue, relay_next
 from redrive.cleanup.selection.target import SweptDatabase, error_summary, translate_errors
 from redrive.cleanup.setup.readiness import Readiness
-from redrive.errors import RedriveError
+from redrive.errors import ConfigError, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.overdue_erasures import record_overdue
@@ -60,6 +61,7 @@ class SweepMaintenance:
         self._outcomes, self._orphans = outcomes, orphans
         self.progressed: set[str] = set()
         """The policies whose partitions this process has worked on since the last run. It may be about to exit."""
+        self._migrated: set[SweptDatabase] = set()
         self._warned_at: dict[tuple[str, str], float] = {}
 
     def run(self, stop: threading.Event) -> bool:
@@ -111,6 +113,10 @@ class SweepMaintenance:
             is_installed = check_tables(db)
         if is_installed:
             protect_archive(target)
+            if target not in self._migrated:  # an installation script leaves this to the workers
+                with suppress(ConfigError):  # expiry reports that the tables need an upgrade
+                    migrate_samples(target)
+                    self._migrated.add(target)
         else:
             record_overdue(self._ledger(), policy.name, ())
         return is_installed
@@ -130,12 +136,13 @@ class SweepMaintenance:
     def _read_pauses(self, policy: RetentionPolicy) -> ExpiryPauses:
         """Read a policy's pauses. A removed policy may have been renamed, so it obeys those of its table's policies."""
         names, configured = [policy.name], self._known.configured
+        policy = self._known.policy(policy.name)
         if policy.name not in configured:
-            table = self._known.policy(policy.name).table
-            names += (name for name, successor in configured.items() if successor.table == table)
+            names += (name for name, successor in configured.items() if successor.table == policy.table)
         now, schedules = self._ledger().estimate(), self._scheduled_policies()
         pauses = self._ledger().peek_sync(lambda tx: [read_expiry_pauses(tx, now, name, schedules) for name in names])
-        return max(pauses, key=lambda candidate: candidate.of_policy is not None)
+        widest = max(pauses, key=lambda candidate: candidate.of_policy is not None)
+        return widest._replace(has_permanent_tenants=policy.tenant is None or bool(policy.permanent_tenants))
 
     def _report_overdue(self, target: SweptDatabase, policy: RetentionPolicy) -> bool:
         """Record the policy's overdue work for health reports, and return whether it has any."""

@@ -11,6 +11,7 @@ from redrive.cleanup.archives.requested_erasure import ArchiveErasure, ArchiveEr
 from redrive.cleanup.archives.tenant_kinds import separate_tenant
 from redrive.cleanup.database.archive_tables import OUTBOX, are_installed
 from redrive.cleanup.database.tables import PARTITION
+from redrive.cleanup.policies.scope import PERMANENT_TENANTS_HINT
 from redrive.cleanup.runs.positions import close_tenant_partitions
 from redrive.erasure.records import ErasureRemainder, ErasureStepResult
 
@@ -18,10 +19,13 @@ _CALL_S: Final = 1.0
 """Time after which a call returns, so that its progress is recorded."""
 _REASONS: Final = {
     "held_archive": "a legal hold keeps these archived records; erase the tenant again after it is released",
+    "other_tenant_hold": "another tenant's legal hold keeps these archived records, because rows may have changed "
+    f"tenant; erase the tenant again after it is released, or sooner: {PERMANENT_TENANTS_HINT}",
     "referenced_archive": "other archived records refer to these, and could not be restored without them",
     "shared_archive": "this policy has no tenants, so its archive may contain the tenant's rows; erase them by key",
     "other_tenant_archive": "this policy's archive may contain the tenant's rows under other names; erase each of its "
-    "projects with redrive sweep erase NAME --policy POLICY, and moved rows by --key under their former tenant",
+    "projects with redrive sweep erase NAME --policy POLICY, moved rows by --key under their former tenant, and a "
+    "renamed tenant under its new key",
     "ambiguous_archive": "the name may fit several kinds of tenant, such as an organisation and a project; if this "
     "policy's tenant column identifies the erased tenant, run redrive sweep erase TENANT --policy POLICY",
     "ambiguous_jobs": "the name fits several kinds of tenant, so its sweeps continue, and their jobs stay under this "
@@ -94,7 +98,8 @@ def _remainders(report: ArchiveErasureReport, partition_count: int, is_ambiguous
         return ErasureRemainder(kind=kind, count=count, reason=_REASONS[kind], name=name)
 
     for sweep in report.sweeps:
-        yield remainder("held_archive", sweep.held, sweep.sweep)
+        yield remainder("held_archive", sweep.held - sweep.held_by_other_tenants, sweep.sweep)
+        yield remainder("other_tenant_hold", sweep.held_by_other_tenants, sweep.sweep)
         yield remainder("referenced_archive", sweep.referenced, sweep.sweep)
     yield from (remainder("shared_archive", None, policy) for policy in report.shared_policies)
     yield from (remainder("other_tenant_archive", None, policy) for policy in report.other_tenant_policies)

@@ -10,10 +10,8 @@ import sqlalchemy as sa
 from tests.cleanup.archive_support import (
     ARCHIVED,
     add_notes,
-    blocked,
     end_undo_period,
     expire,
-    role_url,
     run_sweep,
     upkeep,
 )
@@ -21,13 +19,17 @@ from tests.support.swept_support import POLICY, Swept
 from tests.support.waiting import until
 
 from redrive import Redrive
+from redrive.cleanup.archives.archive import Archiver
 from redrive.cleanup.archives.erasure import Eraser
 from redrive.cleanup.archives.expiring_batch import ExpiringBatch
+from redrive.cleanup.archives.expiry import ArchiveExpiry
+from redrive.cleanup.archives.requested_erasure import ArchiveErasure
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("sweep-archive-holds")]
 RENAME = "UPDATE note SET tenant = '2'"
 HOLD = "INSERT INTO hold (id, tenant) VALUES (1, '2')"
 FLAG = "UPDATE org SET held = true WHERE id = 2"
+ANY_WAITERS = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
 WAITERS = sa.text("SELECT count(*) FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))")
 
 
@@ -67,74 +69,66 @@ def is_blocked(swept: Swept, statement: str) -> bool:
     return False
 
 
-def test_rename_and_hold_that_commit_during_an_erasure_keep_the_archive(
+@pytest.mark.parametrize("is_permanent", [False, True])
+def test_another_tenants_hold_waits_for_an_erasure_unless_keys_are_permanent(
+    swept: Swept, monkeypatch: Any, is_permanent: bool
+) -> None:
+    with swept.app(notes={**ARCHIVED, "permanent_tenants": is_permanent}) as app:
+        sweep, waits = run_sweep(app), []
+        after_first_call(monkeypatch, ExpiringBatch, "held_records", lambda: waits.append(is_blocked(swept, HOLD)))
+        assert expire(swept, app, sweep) == []
+    assert waits == [not is_permanent]
+
+
+def test_erasure_waits_for_an_uncommitted_rename_and_hold(swept: Swept) -> None:
+    with swept.app(notes={**ARCHIVED, "permanent_tenants": False}) as app, ThreadPoolExecutor(1) as pool:
+        sweep = run_sweep(app)
+        end_undo_period(swept)
+        with swept.engine.begin() as db:
+            db.exec_driver_sql(f"{RENAME}; {HOLD}")
+            erasing = pool.submit(upkeep, app)
+            until(lambda: erasing.done() or db.scalar(WAITERS))
+        erasing.result()
+        assert expire(swept, app, sweep) == ["1"]
+
+
+def test_move_between_the_claim_and_the_erasure_of_a_batch_keeps_it(
     swept: Swept, app: Redrive, monkeypatch: Any
 ) -> None:
     sweep = run_sweep(app)
-    after_first_call(monkeypatch, ExpiringBatch, "held_records", lambda: swept.do(RENAME, HOLD))
-    report = app.sweeps.erase("1", reason="request")
-    assert (report.erased, len(report.problems)) == (0, 1)
-    assert expire(swept, app, sweep) == ["1"]
-    swept.do("DELETE FROM hold")
-    assert expire(swept, app, sweep) == []
+    swept.do(RENAME, HOLD)
+    after_first_call(monkeypatch, ArchiveExpiry, "_claim", lambda: app.sweeps.move_tenant(1, 2))
+    assert expire(swept, app, sweep) == ["2"]
 
 
-def test_role_that_cannot_lock_rows_notices_a_rename_too(swept: Swept, app: Redrive, monkeypatch: Any) -> None:
-    sweep = run_sweep(app)
-    grants = "SELECT, DELETE ON note", "SELECT ON hold", "ALL ON ALL TABLES IN SCHEMA redrive_cleanup"
-    after_first_call(monkeypatch, ExpiringBatch, "held_records", lambda: swept.do(RENAME, HOLD))
-    with (
-        role_url(swept, *grants) as url,
-        Redrive(swept.ledger, cleanup={"notes": {**ARCHIVED, "database": url}}) as worker,
-    ):
-        assert expire(swept, worker, sweep) == ["1"]
-        assert swept.count("hold") == 1
-        swept.do("DELETE FROM hold")
-        assert expire(swept, worker, sweep) == []
-
-
-def test_uncommitted_rename_postpones_only_its_own_tenants_expiry(swept: Swept, app: Redrive) -> None:
-    add_notes(swept, 3, tenant="3")
-    sweep = run_sweep(app)
-    end_undo_period(swept)
-    swept.do("UPDATE redrive_archive SET erase_at = 2 WHERE tenant = '3'")
-    with swept.engine.begin() as db:
-        db.exec_driver_sql(f"{RENAME}; {HOLD}")
-        upkeep(app)
-        assert db.exec_driver_sql("SELECT tenant FROM redrive_archive WHERE records > 0").scalars().all() == ["1"]
-    assert expire(swept, app, sweep) == ["1"]
-
-
-def test_burst_worker_exits_and_reports_an_expiry_that_a_transaction_postpones(swept: Swept, app: Redrive) -> None:
+def test_erasure_skips_a_batch_that_moves_after_it_was_listed(swept: Swept, app: Redrive, monkeypatch: Any) -> None:
     run_sweep(app)
-    end_undo_period(swept)
-    with swept.engine.begin() as db:
-        db.exec_driver_sql(RENAME)
-        app.run(burst=True)
-        assert blocked(app, "erasure_overdue") == [1]
+    after_first_call(monkeypatch, ArchiveErasure, "_list_batches", lambda: app.sweeps.move_tenant(1, 2))
+    assert app.sweeps.erase("1", reason="request").erased == 0
 
 
-def test_transaction_on_a_new_row_with_a_sampled_key_does_not_delay_expiry(swept: Swept, app: Redrive) -> None:
-    sweep = run_sweep(app)
-    swept.do("DELETE FROM note", "INSERT INTO note VALUES (100, 2, '2999-01-02')")
-    with swept.engine.begin() as db:
-        db.exec_driver_sql("UPDATE note SET at = at")
-        assert expire(swept, app, sweep) == []
+@pytest.mark.parametrize(
+    ("owner", "method", "moved"), [(Archiver, "finish", {"notes": 1}), (Eraser, "erase", {})], ids=["sweep", "expiry"]
+)
+def test_move_waits_for_the_lock_of_a_running_batch(
+    swept: Swept, app: Redrive, monkeypatch: Any, owner: type, method: str, moved: dict[str, int]
+) -> None:
+    moves = []
 
+    def has_waiters() -> bool:
+        with swept.engine.begin() as db:
+            return bool(db.exec_driver_sql(ANY_WAITERS).scalar())
 
-def test_rows_are_locked_only_from_the_end_of_an_erasure(swept: Swept, app: Redrive, monkeypatch: Any) -> None:
-    sweep, waits = run_sweep(app), []
-    for owner, method in ((ExpiringBatch, "held_records"), (Eraser, "erase")):
-        after_first_call(monkeypatch, owner, method, lambda: waits.append(is_blocked(swept, "UPDATE note SET at = at")))
-    assert expire(swept, app, sweep) == []
-    assert waits == [False, True]
+    def start_move() -> None:
+        moves.append(pool.submit(app.sweeps.move_tenant, 1, 2))
+        until(lambda: moves[0].done() or has_waiters())
 
-
-def test_transaction_on_one_sampled_row_does_not_delay_expiry(swept: Swept, app: Redrive) -> None:
-    sweep = run_sweep(app)
-    with swept.engine.begin() as db:
-        db.exec_driver_sql("UPDATE note SET at = at WHERE id = 100")
-        assert expire(swept, app, sweep) == []
+    after_first_call(monkeypatch, owner, method, start_move)
+    with ThreadPoolExecutor(1) as pool:
+        sweep = run_sweep(app)
+        if owner is Eraser:
+            expire(swept, app, sweep)
+    assert moves[0].result().records == moved
 
 
 @pytest.fixture
@@ -149,6 +143,7 @@ def merged(swept: Swept) -> Iterator[tuple[Redrive, str]]:
     with swept.app(notes=ARCHIVED, orgs=orgs) as app:
         sweep = run_sweep(app)
         swept.do(RENAME)
+        app.sweeps.move_tenant(1, 2)
         yield app, sweep
 
 
@@ -172,4 +167,4 @@ def test_erasure_locks_no_owner_while_it_waits_for_a_hold_under_the_new_name(
             until(lambda: erasing.done() or db.scalar(WAITERS))
             assert not is_blocked(swept, "UPDATE org SET at = at")
         erasing.result()
-    assert expire(swept, *merged) == ["1"]
+    assert expire(swept, *merged) == ["2"]

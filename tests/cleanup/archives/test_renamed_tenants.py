@@ -1,12 +1,13 @@
-"""Archived rows keep their tenant's former name, but obey the legal holds that are placed under its new one."""
+"""Archived rows obey every tenant's holds and pauses, unless their policy declares that tenant keys are permanent."""
 
 from typing import Any
 
 import pytest
-from tests.cleanup.archive_support import ARCHIVED, add_notes, expire, run_sweep
+from tests.cleanup.archive_support import ARCHIVED, add_notes, blocked, expire, run_sweep
 from tests.support.swept_support import POLICY, Swept
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("archives-outlive-migrations")]
+UNDECIDED = {name: value for name, value in ARCHIVED.items() if name != "permanent_tenants"}
 ORGS = {**POLICY, "table": "org", "enabled": False}
 SOURCES = {
     "tenant": (None, "INSERT INTO hold (id, tenant) VALUES (1, '{}')"),
@@ -28,9 +29,9 @@ def create(swept: Swept, key: str = "slug", reference: str = "REFERENCES org") -
     add_notes(swept, 2, tenant="zenith")
 
 
-def policies(source: str, key: str = "slug") -> dict[str, Any]:
+def policies(source: str, key: str = "slug", notes: dict[str, Any] = ARCHIVED) -> dict[str, Any]:
     holds = SOURCES[source][0]
-    return {"notes": ARCHIVED} | ({"orgs": {**ORGS, "key": key, "tenant": key, "holds": holds}} if holds else {})
+    return {"notes": notes} | ({"orgs": {**ORGS, "key": key, "tenant": key, "holds": holds}} if holds else {})
 
 
 def place_hold(swept: Swept, source: str, tenant: str, key: str = "slug") -> None:
@@ -44,46 +45,125 @@ def place_hold(swept: Swept, source: str, tenant: str, key: str = "slug") -> Non
         ("slug", "REFERENCES org", "flag"),
         ("slug", "REFERENCES org", "object"),
         ("slug", "REFERENCES org ON UPDATE CASCADE", "tenant"),
-        ("slug", "REFERENCES org ON UPDATE CASCADE", "flag"),
+        ("id", "REFERENCES org ON UPDATE CASCADE", "flag"),
+        ("slug", "", "tenant"),
     ],
-    ids=["key", "flag", "object", "cascade", "cascade-flag"],
+    ids=["key", "flag", "object", "cascade", "cascade-flag", "no-key"],
 )
+@pytest.mark.parametrize("is_moved", [False, True], ids=["default", "moved"])
 def test_hold_under_a_tenants_new_name_protects_its_archive(
-    swept: Swept, key: str, reference: str, source: str
+    swept: Swept, key: str, reference: str, source: str, is_moved: bool
 ) -> None:
     create(swept, key, reference)
-    with swept.app(**policies(source, key)) as app:
+    with swept.app(**policies(source, key, ARCHIVED if is_moved else UNDECIDED)) as app:
         sweep = run_sweep(app)
         swept.do(f"UPDATE org SET {key} = 'acme-inc' WHERE {key} = 'acme'")
-        add_notes(swept, 3, tenant="zenith")
+        if is_moved:
+            app.sweeps.move_tenant("acme", "acme-inc")
         place_hold(swept, source, "acme-inc", key)
-        assert expire(swept, app, sweep) == ["acme"]
-        assert app.sweeps.erase("acme", reason="request").remaining == 1
+        assert expire(swept, app, sweep) == (["acme-inc"] if is_moved else ["acme", "zenith"])
+        assert app.sweeps.erase("acme-inc" if is_moved else "acme", reason="request").remaining == 1
         swept.do("DELETE FROM hold", "DELETE FROM org_hold", "UPDATE org SET held = false")
         assert expire(swept, app, sweep) == []
 
 
 @pytest.mark.parametrize(
-    ("tenant_type", "options", "needs_reference"),
+    ("options", "asks"),
     [
-        ("VARCHAR(40)", {}, [True]),
-        ("VARCHAR(40)", {"holds": {"where": "tenant IN (SELECT slug FROM org)"}}, [True]),
-        ("VARCHAR(40) REFERENCES org", {}, [False]),
-        ("INTEGER", {}, []),
-        ("VARCHAR(40)", {"holds": False}, []),
-        ("VARCHAR(40)", {"archive": None}, []),
+        ({}, True),
+        ({"permanent_tenants": True}, False),
+        ({"permanent_tenants": False}, False),
+        ({"permanent_tenants": False, "holds": {"where": "tenant IN (SELECT tenant FROM hold)"}}, True),
+        ({"archive": None}, False),
     ],
-    ids=["name", "where", "reference", "number", "no-holds", "no-archive"],
+    ids=["undecided", "permanent", "changing", "where", "no-archive"],
 )
-def test_check_reports_archives_that_can_miss_a_rename(
-    swept: Swept, tenant_type: str, options: dict[str, Any], needs_reference: list[bool]
-) -> None:
-    swept.do("CREATE TABLE org (slug TEXT PRIMARY KEY)")
-    swept.make(tenant=tenant_type)
-    policy = {name: value for name, value in (ARCHIVED | options).items() if value is not None}
+def test_check_asks_whether_tenant_keys_are_permanent(swept: Swept, options: dict[str, Any], asks: bool) -> None:
+    swept.make(tenant="INTEGER")
+    policy = {name: value for name, value in (UNDECIDED | options).items() if value is not None}
     with swept.app(notes=policy) as app:
-        findings = [finding for finding in app.sweeps.check("notes") if "note.tenant changes" in finding.what]
-    assert ["note.tenant ->" in finding.hint for finding in findings if finding.is_consequence] == needs_reference
+        assert any("permanent_tenants" in (finding.hint or "") for finding in app.sweeps.check("notes")) == asks
+        assert "permanent_tenants" in app.sweeps.suggest("note", database=swept.url)
+
+
+def test_reports_count_another_tenants_hold_without_naming_that_tenant(swept: Swept) -> None:
+    create(swept)
+    with swept.app(notes=UNDECIDED) as app:
+        sweep = run_sweep(app)
+        place_hold(swept, "tenant", "zenith")
+        assert expire(swept, app, sweep) == ["acme", "zenith"]
+        archive = app.sweeps.show(sweep).archive
+        assert (archive.held, archive.held_by_other_tenants) == (2, 1)
+        assert "permanent_tenants" in " ".join(archive.describe())
+        for report in (app.sweeps.preview_erase("acme"), app.sweeps.erase("acme", reason="request")):
+            assert [(entry.held, entry.held_by_other_tenants) for entry in report.sweeps] == [(1, 1)]
+            assert "zenith" not in repr(report)
+        erasure = app.erase_tenant("acme", reason="closed", wait=0)
+        assert [entry.count for entry in erasure.remaining if "hold" in entry.kind or "held" in entry.kind] == [1]
+        assert "permanent_tenants" in repr(erasure)
+        assert "zenith" not in repr(erasure)
+    with swept.app(notes=ARCHIVED) as app:
+        assert expire(swept, app, sweep) == ["zenith"]
+        assert app.sweeps.show(sweep).archive.held_by_other_tenants == 0
+
+
+def test_hold_on_one_row_keeps_only_that_row(swept: Swept) -> None:
+    create(swept)
+    with swept.app(notes=UNDECIDED) as app:
+        sweep = run_sweep(app)
+        swept.do("INSERT INTO hold (id, tenant, note) VALUES (1, 'other', 1)")
+        assert expire(swept, app, sweep) == ["acme"]
+
+
+def test_hold_on_a_key_that_contains_the_tenant_protects_the_renamed_row(swept: Swept) -> None:
+    create(swept, reference="")
+    swept.do("CREATE UNIQUE INDEX note_key ON note (tenant, id)")
+    holds = {"table": "hold", "object": ["tenant", "note"]}
+    with swept.app(notes={**UNDECIDED, "key": ["tenant", "id"], "holds": holds}) as app:
+        sweep = run_sweep(app)
+        swept.do("INSERT INTO hold (id, tenant, note) VALUES (1, 'acme-inc', 1)")
+        assert "acme" in expire(swept, app, sweep)
+
+
+def test_condition_on_the_tenant_keeps_archives_until_keys_are_declared_permanent(swept: Swept) -> None:
+    create(swept)
+    holds = {"holds": {"where": "EXISTS (SELECT 1 FROM org WHERE slug = note.tenant AND held)"}}
+    swept.do("DROP TABLE org_hold", "DROP TABLE hold")
+    with swept.app(notes=UNDECIDED | holds) as app:
+        sweep = run_sweep(app)
+        assert expire(swept, app, sweep) == ["acme", "zenith"]
+        assert "permanent_tenants" in app.sweeps.erase("acme", reason="request").problems[0]
+    with swept.app(notes=ARCHIVED | holds) as app:
+        assert expire(swept, app, sweep) == []
+
+
+def test_pause_of_any_tenant_stops_expiry_until_it_ends(swept: Swept) -> None:
+    create(swept)
+    with swept.app(notes=UNDECIDED) as app:
+        sweep = run_sweep(app)
+        app.pause(tenant="acme-inc", as_is=True, reason="review")
+        assert expire(swept, app, sweep) == ["acme", "zenith"]
+        assert blocked(app, "erasure_overdue") == [2]
+        assert "acme-inc" not in repr(app.insight.health(tenant="zenith"))
+        app.resume(tenant="acme-inc", reason="checked")
+        assert expire(swept, app, sweep) == []
+
+
+@pytest.mark.parametrize("is_dropped", [False, True], ids=["table", "dropped"])
+@pytest.mark.parametrize(("notes", "remaining"), [(UNDECIDED, ["acme", "zenith"]), (ARCHIVED, ["zenith"])])
+def test_removed_policy_keeps_its_installed_decision(
+    swept: Swept, notes: dict[str, Any], remaining: list[str], is_dropped: bool
+) -> None:
+    create(swept)
+    with swept.app(notes=notes) as app:
+        sweep = run_sweep(app)
+    if is_dropped:
+        swept.do("DROP TABLE note")
+    place_hold(swept, "tenant", "zenith")
+    with swept.app() as app:
+        assert expire(swept, app, sweep) == remaining
+        app.sweeps.move_tenant("zenith", "apex")
+        assert "apex" in expire(swept, app, sweep)
 
 
 def test_hold_under_the_former_name_protects_an_archive_without_a_reference(swept: Swept) -> None:
@@ -95,25 +175,6 @@ def test_hold_under_the_former_name_protects_an_archive_without_a_reference(swep
         assert expire(swept, app, sweep) == ["acme"]
 
 
-def test_declaring_the_reference_protects_what_was_archived_before(swept: Swept) -> None:
-    create(swept, reference="")
-    with swept.app(notes=ARCHIVED) as app:
-        sweep = run_sweep(app)
-    swept.do("UPDATE org SET slug = 'acme-inc' WHERE slug = 'acme'")
-    place_hold(swept, "tenant", "acme-inc")
-    with swept.app(notes={**ARCHIVED, "references": ["note.tenant -> org.slug"]}) as app:
-        assert expire(swept, app, sweep) == ["acme"]
-
-
-def test_every_tenants_holds_apply_if_a_name_with_cascading_updates_is_gone(swept: Swept) -> None:
-    create(swept, reference="REFERENCES org ON UPDATE CASCADE")
-    with swept.app(notes=ARCHIVED) as app:
-        sweep = run_sweep(app)
-        swept.do("DELETE FROM org WHERE slug = 'acme'")
-        place_hold(swept, "tenant", "zenith")
-        assert expire(swept, app, sweep) == ["acme", "zenith"]
-
-
 @pytest.mark.parametrize(
     ("key", "reference", "source"),
     [
@@ -123,7 +184,7 @@ def test_every_tenants_holds_apply_if_a_name_with_cascading_updates_is_gone(swep
     ],
     ids=["no-key", *SOURCES, "id"],
 )
-def test_deleted_tenant_is_erased_despite_the_hold_of_a_tenant_that_was_swept_with_it(
+def test_deleted_tenant_with_a_permanent_key_ignores_other_tenants_holds(
     swept: Swept, key: str, reference: str, source: str
 ) -> None:
     create(swept, key, reference)
@@ -134,19 +195,8 @@ def test_deleted_tenant_is_erased_despite_the_hold_of_a_tenant_that_was_swept_wi
         assert expire(swept, app, sweep) == ["zenith"]
 
 
-@pytest.mark.parametrize("reference", ["", "REFERENCES org ON UPDATE CASCADE"], ids=["no-key", "id"])
-def test_deleted_or_inactive_tenant_without_a_name_ignores_other_tenants_holds(swept: Swept, reference: str) -> None:
-    create(swept, "id", reference)
-    with swept.app(notes=ARCHIVED) as app:
-        sweep = run_sweep(app)
-        swept.do("DELETE FROM org WHERE id = 'acme'")
-        place_hold(swept, "tenant", "other")
-        assert app.sweeps.erase("acme", reason="request").erased == 1
-        assert expire(swept, app, sweep) == []
-
-
 @pytest.mark.parametrize("source", SOURCES)
-def test_tenant_that_still_has_its_name_ignores_other_tenants_holds(swept: Swept, source: str) -> None:
+def test_tenant_with_a_permanent_key_ignores_other_tenants_holds(swept: Swept, source: str) -> None:
     create(swept)
     with swept.app(**policies(source)) as app:
         sweep = run_sweep(app)
@@ -154,7 +204,7 @@ def test_tenant_that_still_has_its_name_ignores_other_tenants_holds(swept: Swept
         assert expire(swept, app, sweep) == []
 
 
-def test_archived_tenant_does_not_count_as_renamed(swept: Swept) -> None:
+def test_archived_tenant_with_a_permanent_key_ignores_other_tenants_holds(swept: Swept) -> None:
     swept.do(
         f"CREATE TABLE org (slug TEXT PRIMARY KEY, at {swept.time} NOT NULL)",
         "INSERT INTO org VALUES ('acme', '2020-01-01'), ('zenith', '2020-01-01')",

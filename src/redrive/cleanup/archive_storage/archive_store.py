@@ -17,13 +17,18 @@ from redrive.cleanup.archive_storage.archive_keys import column_tags
 from redrive.cleanup.database.archive_tables import ARCHIVE, ARCHIVE_PART, ARCHIVE_ROW
 from redrive.cleanup.database.archive_values import Row, dump_row, load_row
 from redrive.cleanup.database.columns import TEXT, expression, quote_table
-from redrive.cleanup.database.tables import ROWS_PER_FETCH, dialect_of, earlier_format_error, sql_text, statement
+from redrive.cleanup.database.tables import (
+    ROWS_PER_FETCH,
+    dialect_of,
+    earlier_format_error,
+    missing_columns,
+    sql_text,
+    statement,
+)
 from redrive.errors import ConfigError
 
 PAGE_BYTES: Final = 8_000_000
 """The size of the rows that are in memory together. A larger row is read alone."""
-SAMPLE_SUFFIX: Final = "/sample"
-"""Added to a batch's ID to name the part that has the keys of some live rows: see ``archives/tenant_samples.py``."""
 _VALUE_OVERHEAD_BYTES: Final = 50
 
 
@@ -94,11 +99,9 @@ class StoredBatch:
         self.parts = [part for part in self.parts if self._entries[part.id]]
         changes |= {"records": len(self.records)} | ({} if self.parts else {"held": 0, "due_at": None})
         self._db.execute(sa.update(ARCHIVE).where(ARCHIVE.c.id == self._archive).values(**changes))
-        if not self.parts and (sample := StoredBatch(self._db, self._archive + SAMPLE_SUFFIX)).parts:
-            sample.discard()
 
     def discard(self) -> None:
-        """Delete the rows of a temporary copy or of a sample, which have no row in ``ARCHIVE``."""
+        """Delete the rows of a temporary copy, which has no row in ``ARCHIVE``."""
         self._db.execute(sa.delete(ARCHIVE_ROW).where(ARCHIVE_ROW.c.part.in_([part.id for part in self.parts])))
         self._db.execute(sa.delete(ARCHIVE_PART).where(ARCHIVE_PART.c.archive == self._archive))
 
@@ -129,6 +132,14 @@ def check_migrated(db: Connection) -> bool:
     """Return whether the archive is installed. Raises :class:`ConfigError` if any of it has an earlier format."""
     is_installed = check_tables(db)
     if is_installed and db.scalar(unmigrated_batch()) is not None:
+        raise earlier_format_error("the archive")
+    return is_installed
+
+
+def check_upgraded(db: Connection) -> bool:
+    """Do the same as :func:`check_migrated`, and also require every column of the batches' own rows."""
+    is_installed = check_migrated(db)
+    if is_installed and missing_columns(db, [ARCHIVE]):
         raise earlier_format_error("the archive")
     return is_installed
 

@@ -10,9 +10,8 @@ import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup.archive_storage import outbox
-from redrive.cleanup.archive_storage.archive_format import Layout, RecordKey, live_columns, lossless_text
+from redrive.cleanup.archive_storage.archive_format import Layout, RecordKey, lossless_text
 from redrive.cleanup.archive_storage.archive_store import (
-    SAMPLE_SUFFIX,
     StoredBatch,
     StoredPart,
     check_tables,
@@ -50,7 +49,6 @@ class Archiver:
     def __init__(self, db: Connection, rows: Rows, sweep: str, tenant: str) -> None:
         """Prepare to copy the rows that one batch deletes. ``rows`` provides the cleanup policy's SQL and schema."""
         self._db, self._graph, self._policy = db, rows.graph, rows.policy
-        self._rows = rows
         self._origin = {"policy": rows.policy.name, "sweep": sweep, "tenant": tenant}
         self.id = secrets.token_hex(16)
         self._originals_id = f"{self.id}/originals"
@@ -101,8 +99,8 @@ class Archiver:
         copy = self._statements.for_single_statement(scope)
         return copy.query, removal[1] | part_parameters(self.id, self._new_part(copy.layout))
 
-    def finish(self, records: int, scope: Scope | None = None) -> None:
-        """Record the batch, after its statements have deleted ``records`` rows of the swept table from ``scope``."""
+    def finish(self, records: int) -> None:
+        """Record the batch, after its statements have deleted ``records`` rows of the swept table."""
         if not records:
             return
         if self._policy.archive_us is None:
@@ -118,12 +116,11 @@ class Archiver:
             originals = StoredBatch(self._db, self._originals_id)
             revert_changes(self._db, self._graph, keys, StoredBatch(self._db, self.id), originals)
             originals.discard()
-        if scope is not None and (sample := self._statements.sample()):
-            self._copy(self.id + SAMPLE_SUFFIX, sample, self._rows.key_parameters(scope, []))
         expires_at = own_time(self._db) + self._policy.archive_us
         jobs = [{"handler": job.handler, "columns": job.columns, "table": job.table} for job in self._plan.jobs] or None
         batch = {"id": self.id, "swept_table": self._graph.root.table, "records": records, "after_delete": jobs}
-        self._db.execute(sa.insert(ARCHIVE), {**batch, **self._origin, "expires_at": expires_at, "due_at": expires_at})
+        batch |= {"expires_at": expires_at, "due_at": expires_at, "linked_tenants": []}
+        self._db.execute(sa.insert(ARCHIVE), batch | self._origin)
 
     def _drop_survivors(self, part: StoredPart, query: sa.Select[Any], parameters: dict[str, Any]) -> bool:
         """Drop the copies of rows that ``query`` still finds because a SQLite trigger ran RAISE(IGNORE), if any.
@@ -179,23 +176,7 @@ def _plan_copies(db: Connection, graph: Graph) -> CopyPlan:
     inherited_tables = {table for table in tables if catalog.parts(table)[1:] and not catalog.is_partitioned(table)}
     reset_keys = {link: row_key_of(catalog, link) for link in dict.fromkeys(graph.nullified)}
     keys = [key for table in graph.deleted_tables if not graph.is_postgres for key in catalog.of(table) if key.enforced]
-    is_indexed = graph.tenant is not None and catalog.has_index(graph.root.table, [graph.tenant.column])
-    changeable, times = changeable_tables(catalog, graph), _sampled_times(db, graph)
-    return CopyPlan(jobs, {}, changeable, inherited_tables, reset_keys, keys, is_indexed, times)
-
-
-def _sampled_times(db: Connection, graph: Graph) -> list[str]:
-    """Return the swept table's dates and timestamps, or none if its key alone tells a row from a later one."""
-    times = [
-        name
-        for name, kind in graph.types[graph.root.table].items()
-        if isinstance(kind, sa.Date | sa.DateTime) or name in graph.policy.age_columns
-    ]
-    key = [column for name, column in live_columns(db, graph.root.table).items() if name in graph.key]
-    # An identity column has no default.
-    has_sequence = any(not column.required and (column.default or "nextval(").startswith("nextval(") for column in key)
-    is_generated = has_sequence or all(column.type == "uuid" or not column.required for column in key)
-    return [] if (graph.is_postgres and is_generated) or set(times).intersection(graph.key) else times
+    return CopyPlan(jobs, {}, changeable_tables(catalog, graph), inherited_tables, reset_keys, keys)
 
 
 def resolve_jobs(catalog: SchemaCatalog, graph: Graph) -> list[AfterDelete]:

@@ -4,7 +4,7 @@ import re
 import shlex
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, NamedTuple
+from typing import Any
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
@@ -15,31 +15,19 @@ from redrive.cleanup.archive_storage.archive_store import StoredPart
 from redrive.cleanup.archives.reuse_lookups import ReusePlanner
 from redrive.cleanup.catalog.archived_references import read_archive
 from redrive.cleanup.catalog.graph import Graph, Node, Owner, OwnerStep, Protection, TableLink, TenantPath
-from redrive.cleanup.catalog.joins import Test
-from redrive.cleanup.catalog.links import column_origins
 from redrive.cleanup.catalog.policy_records import PolicyRecord, blank_policy, check_holds_recorded
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.schema import build_graph, identifies_row
-from redrive.cleanup.catalog.subqueries import can_lock_rows
 from redrive.cleanup.catalog.table_resolution import check_search_path, follow_tables, map_holds
 from redrive.cleanup.checks.check import run_if_permitted
 from redrive.cleanup.checks.hold_advice import undeclared_holds
 from redrive.cleanup.database.archive_tables import ARCHIVE
-from redrive.cleanup.database.columns import TEXT, Types, any_row, table_clause
+from redrive.cleanup.database.columns import TEXT, Types
 from redrive.cleanup.legal_holds.hold_sources import lost_links, refuse_lost_links
-from redrive.cleanup.policies.policy import Holds, RetentionPolicy, RowHold
+from redrive.cleanup.policies.policy import Holds, RetentionPolicy, RowHold, Via
+from redrive.cleanup.policies.scope import PERMANENT_TENANTS_HINT
 from redrive.cleanup.selection.rows import Rows
 from redrive.errors import ConfigError
-
-
-class RenameTest(NamedTuple):
-    """Detects that a batch's tenant may have another name by now. A deleted tenant looks the same."""
-
-    is_gone: Test
-    columns: set[tuple[str, str]]
-    """The tables and columns that contain the name."""
-    is_expected: bool
-    """Whether the schema provides for renames, so that the tenant may also have been given another tenant's name."""
 
 
 @dataclass(frozen=True)
@@ -56,9 +44,8 @@ class ArchiveGraph:
     """The key of each of the batch's tables that still exists."""
     planners: dict[str, ReusePlanner]
     """A planner for each of those tables."""
-    rename_test: RenameTest | None = None
-    can_lock_rows: bool = False
-    """Whether the role may lock rows of the swept table, which a sweep does not always need."""
+    declared: RetentionPolicy
+    """The policy as it is configured, or else as it was last installed."""
 
 
 def resolve_archive(
@@ -147,8 +134,7 @@ def _resolve_live(
         archives={table: read_archive(catalog, table) for table in tables},
         keys={node.table: catalog.primary_key(node.table) for node in graph.nodes[1:]} | {graph.root.table: graph.key},
         planners={node.table: ReusePlanner.read(catalog, graph, node.table) for node in graph.nodes},
-        rename_test=build_rename_test(catalog, rows),
-        can_lock_rows=graph.is_postgres and can_lock_rows(catalog.db, graph, [(graph.root.table, graph.key[0])]),
+        declared=policy,
     )
     for record in own_records if dropped else ():
         resolved = _combined(resolved, _DroppedTables(catalog, record).resolve(parts, only=dropped))
@@ -166,29 +152,6 @@ def _refuse_undeclared_holds(catalog: SchemaCatalog, graph: Graph, records: Sequ
     for stops, message, hint in run_if_permitted(undeclared_holds, catalog, rows):
         if stops:
             raise ConfigError(message, param="not_holds", hint=hint)
-
-
-def build_rename_test(catalog: SchemaCatalog, rows: Rows) -> RenameTest | None:
-    """Look for a tenant's name in the table of tenants.
-
-    Only a text key other than ``id`` counts as a name. Otherwise a missing tenant has been deleted or is inactive, and
-    other tenants' holds must not keep its records.
-    """
-    path, tenant = rows.graph.tenant, rows.conditions.tenant
-    if path is None:
-        return None
-    own_table = path.links[-1].parent if path.links else rows.graph.root.table
-    columns = column_origins(catalog, (), own_table, path.column)
-    tests, cascades = [], False
-    for table, name in columns:
-        is_readable = not catalog.is_postgres or catalog.can_read_all_columns(table)
-        references = [key for key in catalog.to(table) if key.referred == (name,)]
-        if references and name != "id" and is_readable and isinstance(catalog.columns(table)[name], sa.String):
-            tenants = table_clause(table, catalog.columns(table))
-            is_archived = read_archive(catalog, table).any_row(tenants, {name: tenant})
-            tests.append(~(any_row(tenants, tenants.c[name] == tenant) | is_archived))
-            cascades |= any(key.cascades_updates for key in references)
-    return RenameTest(sa.or_(*tests), columns, cascades) if tests else None
 
 
 def _combined(live: ArchiveGraph, recorded: ArchiveGraph) -> ArchiveGraph:
@@ -285,6 +248,7 @@ class _DroppedTables:
             archives={table: read_archive(self._catalog, table) for table in owners},
             keys={},
             planners={},
+            declared=self._record.policy,
         )
 
     def _nodes(self, layout: Layout) -> Iterator[Node]:
@@ -365,6 +329,24 @@ def reference_columns(graph: Graph, node: Node) -> list[str]:
     names.update(*(link.columns for link in links), *(link.referred for link in node.incoming))
     conditions = [*(holds.where for holds in row_holds), *(link.where for link in links)]
     return [name for name in graph.types[node.table] if name in names or mentions_column(conditions, name)]
+
+
+def tenant_column_name(policy: RetentionPolicy) -> str | None:
+    """Return the name of the column that has a policy's tenant, in the swept table or at the end of ``via``."""
+    return policy.tenant.column if isinstance(policy.tenant, Via) else policy.tenant
+
+
+def check_any_tenant_holds(policy: RetentionPolicy, nodes: Iterable[Node]) -> None:
+    """Raise :class:`ConfigError` if a hold's ``where`` needs to know which tenant an archived row has now."""
+    column = tenant_column_name(policy)
+    for node in nodes:
+        conditions = (source.holds.where for source in node.protections if isinstance(source.holds, RowHold))
+        if column and mentions_column(conditions, column):
+            raise ConfigError(
+                f"a hold's where condition reads {node.table}.{column}, which may be outdated in archived rows",
+                param="permanent_tenants",
+                hint=f"expired archives stay until you decide: {PERMANENT_TENANTS_HINT}",
+            )
 
 
 def mentions_column(conditions: Iterable[str | None], column: str) -> bool:

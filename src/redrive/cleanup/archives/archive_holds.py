@@ -17,10 +17,11 @@ BatchOpener = Callable[[Connection, sa.Row[Any]], ExpiringBatch | None]
 
 def find_held(
     db: Connection, first: ExpiringBatch, open_batch: BatchOpener, *, lock: bool
-) -> tuple[set[RecordKey], list[ExpiringBatch]]:
-    """Return a batch's held records, and all the batches through which their owners were followed."""
+) -> tuple[set[RecordKey], set[RecordKey]]:
+    """Return a batch's held records, and those among them that only other tenants' holds keep."""
     batches: dict[str, ExpiringBatch | None] = {first.header.id: first}
     held: set[tuple[str, RecordKey]] = set()
+    held_by_any_tenant: set[tuple[str, RecordKey]] = set()
     heirs = defaultdict[tuple[str, RecordKey], set[tuple[str, RecordKey]]](set)
     pending = [first]
     for batch in pending:
@@ -40,7 +41,12 @@ def find_held(
                     owner_record = owner_batch.stored.record_of(owner.part, owner.number)
                     heirs[owner.batch.id, owner_record].add((batch.header.id, record))
         held |= {(batch.header.id, record) for record in batch.held_records()}
-    return {record for batch_id, record in reachable(held, heirs) if batch_id == first.header.id}, pending
+        held_by_any_tenant |= {(batch.header.id, record) for record in batch.held_by_any_tenant()}
+    by_own_tenant, by_any_tenant = (
+        {record for batch_id, record in reachable(start, heirs) if batch_id == first.header.id}
+        for start in (held, held_by_any_tenant)
+    )
+    return by_own_tenant | by_any_tenant, by_any_tenant - by_own_tenant
 
 
 def reachable[Vertex](start: Iterable[Vertex], edges: Mapping[Vertex, set[Vertex]]) -> set[Vertex]:

@@ -10,12 +10,14 @@ from sqlalchemy import ColumnElement, Connection
 from redrive.cleanup.archive_storage.archive_format import Layout, RecordKey
 from redrive.cleanup.archive_storage.archive_store import (
     StoredBatch,
-    check_migrated,
+    check_upgraded,
     paginate_rows,
     read_entries,
     read_rows,
 )
 from redrive.cleanup.database.archive_tables import ARCHIVE, ARCHIVE_PART, OUTBOX, are_installed
+from redrive.cleanup.database.tables import missing_columns
+from redrive.cleanup.policies.scope import PERMANENT_TENANTS_HINT
 from redrive.cleanup.selection.rows import key_text, row_key
 from redrive.cleanup.selection.target import SweptDatabase, translate_errors
 from redrive.errors import Conflict, NotFound
@@ -42,6 +44,8 @@ class ArchiveView(Record):
     """When records were last erased."""
     pending_jobs: int = 0
     """``after_delete`` jobs that are in the outbox and not yet on the ledger."""
+    held_by_other_tenants: int = 0
+    """Held records that only other tenants' holds keep, because the policy does not set ``permanent_tenants``."""
 
     def describe(self) -> list[str]:
         """Return the lines that state when the sweep's data is finally erased."""
@@ -52,6 +56,9 @@ class ArchiveView(Record):
             lines.append(f"archived records: {self.records - self.held:,}, to be finally erased {period}")
         if self.held:
             lines.append(f"archived records kept by legal holds: {self.held:,}, to be finally erased on release")
+        if self.held_by_other_tenants:
+            lines.append(f"of those, kept by another tenant's hold: {self.held_by_other_tenants:,}")
+            lines.append(PERMANENT_TENANTS_HINT)
         if self.erased_at is not None:
             lines.append(f"finally erased records: {self.erased:,}, the last at {_format_minute(self.erased_at)}")
         if self.restored:
@@ -81,13 +88,19 @@ def summary(db: Connection, sweep: str, tenants: Collection[str] | None = None) 
     jobs = int(db.scalar(sa.select(sa.func.sum(OUTBOX.c.jobs)).where(OUTBOX.c.sweep == sweep)) or 0)
     if totals[0] is None:
         return ArchiveView(pending_jobs=jobs) if jobs else None
-    return replace(ArchiveView(*totals), pending_jobs=jobs)
+    view = replace(ArchiveView(*totals), pending_jobs=jobs)
+    if not view.held or missing_columns(db, [ARCHIVE]):
+        return view
+    # A restore or an extension lowers only ``held``.
+    by_others = sa.case((batch.held_by_other_tenants > batch.held, batch.held), else_=batch.held_by_other_tenants)
+    count = db.scalar(sa.select(sa.func.sum(by_others)).where(*batch_conditions(sweep, tenants)))
+    return replace(view, held_by_other_tenants=int(count or 0))
 
 
 def require_archive(db: Connection, sweep: str, tenants: Collection[str] | None) -> None:
     """Raise an error if a sweep never archived any rows of the tenants, or if they have all been erased."""
     has_records = sa.exists().where(*batch_conditions(sweep, tenants), ARCHIVE.c.records + ARCHIVE.c.restored > 0)
-    if check_migrated(db) and db.scalar(sa.select(has_records)):
+    if check_upgraded(db) and db.scalar(sa.select(has_records)):
         return
     sweep_totals = summary(db, sweep)
     if sweep_totals is None or not sweep_totals.records + sweep_totals.restored + sweep_totals.erased:
@@ -97,7 +110,8 @@ def require_archive(db: Connection, sweep: str, tenants: Collection[str] | None)
     if tenant_totals.erased_at is not None:
         raise Conflict(f"the archive of {sweep} was erased at {format_iso(tenant_totals.erased_at)}", param="sweep")
     message = f"{sweep} has archived no rows of tenant {', '.join(sorted(tenants or ()))}"
-    raise NotFound(message, param="tenant", hint=f"to list its tenants, run: redrive sweep report {sweep}")
+    hint = f"use the new key of a moved tenant; to list the sweep's tenants, run: redrive sweep report {sweep}"
+    raise NotFound(message, param="tenant", hint=hint)
 
 
 def layouts(db: Connection, sweep: str, tenants: Collection[str] | None) -> list[Layout]:

@@ -1,7 +1,7 @@
 """Build the statements with which a batch copies the rows that it deletes."""
 
 from collections.abc import Iterator, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection
@@ -26,10 +26,6 @@ from redrive.cleanup.selection.locks import lock_query
 from redrive.cleanup.selection.rows import Asked, Rows, scope_shape
 from redrive.errors import ConfigError
 
-_SAMPLE_ROWS_PER_END: Final = 5
-_UNINDEXED_ROWS: Final = 10_000
-"""The rows that are searched for a sample if no index begins with the tenant column."""
-
 
 class CopyPlan(NamedTuple):
     """The facts about a schema that all batches of a policy share."""
@@ -42,9 +38,6 @@ class CopyPlan(NamedTuple):
     """For each reference whose reset is archived, the columns that identify the referring row."""
     sqlite_keys: Sequence[ForeignKey] = ()
     """The foreign keys of the archived tables, which the application may have violated."""
-    has_tenant_index: bool = False
-    sampled_times: Sequence[str] = ()
-    """The columns that tell a sampled row from a new one that has reused its key."""
 
 
 class RowCopy(NamedTuple):
@@ -88,14 +81,13 @@ class CopyStatements:
         self._deletions: dict[sa.Delete, CopyingDeletion] = {}
         self._single_statements: dict[tuple[bool, ...], RowCopy] = {}
         self._originals: list[RowCopy] = []
-        self._sample: RowCopy | None = None
 
     def refresh_columns(self, db: Connection) -> None:
         """Read the tables' columns, and discard the statements if any has changed."""
         column_types = live_column_types(db, self._tables)
         if column_types != self._column_types:
             self._column_types = column_types
-            self._deletions, self._single_statements, self._originals, self._sample = {}, {}, [], None
+            self._deletions, self._single_statements, self._originals = {}, {}, []
 
     def copies(self, node: Node) -> bool:
         """Return whether the archive or an ``after_delete`` job needs the rows that are deleted from a node's table."""
@@ -130,36 +122,12 @@ class CopyStatements:
             ]
         return self._originals
 
-    def sample(self) -> RowCopy | None:
-        """Return the copy that identifies a few of the tenant's rows. With ``via``, their parents serve instead.
-
-        It reads both ends of the tenant's index entries, where its newest rows usually are. Unlike a sort by age, this
-        is quick with any index that can list the tenants.
-        """
-        graph, tenant = self._graph, self._rows.conditions.tenant
-        if self._sample is None and self._is_archiving and graph.tenant and not graph.tenant.links:
-            key, live = list(graph.key), self._column_types[graph.root.table]
-            names = list(dict.fromkeys([*key, *(name for name in self.plan.sampled_times if name in live)]))
-            table: sa.FromClause = graph.table(graph.root.table, dict.fromkeys([*names, graph.tenant.column]))
-            if not self.plan.has_tenant_index:
-                table = sa.select(table).limit(_UNINDEXED_ROWS).subquery()
-            column = table.c[graph.tenant.column]
-            is_own = (column == tenant).label("1is_own")
-            entries = sa.select(*table.c[tuple(names)], is_own).limit(_SAMPLE_ROWS_PER_END)
-            first = entries.where(column >= tenant).order_by(column).subquery()
-            last = entries.where(column <= tenant).order_by(column.desc()).subquery()
-            ends = sa.union(sa.select(first), sa.select(last)).subquery()
-            self._sample = self._select(graph.root, ends, ends.c[is_own.name], self._layout(graph.root, names, key))
-        return self._sample
-
     def executions(self, node: Node, deletion: Any, parameters: dict[str, Any]) -> Iterator[Asked]:
         """Yield the statements that deleting a node's rows runs, each with parameters of the right names."""
         statements = self.for_deletion(node, deletion)
         copies = [*statements.resets, statements.rows]
         if node is next(iter(self._graph.deletion_order), self._graph.root):
             copies += self.originals()
-        if node is self._graph.root and (sample := self.sample()):
-            copies.append(sample)
         for copy in copies:
             part = part_parameters("", StoredPart(0, 0, copy.layout)) if self._graph.is_postgres else {}
             yield copy.query, parameters | part

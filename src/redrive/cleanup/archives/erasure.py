@@ -1,7 +1,6 @@
 """Erase archived records, unless a legal hold protects them or another archived record refers to them.
 
-As in a batch, safety depends on the order of statements: acquire the guard, evaluate the holds, erase, and confirm
-that no tenant was renamed meanwhile.
+As in a batch, safety depends on the order of statements: acquire the guard, evaluate the holds, and erase.
 """
 
 import time
@@ -18,7 +17,6 @@ from redrive.cleanup.archives.archive_graphs import ArchiveGraph, resolve_archiv
 from redrive.cleanup.archives.archive_holds import find_held, reachable
 from redrive.cleanup.archives.expiring_batch import ExpiringBatch
 from redrive.cleanup.archives.known_policies import KnownPolicies
-from redrive.cleanup.archives.tenant_samples import remove_from_samples
 from redrive.cleanup.database.tables import own_time
 from redrive.cleanup.policies.policy import AfterDelete
 from redrive.cleanup.selection.target import SCHEMA_CACHE_TTL_S, SweptDatabase
@@ -29,6 +27,8 @@ class ErasedRecords(NamedTuple):
 
     erased: set[RecordKey]
     held: set[RecordKey]
+    held_by_other_tenants: set[RecordKey]
+    """The held records that only other tenants' holds keep."""
     needed: set[RecordKey]
     """The records that stay because another archived record refers to them."""
     jobs: Sequence[outbox.OutboxEntry] = ()
@@ -58,16 +58,16 @@ class Eraser:
         """Erase the unprotected ``records`` (default: all) of a batch, and add their ``after_delete`` jobs.
 
         ``header`` is the batch's row in ``ARCHIVE``, which the caller has locked. ``changes`` are applied to it.
-        Records also stay if they have moved to a tenant for which ``is_paused`` returns true.
+        Records also stay if ``is_paused`` returns true for a current or former key of their tenant.
         """
         if (batch := self._open(db, header)) is None:
-            return ErasedRecords(set(), set(), set())
+            return ErasedRecords(set(), set(), set(), set())
         all_records = set(batch.stored.records)
         selected = all_records if records is None else all_records.intersection(records)
-        held, examined = find_held(db, batch, self._open, lock=True)
+        held, held_by_others = find_held(db, batch, self._open, lock=True)
         if is_paused:
             selected = selected.difference(
-                *(moved for tenant, moved in batch.moved_records().items() if is_paused(str(tenant)))
+                *(paused for tenant, paused in batch.records_by_tenant().items() if is_paused(tenant))
             )
         remaining = held | (all_records - selected) | batch.needed_by_earlier_batches()
         if remaining:
@@ -78,17 +78,15 @@ class Eraser:
         ]
         if erased:
             changes |= {"erased": header.erased + len(erased), "erased_at": own_time(db)}
-        batch.stored.remove(erased, held=len(held | (selected - erased)), **changes)
-        if erased and records is not None:
-            remove_from_samples(db, header, erased)
-        for examined_batch in examined if erased else ():
-            examined_batch.confirm_names()
-        return ErasedRecords(erased, selected & held, selected - erased - held, jobs)
+        batch.stored.remove(
+            erased, held=len(held | (selected - erased)), held_by_other_tenants=len(held_by_others), **changes
+        )
+        return ErasedRecords(erased, selected & held, selected & held_by_others, selected - erased - held, jobs)
 
-    def held_records(self, db: Connection, header: sa.Row[Any]) -> set[RecordKey]:
-        """Return a batch's held records, without locking or changing anything."""
+    def held_records(self, db: Connection, header: sa.Row[Any]) -> tuple[set[RecordKey], set[RecordKey]]:
+        """Return the result of :func:`find_held` for a batch, without locking or changing anything."""
         batch = self._open(db, header)
-        return set() if batch is None else find_held(db, batch, self._open, lock=False)[0]
+        return (set(), set()) if batch is None else find_held(db, batch, self._open, lock=False)
 
     def _open(self, db: Connection, header: sa.Row[Any]) -> ExpiringBatch | None:
         """Open a batch, or return None if it is empty."""

@@ -18,9 +18,14 @@ from redrive.cleanup.archive_storage.archive_index import ArchiveIndex, RowLocat
 from redrive.cleanup.archive_storage.archive_relation import PART_ID, layout_types, part_relation
 from redrive.cleanup.archive_storage.archive_store import StoredBatch, StoredPart, read_entries
 from redrive.cleanup.archive_storage.outbox import ReuseLookup
-from redrive.cleanup.archives.archive_graphs import ArchiveGraph, mentions_column, reference_columns
+from redrive.cleanup.archives.archive_graphs import (
+    ArchiveGraph,
+    check_any_tenant_holds,
+    mentions_column,
+    reference_columns,
+    tenant_column_name,
+)
 from redrive.cleanup.archives.tenant_kinds import fits_type
-from redrive.cleanup.archives.tenant_samples import TenantSamples
 from redrive.cleanup.catalog.archived_references import has_archived_referrer, read_archive
 from redrive.cleanup.catalog.graph import Node, Protection
 from redrive.cleanup.catalog.joins import Test, join_condition
@@ -29,10 +34,9 @@ from redrive.cleanup.database.archive_tables import ARCHIVE, ARCHIVE_PART
 from redrive.cleanup.database.columns import any_row, evaluate_on_row, is_blank, read, split_name
 from redrive.cleanup.database.guard import NarrowedGuard, hold_version, share_guard, widen_guard, widened
 from redrive.cleanup.database.identifiers import referred_keys
-from redrive.cleanup.database.tables import PARTITION, ROWS_PER_FETCH
-from redrive.cleanup.legal_holds.conditions import Conditions
+from redrive.cleanup.database.tables import ROWS_PER_FETCH
 from redrive.cleanup.policies.policy import AfterDelete, Holds, RowHold
-from redrive.cleanup.policies.scope import NO_TENANT, Scope, Value
+from redrive.cleanup.policies.scope import NO_TENANT, Scope
 from redrive.cleanup.selection.locks import acquire_locks
 from redrive.cleanup.selection.rows import Rows
 from redrive.errors import ConfigError
@@ -59,23 +63,23 @@ class ExpiringBatch:
     def __init__(self, db: Connection, header: sa.Row[Any], stored: StoredBatch, resolved: ArchiveGraph) -> None:
         self._db, self.header, self.stored, self._resolved = db, header, stored, resolved
         self._graph, self._conditions = resolved.rows.graph, resolved.rows.conditions
-        self._parameters = resolved.rows.parameters(Scope(header.tenant, 0))
-        self._samples = TenantSamples(db, resolved, header)
-        tenant, rename = self._conditions.tenant, resolved.rename_test
-        is_unknown = header.tenant == NO_TENANT or not (isinstance(tenant.type, sa.String) or self._converts(tenant))
-        self._renamed_columns: set[tuple[str, str]] = set()
-        if rename and not is_unknown and db.scalar(sa.select(rename.is_gone), self._parameters):
-            self._renamed_columns, is_unknown = rename.columns, rename.is_expected
-            swept_tenants = sa.select(PARTITION.c.tenant).where(PARTITION.c.sweep == header.sweep)
-            self._conditions = Conditions(replace(self._graph, distinct_tenants=swept_tenants))
-        if is_unknown:
-            self._parameters["1tenant"] = None  # the tenant or its new ID is unknown, so every tenant's holds apply
+        self._parameters = self._parameters_for(header.tenant)
+        self._linked_tenants: list[str] = header.linked_tenants or []
+        is_tenant_certain = resolved.declared.permanent_tenants and header.linked_tenants is not None
+        self._has_any_tenant = self._graph.tenant is not None and not is_tenant_certain
+        """Whether the rows may belong to any tenant by now, so that every tenant's holds apply."""
         self._relations = [
             self._relation(part, node, renames)
             for part, nodes in zip(stored.parts, resolved.nodes, strict=True)
             for node in nodes
             for renames in self._possible_renames(part, node)
         ]
+
+    def _parameters_for(self, tenant: str) -> dict[str, Any]:
+        """Return the parameters that evaluate one tenant's holds, or every tenant's if its key is unusable."""
+        parameters, value = self._resolved.rows.parameters(Scope(tenant, 0)), self._conditions.tenant
+        is_usable = tenant != NO_TENANT and (isinstance(value.type, sa.String) or self._converts(value, parameters))
+        return parameters if is_usable else parameters | {"1tenant": None}
 
     def _possible_renames(self, part: StoredPart, node: Node) -> Iterator[dict[str, str]]:
         """Yield each way in which the relevant columns may have been renamed. A record stays if any protects it."""
@@ -109,22 +113,21 @@ class ExpiringBatch:
             if is_enum or (name in live and live[name].type != archived_types[archived_name]):
                 yield name
 
-    def _converts(self, value: ColumnElement[Any]) -> bool:
+    def _converts(self, value: ColumnElement[Any], parameters: dict[str, Any] | None = None) -> bool:
         """Return whether the casts in an expression succeed for all its rows. SQLite accepts every value."""
         if not self._graph.is_postgres:
             return True
         try:
             with self._db.begin_nested():
-                self._db.execute(sa.select(sa.func.count(value)), self._parameters)
+                self._db.execute(sa.select(sa.func.count(value)), parameters or self._parameters)
         except sa.exc.DBAPIError as exc:
             if not (getattr(exc.orig, "sqlstate", None) or "").startswith(_CONVERSION_ERRORS):
                 raise
             return False
         return True
 
-    def _records(self, relation: _Relation, test: Test, tenant: Value | None = None) -> set[RecordKey]:
-        """Return the records of the rows that satisfy ``test``, optionally as if ``tenant`` had the batch."""
-        parameters = self._parameters if tenant is None else self._resolved.rows.parameters(Scope(tenant, 0))
+    def _records(self, relation: _Relation, test: Test, parameters: dict[str, Any]) -> set[RecordKey]:
+        """Return the records of the rows that satisfy ``test``."""
         query = sa.select(relation.rows.c[ROW_NUMBER]).where(test).execution_options(yield_per=ROWS_PER_FETCH)
         return {self.stored.record_of(relation.part, number) for number in self._db.scalars(query, parameters)}
 
@@ -144,30 +147,33 @@ class ExpiringBatch:
         guards = self._resolved.guards
         return list(dict.fromkeys(map(widened, guards))) if self._graph.is_postgres else guards
 
-    def moved_records(self) -> dict[Value, set[RecordKey]]:
-        """Return the records whose tenant has another name, or whose ``via`` leads to another tenant, by that name."""
-        moved = defaultdict(set, {name: set(self.stored.records) for name in self._samples.later_names})
+    def records_by_tenant(self) -> dict[str, set[RecordKey]]:
+        """Return the records under each key of their tenant, and under each tenant that their ``via`` leads to."""
+        by_tenant = defaultdict(
+            set, {key: set(self.stored.records) for key in (self.header.tenant, *self._linked_tenants)}
+        )
         path = self._graph.tenant
         for relation in self._relations if path and path.links else ():
             if relation.node is self._graph.root:
                 query = sa.select(relation.rows.c[ROW_NUMBER], read(self._conditions.tenant_of(relation.rows, path)))
                 for number, tenant in self._db.execute(query, self._parameters):
-                    if tenant is not None and str(tenant) != self.header.tenant:
-                        moved[str(tenant)].add(self.stored.record_of(relation.part, number))
-        return moved
+                    if tenant is not None:
+                        by_tenant[str(tenant)].add(self.stored.record_of(relation.part, number))
+        return by_tenant
 
     def lock_holds(self) -> None:
         """Wait for uncommitted holds on the batch's rows and on their live owners, and block new ones until commit."""
-        names = [self.header.tenant, *sorted(map(str, self._samples.later_names))]
-        for tenant in names:
+        keys = [self.header.tenant, *self._linked_tenants]
+        for tenant in keys:
             share_guard(self._db, self.header.sweep, tenant)
-        if any(isinstance(guard, NarrowedGuard) for guard in self._guards):
-            widen_guard(self._db)
-        for relation in self._relations if self._graph.is_postgres else ():
-            self._lock_owners(relation, self._parameters)
-            for name in self._samples.later_names:
-                self._lock_owners(self._with_tenant_parameter(relation), self._resolved.rows.parameters(Scope(name, 0)))
-        for tenant in sorted(set(map(str, self.moved_records())).difference(names)):
+        if self._graph.is_postgres:
+            if any(self._has_any_tenant or isinstance(guard, NarrowedGuard) for guard in self._guards):
+                widen_guard(self._db)
+            for relation in self._relations:
+                self._lock_owners(relation, self._parameters)
+                for tenant in keys if self._linked_tenants else ():
+                    self._lock_owners(self._with_tenant_parameter(relation), self._parameters_for(tenant))
+        for tenant in sorted(self.records_by_tenant().keys() - keys):
             share_guard(self._db, self.header.sweep, tenant)
 
     def _lock_owners(self, relation: _Relation, parameters: dict[str, Any]) -> None:
@@ -175,23 +181,38 @@ class ExpiringBatch:
             for lock in self._resolved.rows.row_locks.for_ancestors(relation.node, relation.rows, sa.true()):
                 acquire_locks(self._db, lock, parameters)
 
-    def confirm_names(self) -> None:
-        """Raise :class:`Conflict` if holds under a name that the tenant has just been given may have been missed."""
-        if any(relation.node.can_be_held for relation in self._relations):
-            self._samples.confirm_names()
-
     def held_records(self) -> set[RecordKey]:
-        """Return the records with a row that is held, directly or through a live owner."""
+        """Return the records with a row that its own tenant's holds protect, directly or through a live owner."""
         for guard in self._guards:
             hold_version(self._db, guard, self.header.tenant)  # raises an error if the guard is not installed
-        held, moved = set[RecordKey](), self.moved_records()
+        held, by_tenant = set[RecordKey](), self.records_by_tenant()
         for relation in self._relations:
             self._check_conditions(relation)
-            held.update(*(self._records(relation, test) for test in self._hold_tests(relation)))
-            renamed = self._with_tenant_parameter(relation) if self._samples.later_names else relation
-            for test in self._hold_tests(renamed) if moved else ():
-                held.update(*(records & self._records(renamed, test, tenant) for tenant, records in moved.items()))
+            held.update(*(self._records(relation, test, self._parameters) for test in self._hold_tests(relation)))
+            moved = self._with_tenant_parameter(relation) if self._linked_tenants else relation
+            for tenant, records in by_tenant.items() if len(by_tenant) > 1 else ():
+                parameters = self._parameters_for(tenant)
+                held.update(*(records & self._records(moved, test, parameters) for test in self._hold_tests(moved)))
         return held
+
+    def held_by_any_tenant(self) -> set[RecordKey]:
+        """Return the records that would be held if they had moved to another tenant, unless the policy excludes it."""
+        held, parameters = set[RecordKey](), self._parameters | {"1tenant": None}
+        for relation in self._relations if self._has_any_tenant else ():
+            check_any_tenant_holds(self._resolved.declared, [relation.node])
+            held.update(*(self._records(relation, test, parameters) for test in self._any_tenant_tests(relation)))
+        return held
+
+    def _any_tenant_tests(self, relation: _Relation) -> Iterator[Test]:
+        """Yield the hold tests for rows of an unknown tenant. The tenant parameter must be NULL."""
+        node, column = relation.node, tenant_column_name(self._resolved.declared)
+        protections = [replace(protection, tenant=None) for protection in node.protections]
+        unknown = relation.unreadable | {str(column)}
+        yield from self._hold_tests(relation._replace(node=replace(node, protections=protections), unreadable=unknown))
+        for owner in filter(self._graph.is_whole_tenant, node.owners):
+            rows = self._graph.table(owner.table).alias()
+            flags = (protection for protection in owner.protections if isinstance(protection.holds, RowHold))
+            yield from (any_row(rows, self._conditions.is_held(owner, flag, rows)) for flag in flags)
 
     def _hold_tests(self, relation: _Relation) -> Iterator[Test]:
         columns, archived = set(relation.rows.c.keys()), set(relation.part.layout.columns)
@@ -206,7 +227,9 @@ class ExpiringBatch:
         """Return the rows as if their tenant column had been updated, which flags and ``where`` holds may read."""
         tenant, columns = self._conditions.tenant_column(), dict[str, Any](relation.rows.c.items())
         if tenant.name in columns and type(columns[tenant.name].type) is type(tenant.type):
-            columns[tenant.name] = self._conditions.tenant.label(tenant.name)
+            value = self._conditions.tenant  # on SQLite it is text, which equals no number
+            value = sa.cast(value, tenant.type) if isinstance(tenant.type, sa.Integer) else value
+            columns[tenant.name] = value.label(tenant.name)
         return relation._replace(rows=sa.select(*columns.values()).subquery(_alias_name(relation.node)))
 
     def _check_conditions(self, relation: _Relation) -> None:
@@ -241,13 +264,12 @@ class ExpiringBatch:
                     yield conditions.is_held(owner, Protection(source, (), protection.unit, None), rows)
 
     def _lost_owner_tests(self, relation: _Relation) -> Iterator[Test]:
-        """Yield tests for the holds that may have reached a row through a parent which was deleted or renamed."""
+        """Yield tests for the holds that may have reached a row through a parent which was deleted."""
         graph, row = self._graph, relation.rows
         for owner in relation.node.owners if relation.part.layout.deleted else ():
             for link in owner.path[0].links:
                 # A deleted parent's flag ends with it, and holds on its key are matched by the reference itself.
-                may_be_renamed = any((link.parent, name) in self._renamed_columns for name in link.referred)
-                is_parent = len(owner.path) == 1 and not (owner.path[0].recursive or may_be_renamed)
+                is_parent = len(owner.path) == 1 and not owner.path[0].recursive
                 holds = [
                     self._conditions.any_owner_held(owner, source)
                     for source in owner.protections
@@ -291,7 +313,9 @@ class ExpiringBatch:
             for link in relation.node.incoming:
                 archive = self._resolved.archives[link.table]
                 needed |= self._records(
-                    relation, has_archived_referrer(self._graph, archive, link, relation.rows, is_earlier)
+                    relation,
+                    has_archived_referrer(self._graph, archive, link, relation.rows, is_earlier),
+                    self._parameters,
                 )
         return needed
 

@@ -9,6 +9,7 @@ from typing import Any, Final
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
+from redrive.cleanup.archive_storage.archive_store import check_upgraded
 from redrive.cleanup.archives.archive_report import batch_conditions
 from redrive.cleanup.archives.claims import claim, next_due
 from redrive.cleanup.archives.erasure import Eraser
@@ -18,7 +19,6 @@ from redrive.cleanup.database.tables import own_time
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.selection.target import SweptDatabase
 from redrive.domain.units import HOUR
-from redrive.errors import Conflict
 
 RECHECK_US: Final = HOUR
 """The interval at which held records are examined again."""
@@ -46,11 +46,7 @@ class ArchiveExpiry:
             for _ in range(BATCHES_PER_TURN):
                 if stop.is_set() or (batch := self._claim()) is None:
                     break
-                erased.setdefault(batch.sweep, 0)
-                try:
-                    erased[batch.sweep] += self._erase(batch.id)
-                except Conflict as exc:  # the batch is due again when its claim ends, and other tenants need not wait
-                    _log.info("%s: postponed the expiry of a batch: %s", batch.sweep, exc.message)
+                erased[batch.sweep] += self._erase(batch.id)
         finally:
             for sweep, count in (+erased).items():
                 _log.info("%s: permanently erased %d archived records whose undo period had ended", sweep, count)
@@ -64,8 +60,9 @@ class ArchiveExpiry:
             with self._target.read_transaction() as db:
                 if db.scalar(next_due(db, ARCHIVE, policies, is_unpaused)) is None:
                     return None
+                check_upgraded(db)
             self._pauses = pauses = self._read_pauses()
-            if pauses.of_policy:
+            if pauses.covers_all:
                 return None
             # The claim commits separately, so that a batch that keeps failing does not stay first in line.
             with self._target.write_transaction() as db, db.begin_nested() as savepoint:

@@ -20,10 +20,25 @@ class ExpiryPauses(NamedTuple):
     of_policy: str | None
     """A paused scope or schedule that covers the whole policy, in words."""
     tenants: frozenset[str]
+    has_permanent_tenants: bool = True
+    """If not, the rows may have moved to any of the paused ``tenants``."""
+
+    @property
+    def covers_all(self) -> bool:
+        """Whether none of the policy's archives may expire."""
+        return bool(self.of_policy or (self.tenants and not self.has_permanent_tenants))
 
     def covers(self, tenant: str) -> bool:
         """Return whether expiry is paused for a tenant, as the swept database writes it."""
-        return bool(self.of_policy) or not self.tenants.isdisjoint([ledger_tenant(tenant), *uuid_notations(tenant)])
+        return self.describe(tenant) is not None
+
+    def describe(self, tenant: str) -> str | None:
+        """Return the pause that covers a tenant in words, which name no other tenant."""
+        if self.of_policy:
+            return self.of_policy
+        if not self.tenants.isdisjoint([ledger_tenant(tenant), *uuid_notations(tenant)]):
+            return "their tenant"
+        return "another tenant of a policy without permanent_tenants" if self.covers_all else None
 
 
 def read_expiry_pauses(tx: Tx, now: int, policy: str, scheduled_policies: Mapping[str, str]) -> ExpiryPauses:

@@ -18,7 +18,7 @@ from redrive.cleanup.database.tables import SWEEP
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.selection.target import UNTRUSTED, SweptDatabase, SweptDatabases, translate_errors
 from redrive.domain.hints import without_credentials
-from redrive.errors import NotFound, RedriveError
+from redrive.errors import InvalidInput, NotFound, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.swept_databases import (
     StoredDatabase,
@@ -148,6 +148,12 @@ class KnownPolicies:
                 default=blank_policy(name, (subject or "").partition(" ")[0]),
             )
         return replace(recorded, database=policy.database, peers=self._peers())
+
+    def resolve_names(self, policies: Collection[str]) -> set[str]:
+        """Return the policies that a caller has listed. Raises an error if there is none, or one is unknown."""
+        if isinstance(policies, str) or not policies:
+            raise InvalidInput("policies must list at least one policy", param="policies", hint='["projects"]')
+        return {self.policy(name).name for name in policies}
 
     def in_database(self, name: str, target: SweptDatabase) -> RetentionPolicy:
         """Return the configured policy if it is for ``target``, or else a blank one with the configured peers."""

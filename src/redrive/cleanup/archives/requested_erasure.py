@@ -1,5 +1,6 @@
 """Erase a tenant's archived records on request, before their undo period ends."""
 
+import json
 import math
 import time
 from collections import Counter
@@ -14,7 +15,7 @@ import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup.archive_storage.archive_format import RecordKey
-from redrive.cleanup.archive_storage.archive_store import StoredBatch, check_migrated
+from redrive.cleanup.archive_storage.archive_store import StoredBatch, check_upgraded
 from redrive.cleanup.archive_storage.outbox import group_by_kind
 from redrive.cleanup.archives.erasure import Eraser
 from redrive.cleanup.archives.expiring_batch import has_moved_records
@@ -46,6 +47,8 @@ class SweepErasure(Record):
     """Number of records that a legal hold keeps."""
     referenced: int
     """Number of records that stay because another archived record refers to them. A preview counts them as erased."""
+    held_by_other_tenants: int = 0
+    """Number of held records that only other tenants' holds keep, because the policy lacks ``permanent_tenants``."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,7 +73,7 @@ class ArchiveErasureReport(Record):
     problems: tuple[str, ...]
     """Errors that prevented a database or archive from being read or erased. Fix them, and repeat the erasure."""
     other_tenant_policies: tuple[str, ...] = ()
-    """Policies that may have archived the tenant's rows under a project or a former tenant. Erase those separately."""
+    """Policies that may have archived the tenant's rows under a project or another key. Erase those separately."""
     ambiguous_policies: tuple[str, ...] = ()
     """Policies whose records stay because the name may fit several kinds of tenant. Select them with ``policies``."""
 
@@ -113,9 +116,7 @@ class ArchiveErasure:
     def select(self, table: str | None, key: Mapping[str, Any] | None, policies: Collection[str] | None = None) -> None:
         """Check that the tenant has an archive, and reduce the selection to the key and the policies, if given."""
         if policies is not None:
-            if isinstance(policies, str) or not policies:
-                raise InvalidInput("policies must list at least one policy", param="policies", hint='["projects"]')
-            self._policies = {self._known.policy(name).name for name in policies}
+            self._policies = self._known.resolve_names(policies)
         if (table is not None or key is not None) and not (table and key):
             hint = "name the table and its key, such as users and id=42; omit both to erase the tenant's whole archive"
             raise InvalidInput("table and key are required together", param="key" if table else "table", hint=hint)
@@ -125,7 +126,7 @@ class ArchiveErasure:
         self._records = {} if key else None
         for target in self.databases:
             with self.reporting_problems(), target.read_transaction(snapshot=True) as db:
-                if not check_migrated(db):
+                if not check_upgraded(db):
                     continue
                 has_tenant |= bool(db.scalar(sa.select(sa.exists().where(ARCHIVE.c.tenant.in_(self.notations)))))
                 if table and key and self._records is not None:
@@ -135,7 +136,7 @@ class ArchiveErasure:
                     self._unsearched_tables |= search.unsearched_tables
                     self.problems += sorted(search.problems)
         if not (has_tenant or self.problems or self.abandoned or self._moved_policies):
-            hint = f"check the name; the rows of a policy with tenant = false belong to the tenant {ALL_ROWS}"
+            hint = f"use the new key of a moved tenant, and the name {ALL_ROWS} for a policy with tenant = false"
             raise NotFound(f"no sweep has archived rows of tenant {self._tenant!r}", param="tenant", hint=hint)
         if table and not (has_table or self.problems or self.abandoned):
             raise NotFound(f"no database with an archive has the table {table!r}", param="table")
@@ -178,12 +179,16 @@ class ArchiveErasure:
 
     def _list_batches(self, db: Connection) -> list[sa.Row[Any]]:
         """Return the tenant's batches that have records, and note the policies without tenants."""
-        if not check_migrated(db):
+        if not check_upgraded(db):
             return []
         if self._is_customer or self._tenant != ALL_ROWS:
             shared = sa.select(ARCHIVE.c.policy).where(ARCHIVE.c.tenant == ALL_ROWS, ARCHIVE.c.records > 0).distinct()
             self._shared_policies.update(name for name in db.scalars(shared) if not self._known.policy(name).tenant)
             self._other_tenant_policies |= self._find_other_tenant_policies(db)
+            linked = sa.cast(ARCHIVE.c.linked_tenants, sa.Text)
+            has_moved = sa.or_(*(linked.contains(json.dumps(key), autoescape=True) for key in self.notations))
+            moved = sa.select(ARCHIVE.c.policy).where(has_moved, ARCHIVE.c.records > 0).distinct()
+            self._other_tenant_policies.update(db.scalars(moved))
         query = sa.select(ARCHIVE).where(ARCHIVE.c.tenant.in_(self.notations), ARCHIVE.c.records > 0)
         if self._policies:
             query = query.where(ARCHIVE.c.policy.in_(self._policies))
@@ -223,7 +228,8 @@ class ArchiveErasure:
 
     def _process(self, target: SweptDatabase, eraser: Eraser, policy_name: str, batch_id: str, *, preview: bool) -> int:
         """Erase or count one batch's selected records, and return the number erased."""
-        query = sa.select(ARCHIVE).where(ARCHIVE.c.id == batch_id, ARCHIVE.c.records > 0)
+        is_own = ARCHIVE.c.tenant.in_(self.notations)  # the batch may have moved since it was listed
+        query = sa.select(ARCHIVE).where(ARCHIVE.c.id == batch_id, ARCHIVE.c.records > 0, is_own)
         records = None if self._records is None else self._records[batch_id]
         policy = self._known.in_database(policy_name, target)
         write = partial(target.write_transaction, lock_ms=policy.lock_timeout, statement_ms=policy.statement_timeout)
@@ -235,6 +241,7 @@ class ArchiveErasure:
             else:
                 result = eraser.erase(db, batch, records)
                 counts = Counter(erased=len(result.erased), held=len(result.held), referenced=len(result.needed))
+                counts["held_by_other_tenants"] = len(result.held_by_other_tenants)
         # A tenant's erasure does not report this count, and waits for the jobs instead.
         for entries in () if preview or self._is_customer else group_by_kind(result.jobs):
             with self.reporting_problems():
@@ -253,7 +260,13 @@ class ArchiveErasure:
             erased=totals["erased"],
             remaining=totals["held"] + totals["referenced"] + self._ambiguous_counts.total(),
             sweeps=tuple(
-                SweepErasure(sweep=sweep, erased=counts["erased"], held=counts["held"], referenced=counts["referenced"])
+                SweepErasure(
+                    sweep=sweep,
+                    erased=counts["erased"],
+                    held=counts["held"],
+                    referenced=counts["referenced"],
+                    held_by_other_tenants=counts["held_by_other_tenants"],
+                )
                 for sweep, counts in self._counts.items()
             ),
             withheld_jobs=totals["withheld_jobs"],
@@ -270,5 +283,5 @@ class ArchiveErasure:
 
 def _preview_batch(db: Connection, eraser: Eraser, batch: Any, records: Collection[RecordKey] | None) -> Counter[str]:
     selected = set(StoredBatch(db, batch.id).records if records is None else records)
-    held = selected & eraser.held_records(db, batch)
-    return Counter(erased=len(selected - held), held=len(held))
+    held, by_others = (selected & kept for kept in eraser.held_records(db, batch))
+    return Counter(erased=len(selected - held), held=len(held), held_by_other_tenants=len(by_others))

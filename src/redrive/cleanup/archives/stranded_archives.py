@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import sqlalchemy as sa
 
-from redrive.cleanup.archive_storage.archive_store import check_migrated
+from redrive.cleanup.archive_storage.archive_store import check_upgraded
 from redrive.cleanup.archives.archive_graphs import way_out
 from redrive.cleanup.archives.erasure import Eraser
 from redrive.cleanup.archives.known_policies import KnownPolicies
@@ -51,7 +51,7 @@ def _check_database(known: KnownPolicies, target: SweptDatabase, own_policies: s
             continue
         try:
             with translate_errors(), target.read_transaction(snapshot=True) as db:
-                check_migrated(db)
+                check_upgraded(db)
                 for header in db.execute(sa.select(ARCHIVE).where(ARCHIVE.c.number == archive.oldest)).all():
                     eraser.held_records(db, header)
         except RedriveError as exc:

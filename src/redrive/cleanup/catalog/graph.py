@@ -15,7 +15,7 @@ import sqlalchemy as sa
 from sqlalchemy.types import TypeEngine
 
 from redrive.cleanup.archive_storage.archive_relation import ArchivedTable
-from redrive.cleanup.database.columns import Types, evaluate_on_row, read, table_clause, untyped
+from redrive.cleanup.database.columns import Types, evaluate_on_row, table_clause, untyped
 from redrive.cleanup.database.guard import ANY_TENANT, NarrowedGuard, PeriodGuard
 from redrive.cleanup.database.times import is_before
 from redrive.cleanup.database.zones import (
@@ -326,8 +326,6 @@ class Graph:
     """Whether ``via`` leads to a table with one row for each tenant."""
     respelled_links: Mapping[TableLink, bool] = field(default_factory=dict)
     """The links whose rows may spell their parent's key differently, and whether an index finds those rows."""
-    distinct_tenants: sa.Select[Any] | None = None
-    """If an archived batch's tenant may have been renamed, the only names that are known to be other tenants'."""
 
     def is_whole_tenant(self, owner: Owner) -> bool:
         """Return whether an owner is the tenant's own row, or owns that row."""
@@ -337,10 +335,6 @@ class Graph:
             for step in owner.path
             for link in step.links
         )
-
-    def is_distinct_tenant(self, tenant: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
-        """Test that a name cannot be the new name of the batch's tenant."""
-        return sa.true() if self.distinct_tenants is None else read(tenant).in_(self.distinct_tenants)
 
     def tenant_path_of(self, owner: Owner, protection: Protection) -> TenantPath | None:
         """Return the path from an owner to a tenant of the policy's kind, or None if the schema shows none."""

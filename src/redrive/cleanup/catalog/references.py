@@ -60,7 +60,6 @@ class ForeignKey:
     """False for a declared reference or a NOT ENFORCED key, which the database neither checks nor locks."""
     validated: bool = field(default=False, compare=False)
     """Whether the database has checked every row. SQLite checks keys only on the connections that ask for it."""
-    cascades_updates: bool = field(default=False, compare=False)
 
     @property
     def pairs(self) -> set[tuple[str, str]]:

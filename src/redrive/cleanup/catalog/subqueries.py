@@ -36,13 +36,8 @@ def lacks_lock_privileges(db: Connection, graph: Graph) -> bool:
     needs = [(graph.root.table, name) for name in graph.key]
     for link in (node.path[-1] for node in graph.awaited_nodes):
         needs += [*((link.table, name) for name in link.columns), *((link.parent, name) for name in link.referred)]
-    return not can_lock_rows(db, graph, needs)
-
-
-def can_lock_rows(db: Connection, graph: Graph, needs: list[tuple[str, str]]) -> bool:
-    """Return whether a PostgreSQL role may lock the rows of some tables, each of which is paired with a key column."""
     tables = [graph.qualified_names.get(table, table) for table, _ in needs]
-    return bool(db.scalar(statement("can_lock_rows"), {"tables": tables, "columns": [name for _, name in needs]}))
+    return not db.scalar(statement("can_lock_rows"), {"tables": tables, "columns": [name for _, name in needs]})
 
 
 def _may_read_rows(db: Connection, table: str, sql: str) -> bool:

@@ -23,7 +23,7 @@ ARCHIVE: Final = Table(
     Column("id", Text, nullable=False, unique=True),
     Column("policy", Text, nullable=False),
     Column("sweep", Text, nullable=False),
-    Column("tenant", Text, nullable=False),
+    Column("tenant", Text, nullable=False),  # the current key, which a move changes
     Column("swept_table", Text, nullable=False),
     Column("after_delete", JSON(none_as_null=True)),  # the option's value at the time of the deletion
     Column("records", Integer, nullable=False),  # neither restored nor erased
@@ -33,13 +33,16 @@ ARCHIVE: Final = Table(
     Column("expires_at", BigInteger, nullable=False),
     Column("erased_at", BigInteger),
     Column("erase_at", BigInteger, key="due_at"),  # the next attempt to erase it; NULL once it is empty
+    # The former keys, whose holds and pauses also apply. NULL until a batch of an earlier release has been migrated.
+    Column("linked_tenants", JSON(none_as_null=True)),
+    Column("held_by_other_tenants", Integer),  # among the held records
     Index("redrive_archive_sweep", "sweep", "number"),
     Index("redrive_archive_tenant", "tenant", "sweep", "number"),
     Index("redrive_archive_erase", "policy", "due_at"),
 )
 """One row per archived batch. A record is a row of the swept table together with everything that its deletion changed.
 
-The row contains no data besides the tenant, and stays as evidence after the records are gone.
+The row contains no data besides the tenant's keys, and stays as evidence after the records are gone.
 """
 
 ARCHIVE_PART: Final = Table(
@@ -66,7 +69,7 @@ ARCHIVE_ROW: Final = Table(
     Column("part", BigInteger, primary_key=True),
     Column("number", Integer, primary_key=True),
     Column("source", _SOURCE),
-    Column("deleted_from", Text),  # NULL if only a reference was reset, and in a sample of live rows
+    Column("deleted_from", Text),  # NULL if only a reference was reset
     Column("columns", _LIST, nullable=False),  # the part's column names on PostgreSQL, and their tags on SQLite
     Column("cells", _LIST, nullable=False),
     implicit_returning=False,

@@ -13,8 +13,8 @@ batch that waits for the writers lock. A batch therefore first waits for each cu
 named after its transaction ID. A long transaction makes the batch time out there, where it delays nobody.
 
 Two names stand for no single tenant. Every batch locks ``EVERY_TENANT``, and a writer does if its holds may apply to
-any tenant. Conversely, every writer of a table with a :class:`NarrowedGuard` locks ``ANY_TENANT``, and a batch does if
-any tenant's holds may apply to its rows.
+any tenant. Conversely, every writer locks ``ANY_TENANT``, and a batch or an erasure does if any tenant's holds may
+apply to its rows.
 
 On a table of retention periods, the update trigger ignores rows whose watched columns keep their values. Those columns
 are listed in the trigger's comment. A ``WHEN`` clause or column list would block migrations of the columns. Without
@@ -73,7 +73,7 @@ def share_guard(db: Connection, sweep: str, tenant: str) -> None:
 
 
 def widen_guard(db: Connection) -> None:
-    """Extend :func:`share_guard` to all tenants' holds in the PostgreSQL tables that have a :class:`NarrowedGuard`.
+    """Extend :func:`share_guard` to all tenants' holds, on PostgreSQL.
 
     Rolling back an enclosing savepoint undoes this.
     """

@@ -148,7 +148,7 @@ def _remove(
     elif keys:
         keys, child_count = _remove_with_children(db, rows, scope, keys, archiver)
         if archiver is not None:
-            archiver.finish(len(keys), scope)
+            archiver.finish(len(keys))
         if not policy.deletes and keys:
             reverted_keys = set(
                 _fetch_keys(db, rows.expired_keys_query(scope, keys=keys))
@@ -162,7 +162,7 @@ def _remove_in_one_statement(db: Connection, query: Asked, scope: Scope, archive
     result = db.execute(*(query if archiver is None else archiver.with_copy(query, scope)))
     selected_count, last_position, count, keys_digest, expired_count = result.one()
     if archiver is not None:
-        archiver.finish(count, scope)
+        archiver.finish(count)
     return RemovedRows(selected_count, last_position, count, keys_digest or "", due=expired_count)
 
 

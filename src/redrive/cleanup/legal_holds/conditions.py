@@ -252,7 +252,6 @@ class Conditions:
         if isinstance(source, Holds) and source.tenant and protection.tenant in (None, path):  # outlives the owner
             return self.is_held(owner, Protection(replace(source, object=None), (), protection.unit, None), rows)
         has_other_tenant = self.tenant_of(rows, path, fold=True) != normalized_id_sql(self.tenant)
-        has_other_tenant &= self._graph.is_distinct_tenant(self.tenant_of(rows, path))
         is_held = self.is_held(owner, replace(protection, same_tenant=None), rows)
         return any_row(rows, is_not_true(has_other_tenant), is_held)
 

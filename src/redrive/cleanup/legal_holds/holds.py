@@ -31,7 +31,7 @@ def held(
     if isinstance(holds, RowHold):
         return [has_hold_flag(holds, rows, protection.unit, graph)]
     active_holds = open_holds(graph, holds, protection.unit)
-    tenant_matches = applies_to(holds, active_holds, tenant, graph)
+    tenant_matches = applies_to(holds, active_holds, tenant)
     if holds.object is None:
         return [any_row(active_holds, tenant_matches)]
     pairs = list(zip(as_tuple(holds.object), protection.names, strict=True))
@@ -99,9 +99,7 @@ def is_open(column: ColumnElement[Any], unit: str | None, zones: Zones = UTC_ONL
     return or_(column.is_(None), is_not_true(or_(is_true(column), has_passed(column, unit, zones))))
 
 
-def applies_to(
-    holds: Holds, cases: sa.FromClause, tenant: ColumnElement[Any], graph: Graph | None = None
-) -> ColumnElement[bool]:
+def applies_to(holds: Holds, cases: sa.FromClause, tenant: ColumnElement[Any]) -> ColumnElement[bool]:
     """Build the SQL condition that a legal hold applies to ``tenant``, which must be normalised and in lower case.
 
     The condition ignores leading zeros. It is also true if ``tenant`` is NULL, or the hold's tenant is NULL or blank.
@@ -109,8 +107,7 @@ def applies_to(
     if holds.tenant is None:
         return sa.true()
     own_tenant = func.nullif(func.ltrim(normalized_id_sql(cases.c[holds.tenant]), _PADDING), sa.literal_column("''"))
-    has_other_name = own_tenant != func.ltrim(tenant, _PADDING)
-    return is_not_true(has_other_name & graph.is_distinct_tenant(cases.c[holds.tenant]) if graph else has_other_name)
+    return is_not_true(own_tenant != func.ltrim(tenant, _PADDING))
 
 
 def refers_to_row(

@@ -32,7 +32,7 @@ def find_overdue(
         batch.records > batch.held,
     )
     for tenant, records, since_at in db.execute(expired.group_by(batch.tenant)).all():
-        pause = (pauses().of_policy or "their tenant") if pauses().covers(tenant) else None
+        pause = pauses().describe(tenant)
         if pause or since_at < now - GRACE_US:
             yield ledger_tenant(tenant), OverdueErasure(policy, "records", pause, int(records), since_at)
     waiting = sa.select(OUTBOX.c.tenant, sa.func.sum(OUTBOX.c.jobs), sa.func.min(WRITTEN_AT))

@@ -24,10 +24,12 @@ from redrive.cleanup.database.tables import PARTITION, SWEEP
 from redrive.cleanup.deletion.batch import PartitionResult
 from redrive.cleanup.policies.policy import RetentionPolicy, last_name
 from redrive.cleanup.policies.scope import ALL_ROWS
+from redrive.cleanup.restores.moved_rows import with_current_tenant
 from redrive.cleanup.restores.restore_batch import BatchRestore
 from redrive.cleanup.restores.restore_conflicts import ConflictCause, ConflictKind
 from redrive.cleanup.restores.restore_options import RestoreOptions
 from redrive.cleanup.restores.restore_schema import LiveSchema
+from redrive.cleanup.restores.row_tenants import TenantLocator
 from redrive.cleanup.selection.target import (
     LONG_LOCK_TIMEOUT_MS,
     LONG_TIMEOUT_MS,
@@ -161,6 +163,9 @@ class Restore:
         check_resolved_tables(catalog, policy)
         options.check(catalog)
         self._schema = LiveSchema(catalog, policy, [*map(options.current_layout, layouts(db, sweep, tenants))], options)
+        locator = TenantLocator(catalog, policy)
+        paths = {table: locator.path(table) for table, columns in self._schema.columns.items() if columns}
+        self._tenant_columns = {table: path.column for table, path in paths.items() if path and not path.links}
         self._triggers = self._checked_triggers(db, self._schema.layouts).fired
         if not options.allow_incomplete:
             tables = {layout.table for layout in self._schema.layouts if layout.deleted}
@@ -287,14 +292,18 @@ class Restore:
     ) -> dict[RecordKey, ConflictCause]:
         """Move records from the archive to their tables, add them to ``totals``, and return the conflicts."""
         parts = [self._options.current_part(db, part) for part in stored.load(records)]
+        stored_keys = {record: record for record in records}
+        if header.linked_tenants:
+            parts, stored_keys = with_current_tenant(parts, self._tenant_columns, header.linked_tenants, header.tenant)
         page = BatchRestore(
             db, self._schema, header, parts, self._previewed, self._index, fires_triggers=fires_triggers
         )
         page.run()
-        if not (restored := set(records) - set(page.conflicts)):
-            return page.conflicts
+        conflicts = {stored_keys[record]: cause for record, cause in page.conflicts.items()}
+        if not (restored := set(stored_keys) - set(page.conflicts)):
+            return conflicts
         held = min(header.held, len(stored.records) - len(restored))
-        stored.remove(restored, restored=ARCHIVE.c.restored + len(restored), held=held)
+        stored.remove(set(records) - set(conflicts), restored=ARCHIVE.c.restored + len(restored), held=held)
         page.relink_archived_rows()
         parts = [part.of(restored) for part in parts]
         if self._preview:
@@ -307,4 +316,4 @@ class Restore:
         cleared = sum(record in restored for _, record in page.cleared)
         totals.counts.update(restored=len(restored), references=page.references, cleared=cleared)
         totals.tenants.add(header.tenant)
-        return page.conflicts
+        return conflicts

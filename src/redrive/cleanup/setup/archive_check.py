@@ -10,9 +10,9 @@ from sqlalchemy import Connection
 from redrive.cleanup.archive_storage.archive_store import check_tables
 from redrive.cleanup.archives.archive import resolve_jobs, reuse_lookups, row_key_of
 from redrive.cleanup.archives.archive_access import find_access_problems
-from redrive.cleanup.archives.archive_graphs import build_rename_test, mentions_column
+from redrive.cleanup.archives.archive_graphs import check_any_tenant_holds
 from redrive.cleanup.archives.reuse_lookups import CONTAINER_TYPES
-from redrive.cleanup.catalog.graph import Graph, Owner
+from redrive.cleanup.catalog.graph import Graph
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.catalog.schema import read_schema
 from redrive.cleanup.catalog.triggers import CHOICE_HINT
@@ -22,7 +22,8 @@ from redrive.cleanup.checks.privileges import RequiredPrivilege, find_missing_pr
 from redrive.cleanup.database.archive_tables import ARCHIVE, tables_for
 from redrive.cleanup.database.columns import TEXT
 from redrive.cleanup.policies.naming import STORAGE, matching_names
-from redrive.cleanup.policies.policy import AfterDelete, Holds, RetentionPolicy
+from redrive.cleanup.policies.policy import AfterDelete, RetentionPolicy
+from redrive.cleanup.policies.scope import PERMANENT_TENANTS_HINT
 from redrive.cleanup.restores.restore_rehearsal import restore_privileges, restore_triggers
 from redrive.cleanup.selection.rows import Rows
 from redrive.errors import ConfigError
@@ -54,32 +55,26 @@ def check_archive(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding
     rows = Rows(policy, graph)
     if policy.archive_us is not None:
         problems += run_if_permitted(_restore_warnings, catalog, rows)
+        problems += _tenant_warnings(rows)
     problems += run_if_permitted(_undeclared_reuse, catalog, rows)
     problems += run_if_permitted(_reuse_warnings, catalog, rows)
     problems += run_if_permitted(_missing_job_warnings, catalog, rows)
-    notes = run_if_permitted(_rename_notes, catalog, rows) if policy.archive_us is not None else []
-    findings = [PolicyFinding(policy.name, *note, is_note=True, is_consequence=True) for note in notes]
-    return [*(PolicyFinding(policy.name, *problem) for problem in problems), *findings]
+    return [PolicyFinding(policy.name, *problem) for problem in problems]
 
 
-def _rename_notes(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
-    """Report archives whose holds depend on a tenant's name. With ``via``, the live parent has the present name."""
-    graph, path, table = rows.graph, rows.graph.tenant, rows.graph.root.table
-    if path is None or path.links:
+def _tenant_warnings(rows: Rows) -> Iterator[Problem]:
+    """Ask whether the tenant keys of a policy with legal holds are permanent."""
+    policy = rows.policy
+    if policy.tenant is None or policy.permanent_tenants:
         return
-    has_tenant_holds = any(
-        (protection.holds.tenant if isinstance(protection.holds, Holds) else None)
-        or mentions_column([protection.holds.where], path.column)
-        or (isinstance(holder, Owner) and graph.is_whole_tenant(holder))
-        for holder, protection, _ in rows.conditions.by_source
-    )
-    if has_tenant_holds and isinstance(graph.types[table][path.column], sa.String):
-        catalog.declare(rows.policy)
-        hint = "do not reuse a former name until its archives have expired"
-        if build_rename_test(catalog, rows) is None:
-            reference = f'add "{table}.{path.column} -> TABLE.COLUMN" to references'
-            hint = f"if it is a name such as a slug, {reference}; if it is an ID, never change it"
-        yield False, f"holds can miss an archive if {table}.{path.column} changes and no live row links the names", hint
+    try:
+        check_any_tenant_holds(policy, rows.graph.nodes)
+    except ConfigError as exc:
+        yield False, exc.message, exc.hint
+        return
+    if policy.permanent_tenants is None and rows.conditions.by_source:
+        message = "every tenant's holds and pauses keep all archived rows, because the rows may have changed tenant"
+        yield False, message, f"{PERMANENT_TENANTS_HINT}; otherwise set it to false"
 
 
 def _undeclared_reuse(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:

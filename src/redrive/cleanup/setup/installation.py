@@ -12,7 +12,6 @@ from sqlalchemy import Connection
 from sqlalchemy.schema import CreateIndex, CreateTable
 
 from redrive.cleanup.archive_storage.archive_format import live_columns
-from redrive.cleanup.archive_storage.archive_store import SAMPLE_SUFFIX
 from redrive.cleanup.catalog.graph import Graph
 from redrive.cleanup.catalog.policy_records import PolicyRecord, blank_policy, write_record
 from redrive.cleanup.catalog.recorded_references import unrecorded_references, withdrawn_references
@@ -268,12 +267,8 @@ def _reasons_in_use(db: Connection, policies: Collection[str]) -> Iterator[str]:
         unfinished = SWEEP.c.cancelled_at.is_(None), SWEEP.c.admitted_at.is_(None) | has_work
         for sweep in db.scalars(sa.select(SWEEP.c.sweep).where(*unfinished).order_by(SWEEP.c.sweep).limit(3)):
             yield f"sweep {sweep} is unfinished"
-    has_records = ~sa.column("archive", sa.Text).endswith(SAMPLE_SUFFIX)  # a sample can outlive its batch
-    for name, contents, test in (
-        (ARCHIVE_PART.name, "archived rows", has_records),
-        (OUTBOX.name, "pending jobs", sa.true()),
-    ):
-        if sa.inspect(db).has_table(name) and db.scalar(sa.select(sa.exists().select_from(sa.table(name)).where(test))):
+    for name, contents in ((ARCHIVE_PART.name, "archived rows"), (OUTBOX.name, "pending jobs")):
+        if sa.inspect(db).has_table(name) and db.scalar(sa.select(sa.exists().select_from(sa.table(name)))):
             yield f"{name} contains {contents}"
     for policy in sorted(TriggerChanges(db, ddl).recorded_policies().difference(policies)):
         yield f"policy {policy}, which this application does not define, has a guard"

@@ -9,6 +9,7 @@ from sqlalchemy import Connection
 
 from redrive.cleanup.archives.archive_access import protect_archive
 from redrive.cleanup.archives.archive_migration import migrate_next
+from redrive.cleanup.archives.sample_migration import migrate_samples
 from redrive.cleanup.database.tables import dialect_of, statement
 from redrive.cleanup.policies.policy import RetentionPolicy
 from redrive.cleanup.selection.target import SweptDatabase, SweptDatabaseError, SweptDatabases
@@ -76,6 +77,7 @@ class Lifecycle:
             protect_archive(target)
             while migrate_next(target):
                 pass
+            migrate_samples(target)
         return sorted(policy.name for policies in self._databases.values() for policy in policies)
 
     def install_sql(self, forget: Collection[str]) -> str:

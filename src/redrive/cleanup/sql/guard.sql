@@ -89,7 +89,7 @@ BEGIN
     IF cardinality(names) > 100 THEN
         names := ARRAY[''];
     END IF;
-    FOREACH name IN ARRAY names LOOP
+    FOREACH name IN ARRAY names || ARRAY['~any'] LOOP
         name := CASE WHEN ltrim(name, E'0- \t\r\n') = '' THEN '' ELSE name END;  -- a blank stands for every tenant
         IF name NOT IN ('', '~any') THEN
             locked := CAST(coalesce(nullif(current_setting('redrive.locked', true), ''), '{}') AS text[]);

@@ -2,14 +2,14 @@
 
 -- name: foreign_keys (postgres)
 -- One row per column pair: table, constraint ID, column, referenced table and column, ON DELETE action, and whether the
--- key is checked at commit, enforced (since version 18), validated and ON UPDATE CASCADE. Omits keys that a partition
--- inherits from its parent, but keeps those that reference a partition through its parent.
+-- key is checked at commit, enforced (since version 18) and validated. Omits keys that a partition inherits
+-- from its parent, but keeps those that reference a partition through its parent.
 SELECT
     CAST(CAST(conrelid AS regclass) AS text), CAST(found.oid AS bigint), own.attname,
     CAST(CAST(confrelid AS regclass) AS text), other.attname,
     CASE WHEN NOT is_enforced THEN 'NO ACTION' WHEN confdeltype = 'c' THEN 'CASCADE' WHEN confdeltype = 'n' THEN 'SET NULL'
         WHEN confdeltype = 'd' THEN 'SET DEFAULT' ELSE 'NO ACTION' END,
-    is_enforced AND condeferred AND confdeltype = 'a', is_enforced, convalidated, confupdtype = 'c'
+    is_enforced AND condeferred AND confdeltype = 'a', is_enforced, convalidated
 FROM pg_constraint AS found
 CROSS JOIN coalesce(convalidated OR CAST(to_jsonb(found) ->> 'conenforced' AS boolean), true) AS is_enforced
 CROSS JOIN unnest(conkey, confkey) WITH ORDINALITY AS pair (own, other, place)
@@ -26,8 +26,7 @@ SELECT
     coalesce(found."to", (SELECT name FROM pragma_table_info(found."table") WHERE pk = found.seq + 1)), found.on_delete,
     found.on_delete = 'NO ACTION'
         AND length(one.sql) - length(replace(upper(one.sql), 'INITIALLY DEFERRED', ''))
-            = length('INITIALLY DEFERRED') * (SELECT count(DISTINCT id) FROM pragma_foreign_key_list(one.name)), 1, 0,
-    found.on_update = 'CASCADE'
+            = length('INITIALLY DEFERRED') * (SELECT count(DISTINCT id) FROM pragma_foreign_key_list(one.name)), 1, 0
 FROM sqlite_master AS one, pragma_foreign_key_list(one.name) AS found
 WHERE one.type = 'table'
 ORDER BY one.name, found.id, found.seq

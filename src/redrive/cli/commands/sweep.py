@@ -16,6 +16,7 @@ from redrive.cli.commands.sweep_archive import (
     Tenant,
     explain_policy_name,
     export,
+    move_tenant,
     print_archive,
     print_undo_period,
     restore,
@@ -457,5 +458,6 @@ command(group, "cancel", settings=("actor",), changes=True)(cancel)
 command(group, "resume", settings=("actor",), changes=True)(resume)
 command(group, "restore", settings=("actor",), changes=True)(restore)
 command(group, "extend", settings=("actor",), changes=True)(extend)
+command(group, "move-tenant", settings=("actor",), changes=True)(move_tenant)
 command(group, "erase", settings=("actor",), changes=True)(erase)
 command(group, "export", settings=("actor",))(export)

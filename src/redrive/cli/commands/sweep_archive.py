@@ -1,4 +1,4 @@
-"""``sweep restore`` and ``sweep export``, and the output that describes a sweep's archive."""
+"""``sweep restore``, ``export`` and ``move-tenant``, and the output that describes a sweep's archive."""
 
 import json
 from collections.abc import Iterator
@@ -131,6 +131,33 @@ def export(session: CliSession, sweep: Sweep, tenant: Tenant = None, reason: Why
             session.out.raw(json.dumps(row))
     else:
         session.out.records(rows)
+    return 0
+
+
+def move_tenant(
+    session: CliSession,
+    old: Annotated[str, typer.Argument(help="Key that the tenant had in the swept tables", metavar="OLD")],
+    new: Annotated[str, typer.Argument(help="Its new key, or the tenant that it was merged into", metavar="NEW")],
+    policy: Annotated[
+        list[str] | None,
+        typer.Option("--policy", help="Move only this policy's archives; repeat for several", metavar="POLICY"),
+    ] = None,
+    reason: WhyNot = None,
+) -> int | None:
+    """Record in the archives that a tenant was renamed or merged. Run it once your own change has committed.
+
+    The archived rows then belong to NEW, and the holds and pauses under both keys apply to them.
+
+    Example: redrive sweep move-tenant acme acme-inc --reason renamed
+    """
+    selectors = without_none(policies=tuple(policy) if policy else None)
+    report = session.app(handlers=True).sweeps.move_tenant(old, new, **selectors, reason=reason, actor=session.actor)
+    if not session.out.is_table:
+        session.out.document(report.as_dict())
+    elif report.records:
+        session.out.line(f"moved {plural(sum(report.records.values()), 'archived record')} from tenant {old} to {new}")
+    else:
+        session.out.warn(f"nothing was moved, because tenant {old} has no archived records")
     return 0
 
 

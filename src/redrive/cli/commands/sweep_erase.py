@@ -11,6 +11,7 @@ from redrive.domain.selectors import without_none
 from redrive.errors import InvalidInput
 from redrive.process.dry_run import current_dry_run, describe_change
 lazy from redrive.cleanup.archives.requested_erasure import ArchiveErasureReport
+lazy from redrive.cleanup.policies.scope import PERMANENT_TENANTS_HINT
 
 EXIT_REMAINING = 5
 
@@ -82,6 +83,8 @@ def _print_report(output: Output, report: ArchiveErasureReport) -> None:
     output.line(
         f"{verb} {plural(report.erased, 'archived record')} of tenant {report.tenant}; {report.remaining:,} must stay"
     )
+    if count := sum(row.held_by_other_tenants for row in report.sweeps):
+        output.warn(f"another tenant's hold keeps {plural(count, 'record')}; {PERMANENT_TENANTS_HINT}")
     if report.withheld_jobs:
         jobs = plural(report.withheld_jobs, "after_delete job")
         output.warn(f"{jobs} will be held, because other rows have their values; see: redrive status")
