@@ -227,8 +227,11 @@ class ExpiringBatch:
         """Return the rows as if their tenant column had been updated, which flags and ``where`` holds may read."""
         tenant, columns = self._conditions.tenant_column(), dict[str, Any](relation.rows.c.items())
         if tenant.name in columns and type(columns[tenant.name].type) is type(tenant.type):
-            value = self._conditions.tenant  # on SQLite it is text, which equals no number
-            value = sa.cast(value, tenant.type) if isinstance(tenant.type, sa.Integer) else value
+            value = self._conditions.tenant  # on SQLite this is text, which equals no number
+            if not self._graph.is_postgres and isinstance(
+                self._graph.types[relation.node.table][tenant.name], sa.Integer
+            ):
+                value = sa.cast(value, sa.Integer)
             columns[tenant.name] = value.label(tenant.name)
         return relation._replace(rows=sa.select(*columns.values()).subquery(_alias_name(relation.node)))
 

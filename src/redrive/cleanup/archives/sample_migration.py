@@ -84,13 +84,14 @@ def _follow_samples(
 ) -> Iterator[tuple[str, str]]:
     """Pair the tenants of some batches with those that their sampled rows have now, or had when they were archived."""
     is_sample = is_pending, ARCHIVE_PART.c.archive == ARCHIVE.c.id + _SUFFIX
-    one_per_layout = sa.select(sa.func.min(ARCHIVE_PART.c.id)).where(*is_sample).group_by(ARCHIVE_PART.c.layout)
-    for part in read_parts(db, ARCHIVE_PART.c.id.in_(db.scalars(one_per_layout).all())):
+    layouts = sa.select(ARCHIVE_PART.c.layout, sa.func.min(ARCHIVE_PART.c.id)).where(*is_sample)
+    for layout, part_id in db.execute(layouts.group_by(ARCHIVE_PART.c.layout)).all():
+        (part,) = read_parts(db, ARCHIVE_PART.c.id == part_id)
         stored_key = part.layout.row_key or []
         rows, index = _live_rows(db, policy, part.current_table or table, stored_key), ArchiveIndex()
         first = 1 if rows.graph.is_postgres else 0
         keys = cells_as_json(db, [str(first + position) for position in range(len(stored_key))])
-        in_layout = ARCHIVE_ROW.c.part == ARCHIVE_PART.c.id, ARCHIVE_PART.c.layout == part.layout.dumps()
+        in_layout = ARCHIVE_ROW.c.part == ARCHIVE_PART.c.id, ARCHIVE_PART.c.layout == layout
         samples = db.execute(sa.select(keys, ARCHIVE.c.tenant).where(*is_sample, *in_layout).distinct()).all()
         columns = [*(rows.conditions.table.c[name] for name in rows.graph.key), rows.conditions.tenant_column()]
         for page in batched(samples, ROWS_PER_FETCH, strict=False):
