@@ -85,6 +85,32 @@ def test_hold_on_a_tenant_protects_the_archive_of_one_that_was_merged_into_it(sw
         assert expire(swept, app, sweep) == [ZENITH, ZENITH]
 
 
+@pytest.mark.parametrize("is_permanent", [False, True], ids=["default", "moved"])
+@pytest.mark.parametrize("tenant", [{"via": "org", "column": "id"}, "org"], ids=["via", "dropped"])
+def test_flag_on_the_surviving_tenant_protects_a_merged_archive(
+    swept: Swept, tenant: object, is_permanent: bool
+) -> None:
+    swept.do(
+        f"CREATE TABLE org (id INTEGER PRIMARY KEY, at {swept.time} NOT NULL DEFAULT '2999-01-01', held BOOLEAN)",
+        f"CREATE TABLE note (id INTEGER PRIMARY KEY, org INTEGER NOT NULL REFERENCES org, at {swept.time} NOT NULL)",
+        f"INSERT INTO org (id) VALUES ({ACME}), ({ZENITH})",
+        f"INSERT INTO note VALUES (7, {ACME}, '2020-01-01')",
+    )
+    orgs = {**POLICY, "table": "org", "tenant": "id", "enabled": False, "holds": {"column": "held"}}
+    notes = {**ARCHIVED, "tenant": tenant, "holds": False, "permanent_tenants": is_permanent}
+    with swept.app(notes=notes, orgs=orgs) as app:
+        sweep = run_sweep(app)
+    if tenant == "org":
+        swept.do("DROP TABLE note")
+    with swept.app(orgs=orgs) as app:
+        if is_permanent:
+            app.sweeps.move_tenant(ACME, ZENITH, policies=("notes",))
+        swept.do(f"UPDATE org SET held = true WHERE id = {ZENITH}")
+        assert expire(swept, app, sweep) == [ZENITH if is_permanent else ACME]
+        swept.do("UPDATE org SET held = false")
+        assert expire(swept, app, sweep) == []
+
+
 def test_hold_on_a_child_reads_the_new_name_in_its_own_tenant_column(swept: Swept) -> None:
     create(swept)
     add_lines(swept, 1, columns=f", at {swept.time} DEFAULT '2020-01-01', tenant VARCHAR(40) DEFAULT '{ACME}'")

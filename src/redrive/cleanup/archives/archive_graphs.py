@@ -331,15 +331,16 @@ def reference_columns(graph: Graph, node: Node) -> list[str]:
     return [name for name in graph.types[node.table] if name in names or mentions_column(conditions, name)]
 
 
-def tenant_column_name(policy: RetentionPolicy) -> str | None:
-    """Return the name of the column that has a policy's tenant, in the swept table or at the end of ``via``."""
-    return policy.tenant.column if isinstance(policy.tenant, Via) else policy.tenant
+def tenant_column_name(policy: RetentionPolicy, node: Node) -> str | None:
+    """Return the name that the tenant column has in a node's table, if it has one. ``id`` is each table's own key."""
+    column = policy.tenant.column if isinstance(policy.tenant, Via) else policy.tenant
+    return None if column == "id" and (node.path or isinstance(policy.tenant, Via)) else column
 
 
 def check_any_tenant_holds(policy: RetentionPolicy, nodes: Iterable[Node]) -> None:
     """Raise :class:`ConfigError` if a hold's ``where`` needs to know which tenant an archived row has now."""
-    column = tenant_column_name(policy)
     for node in nodes:
+        column = tenant_column_name(policy, node)
         conditions = (source.holds.where for source in node.protections if isinstance(source.holds, RowHold))
         if column and mentions_column(conditions, column):
             raise ConfigError(

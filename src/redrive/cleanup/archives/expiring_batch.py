@@ -31,7 +31,7 @@ from redrive.cleanup.catalog.graph import Node, Protection
 from redrive.cleanup.catalog.joins import Test, join_condition
 from redrive.cleanup.catalog.references import SchemaCatalog
 from redrive.cleanup.database.archive_tables import ARCHIVE, ARCHIVE_PART
-from redrive.cleanup.database.columns import any_row, evaluate_on_row, is_blank, read, split_name
+from redrive.cleanup.database.columns import TEXT, any_row, evaluate_on_row, is_blank, read, split_name, without_length
 from redrive.cleanup.database.guard import NarrowedGuard, hold_version, share_guard, widen_guard, widened
 from redrive.cleanup.database.identifiers import referred_keys
 from redrive.cleanup.database.tables import ROWS_PER_FETCH
@@ -191,8 +191,11 @@ class ExpiringBatch:
             held.update(*(self._records(relation, test, self._parameters) for test in self._hold_tests(relation)))
             moved = self._with_tenant_parameter(relation) if self._linked_tenants else relation
             for tenant, records in by_tenant.items() if len(by_tenant) > 1 else ():
-                parameters = self._parameters_for(tenant)
-                held.update(*(records & self._records(moved, test, parameters) for test in self._hold_tests(moved)))
+                parameters, tests = (
+                    self._parameters_for(tenant),
+                    [*self._hold_tests(moved), *self._tenant_row_tests(moved)],
+                )
+                held.update(*(records & self._records(moved, test, parameters) for test in tests))
         return held
 
     def held_by_any_tenant(self) -> set[RecordKey]:
@@ -203,11 +206,17 @@ class ExpiringBatch:
             held.update(*(self._records(relation, test, parameters) for test in self._any_tenant_tests(relation)))
         return held
 
+    def _tenant_row_tests(self, relation: _Relation) -> Iterator[Test]:
+        """Yield the tests for holds on the tenant's own row, which an archived ``via`` misses after a merger."""
+        if self._linked_tenants and self._graph.tenant and self._graph.tenant.links:
+            for owner in filter(self._graph.is_whole_tenant, relation.node.owners):
+                yield from (self._conditions.any_owner_held(owner, source) for source in owner.protections)
+
     def _any_tenant_tests(self, relation: _Relation) -> Iterator[Test]:
         """Yield the hold tests for rows of an unknown tenant. The tenant parameter must be NULL."""
-        node, column = relation.node, tenant_column_name(self._resolved.declared)
+        node, column = relation.node, tenant_column_name(self._resolved.declared, relation.node)
         protections = [replace(protection, tenant=None) for protection in node.protections]
-        unknown = relation.unreadable | {str(column)}
+        unknown = relation.unreadable | ({column} if column else set())
         yield from self._hold_tests(relation._replace(node=replace(node, protections=protections), unreadable=unknown))
         for owner in filter(self._graph.is_whole_tenant, node.owners):
             rows = self._graph.table(owner.table).alias()
@@ -225,14 +234,17 @@ class ExpiringBatch:
 
     def _with_tenant_parameter(self, relation: _Relation) -> _Relation:
         """Return the rows as if their tenant column had been updated, which flags and ``where`` holds may read."""
-        tenant, columns = self._conditions.tenant_column(), dict[str, Any](relation.rows.c.items())
-        if tenant.name in columns and type(columns[tenant.name].type) is type(tenant.type):
-            value = self._conditions.tenant  # on SQLite this is text, which equals no number
-            if not self._graph.is_postgres and isinstance(
-                self._graph.types[relation.node.table][tenant.name], sa.Integer
-            ):
+        name, columns = (
+            tenant_column_name(self._resolved.declared, relation.node),
+            dict[str, Any](relation.rows.c.items()),
+        )
+        if name is not None and name in columns:
+            value, column_type = self._conditions.tenant, self._graph.types[relation.node.table][name]
+            if self._graph.is_postgres:
+                value = sa.cast(sa.cast(value, TEXT), without_length(column_type))
+            elif isinstance(column_type, sa.Integer):  # the parameter is text, which equals no number
                 value = sa.cast(value, sa.Integer)
-            columns[tenant.name] = value.label(tenant.name)
+            columns[name] = value.label(name)
         return relation._replace(rows=sa.select(*columns.values()).subquery(_alias_name(relation.node)))
 
     def _check_conditions(self, relation: _Relation) -> None:

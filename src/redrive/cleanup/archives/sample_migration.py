@@ -93,7 +93,7 @@ def _follow_samples(
         keys = cells_as_json(db, [str(first + position) for position in range(len(stored_key))])
         in_layout = ARCHIVE_ROW.c.part == ARCHIVE_PART.c.id, ARCHIVE_PART.c.layout == layout
         samples = db.execute(sa.select(keys, ARCHIVE.c.tenant).where(*is_sample, *in_layout).distinct()).all()
-        columns = [*(rows.conditions.table.c[name] for name in rows.graph.key), rows.conditions.tenant_column()]
+        columns = [rows.conditions.table.c[name] for name in (*rows.graph.key, rows.conditions.tenant_column().name)]
         for page in batched(samples, ROWS_PER_FETCH, strict=False):
             sampled: list[tuple[RecordKey, str]] = [(tuple(load_row(text)), tenant) for text, tenant in page]
             page_keys = [key for key, _ in sampled if None not in key]  # an erasure has cleared the others
