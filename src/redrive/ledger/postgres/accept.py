@@ -124,7 +124,7 @@ def _encode_merge(merge: Merge, is_for_batch: bool) -> dict[str, Any]:
     return merge._asdict() | ids | {"is_for_batch": is_for_batch}
 
 
-def _encode_ids(own_ids: list[bytes], work: Sequence[NewDelivery] | Sequence[EventToInsert]) -> bytes:
+def _encode_ids(own_ids: list[bytes], work: Sequence[NewDelivery | EventToInsert]) -> bytes:
     """Concatenate the IDs of jobs or events and their possible IDs, as the SQL function ``stored_ids`` expects."""
     if not any(map(_POSSIBLE_IDS, work)):
         return b"".join(own_ids)
