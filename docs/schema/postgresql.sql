@@ -829,6 +829,10 @@ CREATE TABLE job_schedule (
   paused_at bigint,
   paused_by text,
   paused_why text,
+  application text,
+  definition text,
+  catch_up text,
+  window_us bigint,
   CONSTRAINT job_schedule_check CHECK ((paused_at IS NULL) = (paused_by IS NULL)),
   CONSTRAINT job_schedule_pkey PRIMARY KEY (name)
 );
@@ -1370,8 +1374,23 @@ CREATE TABLE worker (
   app_version text,
   webhook_slots integer NOT NULL DEFAULT 0,
   pools text,
+  deployment text,
   CONSTRAINT worker_name_key UNIQUE (name),
   CONSTRAINT worker_pkey PRIMARY KEY (worker)
+);
+
+CREATE TABLE worker_deployment (
+  digest text NOT NULL,
+  application text NOT NULL,
+  handlers text NOT NULL,
+  schedules text,
+  retention text,
+  template text,
+  number bigint NOT NULL,
+  since_at bigint NOT NULL,
+  seen_at bigint NOT NULL,
+  expires_at bigint NOT NULL,
+  CONSTRAINT worker_deployment_pkey PRIMARY KEY (digest)
 );
 
 CREATE TABLE worker_minute (

@@ -751,7 +751,7 @@ CREATE TABLE job_schedule (
   run_seq    INTEGER,                -- the delivery that it started last
   paused_at  INTEGER,
   paused_by  TEXT,
-  paused_why TEXT,
+  paused_why TEXT, application TEXT, definition TEXT, catch_up TEXT, window_us INTEGER,
   CHECK ((paused_at IS NULL) = (paused_by IS NULL))
 ) STRICT, WITHOUT ROWID;
 
@@ -1225,7 +1225,20 @@ CREATE TABLE worker (
   started_at INTEGER NOT NULL,
   seen_at    INTEGER NOT NULL,
   stopped_at INTEGER
-, slots INTEGER NOT NULL DEFAULT 0, app_version TEXT, webhook_slots INTEGER NOT NULL DEFAULT 0, pools TEXT) STRICT;
+, slots INTEGER NOT NULL DEFAULT 0, app_version TEXT, webhook_slots INTEGER NOT NULL DEFAULT 0, pools TEXT, deployment TEXT) STRICT;
+
+CREATE TABLE worker_deployment (
+  digest      TEXT    NOT NULL PRIMARY KEY,
+  application TEXT    NOT NULL,
+  handlers    TEXT    NOT NULL,  -- JSON array
+  schedules   TEXT,              -- JSON object of definitions' digests by name; null if `redrive init` wrote the row
+  retention   TEXT,
+  template    TEXT,              -- as in endpoint_template
+  number      INTEGER NOT NULL,  -- the order of first appearance
+  since_at    INTEGER NOT NULL,
+  seen_at     INTEGER NOT NULL,
+  expires_at  INTEGER NOT NULL
+) STRICT;
 
 CREATE TABLE worker_minute (
   minute    INTEGER NOT NULL,

@@ -21,6 +21,7 @@ from redrive.api import Api
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.policy import JOBS
+from redrive.runtime.deployment import start_deployment
 
 READ_ONLY: Final = {
     *("check", "config", "config version", "doctor", "show", "why", "failures", "policy simulate", "policy tune"),
@@ -280,6 +281,10 @@ def check_administration(cli: Operator) -> None:
     cli.fails("token revoke-sessions")
     for line in ("init", "ledger migrate", "ledger verify", "ledger purge --retention delivered=1d"):
         cli.dry(line)
+    with Redrive(cli.shop.url, name="billing") as retired:
+        start_deployment(retired, is_burst=True)
+    cli("ledger forget-application billing --reason retired")
+    cli.fails("ledger forget-application billing --reason retired")
     cli.fails("ledger migrate --environment production")
     cli.fails("init --environment production")
     cli.fails("ledger rekey")

@@ -33,6 +33,7 @@ DATABASE_ONLY_COMMANDS: Final = {
     "ledger verify": (),
     "policy tune": (),
     "ledger purge": (),
+    "ledger forget-application": ("billing", "--reason", "retired"),
     "dead import": ("orders",),
     "dead peek": ("orders",),
     "ledger backup": ("copy.db",),

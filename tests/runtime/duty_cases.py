@@ -22,7 +22,6 @@ from redrive.domain.worker_report import DestinationTally, WorkerReport
 from redrive.erasure.engine import TenantEraser
 from redrive.insight.failures import snapshot
 from redrive.ledger.lifecycle.worker_report import store_report
-from redrive.ledger.maintenance.shared_retention import read_periods
 from redrive.ledger.stats.duties import DutyKind
 from redrive.recovery.preview import Selection
 from redrive.testing import Clock, Sandbox
@@ -274,10 +273,9 @@ def retention(scene):
     return lambda: scene.count("delivery") == 0
 
 
-def retention_periods(scene):
-    app = scene.open(retention={"delivered": "1d"})
-    scene.monkeypatch.setattr("redrive.runtime.runner._record_retention", lambda app: None)
-    return lambda: app.retention in read_periods(app.ledger)
+def deployment(scene):
+    scene.open()
+    return scene.has("worker WHERE deployment IS NOT NULL")
 
 
 def erasures(scene):
@@ -327,7 +325,7 @@ CASES = {
     DutyKind.FAILURES: Case(failures, False),
     DutyKind.ALERTS: Case(alerts, True, ("child", "sandbox")),
     DutyKind.ERASURES: Case(erasures, True, ("child", "relay")),
-    DutyKind.RETENTION_PERIODS: Case(retention_periods, False),
+    DutyKind.DEPLOYMENT: Case(deployment, False),
     DutyKind.RETENTION: Case(retention, False, ("child", "sandbox")),
     DutyKind.REPAIRS: Case(repairs, False),
 }

@@ -25,10 +25,11 @@ def clock():
 def deploy(url, clock):
     """Return a function that starts an application with one handler, and finishes one job."""
 
-    def start(handler, retention, **options):
+    def start(handler, retention, other_handlers=(), **options):
         worker = WorkerSettings(slots=2, solo_children=0)
         app = stack.enter_context(Redrive(url, clock=clock, retention=retention, worker=worker, **options))
-        app.handler(handler)(lambda context, payload: None)
+        for name in (handler, *other_handlers):
+            app.handler(name)(lambda context, payload: None)
         app.init()
         app.enqueue(handler, key=1)
         app.run(burst=True)
@@ -43,16 +44,50 @@ def count_jobs(url):
 
 
 @pytest.mark.parametrize("schedules", [None, LEDGER_SWEEP], ids=["hourly", "scheduled"])
-@pytest.mark.parametrize(("period", "kept_days"), [("10d", 10), ("forever", 30)])
-def test_longer_period_of_a_stopped_application_applies(url, deploy, clock, schedules, period, kept_days):
-    deploy("bill", {"delivered": period})
-    shop = deploy("ship", {"delivered": "1h"}, schedules=schedules)
-    clock.advance(timedelta(days=kept_days - 1))
+@pytest.mark.parametrize(
+    "names", [(None, None), ("billing", "shop"), (None, "shop")], ids=["unnamed", "named", "mixed"]
+)
+@pytest.mark.promise("retention-shared")
+def test_longer_period_of_a_stopped_application_applies(url, deploy, clock, schedules, names):
+    deploy("bill", {"delivered": "100d"}, name=names[0])
+    shop = deploy("ship", {"delivered": "1h"}, schedules=schedules, name=names[1])
+    clock.advance("99d")
     shop.run(burst=True)
     assert count_jobs(url) == 2
     clock.advance("2d")
     shop.run(burst=True)
     assert count_jobs(url) == 0
+
+
+@pytest.mark.promise("retention-shared")
+@pytest.mark.parametrize(("name", "retention"), [("billing", None), ("billing", "delivered=forever"), (None, None)])
+def test_history_of_another_application_is_kept_until_it_is_forgotten(url, deploy, clock, name, retention):
+    deploy("bill", retention, name=name)
+    shop = deploy("bill", "delivered=1h", name="shop")
+    clock.advance("1d")
+    shop.run(burst=True)
+    assert count_jobs(url) == 1
+    ok("ledger", "forget-application", name or "default", "--reason", "retired", "--ledger", url)
+    clock.advance("2h")
+    shop.run(burst=True)
+    assert count_jobs(url) == 0
+
+
+@pytest.mark.parametrize("name", ["shop", None])
+def test_removed_handler_does_not_keep_a_later_deploy_from_shortening_the_period(url, deploy, clock, name):
+    deploy("bill", "delivered=90d", name=name, other_handlers=["retired"])
+    for retention in ("delivered=90d", "delivered=90d", "delivered=1h", "delivered=1h"):
+        clock.advance("3d")
+        deploy("bill", retention, name=name)
+    assert count_jobs(url) == 0
+
+
+@pytest.mark.parametrize(("name", "kept"), [("shop", 0), (None, 1)])
+def test_shorter_period_with_a_removed_handler_needs_a_name(url, deploy, clock, name, kept):
+    deploy("bill", "delivered=forever", name=name, other_handlers=["refund"])
+    clock.advance("60d")
+    deploy("bill", "delivered=1h", name=name)
+    assert count_jobs(url) == kept
 
 
 def test_shortened_period_applies_once_the_earlier_workers_have_stopped(url, deploy, clock):
@@ -61,7 +96,7 @@ def test_shortened_period_applies_once_the_earlier_workers_have_stopped(url, dep
     earlier.run(burst=True)
     later = deploy("bill", {"delivered": "1h"})
     assert count_jobs(url) == 1
-    clock.advance("61m")
+    clock.advance("4h")  # twice the gap between the earlier burst runs
     later.run(burst=True)
     assert count_jobs(url) == 0
 
@@ -78,7 +113,10 @@ def test_periods_for_different_states_delete_nothing(url, deploy, clock):
 def test_worker_and_check_warn_of_other_periods(url, deploy, caplog, retention, warns):
     deploy("bill", "delivered=10d")
     deploy("ship", retention)
-    assert any("bill" in record.message for record in caplog.records if record.levelname == "WARNING") == warns
+    assert (
+        any("forget-application" in record.message for record in caplog.records if record.levelname == "WARNING")
+        == warns
+    )
     checks = run("check", "--ledger", url, "-o", "json", *(["--retention", retention] if retention else [])).json
     assert ("shared retention" in [check["check"] for check in checks["checks"]]) == warns
 

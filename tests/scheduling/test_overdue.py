@@ -142,7 +142,7 @@ def test_burst_workers_of_two_applications_with_one_schedule_name_are_an_inciden
     assert fleet.incidents() == [("schedule", "billing", None)]
     assert fleet.blockers("acme") == []
     (notice,) = [notice for notice in fleet.notices if "conflicting" in notice["summary"]][:1]
-    assert (notice["code"], mentions(notice["summary"], "bill (", "invoice (")) == ("schedule_stuck", True)
+    assert (notice["code"], mentions(notice["summary"], "billing")) == ("schedule_stuck", True)
     assert TestClient(Console(fleet.operator)).get("/healthz").json()["status"] == "work_stopped"
     monkeypatch.setitem(sys.modules, "billing_shop", ModuleType("billing_shop"))
     sys.modules["billing_shop"].app = fleet.operator

@@ -27,9 +27,11 @@ from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.opening import open_ledger
 from redrive.ledger.statements import load_statements
 from redrive.ledger.stats import gauges
+from redrive.ledger.tables import deployments
 from redrive.ledger.tables.retention import RetentionRules
-from redrive.ledger.tables.schedules import next_wakeup_at
+from redrive.ledger.tables.schedules import definition_digest, next_wakeup_at
 from redrive.operations.pausing import Pausing
+from redrive.runtime.deployment import refresh_deployment
 from redrive.scheduling.definition import build
 from redrive.scheduling.scheduler import Scheduler
 from redrive.scheduling.schedules import Schedules
@@ -56,6 +58,11 @@ class ScheduleHarness(LedgerHarness):
 
     def tick(self, *definitions: Schedule, worker: int | None = None) -> None:
         self.scheduler(*definitions, worker=worker).tick(threading.Event())
+
+    def declare(self, worker: int, *definitions: Schedule, handler: str = "job", name: str = "default") -> None:
+        """Record a worker's deployment, as its duty does."""
+        digests = {schedule.name: definition_digest(schedule) for schedule in definitions}
+        refresh_deployment(self.ledger, deployments.Deployment(name, frozenset([handler]), digests), worker)
 
     def stop_worker(self, worker: int) -> None:
         self.change("UPDATE @worker SET stopped_at = ?, seen_at = ? WHERE worker = ?", self.now, self.now, worker)
@@ -294,11 +301,15 @@ class Deployment:
     def __init__(self, harness: ScheduleHarness) -> None:
         self.harness = harness
         self.schedulers: dict[int, Scheduler] = {}
+        self.definitions: dict[int, Schedule] = {}
+        self.draining: set[int] = set()
         self.runs: list[tuple[int, Schedule]] = []
 
-    def start(self, definition: Schedule, **options: Any) -> int:
+    def start(self, definition: Schedule) -> int:
         worker = self.harness.register(f"worker {self.harness.now} {len(self.schedulers)}")
-        self.schedulers[worker] = Scheduler(self.harness.ledger, [definition], self._deliver, lambda: worker, **options)
+        self.schedulers[worker] = Scheduler(self.harness.ledger, [definition], self._deliver, lambda: worker)
+        self.definitions[worker] = definition
+        self.harness.declare(worker, definition)
         self.schedulers[worker].tick(threading.Event())
         return worker
 
@@ -318,7 +329,9 @@ class Deployment:
         for _ in range(minutes // 10):
             self.harness.pass_time(10 * MINUTE)
             self.harness.change("UPDATE @worker SET seen_at = ? WHERE stopped_at IS NULL", self.harness.now)
-            for scheduler in self.schedulers.values():
+            for worker, scheduler in self.schedulers.items():
+                if worker not in self.draining:
+                    self.harness.declare(worker, self.definitions[worker])
                 scheduler.tick(threading.Event())
         assert len(self.runs) == len({due for due, _ in self.runs})
         return [schedule for _, schedule in self.runs[earlier_count:]]
@@ -334,7 +347,7 @@ class Deployment:
 @pytest.mark.slow
 @pytest.mark.promise("schedule-definitions")
 @CHANGES
-def test_two_applications_with_one_schedule_name_are_an_incident_until_one_gives_it_up(
+def test_unnamed_applications_with_common_handlers_and_one_schedule_name_are_an_incident(
     harness: ScheduleHarness, change: dict[str, Any]
 ) -> None:
     workers, schedules = Deployment(harness), Schedules(harness.ledger, {})
@@ -378,7 +391,7 @@ def test_newest_definition_runs_once_and_without_an_incident_during_a_deploy_and
 @pytest.mark.promise("schedule-definitions")
 def test_worker_that_drains_for_hours_is_not_in_conflict_with_its_successor(harness: ScheduleHarness) -> None:
     workers, new = Deployment(harness), build("cleanup", **CLEANUP | {"handler": "other"})
-    workers.start(build("cleanup", **CLEANUP), is_draining=lambda: len(workers.schedulers) > 1)
+    workers.draining.add(workers.start(build("cleanup", **CLEANUP)))
     workers.start(new)
     assert workers.run_for(80) == [new] * 8
     assert not workers.is_in_conflict()
@@ -396,12 +409,15 @@ def test_aborted_deploy_does_not_make_the_remaining_workers_skip_a_run(harness: 
 
 
 @pytest.mark.promise("schedule-definitions")
-@pytest.mark.parametrize("handler", ["job", "other"])
-def test_newer_owner_without_a_declaration_is_compared_by_its_handler(harness: ScheduleHarness, handler: str) -> None:
-    workers = Deployment(harness)
-    workers.start(build("cleanup", **CLEANUP))
-    harness.change("UPDATE @job_schedule SET worker = ?, handler = ?", harness.register("0.10.0"), handler)
-    assert len(workers.run_for(60)) == (6 if handler == "job" else 0)
+@CHANGES
+def test_newer_worker_of_another_application_does_not_change_a_schedule(
+    harness: ScheduleHarness, change: dict[str, Any]
+) -> None:
+    workers, own = Deployment(harness), build("cleanup", **CLEANUP)
+    workers.start(own)
+    worker, other = harness.register("billing"), build("cleanup", **CLEANUP | change)
+    Scheduler(harness.ledger, [other], harness.deliver, lambda: worker, application="billing").tick(threading.Event())
+    assert workers.run_for(30) == [own] * 3
 
 
 @pytest.mark.promise("schedule-catch-up")
@@ -714,15 +730,15 @@ def test_overdue_schedule_keeps_requesting_a_worker_until_its_app_has_run_withou
         return None if next_time is None else f"{datetime.fromtimestamp(next_time / 1e6, UTC):%H:%M}"
 
     harness.tick(HOURLY)
+    harness.declare(harness.worker, HOURLY)
     harness.pass_time(4 * HOUR + 5 * MINUTE)
     assert next_needed_time() == "09:00", "nobody has worked since"
-    harness.register("w2", '[["other",1],["webhook",1]]')
-    assert next_needed_time() == "12:00", "who worked may have been of another application"
+    harness.declare(harness.register("named"), name="billing")
+    harness.declare(harness.register("unnamed", '[["other",1],["webhook",1]]'), handler="other")
+    assert next_needed_time() == "12:00", "only other applications have worked"
     harness.pass_time(HOUR)
     assert next_needed_time() == "13:00"
-    for name in ("w3", "w4"):
-        stopped_worker = harness.register(name)
-        harness.change("UPDATE @worker SET stopped_at = seen_at WHERE worker = ?", stopped_worker)
+    harness.declare(harness.register("w3"))
     assert next_needed_time() is None, "its own works without it"
 
 

@@ -102,6 +102,7 @@ COMMANDS = {
 """Arguments that aim each command at a tenant's objects."""
 TESTED_BELOW = {
     "ledger purge",
+    "ledger forget-application",
     "sweep run",
     "sweep confirm",
     "sweep resume",
@@ -278,6 +279,7 @@ def test_deletion_across_all_tenants_is_refused_while_a_tenant_is_selected(world
     for line in [
         *lines,
         *["ledger purge --retention delivered=1d", "sweep uninstall --force --yes"] * (cli == "database"),
+        *[f"ledger forget-application billing {CHANGE}"] * (cli == "database"),
     ]:
         error = json.loads(run(*shlex.split(line), "-o", "json").err)["error"]
         assert (error["code"], error["param"]) == ("conflict", "tenant"), line

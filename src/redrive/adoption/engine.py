@@ -20,7 +20,6 @@ from redrive.domain.values import check_label, check_reason, check_slug
 from redrive.errors import Conflict
 from redrive.ledger import opening
 from redrive.ledger.base import Ledger
-from redrive.ledger.maintenance.shared_retention import forget_periods
 from redrive.ledger.migrate import Progress
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import append_audit
@@ -61,7 +60,6 @@ class EnvironmentChanger:
             for step in STEPS:
                 self.progress(step.activity)
                 step.run(adoption)
-            adoption.write(lambda tx, now: forget_periods(tx))
             self.progress("stopping sweeps")
             sweeps.stop_sweeps(databases, self.actor, cause, ledger.estimate)
             adoption.write(lambda tx, now: self._finish_adoption(tx, now, baseline))

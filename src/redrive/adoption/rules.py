@@ -18,7 +18,9 @@ class AdoptionStep(NamedTuple):
 STEPS: Final = (
     AdoptionStep("revoking tokens", steps.revoke_tokens, "operator_token"),
     AdoptionStep("forgetting other databases", steps.forget_swept_databases, "maintenance"),
-    AdoptionStep("stopping schedules", steps.stop_schedules, "tenant_schedule job_schedule job_occurrence"),
+    AdoptionStep(
+        "stopping schedules", steps.stop_schedules, "tenant_schedule job_schedule job_occurrence worker_deployment"
+    ),
     AdoptionStep(
         "removing destinations", steps.remove_destinations, "destination subscription managed_endpoint stored_secret"
     ),

@@ -81,6 +81,7 @@ def stop_schedules(adoption: Adoption) -> None:
         tx.run(sql("adoption_pause_schedules"), (now, str(adoption.actor), adoption.reason, secrets.randbits(62)))
         tx.run(sql("adoption_withdraw_runs"), (now,))
         tx.run(sql("adoption_forget_schedules"))
+        tx.run(sql("deployments_clear"))  # their workers do not use this copy
 
     adoption.write(stop)
 

@@ -108,6 +108,7 @@ SUBCOMMAND_MODULES: Final = {
     "ledger verify": "verify",
     "ledger backup": "backup",
     "ledger purge": "purge",
+    "ledger forget-application": "applications",
     "ledger audit": "audit",
     "ledger rehearse": "rehearse",
     "destination schema": "schema",

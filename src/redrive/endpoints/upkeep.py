@@ -1,7 +1,7 @@
 """The workers' tasks for endpoints: applying the template, sending health notices and expiring old events."""
 
 import threading
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -13,8 +13,15 @@ from redrive.errors import ConfigError
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.election import release_turn, try_acquire_turn
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import deployments
 from redrive.ledger.tx import Tx
-from redrive.webhooks.endpoint_template import DEFAULT_TEMPLATE, EndpointTemplate, stored_template
+from redrive.webhooks.endpoint_template import (
+    DEFAULT_TEMPLATE,
+    CatalogEntry,
+    EndpointTemplate,
+    parse_stored_template,
+    stored_template,
+)
 from redrive.webhooks.signature_formats import Scheme, check_known
 from redrive.webhooks.switching import SYSTEM_ACTOR
 from redrive.worker.jobs import JobHandler
@@ -38,22 +45,31 @@ def check_template(
 
 
 def adopt_template(ledger: Ledger, template: EndpointTemplate, stop: threading.Event | None = None) -> None:
-    """Store a starting worker's template if it has changed, and apply it to every endpoint."""
-    stored = ledger.read_sync(stored_template)
-    if stored is None or stored.spec != template.spec:
-        ledger.transact_sync(lambda tx, now: store.save_template(tx, now, template, SYSTEM_ACTOR), "operator")
+    """Store a starting worker's template, except its catalog, and apply it to every endpoint."""
+
+    def write(tx: Tx, now: int) -> None:
+        deployments.lock(tx, now)
+        stored = stored_template(tx)
+        merged = template if stored is None else _with_catalog(template, stored.catalog)
+        if stored is None or stored.spec != merged.spec:
+            store.save_template(tx, now, merged, SYSTEM_ACTOR)
+
+    ledger.transact_sync(write, "operator")
     _update_endpoints(ledger, template, stop or threading.Event())
 
 
-def adopt_catalog(ledger: Ledger, template: EndpointTemplate) -> None:
-    """Replace the stored template's catalog, so that SQL can publish a new type before a worker with it starts."""
+def merge_catalogs(tx: Tx, now: int, specs: Sequence[str]) -> None:
+    """Store the event types of all these templates. The last template that has a type describes it."""
+    templates = [parse_stored_template(spec) for spec in specs]
+    entries = {entry.name: entry for template in templates for entry in template.catalog}
+    stored = stored_template(tx)
+    merged = _with_catalog(stored or templates[-1], entries.values())
+    if stored is None or stored.catalog != merged.catalog:
+        store.save_template(tx, now, merged, SYSTEM_ACTOR)
 
-    def write(tx: Tx, now: int) -> None:
-        stored = stored_template(tx) or DEFAULT_TEMPLATE
-        if stored.catalog != template.catalog:
-            store.save_template(tx, now, replace(stored, event_types=template.catalog), SYSTEM_ACTOR)
 
-    ledger.transact_sync(write, "operator")
+def _with_catalog(template: EndpointTemplate, entries: Iterable[CatalogEntry]) -> EndpointTemplate:
+    return replace(template, event_types=tuple(entries))
 
 
 def maintain(ledger: Ledger, handlers: Mapping[str, JobHandler], stop: threading.Event) -> bool:

@@ -64,6 +64,7 @@ _TEMPLATES: Final = {
     "ledger.adopted": "adopted a copy of the ledger",
     "ledger.renamed": "renamed the ledger's environment",
     "ledger.copied": "copied the ledger to PostgreSQL",
+    "ledger.application_forgotten": "forgot a renamed or retired application",
     "ledger.flushed": "flushed the ledger with the application's database",
     "ledger.reopened": "made the copied ledger writable again",
     "clock.repaired": "set the ledger's clock back",

@@ -8,7 +8,7 @@ import time
 from collections.abc import Awaitable, Callable, Generator, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from redrive.config.alert_target import AlertTarget, AlertWebhook, resolve_alert_target
 from redrive.domain.handlers import CLEANUP, OWN_RETENTION, SWEEP, WEBHOOK
@@ -20,15 +20,18 @@ from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.gate_cleaner import clean_up
 from redrive.ledger.maintenance.purge import purge_in_steps
 from redrive.ledger.maintenance.queue_stops import StopRecorder, read_stops
-from redrive.ledger.maintenance.shared_retention import REFRESH_US, longest_periods, read_periods, record_periods
+from redrive.ledger.maintenance.shared_retention import read_periods
 from redrive.ledger.maintenance.signals import WorkSignal
 from redrive.ledger.maintenance.swept_databases import read_locations
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.duties import DutyKind, DutyRole
 from redrive.ledger.stats.load import has_cleanup_worker
+from redrive.ledger.tables.deployments import REFRESH_US
+from redrive.ledger.tables.retention import longest_periods
 from redrive.process.threads import to_daemon_thread
 from redrive.producer.job_spec import prepare_scheduled_job, scheduled_spec
 from redrive.runtime.batch_watcher import BatchWatcher
+from redrive.runtime.deployment import describe_deployment, refresh_deployment
 from redrive.runtime.failure_counter import FailureCounter
 from redrive.runtime.turn_keeper import TurnKeeper
 from redrive.runtime.wakeup_repairer import WakeupRepairer
@@ -130,9 +133,7 @@ def _job_duties(app: Application, host: DutyHost) -> Iterator[Duty]:
     if host.discover_pools is not None:
         yield pool_discovery(host.discover_pools)
     if app.known_schedules:
-        yield _Schedules(
-            create_scheduler(app, host.number, is_burst=host.exits_when_idle, is_draining=host.is_draining)
-        )
+        yield _Schedules(create_scheduler(app, host.number))
     if app._runs_schedules:
         tick = in_thread(TenantScheduler(app.ledger, {*app.job_handlers, WEBHOOK}, app._prepare_runs).tick)
         yield FunctionDuty(
@@ -144,14 +145,23 @@ def _job_duties(app: Application, host: DutyHost) -> Iterator[Duty]:
         yield FunctionDuty(DutyKind.ARCHIVES, ARCHIVE_INTERVAL_S, in_thread(app.cleanup_policies.upkeep))
     elif DutyKind.ARCHIVES.roles & host.roles and read_locations(app.ledger):
         yield FunctionDuty(DutyKind.ARCHIVES, ARCHIVE_INTERVAL_S, in_thread(partial(_expire_leftover_archives, app)))
-    if app.has_explicit_retention and (rules := app.retention) is not None:
-        record = _housekeeping(lambda stop: record_periods(app.ledger, rules, app.job_handlers))
-        yield FunctionDuty(DutyKind.RETENTION_PERIODS, REFRESH_US / SECOND, record)
+    yield _deployment_duty(app, host)
     # A sandbox keeps every delivery for the test's assertions.
     if not app.is_sandboxed and _has_retention_period(app) and not schedules_retention(app):
         yield _Retention(app)
     if DutyKind.ALERTS.roles & host.roles and (create_alert_duty := _alert_duty_factory(app)):
         yield create_alert_duty()
+
+
+def _deployment_duty(app: Application, host: DutyHost) -> Duty:
+    def refresh(stop: threading.Event) -> None:
+        if not host.is_draining():  # a worker that drains for hours is not in conflict with its successor
+            refresh_deployment(app.ledger, describe_deployment(app), host.number())
+
+    first_run = asyncio.Event()
+    if not host.exits_when_idle:
+        first_run.set()  # until then, the ledger does not know that the deployment has a running worker
+    return FunctionDuty(DutyKind.DEPLOYMENT, REFRESH_US / SECOND, _housekeeping(refresh), urgent=first_run)
 
 
 def alert_standby(app: Application) -> Callable[[], None]:
@@ -216,13 +226,13 @@ def create_auto_disabler(app: Application) -> AutoDisabler:
     )
 
 
-def create_scheduler(app: Application, number: Callable[[], int], **options: Any) -> Scheduler:
-    """Create the scheduler. ``number()`` returns the worker's ID in the ledger. ``options`` go to the class."""
+def create_scheduler(app: Application, number: Callable[[], int]) -> Scheduler:
+    """Create the scheduler. ``number()`` returns the worker's ID in the ledger."""
     check_schedules(app)
     enqueue = partial(prepare_scheduled_job, app.job_handlers, app.max_payload_bytes)
     has_events = any(schedule.event_type for schedule in app.known_schedules.values())
     prepare = app._prepare_runs if has_events or app.hooks.registered.enqueue else None
-    return Scheduler(app.ledger, app.known_schedules.values(), enqueue, number, prepare=prepare, **options)
+    return Scheduler(app.ledger, app.known_schedules.values(), enqueue, number, prepare=prepare, application=app.name)
 
 
 def schedules_retention(app: Application) -> bool:

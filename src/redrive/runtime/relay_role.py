@@ -10,7 +10,7 @@ from typing import Final
 
 from redrive.errors import RedriveError
 from redrive.ledger.maintenance.election import release_turn, try_acquire_turn
-from redrive.ledger.tables.schedule_definitions import definition_digest
+from redrive.ledger.tables.schedules import definition_digest
 from redrive.process.threads import to_daemon_thread
 from redrive.queues.broker import TicketBroker
 from redrive.queues.relay import Relay

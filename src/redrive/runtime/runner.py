@@ -16,7 +16,7 @@ from typing import Any, Final
 from redrive.domain.ports import ISOLATED_SUFFIX, Mechanism
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, LedgerBusy
-from redrive.ledger.maintenance.shared_retention import check_periods, read_periods, record_periods
+from redrive.ledger.maintenance.shared_retention import check_periods, read_periods
 from redrive.ledger.migrate import check_running
 from redrive.ledger.opening import open_ledger
 from redrive.ledger.stats.duties import DutyRole
@@ -33,6 +33,7 @@ from redrive.runtime.backlog import BurstResult, build_burst_result, count_throt
 from redrive.runtime.children import WorkerChildren
 from redrive.runtime.consuming import Consumers
 from redrive.runtime.database_worker import DatabaseWorker
+from redrive.runtime.deployment import start_deployment
 from redrive.runtime.gc_tuning import reduce_gc_frequency
 from redrive.runtime.handlers import WorkerHandlers, open_handlers, wrap_jobs
 from redrive.runtime.hook_runner import HookRunner
@@ -206,9 +207,9 @@ async def _work(
     """Assemble and run a worker. With ``linger_s``, it is a burst run."""
     worker: Worker
     duties: Duties  # the worker and its duties call each other
-    prepare = partial(prepare_ledger, app, stop)
-    await prepare()
     settings, exits_when_idle = app.worker_settings, until_idle or linger_s is not None
+    prepare = partial(prepare_ledger, app, stop, is_burst=exits_when_idle)
+    await prepare()
     webhook_slots, pools, siblings = open_files.webhook_slots(settings), pool_routes(app), Siblings.inherited()
     loop = asyncio.get_running_loop()
     wake = _from_any_thread(lambda: worker.wake(), lambda: loop.call_later(_CLAIM_HEAD_START_S, duties.on_new_work))
@@ -358,8 +359,14 @@ def _linger_s(linger: float | timedelta | str, *, until_idle: bool, burst: bool)
     return linger_s
 
 
-async def prepare_ledger(app: Application, stopping: asyncio.Event) -> None:
+async def prepare_ledger(app: Application, stopping: asyncio.Event, *, is_burst: bool = False) -> None:
     """Finish interrupted enabling or disabling of destinations, and store the configured settings."""
+    if app.endpoint_template is not None:
+        upkeep.check_template(app.endpoint_template, app.signing.schemes, app.job_handlers)
+    while not stopping.is_set():  # first, so that a refused worker changes nothing
+        with contextlib.suppress(LedgerBusy):
+            await run_unless_stopped(stopping, to_daemon_thread(partial(start_deployment, app, is_burst=is_burst)))
+            break
     with contextlib.suppress(LedgerBusy):  # a maintenance task retries this
         await run_unless_stopped(stopping, to_daemon_thread(app.destinations.reconcile))
     if app._services is not None:
@@ -370,7 +377,6 @@ async def prepare_ledger(app: Application, stopping: asyncio.Event) -> None:
     with contextlib.suppress(LedgerBusy):  # the next worker to start records it
         await run_unless_stopped(stopping, to_daemon_thread(_record_retention, app))
     if app.endpoint_template is not None:
-        upkeep.check_template(app.endpoint_template, app.signing.schemes, app.job_handlers)
         await run_unless_stopped(stopping, to_daemon_thread(upkeep.adopt_template, app.ledger, app.endpoint_template))
 
 
@@ -386,7 +392,6 @@ def _record_retention(app: Application) -> None:
     """Keep processes that lack this worker's retention settings from deleting deliveries that this worker keeps."""
     rules = app.retention
     if rules is not None and app.has_explicit_retention:
-        record_periods(app.ledger, rules, app.job_handlers)
         app.ledger.transact_sync(record_explicit_rules, "maintenance")
     elif rules is not None:
         app.ledger.transact_sync(partial(update_default_rules, rules=rules), "maintenance")

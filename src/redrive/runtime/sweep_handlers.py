@@ -28,7 +28,8 @@ from redrive.domain.values import utc_us
 from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.purge import purge
-from redrive.ledger.maintenance.shared_retention import longest_periods, read_periods
+from redrive.ledger.maintenance.shared_retention import read_periods
+from redrive.ledger.tables.retention import longest_periods
 from redrive.process.argument_types import ReportsWrongTypes
 from redrive.producer.job_spec import JobSpec, prepare_job
 from redrive.runtime.task_defaults import register_built_in

@@ -7,12 +7,13 @@ from functools import partial
 from typing import Final
 
 from redrive.errors import RedriveError
+from redrive.process.threads import to_daemon_thread
 from redrive.queues.broker import MAX_DEPTH, TicketBroker
 from redrive.queues.tickets import TicketMechanism
 from redrive.runtime.periodic import create_scheduler
 from redrive.runtime.relay_role import EXPIRY_S, RelayRole
 from redrive.scheduling.scheduler import Scheduler
-from redrive.worker.maintenance import MaintenanceTask, in_thread
+from redrive.worker.maintenance import MaintenanceTask
 lazy from redrive.runtime.application import Application
 lazy from redrive.worker.engine import Worker
 
@@ -103,7 +104,7 @@ class TicketWorker:
         delivery is due.
         """
         if self._undeclared_scheduler is not None:
-            await in_thread(self._undeclared_scheduler.declare)()
+            await to_daemon_thread(self._undeclared_scheduler.tick_now)
             self._undeclared_scheduler = None
         self.mechanism.ticket_taken.clear()
         if await self._role.acquire(EXPIRY_S):

@@ -4,27 +4,26 @@ Any number of schedulers can share a ledger. The decision for a due time and its
 transaction, under a lock on the schedule.
 
 During a deployment, workers may disagree about a schedule's definition. The newest live worker's definition wins, and
-workers with a different one ignore the schedule.
+workers with a different one ignore the schedule. No worker changes the definition of another application's schedule.
 """
 
 import logging
 import threading
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
-from functools import lru_cache, partial
+from functools import partial
 from typing import Final
 
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.schedule import DueDecision, Overlap, Schedule, decide_due_times, elapsed_due_times, starts_at
 from redrive.domain.timing import continues_after
-from redrive.domain.units import MINUTE
+from redrive.domain.values import DEFAULT_APPLICATION
 from redrive.errors import Conflict, InvalidInput, LedgerError, RedriveError
 from redrive.ledger.base import EnqueueRequest, Ledger
 from redrive.ledger.limits.admission import ENGINES_PATH
-from redrive.ledger.tables import schedule_definitions, schedules
-from redrive.ledger.tables.schedule_definitions import REFRESH_US, Declaration, definition_digest, list_declarations
+from redrive.ledger.tables import schedules
 from redrive.ledger.tables.schedule_timing import read_timing
-from redrive.ledger.tables.schedules import ScheduleState
+from redrive.ledger.tables.schedules import ScheduleState, definition_digest
 from redrive.ledger.tx import Tx
 from redrive.scheduling.runs import InsertRuns, PrepareRuns, ScheduledRun
 
@@ -49,8 +48,7 @@ class Scheduler:
     """Runs or skips the due times of an application's schedules.
 
     ``deliver`` builds the delivery for a due time. ``worker`` returns this worker's number. If the application has
-    enqueue middleware or scheduled events, ``prepare`` is used instead of ``deliver``. ``is_burst`` marks a worker that
-    exits when idle. A worker that ``is_draining`` no longer counts as using its definitions.
+    enqueue middleware or scheduled events, ``prepare`` is used instead of ``deliver``.
     """
 
     def __init__(
@@ -61,10 +59,9 @@ class Scheduler:
         worker: Callable[[], int],
         *,
         prepare: PrepareRuns | None = None,
-        is_burst: bool = False,
-        is_draining: Callable[[], bool] = lambda: False,
+        application: str = DEFAULT_APPLICATION,
     ) -> None:
-        self._prepare, self._is_burst, self._is_draining = prepare, is_burst, is_draining
+        self._prepare, self._application = prepare, application
         self._rejected_until: dict[str, int] = {}
         self._ledger = ledger
         self._schedules = tuple(known)
@@ -72,7 +69,6 @@ class Scheduler:
         self._build_delivery = deliver
         self._worker_number = worker
         self._next_poll_at = 0
-        self._read_declarations = lru_cache(1)(lambda minute_and_owners: ledger.peek_sync(list_declarations))
 
     @property
     def is_due(self) -> bool:
@@ -88,16 +84,6 @@ class Scheduler:
             _log.error("scheduling failed: %s", exc)
             return False  # a scheduling failure must not prevent the worker from exiting
 
-    def declare(self, stop: threading.Event) -> None:
-        """Record that this worker defines its schedules. Blocks.
-
-        With a broker, another process (the relay) runs them. Without this record, the worker would look like a
-        deployment from which they were removed.
-        """
-        self.tick_now()
-        names = [schedule.name for schedule in self._schedules]
-        self._ledger.transact_sync(lambda tx, now: schedules.declare(tx, now, names), "maintenance")
-
     def tick(self, stop: threading.Event) -> bool:
         """Process all schedules that are due, and return whether any had work. Blocks.
 
@@ -107,17 +93,13 @@ class Scheduler:
             return False
         now = self._ledger.estimate()
         states = {state.name: state for state in self._ledger.peek_sync(lambda tx: schedules.list_schedules(tx, now))}
-        declarations = self._read_declarations((now // MINUTE, *(state.worker for state in states.values())))
         had_work, failures = False, list[Exception]()
         for schedule in self._schedules:
-            state, declared = states.get(schedule.name), declarations[schedule.name]
-            applies = state is None or not self._is_overruled(schedule, state, declared)
-            fresh_digests = {entry.digest for entry in declared if now - entry.seen_at < REFRESH_US}
-            is_stale = self._digests[schedule.name] not in fresh_digests and not self._is_draining()
+            state = states.get(schedule.name)
+            applies = state is None or not self._is_overruled(schedule, state)
             is_rejected = now < self._rejected_until.get(schedule.name, 0)
             try:
-                if state is None or is_stale or (applies and self._should_take_over(state)):
-                    self._read_declarations.cache_clear()
+                if state is None or (applies and self._should_register(schedule, state)):
                     self._ledger.transact_sync(partial(self._register, schedule), "maintenance")
                 if applies and not is_rejected and self._has_work(schedule, state, now):
                     had_work = True
@@ -162,18 +144,25 @@ class Scheduler:
             return False
 
     def _register(self, schedule: Schedule, tx: Tx, now: int) -> None:
-        """Record this worker's definition, and take over the schedule unless a newer worker has it."""
-        name, timing, worker = schedule.name, str(schedule.timing), self._worker_number()
-        while (state := schedules.lock(tx, now, name)) is None:
-            schedules.insert_schedule(tx, now, name, timing, schedule.handler, worker, next(schedule.timing.after(now)))
-        declared = list_declarations(tx)[name]
-        is_overruled = self._is_overruled(schedule, state, declared)
-        owns = not is_overruled and (state.worker == worker or self._should_take_over(state))
-        label = f"{schedule.event_type or schedule.handler} ({timing})"
-        own = Declaration(self._digests[name], label, schedule.catch_up, schedule.window_us, worker if owns else 0)
-        schedule_definitions.declare(tx, now, name, own, worker, is_burst=self._is_burst)
-        if owns and state.timing == timing:  # otherwise, _switch_timing takes over
-            schedules.save_progress(tx, state._replace(handler=schedule.handler, worker=worker))
+        """Take over the schedule with this worker's definition, unless a newer worker has it."""
+        state = schedules.lock_or_insert(tx, now, schedule)
+        applies = not self._is_overruled(schedule, state) and self._should_register(schedule, state)
+        if applies and state.timing == str(schedule.timing):  # otherwise, _switch_timing takes over
+            schedules.save_progress(tx, self._taken_over(schedule, state))
+
+    def _should_register(self, schedule: Schedule, state: ScheduleState) -> bool:
+        """Return whether the stored owner or definition is out of date."""
+        is_outdated = state.application is None or state.definition != self._digests[schedule.name]
+        return is_outdated or self._should_take_over(state)
+
+    def _taken_over(self, schedule: Schedule, state: ScheduleState) -> ScheduleState:
+        """Return the state with this worker and its definition."""
+        return state.defined_as(schedule)._replace(
+            timing=str(schedule.timing),
+            handler=schedule.handler,
+            worker=self._worker_number(),
+            application=state.application or self._application,
+        )
 
     def _process_prepared(
         self, schedule: Schedule, runs: list[ScheduledRun], insert: InsertRuns, tx: Tx, now: int
@@ -220,12 +209,11 @@ class Scheduler:
         """Return whether this worker should take over the schedule from an older or stopped worker."""
         return state.worker < self._worker_number() or not state.live
 
-    def _is_overruled(self, schedule: Schedule, state: ScheduleState, declared: Sequence[Declaration]) -> bool:
-        """Return whether a newer, recently seen (``counts``) worker has another definition of the schedule."""
-        digests = {entry.digest for entry in declared if entry.owner == state.worker}
-        is_same = self._digests[schedule.name] in digests if digests else state.handler == schedule.handler
+    def _is_overruled(self, schedule: Schedule, state: ScheduleState) -> bool:
+        """Return whether another application, or a newer and recently seen worker, has another definition."""
         is_newer = state.counts and state.worker > self._worker_number()
-        return is_newer and not (is_same and state.timing == str(schedule.timing))
+        is_foreign = state.application not in (None, self._application)
+        return (is_newer or is_foreign) and state.definition != self._digests[schedule.name]
 
     def _process_chunk(
         self, schedule: Schedule, tx: Tx, now: int, enqueue: Callable[[list[ScheduledRun]], Sequence[int]] | None = None
@@ -236,7 +224,7 @@ class Scheduler:
         previous run is unfinished.
         """
         state = schedules.lock(tx, now, schedule.name)
-        if state is None or self._is_overruled(schedule, state, list_declarations(tx)[schedule.name]):
+        if state is None or self._is_overruled(schedule, state):
             return False
         if state.timing != str(schedule.timing):
             return self._switch_timing(schedule, state, tx, now)
@@ -289,7 +277,7 @@ class Scheduler:
                 )
         rules = replace(schedule, overlap=Overlap.ALLOW)  # the overlap rule applies when a requested run starts
         decisions = decide_due_times(rules, due_times, now, more=has_more, paused=state.paused_at is not None)
-        if state.handler != schedule.handler:  # the times may be those of another application's schedule
+        if state.handler != schedule.handler:  # the missed times were due for another handler
             decisions = [(at, DueDecision.EDITED) for at in due_times]
         rows = [(at, DueDecision.REQUESTED if choice is DueDecision.RUN else choice, None) for at, choice in decisions]
         schedules.record(tx, now, schedule.name, rows)
@@ -300,12 +288,8 @@ class Scheduler:
             decision = DueDecision.REQUESTED if state.paused_at is None else DueDecision.PAUSED
             schedules.record(tx, now, schedule.name, [(at, decision, None) for at in passed])
             since = max(since, now)
-            state = state._replace(
-                timing=str(schedule.timing),
-                handler=schedule.handler,
-                worker=self._worker_number(),
-                decided_at=since,
-                next_at=next(schedule.timing.after(since)),
+            state = self._taken_over(schedule, state)._replace(
+                decided_at=since, next_at=next(schedule.timing.after(since))
             )
         schedules.save_progress(tx, state)
         return has_more

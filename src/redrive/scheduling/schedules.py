@@ -24,7 +24,7 @@ from redrive.domain.schedule import (
     format_due_time,
 )
 from redrive.domain.timing import Timing
-from redrive.domain.units import SECOND
+from redrive.domain.units import DAY, SECOND
 from redrive.domain.values import check_label, check_reason, utc_us
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound
 from redrive.ledger.base import Ledger
@@ -33,7 +33,7 @@ from redrive.ledger.records import Record
 from redrive.ledger.statements import ALL_ROWS
 from redrive.ledger.tables import schedules
 from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.tables.schedule_definitions import Declaration, find_conflicts, list_declarations
+from redrive.ledger.tables.deployments import find_conflicts
 from redrive.ledger.tables.schedule_timing import read_timing
 from redrive.ledger.tables.schedules import Occurrence, ScheduleState
 from redrive.ledger.tx import Tx
@@ -79,7 +79,7 @@ class ScheduleView(Record):
     sweep_problem: str | None = None
     """For a schedule of sweeps, the reason why its policy's latest sweep is incomplete or cannot start."""
     conflict: str | None = None
-    """In a list of schedules, the different definitions that workers have kept declaring under this name."""
+    """In a list of schedules, a message if workers have kept declaring different definitions under this name."""
 
     def trouble(self, now: int) -> str | None:
         """Describe the schedule's problem at time ``now``, or return None if it is healthy or paused."""
@@ -123,9 +123,9 @@ class Schedules:
             views = {state.name: _schedule_view(tx, state) for state in schedules.list_schedules(tx, now)}
             for definition in self._definitions.values():
                 views.setdefault(definition.name, _schedule_view(tx, _initial_state(definition, now)))
-            for name, (_, conflict) in find_conflicts(tx, now).items():
+            for name in find_conflicts(tx, now):
                 if name in views:
-                    views[name] = replace(views[name], conflict=conflict)
+                    views[name] = replace(views[name], conflict="workers have conflicting definitions")
             return [views[name] for name in sorted(views)]
 
         return [self._with_sweep(view) for view in self._ledger.read_sync(query)]
@@ -387,9 +387,8 @@ class Schedules:
         paused_at = state.paused_at or 0
         occurrences = reversed(schedules.history(tx, state.name, paused_at, DueDecision.PAUSED, ALL_ROWS))
         due_times = [occurrence.due_at for occurrence in occurrences if occurrence.decided_at >= paused_at]
-        declared = next(iter(list_declarations(tx)[state.name]), Declaration("", ""))
-        timing, catch_up = read_timing(state.timing), CatchUp(declared.catch_up or CatchUp.LATEST)
-        stored = Schedule(state.name, timing, state.handler, catch_up=catch_up, window_us=declared.window_us)
+        timing, catch_up = read_timing(state.timing), CatchUp(state.catch_up or CatchUp.LATEST)
+        stored = Schedule(state.name, timing, state.handler, catch_up=catch_up, window_us=state.window_us or DAY)
         definition = self._definitions.get(state.name, stored)
         # The scheduler applies the overlap rule when it starts the runs.
         decisions = decide_due_times(replace(definition, overlap=Overlap.ALLOW), due_times, now)
@@ -433,8 +432,7 @@ class Schedules:
         if state is None:
             if name not in self._definitions:
                 raise _not_found_error(name)
-            state = _initial_state(self._definitions[name], now)
-            schedules.insert_schedule(tx, now, name, state.timing, state.handler, 0, state.next_at)
+            state = schedules.lock_or_insert(tx, now, self._definitions[name])
         return state
 
 

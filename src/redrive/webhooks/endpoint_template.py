@@ -332,11 +332,11 @@ def _to_json_value(value: object) -> object:
 def stored_template(tx: Tx) -> EndpointTemplate | None:
     """Return the template that the workers last started with, or None if they had none."""
     rows = tx.rows(sql("endpoint_template_find"))
-    return _from_spec(rows[0][0]) if rows else None
+    return parse_stored_template(rows[0][0]) if rows else None
 
 
 @lru_cache(maxsize=4)
-def _from_spec(spec: str) -> EndpointTemplate:
+def parse_stored_template(spec: str) -> EndpointTemplate:
     """Parse a stored template, ignoring options that a newer release has added."""
     table = json.loads(spec)
     for event_type, version in table.get("event_versions", {}).items():

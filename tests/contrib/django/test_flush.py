@@ -135,46 +135,41 @@ call_command("flush", interactive=False, verbosity=0)
 assert not app.operations.search().items and not Group.objects.exists()
 """
 
-UNATTRIBUTED_SCRIPT = """
-import os
-import sys
-from io import StringIO
-
+OTHER_APPLICATION_SCRIPT = """
 from django.contrib.auth.models import Group
 from django.core.management import CommandError, call_command
-from redrive import DestinationSettings, SigningSecret
-from redrive.domain.policy import JOBS
+from redrive import Redrive
 from redrive.contrib.django import app
-from redrive.domain.actor import Role
+from redrive.domain.policy import JOBS
 
-os.environ["SECRET"] = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
-settings = DestinationSettings("https://crm.test/", secrets=(SigningSecret("env:SECRET"),))
 app.handler("greet")(lambda context, payload: None)
 call_command("migrate", verbosity=0)
 
-def flush(**options):
-    call_command("flush", **{"interactive": False, "verbosity": 0, **options})
+def flush():
+    call_command("flush", interactive=False, verbosity=0)
 
-app.enqueue("greet")
-flush()  # every record is this project's
+app.publish("invoice.paid", {}, event_id=1, tenant="1")
+app.run(burst=True)
+flush()  # a single application needs no name
 
-for write in (
-    lambda: app.publish("invoice.paid", {}, event_id=1, tenant="1"),
-    lambda: app.enqueue("queue.invoices", {}, destination="invoices", allow_unknown=True, policy=JOBS),
-    lambda: app.destinations.add("crm", settings, tenant="1"),
-    lambda: app.tokens.create("customer", Role.VIEWER, tenants=["1"]),
-):
-    write()
+for name in ("billing", "default"):
+    with Redrive(app.url, name=name) as other:
+        other.publish("invoice.paid", {}, event_id=1, tenant="1")
+        other.run(burst=True)
     Group.objects.create(name="a")
     try:
         flush()
     except CommandError as error:
-        assert "--noinput" in str(error)
+        assert f"forget-application {name}" in str(error)
     assert Group.objects.exists()
-    sys.stdin = StringIO("yes\\n")
-    flush(interactive=True)
+    call_command("redrive", "ledger", "forget-application", name, "--reason", "retired")
+    flush()
     assert not Group.objects.exists()
+
+app.name = "shop"
+app.enqueue("former_handler", key=1, allow_unknown=True, policy=JOBS)
 flush()
+assert not app.operations.search().items
 """
 
 
@@ -197,8 +192,8 @@ def test_flush_refuses_to_delete_the_jobs_and_schedules_of_another_application(p
     project.shell(SHARED_LEDGER_SCRIPT)
 
 
-def test_flush_needs_confirmation_to_delete_records_that_name_no_application(project: Project) -> None:
-    project.shell(UNATTRIBUTED_SCRIPT)
+def test_flush_refuses_until_another_application_is_forgotten(project: Project) -> None:
+    project.shell(OTHER_APPLICATION_SCRIPT)
 
 
 @pytest.mark.critical

@@ -9,8 +9,9 @@ from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput
 from redrive.ledger.limits import gate_names
-from redrive.ledger.maintenance.shared_retention import check_periods, longest_periods, read_periods
-from redrive.ledger.tables.retention import FINAL_STATES, PurgeCounts, RetentionRules
+from redrive.ledger.maintenance.shared_retention import check_periods, read_periods
+from redrive.ledger.tables.retention import FINAL_STATES, PurgeCounts, RetentionRules, longest_periods
+lazy from redrive.runtime.deployment import describe_deployment
 
 DryRun = Annotated[
     bool, typer.Option("--dry-run", help="Count the deliveries that would be deleted, without deleting them")
@@ -65,7 +66,7 @@ def _with_other_applications(session: CliSession, rules: RetentionRules) -> Rete
     if longest_periods(rules, read_periods(session.app().ledger)) == rules:
         return rules
     session.import_app()  # the longer periods may be this application's earlier ones
-    others = read_periods(session.app().ledger, session.app().job_handlers)
+    others = read_periods(session.app().ledger, describe_deployment(session.app())._replace(retention=rules))
     for finding in check_periods(rules, others):
         session.out.note(f"warning: {finding.value}; to override them, pass --retention")
     return longest_periods(rules, others)

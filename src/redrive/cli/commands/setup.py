@@ -33,12 +33,12 @@ lazy from redrive.cli.init_options import InitOptions
 lazy from redrive.cli.limit_checks import check_limits, check_overrides, check_templates
 lazy from redrive.cli.production_checks import CHECKLIST, NOT_PRODUCTION, check_production
 lazy from redrive.config.starter import STARTER_RETENTION, has_config_file, write_starter
-lazy from redrive.endpoints.upkeep import adopt_catalog
 lazy from redrive.insight.missing_handlers import check_handlers
 lazy from redrive.insight.pools import check_pools
 lazy from redrive.insight.storage import check_storage, read_retention
 lazy from redrive.ledger.maintenance.shared_retention import check_periods, read_periods
 lazy from redrive.ledger.sqlite.connect import wal_defect
+lazy from redrive.runtime.deployment import declare_catalog
 lazy from redrive.webhooks.proxy_setting import proxy_variable
 lazy from redrive.webhooks.secret_checks import check_expiry
 lazy from redrive.webhooks.sender.tls import has_authorities
@@ -119,7 +119,7 @@ def init(
     has_recorded = options.record(created=created)
     changed_services = _apply_services(session, force=force_services)
     if app.endpoint_template is not None:
-        adopt_catalog(app.ledger, app.endpoint_template)
+        declare_catalog(app)
     if not session.out.is_table:
         session.out.document(
             {

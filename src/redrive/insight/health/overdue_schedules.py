@@ -24,7 +24,7 @@ from redrive.insight.health.wording import Wording, of_tenant, tenant_option
 from redrive.ledger.stats import schedule_progress
 from redrive.ledger.stats.schedule_progress import PreviousRun, ScheduleProgress
 from redrive.ledger.tables import schedules
-from redrive.ledger.tables.schedule_definitions import find_conflicts, list_declarations
+from redrive.ledger.tables.deployments import find_conflicts
 from redrive.ledger.tables.schedules import ScheduleState
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
@@ -81,10 +81,10 @@ def find_overdue_schedules(tx: Tx, now: int, tenant: str | None) -> Iterator[tup
 
 def _conflict_causes(tx: Tx, now: int) -> Iterator[Cause]:
     """Yield a cause for each unpaused schedule whose name stands for several definitions, of which only one runs."""
-    remedy = "give each application's schedule its own name, or stop the workers of the earlier deploy"
-    for name, (since_at, description) in find_conflicts(tx, now).items():
+    remedy = "give each application and its schedules their own names, or stop the workers of the earlier deploy"
+    for name, since_at in find_conflicts(tx, now).items():
         if any(state.paused_at is None for state in schedules.list_schedules(tx, now, name)):
-            describe = partial(Wording, f"schedule {name} has {description}", remedy, "redrive worker list")
+            describe = partial(Wording, f"schedule {name} has conflicting definitions", remedy, "redrive worker list")
             scope = CauseScope("schedule", name)
             yield Cause(BlockerCode.SCHEDULE_STUCK, INCIDENT, scope, since_at, describe, detail="conflict")
 
@@ -93,7 +93,7 @@ class _ScheduleJudge:
     """Applies the rule. Each fact is read when a late schedule first needs it."""
 
     def __init__(self, tx: Tx, now: int) -> None:
-        self._tx, self._now, self._declarations = tx, now, list_declarations(tx)
+        self._tx, self._now = tx, now
 
     def missed_runs(self, tenant: str | None) -> Iterator[_MissedRun]:
         late_at = self._now - OVERDUE_US
@@ -117,8 +117,10 @@ class _ScheduleJudge:
 
     def _judge_dropped(self, schedule: ScheduleProgress) -> _MissedRun | None:
         """Judge a schedule whose latest due time may have been too old to run."""
-        catch_up = schedule.catch_up or next((entry.catch_up for entry in self._declarations[schedule.name]), "")
-        if schedule.dropped_at is None or catch_up not in (CatchUp.LATEST, CatchUp.ALL):
+        if schedule.dropped_at is None:
+            return None
+        declared = self._declared.get(schedule.name) if schedule.tenant is None else None
+        if (declared.catch_up if declared else schedule.catch_up) not in (CatchUp.LATEST, CatchUp.ALL):
             return None
         return _MissedRun(schedule, _Reason.DROPPED, INCIDENT, schedule.dropped_at)
 

@@ -7,14 +7,6 @@ SELECT seq FROM {schema}.delivery_state WHERE disposition <= 1
 SELECT handler, destination FROM {schema}.delivery
 UNION SELECT handler, '' FROM {schema}.tenant_schedule WHERE event_type IS NULL
 
--- name: flush_unattributed
--- A row if the ledger has records whose application a handler's name does not reveal.
-SELECT 1 WHERE EXISTS (SELECT 1 FROM {schema}.event WHERE tenant <> '')
-  OR EXISTS (SELECT 1 FROM {schema}.delivery WHERE handler = 'queue.' || destination)
-  OR EXISTS (SELECT 1 FROM {schema}.tenant_schedule WHERE event_type IS NOT NULL)
-  OR EXISTS (SELECT 1 FROM {schema}.destination WHERE tenant NOT IN ('', 'default'))
-  OR EXISTS (SELECT 1 FROM {schema}.operator_token WHERE tenants IS NOT NULL)
-
 -- name: flush_dead_letters
 SELECT dead_letter FROM {schema}.dead_letter WHERE state = 'open'
 

@@ -189,6 +189,7 @@ DROP TABLE IF EXISTS operator_token;
 DROP TABLE IF EXISTS stored_secret;
 DROP TABLE IF EXISTS managed_endpoint;
 DROP TABLE IF EXISTS endpoint_template;
+DROP TABLE IF EXISTS worker_deployment;
 DROP TABLE IF EXISTS endpoint_quota;
 DROP TABLE IF EXISTS failure_snapshot;
 DROP TABLE IF EXISTS alert_group;

@@ -33,7 +33,7 @@ SELECT s.name, s.timing, s.handler, s.worker,
                SELECT 1 FROM {schema}.gate g WHERE g.kind = 3 AND g.pause IS NOT NULL
                  AND g.name = (SELECT h.tenant FROM {schema}.delivery h WHERE h.seq = newest.seq))))),
        EXISTS (SELECT 1 FROM {schema}.job_occurrence o WHERE o.schedule = s.name AND o.decision = 'requested'),
-       s.paused_at, s.paused_by, s.paused_why
+       s.paused_at, s.paused_by, s.paused_why, s.application, s.definition, s.catch_up, s.window_us
 FROM {schema}.job_schedule s
 WHERE $3::text IS NULL OR s.name = $3::text
 ORDER BY s.name COLLATE "C"
@@ -42,25 +42,9 @@ ORDER BY s.name COLLATE "C"
 -- Serialize the processing of a schedule's due times. $1 name
 SELECT 1 FROM {schema}.job_schedule WHERE name = $1::text FOR UPDATE
 
--- name: schedule_left_out
--- Workers that started after the schedule's last worker and outlived it, grouped by routes: count, longest uptime and
--- last heartbeat. Excludes workers that have just started and isolated child processes, which have no schedules.
--- $1 the schedule's last worker $2 minimum uptime, unless stopped cleanly
--- $3 the maintenance job that records the schedule's last declaration; workers that started earlier are excluded
-SELECT w.routes, count(*), max(w.seen_at - w.started_at), max(w.seen_at) FROM {schema}.worker w
-WHERE w.worker > $1::integer AND replace(w.name, '_solo', '') = w.name
-  AND w.seen_at > (SELECT l.seen_at FROM {schema}.worker l WHERE l.worker = $1::integer)
-  AND w.started_at > coalesce((SELECT m.ran_at FROM {schema}.maintenance m WHERE m.job = $3::text), -1)
-  AND (w.stopped_at IS NOT NULL OR w.seen_at - w.started_at >= $2::bigint)
-GROUP BY w.routes
-
--- name: schedule_worker
--- A worker's routes. $1 worker
-SELECT routes FROM {schema}.worker WHERE worker = $1::integer
-
--- name: schedule_worker_started
--- When a worker started, or null. $1 worker
-SELECT max(started_at) FROM {schema}.worker WHERE worker = $1::integer
+-- name: schedules_release
+-- Let any application claim an application's schedules. $1 application
+UPDATE {schema}.job_schedule SET application = NULL WHERE application = $1::text RETURNING name
 
 -- name: schedule_worked
 -- The latest heartbeat of any worker.
@@ -74,9 +58,10 @@ ON CONFLICT (name) DO NOTHING
 
 -- name: schedule_decided
 -- $1 name $2 timing $3 handler $4 worker $5 decided up to $6 next due time $7 last delivery
+-- $8 application $9 definition $10 catch_up $11 window
 UPDATE {schema}.job_schedule
 SET timing = $2::text, handler = $3::text, worker = $4::integer, decided_at = $5::bigint, next_at = $6::bigint,
-    run_seq = $7::bigint
+    run_seq = $7::bigint, application = $8::text, definition = $9::text, catch_up = $10::text, window_us = $11::bigint
 WHERE name = $1::text
 
 -- name: occurrence_run

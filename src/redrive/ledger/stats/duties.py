@@ -134,7 +134,7 @@ class DutyKind(enum.Enum):
     FAILURES = "counting failures", DutyRole.RELAY
     ALERTS = "sending alerts", DutyRole.RELAY, _alerts_due
     ERASURES = "erasing tenants", DutyRole.WORKER, _erasures_due, True
-    RETENTION_PERIODS = "recording retention periods", DutyRole.WORKER | DutyRole.RELAY
+    DEPLOYMENT = "recording the deployment", DutyRole.WORKER | DutyRole.RELAY
     RETENTION = "retention", DutyRole.RELAY
     REPAIRS = "repairing lost wake-ups", DutyRole.RELAY
 

@@ -175,15 +175,15 @@ def _scheduled_until(tx: Tx, now: int, *, has_workers: bool) -> int:
             *(
                 schedule.next_at
                 for schedule in overdue
-                if schedule.live or (not has_workers and _is_missed(tx, schedule))
+                if schedule.live or (not has_workers and _is_missed(tx, now, schedule))
             ),
         ]
     )
 
 
-def _is_missed(tx: Tx, schedule: schedules.ScheduleState) -> bool:
+def _is_missed(tx: Tx, now: int, schedule: schedules.ScheduleState) -> bool:
     """Return whether a schedule without a worker should still run, because it is neither paused nor removed."""
-    return schedule.paused_at is None and schedules.last_undeclared_at(tx, schedule) is None
+    return schedule.paused_at is None and not schedules.is_removed(tx, now, schedule)
 
 
 def _enqueue_decisions(tx: Tx, created: int) -> dict[str, int]:

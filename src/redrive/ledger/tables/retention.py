@@ -9,7 +9,7 @@ idempotency key creates a new delivery. Keyless work leaves no tombstone.
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, fields
 from typing import Any, Final, Self
 
@@ -155,6 +155,17 @@ class RetentionRules(Record):
     def __str__(self) -> str:
         periods = (f"{name}={FOREVER if us is None else duration_text(us)}" for name, us in self.items())
         return _spell_out_minutes(", ".join(periods))
+
+
+def longest_periods(rules: RetentionRules, others: Collection[RetentionRules]) -> RetentionRules:
+    """Return rules that delete only the records that ``rules`` and all ``others`` would delete."""
+    longest: dict[str, int | None] = {}
+    for field in fields(rules):
+        periods = [getattr(candidate, field.name) for candidate in (rules, *others)]
+        longest[field.name] = None if None in periods else max(periods)
+    if all(longest[state.label] is None for state in FINAL_STATES):
+        return RetentionRules(identity=None)
+    return RetentionRules(**longest)
 
 
 def parse_stored_rules(text: str) -> RetentionRules:

@@ -1,15 +1,19 @@
 """Storage of schedules and their occurrences (due times). All functions run in the caller's transaction."""
 
+import hashlib
 import json
 from collections.abc import Container, Iterable, Sequence
+from dataclasses import fields
 from typing import Final, NamedTuple
 
-from redrive.domain.handlers import CLEANUP, SWEEP, WEBHOOK
+from redrive.domain.handlers import SWEEP
+from redrive.domain.payload import canonical_json
 from redrive.domain.ports import LIVE_US
-from redrive.domain.schedule import MAX_START_DELAY, DueDecision
+from redrive.domain.schedule import MAX_START_DELAY, DueDecision, Schedule
 from redrive.domain.units import HOUR
 from redrive.errors import InvalidInput
 from redrive.ledger.statements import ALL_ROWS, sql
+from redrive.ledger.tables.deployments import list_deployments, unreplaced
 from redrive.ledger.tables.schedule_timing import read_timing
 from redrive.ledger.tx import Tx
 
@@ -39,6 +43,17 @@ class ScheduleState(NamedTuple):
     paused_at: int | None
     paused_by: str | None
     paused_why: str | None
+    application: str | None = None
+    """The application that owns the schedule. With None, the next one to define the schedule claims it."""
+    definition: str | None = None
+    """The digest of the definition that applies."""
+    catch_up: str | None = None
+    window_us: int | None = None
+
+    def defined_as(self, schedule: Schedule) -> ScheduleState:
+        """Return the state with a new definition. The timing and handler change only with the position."""
+        digest = definition_digest(schedule)
+        return self._replace(definition=digest, catch_up=schedule.catch_up, window_us=schedule.window_us)
 
 
 class Occurrence(NamedTuple):
@@ -52,6 +67,13 @@ class Occurrence(NamedTuple):
     delivery_id: bytes | None
     disposition: int | None
     """State of the run's delivery. None, like ``delivery_id``, if there was no run or its delivery was purged."""
+
+
+def definition_digest(schedule: Schedule) -> str:
+    """Return a hash of the whole definition, which is the same in every process."""
+    values = {option.name: getattr(schedule, option.name) for option in fields(schedule)}
+    values |= {"timing": str(schedule.timing), "payload": canonical_json(dict(schedule.payload))}
+    return hashlib.sha256(repr(values).encode()).hexdigest()[:16]
 
 
 def list_schedules(tx: Tx, now: int, name: str | None = None) -> list[ScheduleState]:
@@ -89,7 +111,7 @@ def _needed_at(tx: Tx, now: int, schedule: ScheduleState) -> int | None:
     """
     if schedule.next_at > now - HOUR:
         return schedule.next_at
-    if last_undeclared_at(tx, schedule) is not None:
+    if is_removed(tx, now, schedule):
         return None
     worked_at = tx.rows(sql("schedule_worked"))[0][0] or 0
     try:
@@ -106,48 +128,19 @@ def lock(tx: Tx, now: int, name: str) -> ScheduleState | None:
     return next(iter(list_schedules(tx, now, name)), None)
 
 
-def last_undeclared_at(tx: Tx, standing: ScheduleState) -> int | None:
-    """Return the last time that the application ran without this schedule, or None if it has not.
-
-    This detects a schedule that was removed from the code. It looks for workers of the same application that are newer
-    than the schedule's last worker (``standing.worker``).
-
-    A worker belongs to the same application if it has the schedule's handler or shares one with that last worker.
-    Built-in handlers are ignored, so the result is always None for an application that has no others.
-    """
-    previous_handlers = {
-        name for (routes,) in tx.rows(sql("schedule_worker"), (standing.worker,)) for name in _parse_handlers(routes)
-    }
-    app_handlers = (previous_handlers | {standing.handler}) - {WEBHOOK, SWEEP, CLEANUP}
-    params = (standing.worker, LIVE_US, _declaration_key(standing.name))
-    runs_without = [
-        (count, lifetime_us, until)
-        for routes, count, lifetime_us, until in tx.rows(sql("schedule_left_out"), params)
-        if app_handlers & _parse_handlers(routes)
-    ]
-    # One short-lived worker is no proof: it may have exited or failed before registering its schedules.
-    is_proven = sum(count for count, _, _ in runs_without) > 1 or any(
-        lifetime_us >= LIVE_US for _, lifetime_us, _ in runs_without
-    )
-    return max(until for _, _, until in runs_without) if is_proven else None
+def lock_or_insert(tx: Tx, now: int, schedule: Schedule) -> ScheduleState:
+    """Lock and return a schedule. If it is new, insert it without an owner."""
+    name, timing = schedule.name, schedule.timing
+    while (state := lock(tx, now, name)) is None:
+        insert_schedule(tx, now, name, str(timing), schedule.handler, 0, next(timing.after(now)))
+    return state
 
 
-def declare(tx: Tx, now: int, names: Iterable[str]) -> None:
-    """Record that a new worker defines these schedules, although it may never run them.
-
-    :func:`last_undeclared_at` then ignores the workers that have started so far.
-    """
-    for name in sorted(names):
-        tx.run(sql("maintenance_turn"), (_declaration_key(name), now, now))
-
-
-def _declaration_key(name: str) -> str:
-    """Return the key of the ``maintenance`` row that records when a worker last declared the schedule."""
-    return f"declaring schedule {name}"
-
-
-def _parse_handlers(routes: str) -> set[str]:
-    return {handler for handler, _ in json.loads(routes)}
+def is_removed(tx: Tx, now: int, state: ScheduleState) -> bool:
+    """Return whether the schedule's application has been deployed without it, and no other one defines it."""
+    current = [entry for entry in unreplaced(list_deployments(tx, now), now) if entry.schedules is not None]
+    is_defined = any(state.name in (entry.schedules or ()) for entry in current)
+    return not is_defined and any(entry.application == state.application for entry in current)
 
 
 def insert_schedule(tx: Tx, now: int, name: str, timing: str, handler: str, worker: int, next_at: int) -> None:
@@ -156,10 +149,11 @@ def insert_schedule(tx: Tx, now: int, name: str, timing: str, handler: str, work
 
 
 def save_progress(tx: Tx, standing: ScheduleState) -> None:
-    """Store a schedule's progress, timing and owning worker."""
+    """Store a schedule's progress, definition and owners."""
     row = (standing.decided_at, standing.next_at, standing.run_seq)
+    owner = (standing.application, standing.definition, standing.catch_up, standing.window_us)
     # The first four fields are the name, timing, handler and worker.
-    tx.run(sql("schedule_decided"), (*standing[:4], *row))
+    tx.run(sql("schedule_decided"), (*standing[:4], *row, *owner))
 
 
 def set_back(tx: Tx, now: int) -> None:

@@ -10,14 +10,18 @@ from django.core.management.commands import flush
 from django.db import connections, transaction
 
 from redrive.config.settings import default_actor
-from redrive.contrib.django.application import app
+from redrive.contrib.django.application import MANAGE_COMMAND, app
 from redrive.contrib.django.databases import is_testing
 from redrive.contrib.django.discovery import discover_tasks
 from redrive.domain.handlers import is_http_job, is_tenant_job
+from redrive.domain.values import DEFAULT_APPLICATION
 from redrive.erasure.flush import flush_ledger
 from redrive.errors import Conflict, NotALedger, NotFound, RedriveError
 from redrive.ledger import opening
 from redrive.ledger.statements import sql
+from redrive.ledger.tables.deployments import binding, list_deployments
+from redrive.ledger.tx import Tx
+from redrive.runtime.deployment import describe_deployment
 
 
 class Command(flush.Command):  # type: ignore[misc]
@@ -41,14 +45,11 @@ class Command(flush.Command):  # type: ignore[misc]
 
     def _flush_with_ledger(self, options: dict[str, Any]) -> None:
         if options["interactive"]:
-            self.stdout.write(
-                "This also deletes redrive's jobs and events, and customers' endpoints and tokens, "
-                "for every application that uses this ledger."
-            )
+            self.stdout.write("This also deletes redrive's jobs and events, and customers' endpoints and tokens.")
         # Django calls this method only after the user has confirmed.
         operations = app.connection.ops
         original = operations.execute_sql_flush
-        operations.execute_sql_flush = partial(self._execute, original, is_confirmed=options["interactive"])
+        operations.execute_sql_flush = partial(self._execute, original)
         try:
             super().handle(**options)
         except CommandError as exc:
@@ -58,15 +59,12 @@ class Command(flush.Command):  # type: ignore[misc]
         finally:
             operations.execute_sql_flush = original
 
-    def _execute(
-        self, flush_tables: Callable[[Sequence[str]], None], statements: Sequence[str], *, is_confirmed: bool
-    ) -> None:
+    def _execute(self, flush_tables: Callable[[Sequence[str]], None], statements: Sequence[str]) -> None:
         """Empty Django's tables and the ledger in one transaction."""
         ledger = app.ledger if _ledger_exists() else None
         if ledger is not None:
-            _refuse_unknown_jobs()
-            if not is_confirmed:
-                _refuse_unattributed_records()
+            discover_tasks()
+            ledger.read_sync(_refuse_other_applications)
         with transaction.atomic(using=app.config.database):
             flush_tables(statements)
             if ledger is None or (connection := app.current_transaction()) is None:
@@ -82,27 +80,25 @@ class Command(flush.Command):  # type: ignore[misc]
             self.stdout.write(message)
 
 
-def _refuse_unknown_jobs() -> None:
-    """Refuse to empty a ledger that may be shared with another application, whose tables Django does not flush."""
-    discover_tasks()
-    stored = app.ledger.read_sync(lambda tx: tx.rows(sql("flush_handlers")))
-    handlers = {name for name, destination in stored if is_tenant_job(name, destination) and not is_http_job(name)}
-    if unknown := sorted(handlers - app.job_handlers.keys()):
-        raise Conflict(
-            f"the ledger has jobs or schedules of handlers that this project does not define: {', '.join(unknown)}",
-            hint="if another application uses the ledger, give this project its own; "
-            "if they are this project's former handlers, define empty handlers with those names and flush again",
-        )
-
-
-def _refuse_unattributed_records() -> None:
-    """Refuse to delete records that name no Python handler, because nothing shows whose they are."""
-    if app.ledger.read_sync(lambda tx: tx.rows(sql("flush_unattributed"))):
-        raise Conflict(
-            "the ledger has events, messages, endpoints or tokens, which may belong to another application",
-            hint="if another application uses the ledger, give this project its own; "
-            "otherwise run flush without --noinput, and confirm (in a script: echo yes | python manage.py flush)",
-        )
+def _refuse_other_applications(tx: Tx) -> None:
+    """Refuse to empty a ledger that is shared with another application, whose tables Django does not flush."""
+    own, now = describe_deployment(app), app.ledger.estimate()
+    for other in binding(list_deployments(tx, now), now):
+        if not own.includes(other):
+            raise Conflict(
+                f"the ledger has application {other.application}, whose name or handlers differ from this project's",
+                hint="give this project its own ledger; only if that is an earlier version of this project, run: "
+                f"{MANAGE_COMMAND} ledger forget-application {other.application} --reason replaced",
+            )
+    if app.name == DEFAULT_APPLICATION:  # the other application's workers may not have started yet
+        stored = tx.rows(sql("flush_handlers"))
+        handlers = {name for name, destination in stored if is_tenant_job(name, destination) and not is_http_job(name)}
+        if unknown := sorted(handlers - own.handlers):
+            raise Conflict(
+                f"the ledger has jobs or schedules of handlers that this project does not define: {', '.join(unknown)}",
+                hint="if another application uses the ledger, give this project its own; "
+                "if they are this project's former handlers, set its name in REDRIVE['OPTIONS'] and flush again",
+            )
 
 
 def _contains_ledger(connection: Any) -> bool:

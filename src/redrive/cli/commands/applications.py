@@ -1,0 +1,40 @@
+"""``ledger forget-application``: end the declarations of a renamed or retired application."""
+
+from typing import Annotated
+
+import typer
+
+from redrive.cli.command import Reason, command
+from redrive.cli.session import CliSession
+from redrive.ledger.limits import gate_names
+from redrive.runtime.deployment import forget_application
+
+Name = Annotated[str, typer.Argument(help="Name of the application, or default", metavar="NAME")]
+
+
+def register(app: typer.Typer) -> None:
+    """Register this module's command."""
+    command(app, "ledger forget-application", settings=("actor",), changes=True)(forget)
+
+
+def forget(session: CliSession, name: Name, reason: Reason) -> int | None:
+    """Forget a renamed or retired application, after its workers have stopped.
+
+    Its retention periods and event catalog stop applying, so workers may then delete its history. Its schedules keep
+    their position, and pass to the next application that defines them. For default, running workers are kept.
+
+    Example: redrive ledger forget-application billing --reason renamed
+    """
+    ledger = session.app().ledger
+    session.refuse_other_tenants("forget-application", lambda: ledger.read_sync(gate_names.list_tenants))
+    released = forget_application(ledger, name, actor=session.actor, reason=reason)
+    if not session.out.is_table:
+        session.out.document({"application": name, "schedules": released})
+        return 0
+    session.out.line(f"forgot application {name}")
+    if released:
+        session.out.note(
+            f"define these schedules in another application, or retire them with redrive schedule remove: "
+            f"{', '.join(released)}"
+        )
+    return 0
