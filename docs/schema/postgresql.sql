@@ -844,6 +844,8 @@ CREATE TABLE ledger (
   registry bigint NOT NULL DEFAULT 0,
   id text DEFAULT replace(gen_random_uuid()::text, '-'::text, ''::text),
   legacy_seq bigint,
+  location text DEFAULT current_location(),
+  location_birth text DEFAULT current_server(),
   CONSTRAINT ledger_one_check CHECK (one = 1),
   CONSTRAINT ledger_pkey PRIMARY KEY (one)
 );

@@ -760,7 +760,7 @@ CREATE TABLE ledger (
   environment TEXT    NOT NULL,
   created_at  INTEGER NOT NULL,
   registry    INTEGER NOT NULL DEFAULT 0   -- another random number with every change of the registry
-, id TEXT, legacy_seq INTEGER) STRICT;
+, id TEXT, legacy_seq INTEGER, location TEXT, location_birth TEXT) STRICT;
 
 CREATE TABLE "ledger_time" (
   one INTEGER NOT NULL PRIMARY KEY CHECK (one = 1),

@@ -27,6 +27,7 @@
         ├── NotALedger            the file or database is not a redrive ledger
         ├── LedgerVersion         the schema is too old or too new for this version
         ├── EnvironmentMismatch   the ledger belongs to another environment
+        ├── LedgerCopied          the ledger is a copy that is neither adopted nor declared the original
         ├── LedgerReadOnly        the ledger is not writable
         ├── LedgerBusy            waiting for a database lock timed out
         ├── LedgerUnavailable     the database server is unreachable
@@ -264,6 +265,14 @@ class EnvironmentMismatch(LedgerError):
     """The ledger belongs to a different environment than the configured one."""
 
     code = "environment_mismatch"
+    exit_status = 4
+    http_status = 403
+
+
+class LedgerCopied(LedgerError):
+    """The ledger was restored or copied. Run ``redrive ledger adopt`` or ``redrive ledger declare-original``."""
+
+    code = "ledger_copied"
     exit_status = 4
     http_status = 403
 

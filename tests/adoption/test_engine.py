@@ -74,7 +74,7 @@ def test_destination_is_removed_although_an_earlier_one_had_its_name(rig, url):
     rig.app.destinations.remove("crm", reason="replaced")
     rig.app.destinations.add("crm", settings)
     with Redrive(url, environment="staging", address_policy=rig.app.address_policy) as staging:
-        staging.adopt_ledger("development", reason="refresh")
+        staging.adopt_ledger("development", reason="refresh", force=True)
         assert len(staging.destinations.list(removed=True)) == 2
         assert staging.destinations.add("crm", settings).enabled
 
@@ -93,7 +93,7 @@ def test_adoption_handles_ten_thousand_destinations_and_a_large_backlog(rig, url
     for _ in range(10):
         rig.app.enqueue_many([JobSpec("job", None, UNIQUE, tenant=f"tenant-{number}") for number in range(10_000)])
     with Redrive(url, environment="staging") as staging:
-        counts = staging.adopt_ledger("development", reason="refresh").counts
+        counts = staging.adopt_ledger("development", reason="refresh", force=True).counts
         assert (counts["destinations"], counts["deliveries"], active_records(staging)) == (10_000, 100_000, 0)
         searched = []
         monkeypatch.setattr(destinations, "has_waiting", lambda tx, destination_id: searched.append(destination_id))
@@ -112,9 +112,9 @@ def test_copy_of_an_earlier_release_is_migrated_and_adopted(url, release):
     clock = soon_after(stored.read_json(release, url))
     source, before = opening.read_environment(url), read_tables(url)
     with Redrive(url, environment="staging", clock=clock) as staging:
-        assert staging.adopt_ledger(source).migrations
+        assert staging.adopt_ledger(source, force=True).migrations
         assert read_tables(url) == before
-        assert staging.adopt_ledger(source, reason="refresh").counts["deliveries"]
+        assert staging.adopt_ledger(source, reason="refresh", force=True).counts["deliveries"]
         assert active_records(staging) == 0
         assert staging.operations.verify().problems == ()
         assert staging.audit.verify().ok

@@ -5,7 +5,7 @@ import shutil
 from contextlib import suppress
 
 import pytest
-from tests.support.copies import copy_of
+from tests.support.copies import copy_of, make_original
 from tests.support.services.postgres import PostgresServer
 from tests.support.swept_support import POLICY, Swept
 from tests.support.table_scan import read_tables
@@ -55,7 +55,7 @@ def test_original_without_running_workers_is_refused_unless_forced(production, u
     production.run(burst=True)
     production.close()
     with staging_at(url, production) as mistaken:
-        assert until(lambda: refusal(mistaken)) == "force"  # PostgreSQL publishes its statistics after a moment
+        assert refusal(mistaken) == "force"
         before = read_tables(url)
         with pytest.raises(Conflict):
             mistaken.adopt_ledger("production", reason="mistake")
@@ -70,13 +70,13 @@ def test_copy_is_not_renamed_unless_forced(production, url, request):
     production.run(burst=True)
     production.close()
     with staging_at(url, production) as original:
-        until(lambda: refusal(original))  # PostgreSQL publishes its statistics after a moment
         assert original.rename_environment("production").state == "preview"
     with copy_of(url, request) as copy_url, staging_at(copy_url, production) as staging:
         with pytest.raises(Conflict) as error:
             staging.rename_environment("production", reason="mistake")
         assert error.value.param == "force"
         assert staging.rename_environment("production", reason="the original is lost", force=True).state == "done"
+        assert staging.declare_original().state == "unchanged"
 
 
 @pytest.mark.parametrize(
@@ -97,7 +97,8 @@ def test_live_worker_is_refused_at_its_next_heartbeat(production, url, method, o
 
 
 @on_sqlite
-def test_copied_heartbeats_delay_an_adoption_by_about_a_minute(production, url, request):
+@pytest.mark.parametrize("is_snapshot", [False, True])
+def test_heartbeats_delay_an_adoption_only_if_it_is_forced(production, url, request, is_snapshot):
     start_worker(production)
     waits = []
 
@@ -107,8 +108,10 @@ def test_copied_heartbeats_delay_an_adoption_by_about_a_minute(production, url, 
             production._clock.advance("66s")
 
     with copy_of(url, request) as copy_url, staging_at(copy_url, production) as staging:
-        assert staging.adopt_ledger("production", reason="refresh", progress=wait).state == "done"
-        assert len(waits) == 1
+        if is_snapshot:
+            make_original(copy_url)
+        assert staging.adopt_ledger("production", reason="refresh", progress=wait, force=is_snapshot).state == "done"
+        assert len(waits) == is_snapshot
         assert not staging.operations.status().workers
 
 
@@ -121,15 +124,17 @@ def test_moved_file_is_still_the_original(production, url, tmp_path):
 
 
 @pytest.mark.full
-def test_physical_clone_needs_no_force():
+def test_physical_clone_is_the_original_until_it_is_adopted_by_force():
     with PostgresServer.start(durable=False) as primary, create_production(primary.url()) as production:
         production.run(burst=True)
         production.close()
-        until(lambda: refusal(staging_at(primary.url(), production)))
         with primary.standby() as clone:
             clone.promote()
+            with Redrive(clone.url(), environment="production") as failed_over:
+                assert failed_over.declare_original().state == "unchanged"
             with staging_at(clone.url(), production) as staging:
-                assert staging.adopt_ledger("production", reason="refresh").counts["deliveries"] == 1
+                assert refusal(staging) == "force"
+                assert staging.adopt_ledger("production", reason="refresh", force=True).counts["deliveries"] == 1
         assert production.operations.search().items[0].disposition == "waiting"
 
 
@@ -157,7 +162,7 @@ def test_unreachable_swept_database_is_refused_before_any_change(production, url
     before = read_tables(url)
     cleanup = {"notes": {**POLICY, "holds": False, "database": "env:UNSET_DATABASE_URL"}}
     with staging_at(url, production, cleanup=cleanup) as staging, pytest.raises(ConfigError):
-        staging.adopt_ledger("production", reason="refresh")
+        staging.adopt_ledger("production", reason="refresh", force=True)
     assert read_tables(url) == before
 
 
@@ -203,6 +208,6 @@ def test_process_that_uses_the_old_name_during_an_adoption_keeps_it_unfinished(p
 
     with staging_at(url, production) as staging:
         with pytest.raises(Conflict):
-            staging.adopt_ledger("production", reason="refresh", progress=intrude)
+            staging.adopt_ledger("production", reason="refresh", progress=intrude, force=True)
         with pytest.raises(EnvironmentMismatch):
             staging.operations.status()

@@ -31,8 +31,12 @@ def configure(url, environment):
     Path("redrive.toml").write_text(f'ledger = "{url}"\nenvironment = "{environment}"\n')
 
 
+def replace_with_a_copy(path):
+    Path(shutil.copy(path, "copied")).replace(path)
+
+
 def suggested_commands(text):
-    return [shlex.split(command) for command in re.findall(r"redrive (ledger .*)", text)]
+    return [shlex.split(command) for command in re.findall(r"redrive ((?:--ledger \S+ )?ledger .*)", text)]
 
 
 def states():
@@ -86,6 +90,8 @@ def test_mismatch_suggests_commands_that_preview_and_need_confirmation(choice, s
     ok("init")
     ok(*ENQUEUE)
     configure(url, "staging")
+    if state == "cancelled":
+        replace_with_a_copy("redrive.db")
     before = read_tables(url)
     command = suggested_commands(run("status", "-o", "json").error["hint"])[choice]
 
@@ -109,11 +115,39 @@ def test_mismatch_suggests_commands_that_preview_and_need_confirmation(choice, s
     assert run(*command, "--reason", "again", "--yes").code == 6
 
 
+@pytest.mark.promise("copies-do-nothing")
+@pytest.mark.parametrize(("choice", "state"), [(0, "cancelled"), (1, "waiting")], ids=["adopt", "declare"])
+def test_refusal_of_a_copy_suggests_commands_that_preview_and_need_confirmation(choice, state):
+    configure("sqlite:///redrive.db", "development")
+    ok("init")
+    ok(*ENQUEUE)
+    ok("ledger", "backup", "copy.db")
+    url = "sqlite:///copy.db"
+    before = read_tables(url)
+    refusal = run("worker", "--burst", "--ledger", url)
+    assert refusal.code == 4
+    command = suggested_commands(refusal.err)[choice]
+    for report in (ok("status", "--ledger", url), run("check", "--ledger", url)):
+        assert "declare-original" in report.out
+
+    assert ok(*command, "-o", "json").json["counts"]["deliveries"] == 1
+    assert ok(*command, "--reason", "restored", "--dry-run", "-o", "json").json["dry_run"]
+    assert run(*command, "--reason", "restored", "-o", "json").error["param"] == "yes"
+    assert read_tables(url) == before
+
+    ok(*command, "--reason", "restored", "--yes")
+    assert states() == ["waiting"]
+    configure(url, "development")
+    ok("worker", "--burst")
+    assert states() == [state]
+
+
 @pytest.mark.parametrize("kind", ["bullmq", "redis-stream"])
 def test_adoption_names_the_configured_queues(kind, redis_url):
     url, use = "sqlite:///redrive.db", "import = true" if kind == "bullmq" else 'consume = "work"\ndead = "dead"'
     configure(url, "production")
     ok("init")
+    replace_with_a_copy("redrive.db")
     configure(url, "staging")
     with Path("redrive.toml").open("a") as file:
         file.write(f'[queues.invoices]\nkind = "{kind}"\nurl = "{redis_url}"\n{use}\n')
@@ -161,6 +195,8 @@ def django(tmp_path):
 def test_django_checks_report_a_copy_until_manage_py_adopts_it(django):
     django.settings = {"ENVIRONMENT": "production"}
     django.manage("migrate")
+    (database,) = Path("project").glob("*.db")
+    replace_with_a_copy(database)
     django.settings = {"ENVIRONMENT": "staging"}
     assert "redrive.E001" in django.manage("migrate", status=1)
     output = django.manage("check", status=1)

@@ -141,7 +141,8 @@ def test_adopted_copy_runs_new_jobs_and_never_reaches_production(url, request, t
             patch.setattr(saas, "app", saas.application(environment="staging"))
             with saas.app as staging:
                 ran, inherited = configure_staging(saas), read_tables(copy_url)
-                preview = staging.adopt_ledger("development", progress=lambda line: saas.clock.advance("70s"))
+                saas.clock.advance("70s")
+                preview = staging.adopt_ledger("development")
                 assert all(preview.counts.values()), preview.counts
                 assert read_tables(copy_url) == inherited
 

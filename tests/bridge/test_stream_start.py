@@ -10,7 +10,7 @@ from tests.support.broker_rig import connect
 from tests.support.cli_rig import ok, run
 from tests.support.source_rig import Source, captured_log
 
-from redrive import Redrive
+from redrive import LedgerCopied, Redrive
 from redrive.bridge.broker import ClaimRefused
 from redrive.errors import ConfigError
 
@@ -187,6 +187,9 @@ def test_restored_ledger_keeps_its_group_and_a_staging_copy_is_refused(
         with pytest.raises(ClaimRefused):
             consume(staging, queues)
     with Redrive("sqlite:///restored.db") as restored:
+        with pytest.raises(LedgerCopied):
+            restored.run(burst=True)
+        restored.declare_original(reason="restored")
         assert consume(restored, queues) == [1]
 
 

@@ -13,6 +13,7 @@ from pathlib import Path
 import psycopg
 import pytest
 import sqlalchemy as sa
+from tests.support.copies import make_original
 from tests.support.ledger_templates import empty_database
 from tests.support.swept_support import HOLDS, POLICY, Swept
 
@@ -120,9 +121,11 @@ def blocked(app: Redrive, code: str, tenant: str | None = None) -> list[int]:
 
 
 def copy_file(url: str, path: Path) -> str:
+    """Copy a SQLite database. A ledger in it cannot tell that it is a copy, as in a disk snapshot."""
     with closing(sqlite3.connect(url.removeprefix("sqlite:///"))) as source, closing(sqlite3.connect(path)) as copy:
         source.backup(copy)
-    return f"sqlite:///{path}"
+        has_ledger = copy.execute("SELECT 1 FROM sqlite_schema WHERE name = 'ledger'").fetchall()
+    return make_original(f"sqlite:///{path}") if has_ledger else f"sqlite:///{path}"
 
 
 @contextmanager

@@ -35,7 +35,13 @@ READ_ONLY: Final = {
 """At most, these write a report to a file that the user names, or record a read of payloads in the audit log."""
 LONG_RUNNING: Final = {"up", "worker", "worker relay"}
 NEEDS_BROKER: Final = {"queue setup", "dead import", "dead peek"}
-NEEDS_TWO_DATABASES: Final = {"ledger copy", "ledger reopen", "ledger adopt", "ledger rename-environment"}
+NEEDS_TWO_DATABASES: Final = {
+    "ledger copy",
+    "ledger reopen",
+    "ledger adopt",
+    "ledger declare-original",
+    "ledger rename-environment",
+}
 CLEANUP: Final = POLICY.replace("100%", "50%") + 'archive = "7d"\n'
 
 

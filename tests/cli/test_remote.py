@@ -40,6 +40,7 @@ DATABASE_ONLY_COMMANDS: Final = {
     "ledger copy": ("--to", "postgresql:///unused"),
     "ledger reopen": ("--reason", "postponed"),
     "ledger adopt": ("--from", "production"),
+    "ledger declare-original": (),
     "ledger rename-environment": ("--from", "production"),
     "ledger rekey": (),
     "ledger audit export": (),

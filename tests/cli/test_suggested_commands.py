@@ -15,6 +15,7 @@ from starlette.testclient import TestClient
 from tests.support.cli_rig import LOCAL, ok, receiver, run
 from tests.support.commands import ROOT_COMMAND
 from tests.support.console_rig import SAME_ORIGIN
+from tests.support.copies import make_original
 from tests.support.pages import ROOT
 
 from redrive import Permanent, Redrive
@@ -128,6 +129,7 @@ def test_commands_suggested_in_messages_are_valid_cli_syntax() -> None:
 def copy_ledger(source: str, target: str) -> None:
     with closing(sqlite3.connect(source)) as old, closing(sqlite3.connect(target)) as new:
         old.backup(new)
+    make_original(f"sqlite:///{target}")
 
 
 class Operator:

@@ -56,6 +56,11 @@ def case(code, *arguments, **options):
     return register
 
 
+@case("ledger_copied", "incident", 0, None, None, clears=False)
+def record_another_location(world):
+    world.desk.change("UPDATE @ledger SET location = ?", "elsewhere")
+
+
 @case("no_worker", "incident", 3, "no_worker")
 def stop_the_workers(world):
     world.desk.change("UPDATE @worker SET stopped_at = ?", world.desk.now)

@@ -13,6 +13,7 @@ from redrive.ledger import opening
 pytestmark = pytest.mark.slow
 
 NOW = 1_700_000_000_000_000
+MASK_IDENTITY = "UPDATE {} SET id = '', location = '', location_birth = ''"
 
 
 def test_copied_sqlite_ledger_equals_a_real_one(tmp_path, monkeypatch):
@@ -20,6 +21,7 @@ def test_copied_sqlite_ledger_equals_a_real_one(tmp_path, monkeypatch):
         with closing(sqlite3.connect(path)) as connection:
             pragmas = ("journal_mode", "application_id", "user_version")
             settings = [connection.execute(f"PRAGMA {name}").fetchone() for name in pragmas]
+            connection.execute(MASK_IDENTITY.format("ledger"))
             return path.stat().st_mode, settings, list(connection.iterdump())
 
     applied = create(f"sqlite:///{tmp_path}/real.db", "staging", lambda: NOW)
@@ -30,7 +32,8 @@ def test_copied_sqlite_ledger_equals_a_real_one(tmp_path, monkeypatch):
 
 def test_copied_postgres_ledger_equals_a_real_one_and_replaces_no_table(postgres, database):
     def contents(url):
-        with psycopg.connect(url) as connection:
+        with psycopg.connect(url) as connection, connection.transaction(force_rollback=True):
+            connection.execute(MASK_IDENTITY.format("redrive.ledger"))
             tables = connection.execute("SELECT tablename FROM pg_tables WHERE schemaname = 'redrive'").fetchall()
             return {name: sorted(connection.execute(f"TABLE redrive.{name}")) for (name,) in tables}
 

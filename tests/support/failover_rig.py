@@ -7,8 +7,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
+from tests.support.copies import make_original
 from tests.support.services.postgres import PostgresServer
 from tests.support.services.process import run
+
+from redrive.ledger.postgres.statements import get_statement
 
 
 class Rewindable(NamedTuple):
@@ -61,7 +64,10 @@ def promotion(*, synchronous: bool) -> Iterator[Rewindable]:
 
 @contextmanager
 def postgres_backup(server: PostgresServer, *, in_place: bool) -> Iterator[Rewindable]:
-    """A dump replaces the database or, with ``in_place``, only the ledger's schema, so that no connection ends."""
+    """A dump replaces the database or, with ``in_place``, only the ledger's schema, so that no connection ends.
+
+    The restored ledger is declared the original before any worker sees it, so running workers continue.
+    """
     name = server.create_database()
     dump = server.home / f"{name}.dump"
 
@@ -71,10 +77,14 @@ def postgres_backup(server: PostgresServer, *, in_place: bool) -> Iterator[Rewin
 
     def rewind() -> None:
         if in_place:
-            run_tool("pg_restore", "--clean", "--single-transaction", "--dbname", server.url(name), dump)
+            script, declaration = dump.with_suffix(".sql"), get_statement("location_set", "redrive").dollar
+            run_tool("pg_restore", "--clean", "--file", script, dump)
+            run_tool("psql", "-1", "-v", "ON_ERROR_STOP=1", "-f", script, "-c", declaration, server.url(name))
+            script.unlink()
             return
         restored = server.create_database()
         run_tool("pg_restore", "--dbname", server.url(restored), dump)
+        make_original(server.url(restored))
         server.drop_database(name)
         with server.connect() as connection:
             connection.execute(f"ALTER DATABASE {restored} RENAME TO {name}")

@@ -1,8 +1,8 @@
 """New ledgers as copies of a template, which is several times faster than running every migration.
 
 While :func:`copied_ledgers` is active, ``app.init()`` and ``redrive init`` in the test process copy a template into a
-new SQLite file or an untouched ``database``. Each copy gets its own ID, environment and creation time. Anything else
-runs the real migrations, and so does every test marked ``real_migrations``.
+new SQLite file or an untouched ``database``. Each copy gets its own ID, location, environment and creation time.
+Anything else runs the real migrations, and so does every test marked ``real_migrations``.
 """
 
 import os
@@ -23,6 +23,8 @@ from redrive.ledger.migrate import SchemaMigration
 from redrive.ledger.opening import create
 from redrive.ledger.sqlite import migrate as sqlite_migrate
 from redrive.ledger.sqlite.connect import connect, path_of
+from redrive.ledger.sqlite.tx import RawTx
+from redrive.ledger.tables.location import record_location
 from redrive.process.fork import FORK_LOCK
 
 if TYPE_CHECKING:
@@ -75,6 +77,7 @@ def new_ledger(path: Path, environment: str, now: int) -> None:
         with closing(sqlite3.connect(path)) as connection, connection:
             connection.execute("UPDATE ledger SET environment = ?, created_at = ?", (environment, now))
             connection.execute("UPDATE ledger SET id = lower(hex(randomblob(16)))")
+            record_location(RawTx(connection))
             connection.execute("UPDATE ledger_time SET now = ?", (now,))
             connection.execute("UPDATE schema_migration SET applied_at = ?", (now,))
 
@@ -122,8 +125,10 @@ def _replace_database(
         server.create_database(name, template)
         with server.connect(name) as connection:
             now = clock() if clock else time.time_ns() // 1000
-            connection.execute("UPDATE redrive.ledger SET environment = %s, created_at = %s", (environment, now))
-            connection.execute("UPDATE redrive.ledger SET id = DEFAULT")
+            connection.execute(
+                "UPDATE redrive.ledger SET environment = %s, created_at = %s, id = DEFAULT, location = DEFAULT",
+                (environment, now),
+            )
             connection.execute("UPDATE redrive.schema_migration SET applied_at = %s", (now,))
         return list(applied)
 

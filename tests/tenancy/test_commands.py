@@ -153,6 +153,7 @@ LEDGER_WIDE = {
         "policy simulate",
     ),
     *("status", "sweep cancel", "sweep forecast", "sweep list", "sweep plan", "sweep report"),
+    "ledger declare-original",
     *("ledger rekey", "ledger adopt", "ledger rename-environment", "dead peek", "destination release-type"),
     *(
         "sweep verify",

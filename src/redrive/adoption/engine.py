@@ -1,7 +1,7 @@
-"""Adopts a copied ledger, or renames a ledger's environment.
+"""Adopts a copied ledger, declares it the original, or renames a ledger's environment.
 
-The environment changes in the last transaction. Until then, no process of the new environment can open the ledger, so
-an interrupted adoption is harmless, and repeating it finishes the work.
+The environment and the location change in the last transaction. Until then, no worker starts on the copy, so an
+interrupted adoption is harmless, and repeating it finishes the work.
 """
 
 import json
@@ -20,17 +20,18 @@ from redrive.domain.values import check_label, check_reason, check_slug
 from redrive.errors import Conflict
 from redrive.ledger import opening
 from redrive.ledger.base import Ledger
-from redrive.ledger.migrate import Progress
+from redrive.ledger.migrate import Progress, check_environment
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.ledger_id import replace_ledger_id
+from redrive.ledger.tables.location import record_location
 from redrive.ledger.tx import Tx
 from redrive.process.dry_run import stop_if_dry_run
 
 
 @dataclass(frozen=True, kw_only=True)
 class EnvironmentChanger:
-    """Moves the ledger at ``url`` from one environment to another. Without a ``reason``, the methods only preview."""
+    """Changes the environment or location of the ledger at ``url``. Without a ``reason``, the methods only preview."""
 
     url: str
     previous_environment: str
@@ -43,12 +44,15 @@ class EnvironmentChanger:
     def adopt(self, known: KnownPolicies, *, force: bool) -> EnvironmentChange:
         """Stop everything that a copy has inherited, and then give it the new environment."""
         migrations = self._check_request()
-        if not force:
-            guards.refuse_original(self.url, self._where, self.previous_environment)
+        if not self._is_copy:
+            self._require_new_environment()
+            if not force:
+                state = "has not recorded its location" if self._is_copy is None else "is in its original location"
+                raise guards.original_error(f"ledger {self._where} {state}", self.previous_environment)
         databases = sweeps.find_inherited_sweeps(known)
         for database in databases:
             if database.has_swept_here and not force:
-                raise guards.original_error(database.description, "sweeps", self.previous_environment)
+                raise guards.original_error(f"sweeps have run in {database.description}", self.previous_environment)
         baseline = guards.wait_for_silence(self.url, self._where, self.clock, self.progress)
         if self.reason is None:
             return self._report(migrations, databases)
@@ -68,9 +72,10 @@ class EnvironmentChanger:
     def rename(self, *, force: bool) -> EnvironmentChange:
         """Give the ledger the new environment, and keep its work."""
         migrations = self._check_request()
+        self._require_new_environment()
         baseline = guards.wait_for_silence(self.url, self._where, self.clock, self.progress)
-        if not force:
-            guards.refuse_copy(self.url, self._where, self.previous_environment)
+        if self._is_copy is not False and not force:
+            raise guards.possible_copy_error(self._where, self.previous_environment)
         if self.reason is None:
             return self._report(migrations)
 
@@ -83,6 +88,28 @@ class EnvironmentChanger:
             report = self._report(0)
             ledger.transact_sync(write, "maintenance")
         return replace(report, state="done", migrations=migrations)
+
+    def declare_original(self) -> EnvironmentChange:
+        """Record the ledger's present location, and keep its work and its ID."""
+        migrations = self._check_request()
+        if self._is_copy is False:
+            return replace(self._report(migrations), state="unchanged", migrations=0)
+        guards.wait_for_silence(self.url, self._where, self.clock, self.progress)
+        if self.reason is None:
+            return self._report(migrations)
+
+        def write(tx: Tx, now: int) -> None:
+            record_location(tx)
+            append_audit(tx, now, self.actor, "ledger.declared_original", "ledger", self.reason)
+
+        with closing(self._migrate_and_open(migrations)) as ledger:
+            report = self._report(0)
+            ledger.transact_sync(write, "maintenance")
+        return replace(report, state="done", migrations=migrations)
+
+    @cached_property
+    def _is_copy(self) -> bool | None:
+        return guards.read_is_copy(self.url)
 
     @cached_property
     def _where(self) -> str:
@@ -101,12 +128,8 @@ class EnvironmentChanger:
             check_reason(self.reason)
         migrations = opening.pending_migrations(self.url).todo
         stored = opening.read_environment(self.url)
-        if stored == self.environment:
-            raise Conflict(
-                f"ledger {self._where} already belongs to environment {stored!r}, for which this process is configured",
-                param="environment",
-                hint="nothing was changed; a copy needs an environment name of its own, so set that name first",
-            )
+        if self.previous_environment == self.environment:
+            check_environment(stored, self.environment, self._where)
         if stored != self.previous_environment:
             raise Conflict(
                 f"ledger {self._where} belongs to environment {stored!r}, not {self.previous_environment!r}",
@@ -114,6 +137,16 @@ class EnvironmentChanger:
                 hint="nothing was changed; check the ledger URL and --from",
             )
         return len(migrations)
+
+    def _require_new_environment(self) -> None:
+        if self.previous_environment == self.environment:
+            raise Conflict(
+                f"ledger {self._where} already belongs to environment {self.environment!r}, for which this process is "
+                "configured",
+                param="environment",
+                hint="nothing was changed; check the ledger URL. A physical clone needs an environment name of its "
+                "own, so set that name first",
+            )
 
     def _report(self, migrations: int, databases: Sequence[sweeps.InheritedSweeps] | None = None) -> EnvironmentChange:
         counts: dict[str, int] = {}
@@ -156,10 +189,10 @@ class EnvironmentChanger:
             )
         replace_ledger_id(tx)
         append_audit(tx, now, self.actor, "ledger.adopted", "ledger", self.reason, *self._names)
-        # Last, because even an update that is rolled back would make a repeat mistake the copy for an original.
         tx.run(sql("adoption_stop_workers"), (now,))
 
     def _set_environment(self, tx: Tx, baseline: guards.HeartbeatBaseline) -> None:
         if not tx.run(sql("environment_set"), self._names):
             raise Conflict(f"another process has just changed the environment of ledger {self._where}")
         baseline.refuse_live_workers(tx, self._where)
+        record_location(tx)

@@ -1,4 +1,4 @@
-"""The checks that precede a change of the environment. They only read, and accept a ledger of any earlier release."""
+"""The checks that precede a change of a ledger's environment or location. They only read, and accept any format."""
 
 import sys
 import time
@@ -10,9 +10,8 @@ from redrive.errors import Conflict
 from redrive.ledger import opening
 from redrive.ledger.migrate import Progress
 from redrive.ledger.sqlite.clock import wall_us
-from redrive.ledger.sqlite.connect import path_of
-from redrive.ledger.sqlite.worker_file import is_worker_file
 from redrive.ledger.statements import ledger_now, sql
+from redrive.ledger.tables.location import adds_location, is_copy
 from redrive.ledger.tx import Tx
 from redrive.worker.heartbeat import MAX_INTERVAL_S
 
@@ -56,12 +55,16 @@ def _read_heartbeats(tx: Tx, since: int) -> frozenset[WorkerHeartbeat]:
 
 
 def wait_for_silence(url: str, where: str, clock: Callable[[], int] | None, progress: Progress) -> HeartbeatBaseline:
-    """Watch the recent heartbeats until they expire. Raise :class:`Conflict` as soon as a worker sends another."""
+    """Watch the recent heartbeats until they expire. Raise :class:`Conflict` as soon as a worker sends another.
+
+    A known copy needs no wait, because no worker runs on it.
+    """
     timer = clock or (lambda: time.monotonic_ns() // 1000)
+    is_known_copy = read_is_copy(url)
     with opening.unchecked_reader(url) as tx:
         since = (clock() if clock else ledger_now(tx, wall_us())) - SILENCE_US
         baseline = HeartbeatBaseline(since, _read_heartbeats(tx, since))
-        if not baseline.heartbeats:
+        if is_known_copy or not baseline.heartbeats:
             return baseline
         wait_us = min(max(baseline.heartbeats).seen_at - since, SILENCE_US)  # the source's clock may be ahead
         deadline = timer() + wait_us
@@ -73,36 +76,29 @@ def wait_for_silence(url: str, where: str, clock: Callable[[], int] | None, prog
             time.sleep(_POLL_S)
 
 
-def refuse_original(url: str, where: str, environment: str) -> None:
-    """Raise :class:`Conflict` if workers have run in this very database, although none may be running now."""
+def read_is_copy(url: str) -> bool | None:
+    """Return whether the ledger is a copy, or None if it is from a release that did not record its location."""
+    if adds_location(opening.pending_migrations(url).todo):
+        return None
     with opening.unchecked_reader(url) as tx:
-        if _have_workers_run_here(tx, url):
-            raise original_error(f"ledger {where}", "workers", environment)
+        return is_copy(tx)
 
 
-def refuse_copy(url: str, where: str, environment: str) -> None:
-    """Raise :class:`Conflict` if the ledger has had workers, and nothing shows that they ran in this very database."""
-    with opening.unchecked_reader(url) as tx:
-        if tx.rows(sql("workers_ever_registered"))[0][0] and not _have_workers_run_here(tx, url):
-            raise Conflict(
-                f"ledger {where} may be a copy, which would repeat the jobs and webhooks of {environment}",
-                param="force",
-                hint="nothing was changed; for a copy, use ledger adopt instead. If you are certain that this is the "
-                "only ledger with this work, pass --force",
-            )
-
-
-def _have_workers_run_here(tx: Tx, url: str) -> bool:
-    return (
-        bool(tx.rows(sql("workers_ran_here"))[0][0]) if tx.dialect == "postgres" else is_worker_file(tx, path_of(url))
+def original_error(problem: str, environment: str) -> Conflict:
+    """Return the error for a database that is not known to be a copy."""
+    return Conflict(
+        f"{problem}, so it may be {environment}'s own",
+        param="force",
+        hint="nothing was changed; check the URL. If you are certain that this is a copy, such as a physical clone or "
+        "a disk snapshot, pass --force",
     )
 
 
-def original_error(database: str, activity: str, environment: str) -> Conflict:
-    """Return the error for a database that does not look like a copy, because ``activity`` has run in it."""
+def possible_copy_error(where: str, environment: str) -> Conflict:
+    """Return the error for a ledger that is not known to be the original."""
     return Conflict(
-        f"{database} is not a fresh copy: {activity} have run in it, so it may be {environment}'s own",
+        f"ledger {where} may be a copy, which would repeat the jobs and webhooks of {environment}",
         param="force",
-        hint="nothing was changed; check the URL. If you are certain that this is a copy, such as a disk snapshot, "
-        "pass --force",
+        hint="nothing was changed; for a copy, use ledger adopt instead. If you are certain that this is the only "
+        "ledger with this work, pass --force",
     )

@@ -18,6 +18,7 @@ from redrive.ledger.checks import CheckResult, warning
 from redrive.ledger.lifecycle.alert_leases import unstored_lease
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.records import NONE
+from redrive.ledger.tables.location import check_location
 from redrive.operations.operator_api import Operations
 from redrive.worker.jobs import JobHandler
 
@@ -27,6 +28,7 @@ _TEST_ADVICE: Final = "fix the receiver or the alerts setting, and test it with:
 
 async def send_test_notice(ledger: Ledger, target: JobHandler | AlertWebhook, public_url: str | None) -> NoticeResponse:
     """Send one notice from this process, as a worker would. Nothing is stored or retried."""
+    await ledger.read(lambda tx: check_location(tx, ledger.where))
     now, notice_id = ledger.estimate(), uuid.uuid4()
     notice = _test_notice(f"test_{notice_id.hex}", ledger.environment, now)
     notice["url"], notice["message"] = console_url(notice, public_url), None

@@ -28,6 +28,7 @@ from redrive.ledger.lifecycle import alert_leases
 from redrive.ledger.maintenance.election import release_turn, set_turn_time
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats.duties import ALERT_REVIEW
+from redrive.ledger.tables.location import check_location
 from redrive.ledger.tx import Tx
 from redrive.producer.notices import enqueue_notice
 
@@ -182,6 +183,7 @@ def lease_notices(ledger: Ledger, limit: int, lease_us: int) -> list[Lease]:
         return alert_leases.find_due(tx, ledger_now(tx, ledger.estimate()), limit)
 
     def lease_all(tx: Tx, now: int) -> list[Lease]:
+        check_location(tx, ledger.where)
         notices = {seq: notice.encode() for seq, notice in tx.rows(sql("alert_notices"))}
         leases = [alert_leases.lease_job(tx, now, seq, lease_us, notices.get(seq, b"")) for seq in sorted(seqs)]
         return [lease for lease in leases if lease is not None]

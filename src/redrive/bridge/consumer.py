@@ -24,6 +24,7 @@ from redrive.ledger.base import EnqueueRequest, Ledger
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.maintenance.queue_stops import StopRecorder
 from redrive.ledger.tables.ledger_id import read_ledger_id
+from redrive.ledger.tables.location import check_location
 from redrive.ledger.tables.message_tombstones import find_erased
 from redrive.ledger.tx import Tx
 from redrive.worker.failures import FailureStreak
@@ -144,6 +145,7 @@ class Consumer:
 
     async def _commit(self) -> None:
         """Enqueue and acknowledge the batch. A payload conflict rolls it back, leaving the others uncommitted."""
+        await self._ledger.read(lambda tx: check_location(tx, self._ledger.where))
         await self._drop_erased()
         if not self._uncommitted:
             return

@@ -68,6 +68,7 @@ from redrive.ledger.maintenance.overdue_erasures import record_overdue
 from redrive.ledger.maintenance.sweep_outcomes import forget_outcomes
 from redrive.ledger.records import format_iso
 from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.location import require_original
 from redrive.process.dry_run import describe_change
 
 _log = logging.getLogger("redrive.cleanup")
@@ -332,6 +333,7 @@ class Sweeps:
         ``max_share``, or a large first sweep without an archive, is returned with ``awaits_confirmation`` set. If it
         has ``unconfirmed_tenants``, only they wait. Raises :class:`ConfigError` if :meth:`check` fails.
         """
+        require_original(self._ledger())
         cleanup_policy, due_at = self._cleanup_policy(policy), self._resolve_due_at(at)
         target = self._targets.for_policy(cleanup_policy)
         self._readiness.require(cleanup_policy)
@@ -353,6 +355,7 @@ class Sweeps:
         Raises :class:`Conflict` if the sweep does not await confirmation, or if its policy has changed.
         """
         check_reason(reason)
+        require_original(self._ledger())
         policy, target = self._policy_and_target(sweep)
         self._readiness.require(policy)
         with target.read_transaction() as db:
@@ -389,6 +392,7 @@ class Sweeps:
         Unfinished partitions are enqueued again, in case the ledger was restored from a backup. A sweep that was
         cancelled before it started is counted again, and may need confirmation.
         """
+        require_original(self._ledger())
         policy, target = self._policy_and_target(sweep)
         with target.read_transaction() as db:
             row = load_sweep(db, sweep)
@@ -681,6 +685,7 @@ class Sweeps:
             NotFound: No sweep has archived rows of the tenant, or the table does not exist.
         """
         check_reason(reason)
+        require_original(self._ledger())
         erasure = self._select_for_erasure(tenant, table, key, policies, actor)
         scope = {"tenants": [tenant], "table": table, "columns": sorted(key or ())}
         scope |= {"policies": sorted(policies)} if policies else {}

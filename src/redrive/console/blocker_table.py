@@ -9,6 +9,7 @@ from redrive.insight.failures.records import FailureReport
 from redrive.insight.health.records import BlockerCode, BlockerSeverity, WorkBlocker
 
 _TITLES: Final = {
+    BlockerCode.LEDGER_COPIED: "The ledger has been a copy on which no worker starts",
     BlockerCode.NO_WORKER: "No worker is running, and work has been due",
     BlockerCode.HANGING: "{} has been hanging",
     BlockerCode.UNSERVED: "{} has had no worker",

@@ -34,6 +34,7 @@ from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import tenant_schedules
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.audit_tenants import NO_TENANT
+from redrive.ledger.tables.location import require_original
 from redrive.ledger.tx import Tx
 
 TAKEOVER_US: Final = 10 * SECOND
@@ -66,6 +67,7 @@ class TenantEraser:
         """Record an erasure, revoke the tenant's access and pause its work, unless an erasure is already running."""
         _check_erasable(tenant)
         check_reason(reason)
+        require_original(self._ledger)
 
         def write(tx: Tx, now: int) -> TenantErasure:
             prefer_index_scans(tx)
@@ -124,6 +126,7 @@ class TenantEraser:
     def _advance(
         self, tenant: str, timeout_s: float, progress: Callable[[TenantErasure], None] | None, takeover_us: int
     ) -> TenantErasure:
+        require_original(self._ledger)
         deadline = time.monotonic() + timeout_s
         step = partial(_run_step, tenant=tenant, takeover_us=takeover_us)
         while True:

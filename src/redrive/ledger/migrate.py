@@ -23,7 +23,7 @@ from typing import Any, Final, NamedTuple
 
 import redrive
 from redrive.domain.ports import LIVE_US
-from redrive.errors import RUN_INIT_HINT, Conflict, EnvironmentMismatch, LedgerCorrupt, LedgerVersion
+from redrive.errors import RUN_INIT_HINT, Conflict, EnvironmentMismatch, LedgerCopied, LedgerCorrupt, LedgerVersion
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
@@ -194,6 +194,16 @@ def environment_mismatch(stored: str, configured: str, where: str) -> Environmen
         f"redrive ledger adopt --from {old_name} --environment {new_name}\n"
         "if it is the original, keep its work under the new name: "
         f"redrive ledger rename-environment --from {old_name} --environment {new_name}",
+    )
+
+
+def copy_error(where: str) -> LedgerCopied:
+    """Return the error for a copied ledger. Both of its commands only preview until they are given a reason."""
+    return LedgerCopied(
+        f"ledger {where} was restored, copied or moved, so it may repeat work that the original has done",
+        hint="nothing is sent, deleted or consumed until you decide; each command first shows a preview\n"
+        "if the original is still in use, cancel the work that this copy inherited: redrive ledger adopt\n"
+        "if this database replaces the original, keep its work: redrive ledger declare-original",
     )
 
 

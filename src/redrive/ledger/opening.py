@@ -170,7 +170,7 @@ def backup(url: str, environment: str, copy: Path) -> None:
 
 @contextmanager
 def unchecked_reader(url: str) -> Iterator[Tx]:
-    """Connect to an existing ledger of any environment and schema version. Each query sees the latest commits."""
+    """Connect to an existing ledger of any environment and schema version. Each statement is its own transaction."""
     if is_postgres(url):
         from redrive.ledger.postgres import connect as postgres
 

@@ -62,6 +62,7 @@ _TEMPLATES: Final = {
     "queue.peeked": "viewed dead letters of {} in the broker",
     "ledger.adoption_started": "started adopting a copy of the ledger",
     "ledger.adopted": "adopted a copy of the ledger",
+    "ledger.declared_original": "declared a copy of the ledger the original",
     "ledger.renamed": "renamed the ledger's environment",
     "ledger.copied": "copied the ledger to PostgreSQL",
     "ledger.application_forgotten": "forgot a renamed or retired application",

@@ -6,6 +6,7 @@ from functools import partial
 from typing import NamedTuple
 
 from redrive.app import Redrive
+from redrive.ledger.tables.location import require_original
 from redrive.queues.url import redacted
 from redrive.rehearsal import deliveries, mechanism, observability
 from redrive.rehearsal.guards import deferred_signals, locked
@@ -68,6 +69,7 @@ def rehearse(
         Conflict: Another rehearsal is running on the ledger.
         KeyboardInterrupt: A signal stopped the rehearsal. The cleanup has run.
     """
+    require_original(app.ledger)
     subject = {"mechanism": redacted(app.mechanism), "ledger": app.ledger.where, "environment": app.environment}
     reason = f"rehearsal run by {user}"
     results: dict[str, RehearsalResult] = {}

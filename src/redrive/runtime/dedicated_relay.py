@@ -6,8 +6,8 @@ import secrets
 from functools import partial
 
 from redrive.errors import ConfigError, LedgerError, RedriveError
-from redrive.ledger.migrate import check_running
 from redrive.ledger.stats.duties import DutyRole
+from redrive.ledger.tables.location import check_still_usable
 from redrive.process.threads import to_daemon_thread
 from redrive.queues.broker import TicketBroker
 from redrive.queues.url import DATABASE
@@ -94,7 +94,7 @@ async def _serve(
         partial(registration.extend, ledger.extend_sync, int(lease_s * 1e6)),
         list,  # returns the held leases, and a relay has none
         lease_s,
-        lambda: ledger.peek_sync(lambda tx: check_running(tx, ledger.where, ledger.environment)),
+        partial(check_still_usable, ledger),
         on_version_error,
         app.random,
         ledger_time=ledger.estimate,

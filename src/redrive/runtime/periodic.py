@@ -27,6 +27,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.stats.duties import DutyKind, DutyRole
 from redrive.ledger.stats.load import has_cleanup_worker
 from redrive.ledger.tables.deployments import REFRESH_US
+from redrive.ledger.tables.location import require_original
 from redrive.ledger.tables.retention import longest_periods
 from redrive.process.threads import to_daemon_thread
 from redrive.producer.job_spec import prepare_scheduled_job, scheduled_spec
@@ -142,7 +143,7 @@ def _job_duties(app: Application, host: DutyHost) -> Iterator[Duty]:
     if app.queues:
         yield from import_duties(app.ledger, app.queues, exits_when_idle=host.exits_when_idle)
     if CLEANUP in app.job_handlers:
-        yield FunctionDuty(DutyKind.ARCHIVES, ARCHIVE_INTERVAL_S, in_thread(app.cleanup_policies.upkeep))
+        yield FunctionDuty(DutyKind.ARCHIVES, ARCHIVE_INTERVAL_S, in_thread(partial(_maintain_archives, app)))
     elif DutyKind.ARCHIVES.roles & host.roles and read_locations(app.ledger):
         yield FunctionDuty(DutyKind.ARCHIVES, ARCHIVE_INTERVAL_S, in_thread(partial(_expire_leftover_archives, app)))
     yield _deployment_duty(app, host)
@@ -207,9 +208,14 @@ def _reconcile_deliveries(app: Application, stop: threading.Event) -> None:
             erase_late_publishes(app.ledger, tenant)
 
 
+def _maintain_archives(app: Application, stop: threading.Event) -> bool:
+    require_original(app.ledger)
+    return app.cleanup_policies.upkeep(stop)
+
+
 def _expire_leftover_archives(app: Application, stop: threading.Event) -> bool:
     """Look after the archives of removed policies, unless a worker with policies does. It may know newer holds."""
-    return not has_cleanup_worker(app.ledger) and app.cleanup_policies.upkeep(stop)
+    return not has_cleanup_worker(app.ledger) and _maintain_archives(app, stop)
 
 
 def pool_discovery(discover: Callable[[], Awaitable[bool]]) -> Duty:

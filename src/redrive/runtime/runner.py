@@ -17,9 +17,9 @@ from redrive.domain.ports import ISOLATED_SUFFIX, Mechanism
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, LedgerBusy
 from redrive.ledger.maintenance.shared_retention import check_periods, read_periods
-from redrive.ledger.migrate import check_running
 from redrive.ledger.opening import open_ledger
 from redrive.ledger.stats.duties import DutyRole
+from redrive.ledger.tables.location import check_still_usable, require_original
 from redrive.ledger.tables.retention import record_explicit_rules, update_default_rules
 from redrive.process.event_loops import isolate_event_loops, loop_factory
 from redrive.process.ownership import sharing_running_threads
@@ -167,6 +167,7 @@ async def work(
     Raises:
         LedgerVersion: A newer release applied a breaking migration. The worker drains first.
         EnvironmentMismatch: Another environment's ledger was restored over this one.
+        LedgerCopied: The ledger is a copy, or a copy has replaced it.
     """
     preload_modules()
     enable_logs()
@@ -300,7 +301,7 @@ def _create_worker(
         handlers.by_name,
         name=f"wrk_{secrets.token_hex(8)}" + (ISOLATED_SUFFIX if solo else ""),
         random=app.random,
-        sync_check=lambda: ledger.peek_sync(lambda tx: check_running(tx, ledger.where, ledger.environment)),
+        sync_check=partial(check_still_usable, ledger),
         grants=[job.grant for job in app.job_handlers.values()],
         solo=solo,
         held_s=longest_handler_s(app),
@@ -360,11 +361,12 @@ def _linger_s(linger: float | timedelta | str, *, until_idle: bool, burst: bool)
 
 
 async def prepare_ledger(app: Application, stopping: asyncio.Event, *, is_burst: bool = False) -> None:
-    """Finish interrupted enabling or disabling of destinations, and store the configured settings."""
+    """Refuse a copy, finish interrupted enabling or disabling of destinations, and store the configured settings."""
     if app.endpoint_template is not None:
         upkeep.check_template(app.endpoint_template, app.signing.schemes, app.job_handlers)
     while not stopping.is_set():  # first, so that a refused worker changes nothing
         with contextlib.suppress(LedgerBusy):
+            await run_unless_stopped(stopping, to_daemon_thread(require_original, app.ledger))
             await run_unless_stopped(stopping, to_daemon_thread(partial(start_deployment, app, is_burst=is_burst)))
             break
     with contextlib.suppress(LedgerBusy):  # a maintenance task retries this

@@ -36,7 +36,7 @@ KILL_GRACE_S: Final = 10.0
 EXIT_TIMEOUT_S: Final = 3.0
 """Seconds that a process may take to exit after its worker stops."""
 FATAL_EXIT_CODES: Final = frozenset({2, 4})
-"""Exit codes that a restart cannot fix: invalid settings or an environment mismatch."""
+"""Exit codes that a restart cannot fix: invalid settings, an environment mismatch or a copied ledger."""
 MAX_RETIRING: Final = 3
 """Maximum number of recycled processes that may still be finishing their attempts beside each worker."""
 _MAX_SLEEP_S: Final = 86_400.0

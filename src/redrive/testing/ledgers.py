@@ -19,6 +19,7 @@ from redrive.errors import RedriveError
 from redrive.ledger import opening
 from redrive.ledger.sqlite.tx import RawTx
 from redrive.ledger.statements import sql
+from redrive.ledger.tables.location import record_location
 from redrive.process.fork import FORK_LOCK
 lazy from redrive.ledger.postgres.statements import get_statement
 
@@ -35,6 +36,7 @@ def temporary_ledger(folder: Path, now: int) -> str:
         connection.execute("PRAGMA synchronous = OFF")
         RawTx(connection).run(sql("sandbox_set_created_at"), (now,))
         RawTx(connection).run(sql("sandbox_set_clock"), (now,))
+        record_location(RawTx(connection))
     return sqlite_url(path)
 
 

@@ -17,6 +17,7 @@ from redrive.errors import ForbiddenAddress, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.records import format_iso
 from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.location import require_original
 from redrive.process.dry_run import current_dry_run, stop_if_dry_run
 from redrive.process.event_loops import run_coroutine
 from redrive.webhooks.catalog import DestinationCache
@@ -127,6 +128,7 @@ def send(
     endpoint_policy: AddressPolicy | None = None,
 ) -> ProbeResult:
     """Send a new test event, or the one in ``lease``. Blocks. Raises ``ForbiddenAddress`` and ``SecretUnavailable``."""
+    require_original(ledger)
     catalog = DestinationCache(ledger, guard, signing=signing, endpoint_policy=endpoint_policy)
     compiled = catalog.destination(destination.destination_id)
     assert compiled is not None

@@ -19,7 +19,7 @@ from redrive.domain.ports import (
     Unregistered,
     WorkLedger,
 )
-from redrive.errors import LedgerError, RedriveError
+from redrive.errors import LedgerCopied, LedgerError, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.process.threads import to_daemon_thread
 from redrive.worker.blocks import Account
@@ -355,7 +355,7 @@ class Worker:
         self.wake()
 
     def _on_schema_mismatch(self, exc: LedgerError) -> None:
-        """Stop the worker because the ledger was migrated to an incompatible schema, or has another environment."""
+        """Stop the worker because the ledger was migrated to an incompatible schema, or was replaced."""
         if self._stopping.is_set():
             return
         _log.warning("draining and stopping the worker: %s", exc)
@@ -408,6 +408,9 @@ class Worker:
                     self._pending_claim = None
                 self._prefetcher.return_all()
                 self._slots.requeue(leases)
+                if isinstance(exc, LedgerCopied):
+                    self._on_schema_mismatch(exc)
+                    return
                 await run_unless_stopped(self._stopping, asyncio.sleep(failures.record_failure(exc)))
             else:
                 failures.record_success()

@@ -15,7 +15,7 @@ from typing import Final, Protocol
 
 from redrive.domain.delivery import LeaseKey
 from redrive.domain.ports import MAX_HEARTBEAT_INTERVAL_S, RenewalResult, heartbeat_interval_s
-from redrive.errors import EnvironmentMismatch, LedgerError, LedgerUnavailable, LedgerVersion
+from redrive.errors import EnvironmentMismatch, LedgerCopied, LedgerError, LedgerUnavailable, LedgerVersion
 from redrive.worker.failures import FailureStreak
 
 _log = logging.getLogger("redrive.worker")
@@ -52,7 +52,7 @@ class Heartbeat:
     is False. ``ledger_time()`` estimates ledger time in microseconds. A ``dormant()`` worker without leases beats only
     about every ``MAX_INTERVAL_S`` seconds.
 
-    After each heartbeat, ``check()`` may raise ``LedgerVersion`` or ``EnvironmentMismatch`` for an unusable ledger. The
+    After each heartbeat, ``check()`` may raise ``LedgerVersion``, ``EnvironmentMismatch`` or ``LedgerCopied``. The
     thread then calls ``refused(error)`` once and keeps extending leases while the worker drains.
     """
 
@@ -199,7 +199,7 @@ class Heartbeat:
             return
         try:
             self._check()
-        except (LedgerVersion, EnvironmentMismatch) as exc:
+        except (LedgerVersion, EnvironmentMismatch, LedgerCopied) as exc:
             self._check = None
             if self._on_version_error is not None:
                 self._on_version_error(exc)

@@ -64,6 +64,7 @@ def test_backup_taken_while_a_worker_runs_is_complete_and_restorable(folder: Pat
     for name in ("redrive.db-wal", "redrive.db-shm"):
         (folder / name).unlink(missing_ok=True)
     shutil.move("copy.db", "redrive.db")
+    ok("ledger", "declare-original", "--reason", "restored", "--yes")
     assert call("up", "--app", "shop:app", "--until-idle", *SHORT_LEASE, cwd=folder).code == 0
     assert delivery_counts("sqlite:///redrive.db") == (300, 300)
     ok("ledger", "verify")
@@ -145,6 +146,7 @@ def test_the_documented_dump_of_a_postgres_ledger_can_be_restored(database: str,
         ok("ledger", "verify", "--ledger", restored)
         with Redrive(restored) as app:
             app.handler("work")(lambda context, payload: None)
+            app.declare_original(reason="restored")
             app.run(until_idle=True)
         assert delivery_counts(restored) == (30, 30)
     finally:

@@ -18,11 +18,12 @@ from redrive.bridge.letters.store import store
 from redrive.bridge.letters.watch import ReplayWatch
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.origin import Topology
-from redrive.errors import Conflict, InvalidInput, LedgerError, RedriveError
+from redrive.errors import Conflict, InvalidInput, LedgerCopied, LedgerError, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.location import check_location
 from redrive.ledger.tx import Tx
 from redrive.worker.failures import FailureStreak
 
@@ -77,7 +78,12 @@ class Importer:
 
     async def read_batch(self, wait_s: float = 0.0, *, size: int = BATCH_SIZE) -> int | None:
         """Import one batch. If the queue was empty instead, return the ledger time at which the read began."""
-        topology = await self._ledger.read(lambda tx: foreign_letters.topology(tx, self._source.key))
+
+        def read_topology(tx: Tx) -> Topology:
+            check_location(tx, self._ledger.where)
+            return foreign_letters.topology(tx, self._source.key)
+
+        topology = await self._ledger.read(read_topology)
         started_at = self._ledger.estimate()
         if batch := await self._broker.receive(size, wait_s, dead=True):
             await self._import_batch(batch, topology)
@@ -111,6 +117,8 @@ class Importer:
                 to_ack.append(received)
         try:
             self.counts.update(await self._commit(dead_letters))
+        except LedgerCopied:  # no message is at fault, so the import is not marked as stopped
+            raise
         except Exception as error:
             await self._stop(error)
         await self._broker.ack(to_ack)
@@ -121,12 +129,15 @@ class Importer:
         """Store a batch, holding on to its messages for as long as the ledger fails."""
 
         def operation(tx: Tx, now: int) -> Counter[str]:
+            check_location(tx, self._ledger.where)
             return store(tx, now, self._ledger, self._source, dead_letters, self._actor)
 
         failures = FailureStreak(f"storing dead letters of {self._source.queue.name}", random.random)
         while True:
             try:
                 return await self._ledger.transact(operation, "enqueue")
+            except LedgerCopied:
+                raise
             except LedgerError as error:
                 # The commit may have succeeded before the connection was lost.
                 dead_letters = [replace(dead_letter, redelivered=True) for dead_letter in dead_letters]

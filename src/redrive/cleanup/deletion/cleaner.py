@@ -51,6 +51,7 @@ from redrive.errors import ConfigError
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.sweep_outcomes import record_check
 from redrive.ledger.queries import timeline
+from redrive.ledger.tables.location import require_original
 from redrive.worker.context import Context, LeaseLost
 
 MIN_BATCH_SIZE: Final = 50
@@ -207,6 +208,7 @@ class Cleaner:
                     "%s: stopping because the lease may have expired; the next attempt will resume", context.delivery_id
                 )
                 raise Retry
+            require_original(self._ledger())  # a restore may have removed legal holds
             self._check_health(context, target, policy)
             started_s = time.monotonic()
             size = rate_allowance.limit(self._batch_size(policy))

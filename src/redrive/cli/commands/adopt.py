@@ -1,4 +1,4 @@
-"""``ledger adopt`` and ``ledger rename-environment``."""
+"""``ledger adopt``, ``ledger declare-original`` and ``ledger rename-environment``."""
 
 from collections.abc import Callable
 from functools import partial
@@ -15,11 +15,17 @@ lazy from redrive.adoption.records import EnvironmentChange
 FromEnvironment = Annotated[
     str, typer.Option("--from", help="Environment to which the ledger belongs now, such as production", metavar="NAME")
 ]
+CopiedFrom = Annotated[
+    str | None,
+    typer.Option(
+        "--from", help="Environment from which the ledger was copied (default: the configured one)", metavar="NAME"
+    ),
+]
 Force = Annotated[
-    bool, typer.Option("--force", help="Accept a database in which workers have run, such as a disk snapshot")
+    bool, typer.Option("--force", help="Accept a database that is not known to be a copy, such as a physical clone")
 ]
 ForceRename = Annotated[
-    bool, typer.Option("--force", help="Accept a ledger that looks like a copy, as the original can after a failover")
+    bool, typer.Option("--force", help="Accept a ledger that is or may be a copy, and declare it the original")
 ]
 _RECORDS: Final = {
     "deliveries": ("unfinished deliveries", "cancel"),
@@ -37,7 +43,7 @@ _RECORDS: Final = {
 
 def adopt(
     session: CliSession,
-    from_environment: FromEnvironment,
+    from_environment: CopiedFrom = None,
     reason: WhyNot = None,
     yes: Yes = False,
     force: Force = False,
@@ -51,7 +57,21 @@ def adopt(
     Example: redrive ledger adopt --from production --environment staging --reason "weekly refresh"
     """
     change = partial(session.app(handlers=True).adopt_ledger, from_environment, force=force)
-    return _preview_and_change(session, change, reason, yes=yes, keeps_work=False)
+    question = "adopt ledger {}, and permanently cancel its work and remove its destinations?"
+    return _preview_and_change(session, change, reason, question, yes=yes, keeps_work=False)
+
+
+def declare_original(session: CliSession, reason: WhyNot = None, yes: Yes = False) -> int | None:
+    """Let workers run on a restored or moved ledger, and keep its work. Without --reason, only previews.
+
+    Run this after a restore, a major upgrade of PostgreSQL or a move, once nothing uses the old database. Deliveries
+    that finished after the backup run again, so first place any later legal holds. If the original is still in use,
+    run: redrive ledger adopt
+
+    Example: redrive ledger declare-original --reason "restored last night's backup"
+    """
+    question = "declare ledger {} the original? If the old database is still in use, its work will run twice."
+    return _preview_and_change(session, session.app().declare_original, reason, question, yes=yes, keeps_work=True)
 
 
 def rename_environment(
@@ -69,29 +89,33 @@ def rename_environment(
     Example: redrive ledger rename-environment --from development --environment production --reason "first release"
     """
     change = partial(session.app().rename_environment, from_environment, force=force)
-    return _preview_and_change(session, change, reason, yes=yes, keeps_work=True)
+    question = "rename the environment of ledger {}? If this is a copy, its work will run twice."
+    return _preview_and_change(session, change, reason, question, yes=yes, keeps_work=True)
 
 
 def _preview_and_change(
-    session: CliSession, change: Callable[..., EnvironmentChange], reason: str | None, *, yes: bool, keeps_work: bool
+    session: CliSession,
+    change: Callable[..., EnvironmentChange],
+    reason: str | None,
+    question: str,
+    *,
+    yes: bool,
+    keeps_work: bool,
 ) -> int:
     output = session.out
     if reason is not None:
         check_reason(reason)
     preview = change(progress=output.note, actor=session.actor)
+    if preview.state == "unchanged":
+        _print_change(output, preview, keeps_work=keeps_work)
+        return 0
     if reason is None or (output.is_table and not yes):
         _print_change(output, preview, keeps_work=keeps_work)
     if reason is None:
-        output.note("preview only; pass --reason to change the environment")
+        output.note("preview only; pass --reason to make this change")
         return 0
     describe_change(preview=preview.as_dict())
-    names = f"from {preview.previous_environment!r} to {preview.environment!r}"
-    question = (
-        f"rename the environment of ledger {preview.ledger} {names}? If this is a copy, its work will run twice."
-        if keeps_work
-        else f"move ledger {preview.ledger} {names}, and permanently cancel its work and remove its destinations?"
-    )
-    output.confirm(question, yes=yes)
+    output.confirm(question.format(preview.ledger), yes=yes)
     _print_change(output, change(reason=reason, progress=output.note, actor=session.actor), keeps_work=keeps_work)
     return 0
 
@@ -99,6 +123,9 @@ def _preview_and_change(
 def _print_change(output: Output, change: EnvironmentChange, *, keeps_work: bool) -> None:
     if not output.is_table:
         output.document(change.as_dict())
+        return
+    if change.state == "unchanged":
+        output.line(f"ledger {change.ledger} already is the original")
         return
     rows = [
         [label, f"{change.counts[kind]:,}", "keep" if keeps_work else action]
@@ -115,12 +142,13 @@ def _print_change(output: Output, change: EnvironmentChange, *, keeps_work: bool
             f"worker, check that none has the address that {change.previous_environment!r} uses, or this copy will "
             "take its messages and dead letters, and send to its consumers"
         )
-    if change.state == "done":
-        output.line(f"ledger {change.ledger} now belongs to environment {change.environment!r}", style="bold")
-        return
-    if change.migrations:
+    if change.previous_environment != change.environment:
+        done = f"now belongs to environment {change.environment!r}"
+        planned = f"would move from environment {change.previous_environment!r} to {change.environment!r}"
+    elif keeps_work:
+        done, planned = "is now the original", "would become the original, and workers would run its work"
+    else:
+        done, planned = "is now independent of its original", "would become independent of its original"
+    if change.state == "preview" and change.migrations:
         output.line(f"would apply {plural(change.migrations, 'migration')}; the ledger's records cannot be counted yet")
-    output.line(
-        f"ledger {change.ledger} would move from environment {change.previous_environment!r} to {change.environment!r}",
-        style="bold",
-    )
+    output.line(f"ledger {change.ledger} {done if change.state == 'done' else planned}", style="bold")

@@ -22,8 +22,8 @@ def backup(session: CliSession, file: File) -> int | None:
 
     Unlike cp, this includes changes that are still in the write-ahead log. For PostgreSQL, use pg_dump.
 
-    Restoring a backup repeats the deliveries that were completed after it was made, so follow the restore procedure in
-    the manual.
+    Restoring a backup repeats the deliveries that were completed after it was made, so workers refuse it until you
+    run: redrive ledger declare-original
 
     Example: redrive ledger backup ledger-backup.db
     """

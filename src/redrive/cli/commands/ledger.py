@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from redrive.cli.command import Reason, WhyNot, Yes, check_reason, command
-from redrive.cli.commands.adopt import adopt, rename_environment
+from redrive.cli.commands.adopt import adopt, declare_original, rename_environment
 from redrive.cli.commands.erase_tenant import erase_tenant, erasures
 from redrive.cli.commands.verify import print_report
 from redrive.cli.output import plural
@@ -123,6 +123,7 @@ def rekey(session: CliSession, reason: WhyNot = None) -> int | None:
 command(group, "copy", settings=("actor",), changes=True)(copy)
 command(group, "reopen", settings=("actor",), changes=True)(reopen)
 command(group, "adopt", settings=("actor",), ledger_wide=True, changes=True)(adopt)
+command(group, "declare-original", settings=("actor",), ledger_wide=True, changes=True)(declare_original)
 command(group, "rename-environment", settings=("actor",), ledger_wide=True, changes=True)(rename_environment)
 command(group, "rekey", settings=("actor",), ledger_wide=True, changes=True)(rekey)
 command(group, "erase-tenant", settings=("actor",), changes=True)(erase_tenant)

@@ -39,6 +39,7 @@ class RedriveConfig(AppConfig):  # type: ignore[misc]
         app.locate()
         test_database.default_to_file()
         test_database.keep_clones_in_files()
+        test_database.declare_clones_original()
         checks.register(_check_database)
         checks.register(_check_driver)
         checks.register(_check_ledger_version, checks.Tags.database)
@@ -62,6 +63,7 @@ def _migrate_ledger(using: str, verbosity: int, stdout: Any = None, plan: Collec
 
     if migrations := app.init(progress=lambda line: report(f"redrive: {line}")):
         report(f"Migrated redrive's ledger to {migrations[-1]}.")
+    test_database.declare_original()
     test_database.disconnect_when_needed()
     if app.connection.vendor == "postgresql" and any(migration.app_label != "redrive" for migration, _ in plan):
         _refuse_leftover_jobs("" if using == "default" else f" --database {using}")

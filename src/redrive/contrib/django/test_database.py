@@ -1,6 +1,7 @@
 """Keeps the ledger in step with the database that Django's test runner creates, clones, flushes and destroys."""
 
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -8,7 +9,9 @@ from django.db.backends.base.creation import BaseDatabaseCreation
 
 from redrive.contrib.django.application import app
 from redrive.contrib.django.databases import is_testing, temporary_database
+from redrive.errors import RedriveError
 from redrive.ledger import opening
+from redrive.ledger.tables.location import record_location
 
 
 def default_to_file() -> None:
@@ -33,6 +36,25 @@ def _connect_to_clone(creation: Any, default: Callable[[int], None], worker_id: 
         default(worker_id)
     else:
         BaseDatabaseCreation.setup_worker_connection(creation, worker_id)
+
+
+def declare_clones_original() -> None:
+    """Let each parallel test process run workers on its clone of the test database."""
+    creation = app.connection.creation
+    creation.setup_worker_connection = partial(_connect_and_declare, creation.setup_worker_connection)
+
+
+def _connect_and_declare(connect: Callable[[int], None], worker_id: int) -> None:
+    connect(worker_id)
+    with suppress(RedriveError):  # a run whose tests use no database has no ledger
+        declare_original()
+
+
+def declare_original() -> None:
+    """Record the location of a test ledger, which may come from a template, a cached file or another process."""
+    if app.has_test_database:
+        with opening.unchecked_reader(app.url) as tx:
+            record_location(tx)
 
 
 def disconnect_when_needed() -> None:

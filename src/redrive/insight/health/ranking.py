@@ -19,6 +19,7 @@ from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.records import Count
 
 _SEVERITY_RANKS: Final = {severity: rank for rank, severity in enumerate((*BlockerSeverity, None))}
+_TOTAL_STOPS: Final = (BlockerCode.LEDGER_COPIED, BlockerCode.NO_WORKER, BlockerCode.PAUSED)
 _CODE_RANKS: Final = {code: rank for rank, code in enumerate(BlockerCode)}
 
 
@@ -67,7 +68,7 @@ class BlockerList:
         def rank(entry: _Entry) -> tuple[int, int, bool, int]:
             turns[_kind(entry)] += 1
             code = entry.cause.code
-            stops_everything = code in (BlockerCode.NO_WORKER, BlockerCode.PAUSED) and entry.cause.scope.kind == "all"
+            stops_everything = code in _TOTAL_STOPS and entry.cause.scope.kind == "all"
             return _SEVERITY_RANKS[entry.severity], turns[_kind(entry)], not stops_everything, _CODE_RANKS[code]
 
         entries.sort(key=rank)

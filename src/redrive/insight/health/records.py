@@ -9,6 +9,8 @@ from redrive.ledger.records import Count, Record
 class BlockerCode(enum.StrEnum):
     """The cause of a blocker. Within a severity, blockers are ranked in this order."""
 
+    LEDGER_COPIED = "ledger_copied"
+    """The ledger was restored or copied, and is neither adopted nor declared the original."""
     NO_WORKER = "no_worker"
     """Work is due, and no worker is running."""
     HANGING = "hanging"

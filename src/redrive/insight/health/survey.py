@@ -58,6 +58,7 @@ from redrive.ledger.stats.cached_reads import with_cached_reads
 from redrive.ledger.stats.failures import destination_names
 from redrive.ledger.stats.load import WaitCondition
 from redrive.ledger.tables import failing_work
+from redrive.ledger.tables.location import is_copy
 from redrive.ledger.tx import Tx
 
 MAX_BLOCKERS: Final = 1_000
@@ -117,6 +118,7 @@ def survey_health(
     if within == _EVERYTHING:
         if not for_alerts:
             survey.add_slowed_tenants()
+        survey.add_copied_ledger()
         survey.add_background_work()
         if sources.has_schedules:
             survey.add_overdue_schedules()
@@ -381,6 +383,11 @@ class _Survey:
             )
             waiting = max(failed.waiting, backlogs[destination]) + (group.dead if group else 0)
             self.blockers.add(cause, Count(waiting, more=group is None or group.more), group.example if group else None)
+
+    def add_copied_ledger(self) -> None:
+        if self._tenant is None and is_copy(self._tx):
+            cause = Cause(BlockerCode.LEDGER_COPIED, INCIDENT, CauseScope("all"), self._now, wording.ledger_copied)
+            self.blockers.add(cause, NONE)
 
     def add_background_work(self) -> None:
         """Add the overdue schedules and other duties that wait for a worker."""

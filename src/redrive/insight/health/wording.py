@@ -95,6 +95,12 @@ def _in_parentheses(text: str | None) -> str:
 # --- workers -----------------------------------------------------------------------------------------
 
 
+def ledger_copied() -> Wording:
+    summary = "the ledger was restored, copied or moved, so nothing is sent, deleted or consumed"
+    remedy = "if the original is still in use, run redrive ledger adopt; if this database replaces it"
+    return Wording(summary, remedy, "redrive ledger declare-original")
+
+
 def no_worker() -> Wording:
     return Wording("no worker is running", "run redrive worker, or with a console", "redrive up")
 

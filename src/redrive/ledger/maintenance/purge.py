@@ -24,6 +24,7 @@ from redrive.ledger.maintenance.stacks import purge_stacks
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.tables import schedules, tenant_schedules
 from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.location import require_original
 from redrive.ledger.tables.retention import FINAL_STATES, PurgeCounts, RetentionRules
 from redrive.ledger.tx import Row, Tx, int_array
 
@@ -62,6 +63,8 @@ def purge(
     chunk = CHUNK_SIZE if chunk is None else chunk
     if chunk < 1 or (limit is not None and limit < 1):
         raise InvalidInput("chunk and limit must be 1 or more", param="chunk" if chunk < 1 else "limit")
+    if not dry_run:
+        require_original(ledger)
     run = _PurgeRun(ledger, rules, chunk, _MAX_BIGINT if limit is None else limit, dry_run)
     with contextlib.closing(_audited_steps(run, actor, reason)) as steps:
         step_started_at = time.monotonic()
@@ -74,6 +77,7 @@ def purge(
 
 def purge_in_steps(ledger: Ledger, rules: RetentionRules) -> Generator[None]:
     """Run :func:`purge` one transaction at a time. Closing the generator stops the run, and audits it."""
+    require_original(ledger)
     yield from _audited_steps(_PurgeRun(ledger, rules, CHUNK_SIZE, _MAX_BIGINT, False), "redrive", None)
 
 

@@ -10,9 +10,12 @@ lazy import psycopg
 from redrive.errors import RedriveError
 from redrive.ledger import checks
 from redrive.ledger.checks import CheckResult
+from redrive.ledger.migrate import copy_error
 from redrive.ledger.postgres import backups, install, migrate
 from redrive.ledger.postgres.connect import PostgresUrl, connect, connect_listener, translate_errors
 from redrive.ledger.postgres.statements import get_statement
+from redrive.ledger.postgres.tx import PsycopgTx
+from redrive.ledger.tables.location import is_copy
 
 MIN_FREE_CONNECTIONS: Final = 10
 """Warn if fewer than this many connections are free."""
@@ -195,7 +198,10 @@ def _check_ledger(
     yield checks.ok("environment", environment)
     if not missing_privileges and not pending:
         yield _check_sequences(_rows(conn, url, "check_sequences"))
-        yield _check_claim(conn, url)
+        if is_copy(PsycopgTx(conn, url.schema)):
+            yield checks.check_from_error("location", copy_error(url.where))
+        else:
+            yield _check_claim(conn, url)
 
 
 def _check_backups(conn: psycopg.Connection[Any]) -> Iterator[CheckResult]:

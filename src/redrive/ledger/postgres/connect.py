@@ -28,7 +28,7 @@ from redrive.errors import (
     RedriveError,
     TransactionTooLong,
 )
-from redrive.ledger.migrate import environment_mismatch
+from redrive.ledger.migrate import copy_error, environment_mismatch
 from redrive.ledger.postgres.statements import get_statement
 from redrive.ledger.postgres.url_parameters import read_listen_address, read_parameters, with_system_authorities
 from redrive.process import fork
@@ -558,6 +558,8 @@ def _error_for_state(state: str, exc: BaseException, where: str) -> RedriveError
     if state == "RD002":  # the message of check_environment() quotes the ledger's environment, and then the caller's
         _, stored, _, configured, *_ = _message(exc).split('"')
         return environment_mismatch(stored, configured, where)
+    if state == "RD004":
+        return copy_error(where)
     for prefix, error_class, text, hint in _BY_STATE:
         if state.startswith(prefix):
             return error_class(f"ledger {where} {text}: {_message(exc)}", hint=hint)

@@ -146,6 +146,8 @@ class MigrationPlan:
             if migration.version >= self.reached:
                 yield from self._index_steps(parts.indexes)
                 guard = self._guard(migration.version, parts.indexes)
+        if last_migrations:
+            function_changes += new_functions  # if no earlier step has created them
         yield self._last_step(guard, function_changes, last_migrations)
 
     def _last_step(

@@ -8,18 +8,6 @@ UPDATE {schema}.ledger SET environment = $2::text WHERE environment = $1::text
 -- The entry number and previous value of each change of the environment.
 SELECT audit, before FROM {schema}.audit WHERE target = 'ledger' AND action IN ('ledger.adopted', 'ledger.renamed')
 
--- name: workers_ran_here (postgres)
--- Whether a heartbeat was written to this very table. A restore only inserts rows, and a physical clone starts without
--- the statistics of its source.
-SELECT pg_stat_get_tuples_updated('{schema}.worker'::regclass) > 0
-
--- name: workers_ever_registered
-SELECT (SELECT min(worker) FROM {schema}.worker) IS NOT NULL
-
--- name: maintenance_forget_matching
--- $1 pattern
-DELETE FROM {schema}.maintenance WHERE job LIKE $1::text
-
 -- name: adoption_counts
 -- The records that can still act. $1 LIKE pattern of a removed destination's name
 SELECT 'deliveries', count(*) FROM {schema}.delivery_state WHERE disposition <= 1

@@ -12,6 +12,8 @@ from redrive.ledger.sqlite import migrate
 from redrive.ledger.sqlite.connect import connect, flush_commits, match_file_permissions, path_of, translate_errors
 from redrive.ledger.sqlite.structure import find_corruption
 from redrive.ledger.sqlite.tx import RawTx
+from redrive.ledger.statements import sql
+from redrive.ledger.tables.location import adds_location
 from redrive.process.dry_run import stop_if_dry_run
 
 
@@ -26,17 +28,17 @@ def backup(url: str, environment: str, copy: Path) -> None:
     """
     path = path_of(url)
     with closing(connect(path, read_only=not os.access(path, os.W_OK))) as conn:
-        migrate.pending(conn, path)
+        has_location = not adds_location(migrate.pending(conn, path).todo)
         migrate.check_environment(conn, path, environment)
         try:
-            _write_copy(conn, path, copy)
+            _write_copy(conn, path, copy, has_location=has_location)
         except FileExistsError:
             raise Conflict(f"{copy} already exists", param="file", hint="choose another file name") from None
         except OSError as exc:
             raise InvalidInput(f"{copy} cannot be written: {exc.strerror}", param="file") from exc
 
 
-def _write_copy(conn: sqlite3.Connection, path: Path, copy: Path) -> None:
+def _write_copy(conn: sqlite3.Connection, path: Path, copy: Path, *, has_location: bool) -> None:
     if os.path.lexists(copy):
         raise FileExistsError
     handle, name = tempfile.mkstemp(prefix=f".{copy.name}.", dir=copy.parent)
@@ -49,6 +51,8 @@ def _write_copy(conn: sqlite3.Connection, path: Path, copy: Path) -> None:
             flush_commits(target)
             conn.backup(target)
         _check_copy(temp_path, path)
+        if has_location:
+            _forget_location(temp_path)
         temp_path.rename(copy)
         _fsync_directory(copy.parent)
     finally:
@@ -67,6 +71,13 @@ def _check_copy(temp_path: Path, path: Path) -> None:
             f"ledger {path} is corrupt and was not backed up: {problems[0]}",
             hint="keep your existing backups; stop all workers and restore from one of them",
         )
+
+
+def _forget_location(temp_path: Path) -> None:
+    """Keep the backup a copy even if it is written over the original file, whose identity it then has."""
+    with translate_errors(temp_path), closing(sqlite3.connect(temp_path, isolation_level=None)) as conn:
+        flush_commits(conn)
+        RawTx(conn).run(sql("location_set"), (None, None))
 
 
 def _fsync_directory(folder: Path) -> None:

@@ -17,12 +17,14 @@ from redrive.errors import RedriveError
 from redrive.ledger import checks
 from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.checks import CheckResult
-from redrive.ledger.migrate import cutover_version
+from redrive.ledger.migrate import copy_error, cutover_version
 from redrive.ledger.sqlite import migrate
 from redrive.ledger.sqlite.clock import LedgerClock, wall_us
 from redrive.ledger.sqlite.connect import connect, path_of, read_schema_version, translate_errors, wal_defect
 from redrive.ledger.sqlite.ledger import SqliteLedger, create
 from redrive.ledger.sqlite.statements import sql
+from redrive.ledger.sqlite.tx import RawTx
+from redrive.ledger.tables.location import is_copy
 
 
 def run_checks(url: str, environment: str) -> Iterator[CheckResult]:
@@ -43,11 +45,13 @@ def run_checks(url: str, environment: str) -> Iterator[CheckResult]:
             migrate.check_environment(conn, path, environment)
             yield checks.ok("environment", environment)
         try:
-            migrate.pending(conn, path)
+            pending = migrate.pending(conn, path).todo
         except RedriveError as error:
             yield checks.check_from_error("schema", error)
         else:
             yield from checks.check_schema_version(migrate.migrations(), version)
+            if version and not pending and is_copy(RawTx(conn)):
+                yield checks.check_from_error("location", copy_error(str(path)))
         if version:
             yield from _check_alembic(conn, path)
         if version >= cutover_version(migrate.migrations()):

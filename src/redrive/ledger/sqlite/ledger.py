@@ -49,11 +49,11 @@ from redrive.ledger.sqlite.fair import SqliteRotation
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.structure import find_corruption
 from redrive.ledger.sqlite.tx import RawTx
-from redrive.ledger.sqlite.worker_file import record_worker_file
 from redrive.ledger.sqlite.writer import Operation, SqliteWriter
 from redrive.ledger.tables import policies, workers
 from redrive.ledger.tables.event_targets import resolve_destinations
 from redrive.ledger.tables.legacy_keys import read_legacy_seq
+from redrive.ledger.tables.location import check_location
 from redrive.ledger.turn_reviews import AdvanceResult, ReviewRequests
 from redrive.ledger.tx import Operation as AnyOperation
 from redrive.ledger.tx import Tx
@@ -271,7 +271,6 @@ class SqliteLedger:
         pools: Sequence[str] | None = None,
     ) -> int:
         def operation(tx: RawTx, now: int) -> int:
-            record_worker_file(tx, now, self.path)
             return workers.register(tx, now, name, routes, grants, slots, app_version, webhook_slots, pools)
 
         return await self.writer.run(operation, "worker")
@@ -305,6 +304,7 @@ class SqliteLedger:
         route_ids = [identity.compute_route_id(*route) for route in order]
 
         def operation(tx: RawTx, now: int) -> ClaimResult:
+            check_location(tx, self.where)
             workers.require_registered(tx, worker)
             claimed = reservations.reserve(
                 tx, now, worker, route_ids, wants, lease_us, rotation, solo=solo, without=without, prefetch=prefetch

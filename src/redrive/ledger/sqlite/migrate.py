@@ -14,6 +14,9 @@ from redrive.ledger import migrate as migration_rules
 from redrive.ledger.migrate import PendingMigrations, RunningWorker, SchemaMigration
 from redrive.ledger.sqlite.connect import APPLICATION_ID, read_schema_version, translate_errors, use_wal
 from redrive.ledger.sqlite.statements import order_params, sql
+from redrive.ledger.sqlite.tx import RawTx
+from redrive.ledger.tables.location import adds_location, record_location
+from redrive.process.file_identity import identify_file
 
 PACKAGE: Final = "redrive.ledger.sqlite"
 _NEEDED_UNTIL_CUTOVER: Final = {"ledger": "clock", "features": "ledger_feature"}
@@ -80,6 +83,8 @@ def apply(
             if version == 0:
                 conn.execute(sql("ledger_insert"), (environment, now))
                 conn.execute(sql("clock_insert"), (now,))
+            if adds_location(todo):
+                record_location(RawTx(conn))
             for pragma in pragmas:
                 conn.execute(pragma)
             conn.execute("COMMIT")
@@ -116,6 +121,8 @@ def script(
     if version == 0:
         parts.append(_literal_statement("ledger_insert", environment, now))
         parts.append(_literal_statement("clock_insert", now))
+    if adds_location(todo):
+        parts.append(_literal_statement("location_set", *identify_file(str(path))))
     parts += [f"{pragma};\n" for pragma in pragmas]
     return "".join([*parts, "COMMIT;\n"])
 

@@ -23,6 +23,7 @@ from redrive.ledger.records import Record
 from redrive.ledger.sqlite.clock import ALARM_US, wall_us
 from redrive.ledger.sqlite.tx import RawTx
 from redrive.ledger.statements import ledger_now, sql
+from redrive.ledger.tables.location import is_copy, record_location
 from redrive.ledger.times import format_span
 from redrive.ledger.transfer import source as sqlite
 from redrive.ledger.transfer import tables
@@ -108,6 +109,8 @@ def copy_ledger(
         target.run(sql("migration_settings"), ("10s",))
         _wait_for_server_clock(source, target)
         tables.load(source, target, counts, progress)
+        if not is_copy(source):  # moving a copy must not make it a second original
+            record_location(target)
         source.run("COMMIT")
         target.run("COMMIT")
     return CopyResult(address.where, counts, tuple(other_tables))

@@ -271,11 +271,43 @@ END
 $$;
 GRANT EXECUTE ON FUNCTION {schema}.record_type_use, {schema}.is_private_type TO PUBLIC;
 
+-- Return the OIDs of the database and of the ledger table. A physical standby has the same, and a restore creates a new
+-- table. The database's OID is taken from the table's path, because some shared servers revoke access to pg_database.
+CREATE OR REPLACE FUNCTION {schema}.current_location() RETURNS text LANGUAGE plpgsql STABLE AS $$
+DECLARE
+  ledger constant oid := '{schema}.ledger'::regclass;
+BEGIN
+  RETURN reverse(split_part(reverse(pg_relation_filepath(ledger)), '/', 2)) || '/' || ledger;
+END
+$$;
+
+-- Return the server's system identifier, which its physical standbys share, or null if the host withholds it.
+CREATE OR REPLACE FUNCTION {schema}.current_server() RETURNS text LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN (pg_control_system()).system_identifier;
+EXCEPTION WHEN insufficient_privilege OR feature_not_supported OR undefined_function THEN
+  RETURN NULL;
+END
+$$;
+
+-- Return whether the ledger is not where it has recorded, or a restore has yet to load that record.
+CREATE OR REPLACE FUNCTION {schema}.is_copy() RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN NOT EXISTS (SELECT FROM {schema}.ledger l WHERE l.location = {schema}.current_location()
+                                                     AND (l.location_birth = {schema}.current_server()) IS NOT FALSE);
+END
+$$;
+GRANT EXECUTE ON FUNCTION {schema}.current_location, {schema}.current_server, {schema}.is_copy TO PUBLIC;
+
 -- A restore into an existing ledger skips the tables whose keys conflict, but loads others, such as the destinations.
--- Switch to the dump's environment, so that no other environment uses those rows before it has adopted them.
+-- Switch to the dump's environment and location, so that nothing acts on those rows before they are adopted.
 CREATE OR REPLACE FUNCTION {schema}.set_restored_environment() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
-  UPDATE {schema}.ledger SET environment = NEW.environment WHERE environment <> NEW.environment;
+  IF NOT EXISTS (SELECT FROM {schema}.ledger) THEN
+    RETURN NEW;
+  END IF;
+  UPDATE {schema}.ledger SET environment = NEW.environment, location = NEW.location, location_birth = NEW.location_birth
+  WHERE (environment, location, location_birth) IS DISTINCT FROM (NEW.environment, NEW.location, NEW.location_birth);
   RETURN CASE WHEN NOT FOUND THEN NEW END;
 END
 $$;

@@ -62,6 +62,9 @@ DECLARE
 BEGIN
   -- Changes to limits take this lock exclusively, so no claim can use the old limits after such a change commits.
   PERFORM pg_advisory_xact_lock_shared({schema}.gates_key()), {schema}.refresh_plans();
+  IF {schema}.is_copy() THEN
+    RAISE EXCEPTION 'the ledger is a restored or copied one' USING ERRCODE = 'RD004';
+  END IF;
   now_us := greatest({schema}.clock_us(), since + 1);
   IF lost THEN
     RETURN QUERY SELECT a.*, CASE WHEN a.event_id IS NULL
