@@ -12,7 +12,7 @@ from tests.support import stored
 from tests.support.swept_support import Swept
 
 from redrive import Redrive
-from redrive.cleanup.setup.installation import plan_install
+from redrive.cleanup.setup.installation import SchemaChange, plan_install
 from redrive.errors import ConfigError
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("upgrade-deletes-no-more")]
@@ -135,10 +135,10 @@ def test_upgrade_keeps_an_obsolete_column_that_others_read(swept: Swept, stateme
 @pytest.mark.parametrize("url", ["postgres"], indirect=True)
 def test_upgrade_leaves_the_obsolete_objects_of_another_role(swept: Swept) -> None:
     stored.load(LAST_BUILD, swept.url, "swept")
-    with without_installing(swept, LAST_BUILD) as app, swept.engine.begin() as db:
-        for statement in app.sweeps.install_sql().split(";\n\n"):
-            if "DROP due_at" not in statement and "DROP TABLE" not in statement and "DROP FUNCTION" not in statement:
-                db.exec_driver_sql(statement, execution_options={"no_parameters": True})
+    with without_installing(swept, LAST_BUILD) as app, app.cleanup_policies.target("notes").write_transaction() as db:
+        statements = plan_install(db, [app.sweeps.policy("notes")]).statements
+        obsolete = ("DROP due_at", "DROP TABLE", "DROP FUNCTION")
+        SchemaChange([sql for sql in statements if not any(drop in sql for drop in obsolete)]).apply(db)
     grant = "SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public, redrive_cleanup"
     with role_url(swept, grant) as url, without_installing(swept, LAST_BUILD, url) as app:
         assert app.sweeps.install() == ["notes"]

@@ -21,7 +21,7 @@ LOCAL_ONLY = {
     *("operations.has_result", "operations.find_by_key", "operations.payload_size", "operations.policy"),
     *("operations.purge", "operations.repair_clock", "operations.verify", "releases.canary", "releases.list_running"),
     *("sweeps.explain", "sweeps.export", "sweeps.install", "sweeps.receipts", "sweeps.suggest"),
-    *("sweeps.install_sql", "sweeps.uninstall", "sweeps.uninstall_sql"),
+    *("sweeps.install_sql", "sweeps.move_tenant", "sweeps.uninstall", "sweeps.uninstall_sql"),
     *("tokens.create", "tokens.list", "tokens.revoke", "destinations.rekey"),
 }
 """Operations that need direct database access."""
