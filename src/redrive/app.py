@@ -37,9 +37,9 @@ from redrive.runtime.task_registry import TaskRegistry
 from redrive.runtime.webhook_registry import WebhookRegistry
 from redrive.tasks.lazy_imports import calling_module, import_lazy_modules
 from redrive.verbs.entry import VerbsMixin
+from redrive.verbs.recover import RecoverMixin
 from redrive.worker.context import Context
 from redrive.worker.error_details import package_of
-from redrive.worker.parent_tenant import require_tenant
 from redrive.worker.settings import WorkerSettings
 lazy from redrive.auth.tokens import Tokens
 lazy from redrive.bridge.health import QueueStatus, statuses
@@ -64,7 +64,6 @@ lazy from redrive.operations.operator_api import Operations
 lazy from redrive.recovery.bulk import Bulk
 lazy from redrive.recovery.dead_letters import DeadLetters
 lazy from redrive.recovery.plans import Plans
-lazy from redrive.recovery.recoveries import Recoveries
 lazy from redrive.recovery.releases import Releases
 lazy from redrive.runtime import embedded, runner
 lazy from redrive.runtime.backlog import BurstResult
@@ -100,6 +99,7 @@ class Redrive(
     BatchRegistry,
     Configured,
     EraseTenantMixin,
+    RecoverMixin,
     VerbsMixin,
     AdoptionMixin,
 ):
@@ -452,13 +452,6 @@ class Redrive(
         return Bulk(self.ledger, self.recovery)
 
     @property
-    def recoveries(self) -> Recoveries:
-        """API to retry waiting deliveries and replay dead letters in one action."""
-        return Recoveries(
-            self.ledger, self.recovery, resume=self.operations.pausing.resume, enable=self.destinations.enable
-        )
-
-    @property
     def plans(self) -> Plans:
         """API to plan and approve replays of dead letters."""
         return Plans(self.ledger, self.recovery, queues=self._describe_queues)
@@ -487,10 +480,7 @@ class Redrive(
             self._require_message_permission(actor, schedule.handler, schedule.payload)
             self._check_scheduled_job(schedule, allow_unknown)
 
-        def check_change(action: str, tenant: str) -> None:
-            require_tenant(tenant, action)
-
-        return TenantSchedules(self.ledger, check_job, check_change, self._prepare_runs, self._time_zone)
+        return TenantSchedules(self.ledger, check_job, self._prepare_runs, self._time_zone)
 
     @property
     def cleanup_policies(self) -> CleanupPolicies:

@@ -10,8 +10,6 @@ from tests.support.endpoints_rig import KEY
 from tests.support.engine_support import Receiver, loopback_policy
 
 from redrive import DestinationSettings, Redrive
-from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.recovery.preview import Selection
 from redrive.testing import Clock
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("internal-job-types")]
@@ -72,7 +70,7 @@ def test_broken_job_type_gives_one_alert_and_one_recovery_while_other_types_run(
             assert (group.name, alert["code"], group.name in alert["summary"]) == ("http/jobs.digest", "failing", True)
 
             broken.clear()
-            app.recoveries.start(Selection(DeadLetterFilter(handler=group.handler)), reason="fixed", rate="100/s")
+            app.recover(handler=group.handler, reason="fixed", rate="100/s")
             work_until_all_succeeded("jobs.digest", within_s=120)
             survey_after(app, clock, 40, 40, 40)
             assert [(notice["id"], notice["status"]) for notice in notices] == [

@@ -187,7 +187,7 @@ def test_restricted_token_cannot_see_or_infer_data_of_other_tenants_or_event_typ
         if not allows_restricted_token(route, restriction):
             continue
         for name, prefix in IDS.items():
-            if name in route.fields.shapes and not (name == "destination" and name not in route.path_parameters):
+            if name in route.parser.fields and not (name == "destination" and name not in route.path_parameters):
                 checked += 1
                 missing = f"{prefix}_{MISSING}"
                 as_argument = (lambda id_: [id_]) if name == "deliveries" else (lambda id_: id_)
@@ -195,11 +195,11 @@ def test_restricted_token_cannot_see_or_infer_data_of_other_tenants_or_event_typ
                 missing_response = call_route(ada, route, {name: as_argument(missing)})
                 assert response.status_code == missing_response.status_code == 404, route.name
                 assert response.text.replace(other_ids[name], missing) == missing_response.text, route.name
-        if restriction == "event type" and "event_type" in route.fields.shapes:
+        if restriction == "event type" and "event_type" in route.parser.fields:
             assert call_route(ada, route, {"event_type": "invoice.paid"}).status_code == 403, route.name
-        if restriction == "tenant" and "tenant" in route.fields.shapes:
+        if restriction == "tenant" and "tenant" in route.parser.fields:
             assert call_route(ada, route, {"tenant": "zoe"}).status_code == 403, route.name
-        if "gate" in route.fields.shapes:
+        if "gate" in route.parser.fields:
             response, missing_response = (
                 call_route(ada, route, {"gate": {"kind": "destination", "name": destination_id}})
                 for destination_id in (other_ids["destination"], f"dst_{MISSING}")
@@ -210,7 +210,7 @@ def test_restricted_token_cannot_see_or_infer_data_of_other_tenants_or_event_typ
             )
             assert call_route(ada, route, {"gate": {"kind": "tenant", "name": "zoe"}}).status_code == 403, route.name
             assert call_route(ada, route, {"gate": {"kind": "all"}}).status_code == 403, route.name
-        if "after" in route.fields.shapes:
+        if "after" in route.parser.fields:
             cursor_id = other_ids["redrive" if "redrives" in route.path else "delivery"]
             cursor_id = other_ids["batch"] if route.path == "/batches" else cursor_id
             for after in (cursor_id, f"{cursor_id}.0"):
@@ -254,7 +254,7 @@ def test_responses_do_not_reveal_other_tenants_activity(tmp_path: Path) -> None:
             bodies = [
                 call_route(ada, route, {name: ids[name] for name in route.path_parameters}).text for route in get_routes
             ]
-            paged = [route for route in get_routes if "limit" in route.fields.shapes]
+            paged = [route for route in get_routes if "limit" in route.parser.fields]
             bodies += [
                 call_route(ada, route, {**{name: ids[name] for name in route.path_parameters}, "limit": 1}).text
                 for route in paged

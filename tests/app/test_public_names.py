@@ -69,7 +69,7 @@ def test_errors_and_handler_control_flow_exceptions_survive_pickling(error: Exce
 def test_completion_shows_the_core_and_omits_plumbing_that_still_works(tmp_path: Path) -> None:
     with redrive.Redrive(f"sqlite:///{tmp_path}/ledger.db") as app:
         app.init()
-        assert [name for name in dir(app) if name.startswith("recover")] == ["recover", "recoveries"]
+        assert [name for name in dir(app) if name.startswith("recover")] == ["recover"]
         assert {"task", "publish", "limits"} <= set(dir(app))
         assert [name for name in _PLUMBING.split() if name in dir(app) or not hasattr(app, name)] == []
     assert {"Actor", "Role"} <= set(dir(redrive))

@@ -19,8 +19,6 @@ from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.units import HOUR
 from redrive.ledger.limits import gates
-from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.recovery.preview import Selection
 
 pytestmark = pytest.mark.slow
 
@@ -58,7 +56,7 @@ def test_recover_by_id_retries_and_replays_only_those_deliveries(app: Redrive) -
     result = act(f"recover {dead} {waiting} --yes")
     assert (result["retried"], result["replay"]["selected"], result["left_out"], result["newly_dead"]) == (1, 1, 0, 0)
     with pytest.raises(InvalidInput):
-        app.recoveries.preview(Selection(DeadLetterFilter(handler="other"), (waiting,)))
+        app.preview_recovery((waiting,), handler="other")
 
 
 def test_console_recovers_only_the_selected_rows(app: Redrive) -> None:

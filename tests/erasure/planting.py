@@ -230,9 +230,7 @@ class Planter:
         app.plans.create(Resend(event_id=self.event_key), **self.by_staff("resend"))
         app.dead_letters.discard(discarded, **self.by_staff("discard"))
         app.dead_letters.correct(self.dead[4], {"text": self.text("correction")}, **self.by("correct"))
-        app.recoveries.start(
-            Selection(DeadLetterFilter(destination=self.endpoint.id)), attended=True, **self.by_staff("recover")
-        )
+        app.recover(destination=self.endpoint.id, attended=True, **self.by_staff("recover"))
         app.bulk.retry([self.retrying], **self.by_staff("retry"))
         list(app.dead_letters.export(DeadLetterFilter(event_key=self.event_key), actor=self.user("export")))
         app.operations.payload(self.succeeded, actor=self.user("view"))

@@ -93,7 +93,7 @@ def test_client_selects_only_its_tenants_sequence(rig: ConsoleRig) -> None:
         assert [(view.lock, view.sequence) for view in views] == [(NAME, NAME), (None, NAME)]
         assert client.operations.show(rig.ids["b"]) == views[0]
         assert [view.lock for view in client.operations.dead_letters(DeadLetterFilter(lock=7)).items] == ["7"]
-        assert client.recoveries.preview(Selection(DeadLetterFilter(lock=7))).replay.selected == 1
+        assert client.preview_recovery(lock=7).replay.selected == 1
         plan = client.plans.create(Selection(DeadLetterFilter(sequence=NAME)), reason="fixed")
         assert (plan.selected, plan.selection["sequence"]) == (1, NAME)
         with pytest.raises(InvalidInput):

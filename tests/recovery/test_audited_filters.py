@@ -11,9 +11,8 @@ from tests.support.reads_support import LEDGERS, OK, ledger_location
 from tests.support.recovery_rig import SLOW, fail_webhooks
 
 from redrive.domain.units import HOUR
-from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter
+from redrive.ledger.queries.criteria import AuditFilter
 from redrive.ledger.times import format_iso
-from redrive.recovery.preview import Selection
 from redrive.recovery.resend import Resend
 
 
@@ -33,7 +32,7 @@ def test_filters_are_audited_until_the_tenant_is_erased(rig: ConsoleRig) -> None
     rig.destination("crm", policy=SLOW)
     fail_webhooks(rig)
     filters = {"tenant": "acme", "since": since}
-    replay = app.recoveries.start(Selection(DeadLetterFilter(**filters)), reason="fixed").replay
+    replay = app.recover(tenant="acme", since=format_iso(since), reason="fixed").replay
     assert newest_details(rig, "recovery.started")["selection"] == filters
     details = newest_details(rig, "redrive.plan")
     assert details["selection"].items() >= filters.items()

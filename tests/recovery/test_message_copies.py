@@ -135,8 +135,8 @@ def test_replay_to_another_queue_respects_that_queues_limits(queues: Queues) -> 
         with pytest.raises(InvalidInput) as refusal:
             app.plans.preview(replace(ORDERS, to=name))
         assert refusal.value.param == "to"
-    with pytest.raises(InvalidInput):
-        app.recoveries.preview(TO_SPARE)
+    with pytest.raises(TypeError, match="no option 'to'"):
+        app.preview_recovery(tenant="default", to="spare")
     with pytest.raises(NotFound):
         app.plans.preview(
             Selection(deliveries=(newest,), to="spare"), actor=Actor("eve", Role.OPERATOR, "api").within("acme")

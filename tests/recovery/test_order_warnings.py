@@ -47,14 +47,14 @@ def test_preview_warns_of_a_later_success(rig):
     rig.enqueue(3, sequence="s")
     assert rig.drain() == [3]
     assert "order: at least 3 " in cli(rig, "replay --handler job")
-    assert rig.app.recoveries.preview(JOBS).replay.order_warnings
+    assert rig.app.preview_recovery(handler="job").replay.order_warnings
 
 
 @pytest.mark.full_except("sqlite")
 def test_preview_warns_of_excluded_dead_letters(rig):
     rig.dead([0], sequence="s")
     rig.app.operations.pausing.pause(Gate(GateKind.HANDLER, "job"), reason="bug")
-    assert "will pass 1 " in rig.app.recoveries.preview(JOBS).replay.order_warnings[0]
+    assert "will pass 1 " in rig.app.preview_recovery(handler="job").replay.order_warnings[0]
 
 
 @pytest.mark.full_except("sqlite")
@@ -69,7 +69,7 @@ def test_resend_warns_only_of_sequenced_events(rig):
 @pytest.mark.full_except("sqlite")
 def test_halted_replay_names_the_way_to_keep_the_order(rig, monkeypatch):
     # The command would use PostgreSQL's clock, and ignore failures that the test's clock has dated in the future.
-    monkeypatch.setattr("redrive.recovery.recoveries.ledger_now", lambda tx, estimate: rig.harness.now + 1000)
+    monkeypatch.setattr("redrive.verbs.recovery.ledger_now", lambda tx, estimate: rig.harness.now + 1000)
     rig.dead(range(3), sequence="s")
     replay = rig.replay()
     rig.step()

@@ -4,7 +4,6 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
 
 import pytest
 from tests.support.cli_rig import receiver
@@ -18,9 +17,9 @@ from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.units import HOUR, SECOND
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound
-from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter
+from redrive.ledger.queries.criteria import AuditFilter
 from redrive.ledger.statements import sql
-from redrive.recovery.preview import Selection
+from redrive.ledger.times import format_iso
 
 OPERATOR = Actor("ann", Role.OPERATOR)
 
@@ -32,10 +31,6 @@ def rig(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ConsoleRig]:
         assert instance.app.operations.verify().problems == ()
 
 
-def select(**filters: Any) -> Selection:
-    return Selection(DeadLetterFilter(**filters))
-
-
 def open_breaker(rig: ConsoleRig, name: str) -> None:
     values = (rig.ids[name], 1, rig.desk.now, rig.desk.now + HOUR, 1)
     rig.app.ledger.transact_sync(lambda tx, now: tx.rows(sql("breaker_set"), values))
@@ -44,7 +39,7 @@ def open_breaker(rig: ConsoleRig, name: str) -> None:
 @pytest.mark.slow
 @pytest.mark.full_except("postgres")
 def test_one_recovery_clears_a_paused_handlers_bug_across_tenants(rig: ConsoleRig) -> None:
-    jobs, recoveries = Jobs(rig), rig.app.recoveries
+    jobs = Jobs(rig)
     for tenant in ("a", "b", "c"):
         jobs.enqueue(f"waiting-{tenant}", tenant)
         jobs.enqueue(f"dead-{tenant}", tenant, ONCE)
@@ -53,19 +48,21 @@ def test_one_recovery_clears_a_paused_handlers_bug_across_tenants(rig: ConsoleRi
     rig.app.operations.pausing.pause(Gate(GateKind.HANDLER, "job"), reason="bug")
     jobs.error = None
     (group,) = rig.app.operations.dead_letter_errors()
-    selection = select(**group.filters)
-    paused = recoveries.preview(selection)
+    selection = group.filters
+    paused = rig.app.preview_recovery(**selection)
     assert (paused.has_effect, paused.left_out, [block.kind for block in paused.blocks]) == (False, 6, ["handler"])
-    preview = recoveries.preview(selection, resume=True)
+    preview = rig.app.preview_recovery(**selection, resume=True)
     assert (preview.retry.count, preview.replay.selected, preview.replay.left_out) == (3, 0, {"in_doubt": 3})
-    checked = Selection(selection.filter, doubts_settled=True)
+    checked = {**selection, "allow_in_doubt": True}
     with pytest.raises(Conflict):
-        recoveries.start(checked, reason="fixed", resume=True, seen=preview)
-    result = recoveries.start(checked, reason="fixed", resume=True, seen=recoveries.preview(checked, resume=True))
+        rig.app.recover(**checked, reason="fixed", resume=True, seen=preview)
+    result = rig.app.recover(
+        **checked, reason="fixed", resume=True, seen=rig.app.preview_recovery(**checked, resume=True)
+    )
     assert (result.retried, result.replay.selected, result.left_out) == (3, 3, 0)
     finish(rig)
     assert jobs.effects == {f"{state}-{tenant}": 1 for state in ("waiting", "dead") for tenant in "abc"}
-    assert not recoveries.preview(checked).has_effect
+    assert not rig.app.preview_recovery(**checked).has_effect
 
 
 @pytest.mark.slow
@@ -81,10 +78,10 @@ def test_recovery_delivers_each_webhook_once_after_an_outage(rig: ConsoleRig, bl
         rig.app.operations.pausing.pause(Gate(GateKind.TENANT, "acme"), reason="outage")
     with receiver() as server:
         rig.reach("crm", server)
-        selection = select(destination=destination)
-        preview = rig.app.recoveries.preview(selection, resume=True, actor=OPERATOR)
+        selection = {"destination": destination}
+        preview = rig.app.preview_recovery(**selection, resume=True, actor=OPERATOR)
         assert (preview.retry.count, preview.replay.selected, preview.left_out) == (2, 2, 0)
-        rig.app.recoveries.start(selection, reason="back", resume=True, seen=preview, actor=OPERATOR)
+        rig.app.recover(**selection, reason="back", resume=True, seen=preview, actor=OPERATOR)
         finish(rig)
         finish(rig)  # the replay waits for the circuit breaker's trial delivery
     events = [headers["webhook-id"] for _, headers, body in server.seen if b'"n"' in body]
@@ -96,7 +93,7 @@ def test_recovery_of_only_dead_letters_ends_the_breakers_cooldown(rig: ConsoleRi
     destination = rig.destination("crm", policy=SLOW)
     fail_webhooks(rig, waiting=0)
     open_breaker(rig, "crm")
-    result = rig.app.recoveries.start(select(destination=destination), reason="back")
+    result = rig.app.recover(destination=destination, reason="back")
     assert result.breakers == (destination,)
     rig.app.releases.step(result.replay.id)
     assert rig.work() >= 1
@@ -107,15 +104,15 @@ def test_recovery_of_only_dead_letters_ends_the_breakers_cooldown(rig: ConsoleRi
 def test_failures_after_the_preview_neither_block_the_confirmation_nor_join_the_replay(rig: ConsoleRig) -> None:
     rig.destination("crm", policy=SLOW)
     fail_webhooks(rig)
-    recoveries, selection = rig.app.recoveries, select(tenant="acme")
-    preview = recoveries.preview(selection)
+    selection = {"tenant": "acme"}
+    preview = rig.app.preview_recovery(**selection)
     rig.desk.pass_time(9 * HOUR)
     assert rig.work(BUSY) == 2
     fail_webhooks(rig, dead=3)
-    first = recoveries.start(selection, reason="fixed", seen=preview)
+    first = rig.app.recover(**selection, reason="fixed", seen=preview)
     assert (first.retried, first.replay.selected, first.newly_dead, first.repeated) == (2, 2, 3, False)
     entries = len(rig.app.audit.list().items)
-    second = recoveries.start(selection, reason="fixed", seen=preview)
+    second = rig.app.recover(**selection, reason="fixed", seen=preview)
     assert (second.repeated, second.replay.id, len(rig.app.audit.list().items)) == (True, first.replay.id, entries)
     assert len(rig.app.audit.list(AuditFilter(action="recovery.started")).items) == 1
 
@@ -130,12 +127,12 @@ def test_concurrent_confirmations_run_each_job_once(rig: ConsoleRig) -> None:
         jobs.enqueue(key, policy=ONCE if key < "c" else SLOW)
     run_worker(rig)
     jobs.error = None
-    selection = Selection(DeadLetterFilter(handler="job"), doubts_settled=True)
-    preview = rig.app.recoveries.preview(selection)
+    selection = {"handler": "job", "allow_in_doubt": True}
+    preview = rig.app.preview_recovery(**selection)
 
     def confirm(_: int) -> None:
         with suppress(Conflict):
-            rig.app.recoveries.start(selection, reason="fixed", seen=preview)
+            rig.app.recover(**selection, reason="fixed", seen=preview)
 
     with ThreadPoolExecutor(3) as executor:
         list(executor.map(confirm, range(3)))
@@ -148,25 +145,25 @@ def test_concurrent_confirmations_run_each_job_once(rig: ConsoleRig) -> None:
 def test_refused_replay_or_newer_pause_changes_nothing(rig: ConsoleRig) -> None:
     rig.destination("crm", policy=SLOW)
     fail_webhooks(rig)
-    pausing, selection = rig.app.operations.pausing, select(tenant="acme")
-    before_pause = rig.app.recoveries.preview(selection, resume=True)
+    pausing, selection = rig.app.operations.pausing, {"tenant": "acme"}
+    before_pause = rig.app.preview_recovery(**selection, resume=True)
     pausing.pause(Gate(GateKind.TENANT, "acme"), reason="emergency")
     entries = len(rig.app.audit.list().items)
     with pytest.raises(Conflict):
-        rig.app.recoveries.start(selection, reason="fixed", resume=True, seen=before_pause)
+        rig.app.recover(**selection, reason="fixed", resume=True, seen=before_pause)
     for rules, error in (
         ({"operator": {"deliveries": 1, "rate": "10/s"}}, Forbidden),
         ({"proof_for": ["permanent"]}, Conflict),
     ):
         rig.app.recovery = RecoveryRules.parse(rules)
-        preview = rig.app.recoveries.preview(selection, resume=True, actor=OPERATOR)
+        preview = rig.app.preview_recovery(**selection, resume=True, actor=OPERATOR)
         assert preview.refusal is not None
         with pytest.raises(error):
-            rig.app.recoveries.start(selection, reason="fixed", resume=True, seen=preview, actor=OPERATOR)
+            rig.app.recover(**selection, reason="fixed", resume=True, seen=preview, actor=OPERATOR)
     with pytest.raises(InvalidInput):
-        rig.app.recoveries.start(Selection(), reason="fixed")
+        rig.app.recover(reason="fixed")
     with pytest.raises(NotFound):
-        rig.app.recoveries.start(select(tenant="acme", handler="webhok"), reason="fixed", resume=True)
+        rig.app.recover(tenant="acme", handler="webhok", reason="fixed", resume=True)
     assert len(rig.app.audit.list().items) == entries
 
 
@@ -176,10 +173,10 @@ def test_operators_mixed_replay_waits_for_approval_but_the_retries_do_not(rig: C
         rig.destination(f"{tenant}-crm", tenant, policy=SLOW)
     for tenant in ("acme", "zoe"):
         fail_webhooks(rig, tenant)
-    selection = select(handler="webhook")
-    assert not rig.app.recoveries.preview(selection).needs_approval
-    preview = rig.app.recoveries.preview(selection, actor=OPERATOR)
-    replay = rig.app.recoveries.start(selection, reason="fixed", seen=preview, actor=OPERATOR).replay
+    selection = {"handler": "webhook"}
+    assert not rig.app.preview_recovery(**selection).needs_approval
+    preview = rig.app.preview_recovery(**selection, actor=OPERATOR)
+    replay = rig.app.recover(**selection, reason="fixed", seen=preview, actor=OPERATOR).replay
     assert (preview.needs_approval, replay.awaits_approval) == (True, True)
     rig.desk.pass_time(SECOND)
     assert rig.work() == 4
@@ -198,13 +195,13 @@ def test_recovery_resumes_only_named_scopes_that_the_user_controls(rig: ConsoleR
     for tenant in ("acme", "zoe"):
         rig.destination(f"{tenant}-crm", tenant, policy=SLOW)
         fail_webhooks(rig, tenant)
-    pausing, selection = rig.app.operations.pausing, select(handler="webhook")
+    pausing, selection = rig.app.operations.pausing, {"handler": "webhook"}
     pausing.pause(Gate(GateKind.HANDLER, "webhook"), reason="bug")
     pausing.pause(Gate(GateKind.TENANT, "zoe"), reason="unpaid")
     restricted = Actor("ann", Role.ADMIN, tenants=frozenset({"acme"}))
-    result = rig.app.recoveries.start(selection, reason="fixed", resume=True, actor=restricted)
+    result = rig.app.recover(**selection, reason="fixed", resume=True, actor=restricted)
     assert (result.lifted, result.retried, result.replay, result.left_out) == ((), 0, None, 4)
-    result = rig.app.recoveries.start(selection, reason="fixed", resume=True)
+    result = rig.app.recover(**selection, reason="fixed", resume=True)
     assert (result.retried, result.replay.selected, result.left_out) == (2, 2, 4)
     assert [pause.name for pause in pausing.active_pauses().pauses] == ["zoe"]
 
@@ -218,7 +215,7 @@ def test_status_filter_selects_waiting_deliveries_and_plain_503s_need_no_warning
         rig.publish()
         rig.work(outcome)
     assert pausing.in_doubt(gate).count == 2
-    retry = rig.app.recoveries.preview(select(destination=destination, status=503)).retry
+    retry = rig.app.preview_recovery(destination=destination, status=503).retry
     assert (retry.count, list(retry.warnings())) == (2, [])
 
 
@@ -230,9 +227,7 @@ def test_replay_reports_the_new_exception(rig: ConsoleRig) -> None:
         jobs.enqueue(key, policy=ONCE)
     run_worker(rig)
     jobs.error = ZeroDivisionError
-    replay = rig.app.recoveries.start(
-        Selection(DeadLetterFilter(handler="job"), doubts_settled=True), reason="x"
-    ).replay
+    replay = rig.app.recover(handler="job", allow_in_doubt=True, reason="x").replay
     finish(rig)
     rig.app.releases.step(replay.id)
     assert [(group.error, group.count) for group in rig.app.releases.errors(replay.id)] == [("ZeroDivisionError", 2)]
@@ -241,5 +236,5 @@ def test_replay_reports_the_new_exception(rig: ConsoleRig) -> None:
 def test_since_limits_the_dead_letters_but_not_the_deliveries_that_are_still_failing(rig: ConsoleRig) -> None:
     rig.destination("crm", policy=SLOW)
     fail_webhooks(rig)
-    preview = rig.app.recoveries.preview(select(tenant="acme", since=rig.desk.now + 1))
+    preview = rig.app.preview_recovery(tenant="acme", since=format_iso(rig.desk.now + 1))
     assert (preview.retry.count, preview.replay.selected) == (2, 0)

@@ -47,7 +47,7 @@ def open_id(saas):
 
 
 def replay(saas):
-    saas.app.recoveries.start(Selection(deliveries=(open_id(saas),)), reason="fixed", attended=True)
+    saas.app.recover((open_id(saas),), reason="fixed", attended=True)
     for running in saas.app.releases.list_running():
         saas.clock.advance(1)
         saas.app.releases.step(running.id)

@@ -17,6 +17,7 @@ from redrive.ledger.lifecycle import reservations, turns
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.stats.duties import DutyKind
 from redrive.recovery.preview import Selection
+from redrive.verbs.recovery import Recovery
 
 pytestmark = pytest.mark.promise("replay-keeps-order")
 JOBS = Selection(DeadLetterFilter(handler="job"))
@@ -95,10 +96,9 @@ def test_recovery_reserves_before_it_resumes(rig, decision, monkeypatch):
     rig.enqueue(2, sequence="s")
     rig.pass_turns()
     app.plans.set_approval_threshold(None if decision == "none" else 1, reason="test")
-    recoveries = app.recoveries
-    lift = recoveries._lift
-    monkeypatch.setattr(recoveries, "_lift", lambda *arguments: (lift(*arguments), claimed.extend(rig.claim())))
-    plan = recoveries.start(JOBS, reason="fixed", resume=True).replay.id
+    lift = Recovery._lift
+    monkeypatch.setattr(Recovery, "_lift", lambda *arguments: (lift(*arguments), claimed.extend(rig.claim())))
+    plan = rig.app.recover(handler="job", reason="fixed", resume=True).replay.id
     assert claimed == []
     if decision != "none":
         assert [blocker.command.split()[2:4] for blocker in stopped(rig)] == [["approve", plan]]
@@ -185,7 +185,7 @@ def test_two_replays_of_one_sequence_take_turns(rig):
 def test_ending_a_replay_keeps_the_reservations_of_its_replacement(rig):
     rig.dead(range(2), sequence="s")
     rig.app.plans.set_approval_threshold(1, reason="test")
-    expired = rig.app.recoveries.start(JOBS, reason="fixed").replay.id
+    expired = rig.app.recover(handler="job", reason="fixed").replay.id
     rig.enqueue(2, sequence="s")
     rig.harness.pass_time(3 * HOUR)
     rig.app.plans.set_approval_threshold(None, reason="test")

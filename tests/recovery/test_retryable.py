@@ -60,15 +60,15 @@ def test_only_exceptions_that_the_policy_retries_are_included(rig: ConsoleRig) -
     for name, (_, options) in cases.items():
         app.enqueue("charge", {"case": name}, key=name, tenant="acme", **options)
     exhaust_attempts(rig)
-    default, preview = app.recoveries.preview(DEFAULT), app.recoveries.preview(RETRYABLE)
+    default, preview = app.preview_recovery(tenant="acme"), app.preview_recovery(tenant="acme", include_retryable=True)
     assert (default.replay.left_out, default.replay.retryable_left_out) == ({"in_doubt": 8}, 3)
     assert (preview.replay.left_out, preview.replay.retryable) == ({"in_doubt": 5}, 3)
     with pytest.raises(Conflict):
-        app.recoveries.start(RETRYABLE, reason="fixed", seen=default)
+        app.recover(tenant="acme", include_retryable=True, reason="fixed", seen=default)
     with pytest.raises(InvalidInput):
         app.plans.create(DEFAULT, reason="fixed", seen=preview.replay)
 
-    plan = app.recoveries.start(RETRYABLE, reason="fixed", seen=preview).replay
+    plan = app.recover(tenant="acme", include_retryable=True, reason="fixed", seen=preview).replay
     assert (plan.awaits_approval, app.plans.diff(plan.id).left_out) == (True, {"in_doubt": 5})
     app.plans.approve(plan.id, reason="checked", actor=Actor("bob", Role.APPROVER), digest=preview.replay.digest)
     entries = app.audit.list(AuditFilter(target=plan.id)).items
@@ -109,7 +109,7 @@ def test_printed_command_and_recover_button_restart_a_sequence(testbed: ConsoleR
     jobs.enqueue("payment", policy=ONCE)
     exhaust_attempts(testbed)
     jobs.error = None
-    assert testbed.app.recoveries.preview(DEFAULT).retry.skipped == {"awaiting_turn": 1}
+    assert testbed.app.preview_recovery(tenant="acme").retry.skipped == {"awaiting_turn": 1}
     (group,) = testbed.app.failures.list().groups
     if interface == "cli":
         for command in (["replay"], ["replay", "plan"]):
@@ -169,7 +169,7 @@ def test_recover_page_gives_the_admins_command_for_a_job_that_is_held_for_review
     Jobs(testbed).enqueue("payment", policy=ONCE)
     run_worker(testbed)
     for _ in range(3):
-        testbed.app.recoveries.start(replace(DEFAULT, doubts_settled=True), reason="checked", attended=True)
+        testbed.app.recover(tenant="acme", allow_in_doubt=True, reason="checked", attended=True)
         finish(testbed)
     assert "--allow-in-doubt --generations 4" in testbed.browser().get("/recover?tenant=acme").text
 

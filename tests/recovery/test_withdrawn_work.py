@@ -115,7 +115,7 @@ RERUNS = {
     "release": lambda work: work.app.operations.pausing.release(work.id, **WHY),
     "retry": lambda work: work.app.bulk.retry([work.id], **WHY),
     "replay": lambda work: work.rig.replay(work.id),
-    "recover": lambda work: work.app.recoveries.start(ACME, resume=True, attended=True, **WHY),
+    "recover": lambda work: work.app.recover(tenant="acme", allow_in_doubt=True, resume=True, attended=True, **WHY),
     "correct": lambda work: work.app.dead_letters.correct(work.id, ["original", 2], doubts_settled=True, **WHY),
     "resend": lambda work: (work.plan_resend(), work.start()),
     "backfill": lambda work: work.app.plans.create(Resend(destination=work.endpoint, backfill=True), start=True, **WHY),

@@ -18,7 +18,6 @@ from redrive import Conflict, InvalidInput, RetentionRules
 from redrive.domain.delivery import Lease
 from redrive.domain.gates import Rate
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
-from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.stats.duties import DutyKind
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
@@ -384,8 +383,7 @@ class Machine:
         scope = self._pick((kind, getattr(job.request, kind)) for job in dead_letters for kind in ("handler", "tenant"))
         replay = self.model.recover(scope)
         self._log("->", replay, replay and replay.jobs)
-        selection = Selection(DeadLetterFilter(**dict([scope])), doubts_settled=True)
-        report = self.app.recoveries.start(selection, reason=REASON, resume=True, attended=True)
+        report = self.app.recover(**dict([scope]), allow_in_doubt=True, reason=REASON, resume=True, attended=True)
         self.comparison.check_selection(replay, report.replay and report.replay.id)
 
     def _replays(self, *states: str) -> list[Replay]:

@@ -46,12 +46,12 @@ VALUES: Final[Mapping[str, Any]] = {
 def call_route(user: ApiUser, route: ApiRoute, values: Mapping[str, Any]) -> Any:
     """Use a route with these values, and with ones of the table for whatever else it needs."""
     path, arguments = route.path, {}
-    for name in route.fields.shapes:
+    for name in route.parser.fields:
         if name in route.path_parameters:
             path = path.replace(f"{{{name}}}", values.get(name) or f"{IDS.get(name, name)}_{MISSING}")
         elif name in values:
             arguments[name] = values[name]
-        elif name in route.fields.required:
+        elif name in route.parser.required:
             assert name in VALUES, f"this test needs a value for {name!r}, which {route.name} wants"
             arguments[name] = VALUES[name]
     return user.ask(route.method, path, **({"params": arguments} if route.method == "GET" else {"json": arguments}))

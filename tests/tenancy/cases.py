@@ -16,9 +16,10 @@ from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, Deliv
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.recovery.preview import Selection
 from redrive.recovery.resend import Resend
+from redrive.verbs.filtering import to_filter_options
 
 OPERATIONS = {
-    f"{attribute}.{method.__name__}": declaration_of(method)
+    f"{attribute}.{method.__name__}".removeprefix("."): declaration_of(method)
     for attribute, service in SERVICES.items()
     for method in operations_of(service)
 }
@@ -74,6 +75,11 @@ def cases(world, tenant):
         *map(Selection, filters(DeadLetterFilter)),
         Selection(deliveries=(tenant.dead,)),
         Selection(DeadLetterFilter(tenant=world.own.name), (tenant.dead,)),
+    ]
+    recoveries = [
+        *({**to_filter_options(dead_filter), "resume": True} for dead_filter in filters(DeadLetterFilter)),
+        *calls_with("deliveries", tenant.dead, [tenant.waiting], tenant.failure),
+        {"deliveries": [tenant.dead], "tenant": world.own.name},
     ]
     resends = [
         Resend(deliveries=(tenant.delivered,)),
@@ -176,9 +182,7 @@ def cases(world, tenant):
         "dead_letters.export_page": calls_with("filters", None, *dead_filters),
         "dead_letters.list_expected": [{}, {"tenant": tenant.name}],
         "dead_letters.preview": calls_with("selection", *selections),
-        "recoveries.preview": calls_with(
-            "selection", *selections, Selection(deliveries=(tenant.waiting,)), resume=True
-        ),
+        "preview_recovery": recoveries,
         "bulk.preview_retry": calls_with("deliveries", *unfinished),
         "bulk.preview_cancel": calls_with("deliveries", *unfinished),
         "schedules.list": whole_ledger,
@@ -225,9 +229,7 @@ def cases(world, tenant):
         "dead_letters.approve_discard": calls_with("selection", *selections, **REASON),
         "dead_letters.correct": delivery(tenant.dead, payload={"fixed": True}, doubts_settled=True, **REASON),
         "dead_letters.discard": calls_with("selection", *selections, **REASON),
-        "recoveries.start": calls_with(
-            "selection", *selections, Selection(deliveries=(tenant.waiting,)), resume=True, **REASON
-        ),
+        "recover": [{**call, **REASON} for call in recoveries],
         "bulk.retry": calls_with("deliveries", *unfinished, **REASON),
         "operations.cancel": delivery(tenant.held, **REASON),
         "batches.cancel": calls_with("batch_id", tenant.batch, **REASON),

@@ -35,12 +35,14 @@ def test_every_public_method_has_declared_access_rules_and_a_test_case(world):
         f"{attribute}.{name}"
         for attribute, service in SERVICES.items()
         for name, member in vars(service).items()
-        if inspect.isfunction(member)
+        if attribute
+        and inspect.isfunction(member)
         and name == member.__name__
         and name[0] != "_"
         and name not in INTERNAL.get(attribute, "").split()
     }
-    assert methods == OPERATIONS.keys() == cases(world, world.other).keys()
+    assert methods == {name for name in OPERATIONS if "." in name}
+    assert OPERATIONS.keys() == cases(world, world.other).keys()
     assert all(cases(world, world.other).values())
 
 
@@ -74,8 +76,8 @@ def test_python_api_confines_a_restricted_user_to_the_data_they_may_access(any_w
 
 def test_http_api_confines_a_single_tenant_token_to_that_tenants_data(world, monkeypatch):
     served = set()
-    fields = ApiRoute.fields.func
-    monkeypatch.setattr(ApiRoute, "fields", property(lambda row: served.add(row.name) or fields(row)))
+    parser = ApiRoute.parser.func
+    monkeypatch.setattr(ApiRoute, "parser", property(lambda row: served.add(row.name) or parser(row)))
     check_isolation(world, world.client(tenants=["acme"]), "")
     tested_elsewhere = {"publish_events", "enqueue_jobs", *(route.name for route in ENDPOINT_ROUTES.values())}
     tested_elsewhere |= {"create_batch", "add_batch_members", "cancel_by_key"}

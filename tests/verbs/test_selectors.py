@@ -79,7 +79,7 @@ def test_missing_tenant_recovers_no_other_tenants_jobs(tmp_path):
         with pytest.raises(InvalidInput):
             app.recover(handler="export", tenant=None, reason="fixed")
         with pytest.raises(InvalidInput):
-            app.recoveries.start(Selection(DeadLetterFilter(handler="export", tenant=None)), reason="fixed")
+            app.recover(handler="export", tenant=None, reason="fixed")
         assert len(app.operations.dead_letters(DeadLetterFilter(handler="export", tenant=None)).items) == 2
         app.recover(handler="export", tenant="acme", reason="fixed")
         drain(app)

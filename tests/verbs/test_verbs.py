@@ -7,9 +7,9 @@ from tests.support.console_rig import BUSY, INVALID, OK
 from tests.support.world import world as open_world
 
 from redrive import Conflict, InvalidInput, NotFound
+from redrive.domain.filters import FilterOptions
 from redrive.domain.identity import attempt_id, from_text, to_text
 from redrive.ledger.queries.criteria import PARAMETERS
-from redrive.verbs.filters import FilterOptions
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("python-verbs")]
 
@@ -143,7 +143,7 @@ def test_mistakes_change_nothing_and_name_the_keyword(world):
     for verb, arguments, keywords, param in [
         (app.cancel, [], {}, None),
         (app.cancel, [], {"dead": True}, None),
-        (app.cancel, [None], {"tenant": own.name}, "ids"),
+        (app.cancel, [None], {"tenant": own.name}, "deliveries"),
         (app.cancel, [own.waiting], {"tenant": None}, "tenant"),
         (app.cancel, [], {"handler": "webhook", "tenant": None}, "tenant"),
         (app.cancel, [], {"tenant": own.name, "handler": None}, "handler"),
@@ -153,13 +153,13 @@ def test_mistakes_change_nothing_and_name_the_keyword(world):
         (app.resend, [], {"destination": own.destination, "event_id": None}, "event_id"),
         (app.cancel, [], {"tenant": own.name, "state": []}, "state"),
         (app.pause, [own.waiting], {"tenant": None}, "tenant"),
-        (app.cancel, [[]], {"tenant": own.name}, "ids"),
+        (app.cancel, [[]], {"tenant": own.name}, "deliveries"),
         (app.cancel, [], {"tenant": own.name, "handler": ""}, "handler"),
         (app.cancel, [], {"tenant": own.name, "since": 3600}, "since"),
         (app.cancel, [], {"tenant": own.name, "category": "typo"}, "category"),
         (app.cancel, [own.waiting], {"handler": "webhook"}, None),
         (app.cancel, [own.failure], {}, "id"),
-        (app.pause, [None], {"tenant": own.name}, "ids"),
+        (app.pause, [None], {"tenant": own.name}, "deliveries"),
         (app.pause, [own.waiting], {"duration": "1h"}, "duration"),
         (app.pause, [], {"handler": "webhook", "tenant": own.name}, "gate"),
         (app.pause, [], {"handler": "webhok"}, "handler"),
@@ -175,7 +175,7 @@ def test_mistakes_change_nothing_and_name_the_keyword(world):
 
 
 def test_every_filter_of_the_cli_has_a_typed_keyword():
-    assert {*FilterOptions.__annotations__, "handler", "destination", "tenant"} == {row.name for row in PARAMETERS}
+    assert FilterOptions.__annotations__.keys() == {row.name for row in PARAMETERS}
 
 
 def test_recover_says_why_deliveries_were_left_out(rig, backend):

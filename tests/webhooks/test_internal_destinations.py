@@ -24,8 +24,6 @@ from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import Gate, GateKind, Limit, Rate
 from redrive.domain.worker_report import DestinationTally, WorkerReport
 from redrive.ledger.lifecycle.worker_report import store_report
-from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.recovery.preview import Selection
 from redrive.recovery.resend import Resend
 from redrive.webhooks.settings import SigningSecret
 
@@ -222,9 +220,7 @@ def test_job_type_fails_pauses_and_recovers_as_one_handler(saas):
     assert [job["type"] for job in jobs_received(saas)] == ["jobs.receipt"]
     [group] = saas.app.failures.list().groups
     ok(*shlex.split(group.recover_command)[1:], "--ledger", saas.url)  # without a reason, this is a preview
-    saas.app.recoveries.start(
-        Selection(DeadLetterFilter(**group.filters), include_retryable=True), reason="fixed", resume=True
-    )
+    saas.app.recover(**group.filters, include_retryable=True, reason="fixed", resume=True)
     for _ in range(7):  # each run releases one step of the replay
         saas.work(after=30)
     assert sorted(job["tenant"] for job in jobs_received(saas)[1:]) == ["acme", *(f"t{number}" for number in range(6))]

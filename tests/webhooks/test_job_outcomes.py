@@ -20,9 +20,7 @@ from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.stack import MAX_BYTES
 from redrive.domain.units import SECOND, TEN_YEARS
-from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.logs import JsonFormatter
-from redrive.recovery.preview import Selection
 from redrive.testing import Clock
 from redrive.webhooks.job_outcomes import classify_job
 from redrive.webhooks.observation import Response
@@ -144,7 +142,7 @@ def test_two_bugs_are_shown_announced_and_recovered_separately(url, caplog, monk
         assert "TypeError at src/mail.js:1" in json.dumps(notices)
 
         is_fixed = True
-        app.recoveries.start(Selection(DeadLetterFilter(**groups[0].filters)), reason="fixed")
+        app.recover(**groups[0].filters, reason="fixed")
         for _ in range(3):
             clock.advance(10)
             app.run(burst=True)

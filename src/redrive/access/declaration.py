@@ -2,11 +2,12 @@
 
 Declare an operation once, on its service method::
 
-    @operation(Role.OPERATOR, "cancel sweeps", endpoint=post("/sweeps/{sweep}/cancel", "cancel_sweep"))
+    @operation(Role.OPERATOR, "cancel sweeps", route=post("/sweeps/{sweep}/cancel", "cancel_sweep"))
     def cancel(self, sweep: str, *, reason: str, actor: str = "library") -> SweepView: ...
 
-The decorator authorizes every call, whichever interface makes it. The API derives the route and its OpenAPI description
-from the signature and docstring, and ``cancel = remote(Sweeps.cancel)`` derives the client's method.
+The decorator authorizes every call, whichever interface makes it. The signature and docstring are the request (see
+:mod:`redrive.access.request`), from which the REST route, its OpenAPI schema, the client's method and the command's
+options are derived.
 
 An operation is closed to restricted actors unless it declares a :class:`AccessPartition`. It must then resolve every
 ID, name and filter through :mod:`redrive.access.lookup`.
@@ -15,20 +16,21 @@ ID, name and filter through :mod:`redrive.access.lookup`.
 import enum
 import functools
 import inspect
-import re
-from annotationlib import Format, get_annotations
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any, Final, get_type_hints
+from typing import Any, Final
 
 from redrive.access.transactions import require_no_transaction
-from redrive.domain.actor import Actor, Role, require_permission
-from redrive.domain.identity import KeyPart
+from redrive.domain.actor import DEFAULT_TENANT, Actor, Role, require_permission
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.selectors import refuse_missing
 from redrive.domain.values import tenant_name
 from redrive.errors import Forbidden
-from redrive.process.argument_types import parameter_names, read_signature, reports_wrong_types
+from redrive.process.argument_types import parameter_names, reports_wrong_types
+from redrive.worker.parent_tenant import require_tenant
+lazy from redrive.access.request import refuse_unknown_options
+
+_PER_TENANT_SELECTORS: Final = ("key", "event_id", "lock", "sequence")
 
 
 class AccessPartition(enum.IntEnum):
@@ -48,7 +50,7 @@ BY_EVENT_TYPE: Final = AccessPartition.EVENT_TYPE
 
 @dataclass(frozen=True, slots=True)
 class RouteDeclaration:
-    """The REST route of a method whose arguments and result need no conversion of their own.
+    """The REST route of an operation.
 
     Attributes:
         method: HTTP method.
@@ -58,6 +60,10 @@ class RouteDeclaration:
             such as ``Cancelled.cancelled``.
         idempotent_with: Optional argument that makes a POST request safe to repeat.
         page_key: Function that returns an item's unique sort key. The API then splits the result into pages.
+        cursor: For a method that takes ``after`` and returns a list or an iterator, the function that returns an item's
+            value for ``after``.
+        names: The parameter names of the arguments that are sent under another name.
+        omits: The optional arguments that only the library accepts.
     """
 
     method: str
@@ -66,6 +72,14 @@ class RouteDeclaration:
     wrapper: str | None = None
     idempotent_with: str | None = None
     page_key: Callable[[Any], str] | None = None
+    cursor: Callable[[Any], str] | None = None
+    names: Mapping[str, str] = frozendict()
+    omits: tuple[str, ...] = ()
+
+    @property
+    def wrapped_field(self) -> str | None:
+        """The property of the response that contains the result, if there is a wrapper."""
+        return self.wrapper and self.wrapper.partition(".")[2]
 
 
 get: Final = functools.partial(RouteDeclaration, "GET")
@@ -79,7 +93,7 @@ class Operation:
     role: Role
     action: str
     partition: AccessPartition = AccessPartition.NONE
-    endpoint: RouteDeclaration | None = None
+    route: RouteDeclaration | None = None
     customers: bool = False
     """Whether the customer role may call it too."""
     read_only: bool = False
@@ -90,13 +104,26 @@ class Operation:
     """Whether it changes state, apart from recording a read in the audit log."""
     selectors: tuple[str, ...] = ()
     """The optional arguments that narrow it."""
+    needs_tenant: bool = False
+    """Whether a tenant's job must pass ``tenant``."""
+    composed: bool = False
+    """Whether it only calls its service's other operations, so that the client can run it without a route."""
 
     def check_selectors(self, arguments: Mapping[str, Any]) -> None:
-        """Raise :class:`InvalidInput` if the caller passed None or a blank string as a selector."""
+        """Refuse a selector that is None or blank, and a key that a tenant's job passes without the tenant.
+
+        This runs in the caller's process, which alone knows the running job.
+        """
         selectors = {name: arguments[name] for name in self.selectors if name in arguments}
         if selectors.get("tenant") == NO_OWNER:  # an internal destination's tenant, which matches nothing else
             del selectors["tenant"]
         refuse_missing(selectors)
+        if arguments.get("tenant", DEFAULT_TENANT) is not DEFAULT_TENANT:
+            return
+        if self.needs_tenant:
+            require_tenant(DEFAULT_TENANT, self.action)
+        if "deliveries" in self.selectors and not selectors.keys().isdisjoint(_PER_TENANT_SELECTORS):
+            require_tenant(DEFAULT_TENANT, f"{self.action} by a key that other tenants may also use")
 
     def authorize(self, actor: str | None) -> None:
         """Raise :class:`Forbidden` unless the actor may call the operation. A plain name has full access."""
@@ -127,13 +154,15 @@ def operation[**P, R](
     role: Role,
     action: str,
     partition: AccessPartition = AccessPartition.NONE,
-    endpoint: RouteDeclaration | None = None,
+    route: RouteDeclaration | None = None,
     *,
     customers: bool = False,
     read_only: bool = False,
     link_issuers: bool = False,
     changes: bool = True,
     selectors: tuple[str, ...] = (),
+    needs_tenant: bool = False,
+    composed: bool = False,
 ) -> Callable[[Callable[P, R]], Callable[P, R]]:
     """Return a decorator that declares a service method as an operation, and authorizes its ``actor`` argument.
 
@@ -143,17 +172,22 @@ def operation[**P, R](
 
     An integer ``tenant`` is passed on as its decimal text.
     """
-    changes = changes and role > Role.VIEWER and not read_only and (endpoint is None or endpoint.method != "GET")
+    changes = changes and role > Role.VIEWER and not read_only and (route is None or route.method != "GET")
     selectors = (*selectors, "tenant") if changes else selectors
-    declaration = Operation(role, action, partition, endpoint, customers, read_only, link_issuers, changes, selectors)
+    declaration = Operation(
+        role, action, partition, route, customers, read_only, link_issuers, changes, selectors, needs_tenant, composed
+    )
 
     def decorate(method: Callable[P, R]) -> Callable[P, R]:
         names = parameter_names(method)
+        takes_options = _takes_options(method)
         tenant_position = names.index("tenant") if "tenant" in names else None
 
         @functools.wraps(method)
         def authorized(*args: Any, **kwargs: Any) -> R:
             arguments = dict(zip(names, args, strict=False), **kwargs)
+            if takes_options:
+                refuse_unknown_options(method, kwargs)
             declaration.authorize(arguments.get("actor"))
             declaration.check_selectors(arguments)
             if changes and kwargs.get("idempotency_key") is None:  # the caller's retry finds a keyed creation again
@@ -170,6 +204,12 @@ def operation[**P, R](
     return decorate
 
 
+def _takes_options(method: Callable[..., Any]) -> bool:
+    """Return whether a method has ``**options``. This evaluates no annotation, which could trigger a lazy import."""
+    code = inspect.unwrap(method).__code__
+    return bool(code.co_flags & inspect.CO_VARKEYWORDS) and code.co_varnames[len(parameter_names(method))] == "options"
+
+
 def declaration_of(method: Callable[..., Any]) -> Operation:
     """Return the declaration of a method that was decorated with :func:`operation`."""
     declaration: Operation = vars(method)["operation"]
@@ -181,27 +221,3 @@ def operations_of(service: type) -> Iterator[Callable[..., Any]]:
     for member in (member for base in service.__mro__ for member in vars(base).values()):
         if isinstance(getattr(member, "operation", None), Operation):
             yield member
-
-
-def type_hints(method: Callable[..., Any]) -> dict[str, Any]:
-    """Return a method's annotations. Unlike ``get_type_hints``, this resolves the recursive type of a key."""
-    return get_type_hints(method, localns={"KeyPart": KeyPart})
-
-
-def request_fields(method: Callable[..., Any], route: RouteDeclaration | None = None) -> dict[str, inspect.Parameter]:
-    """Map the parameter names of the REST endpoint generated from ``method`` to the method's own parameters.
-
-    ``actor`` and callbacks are not sent. A duration such as ``window_us`` is sent as text, under the name ``window``.
-    ``route`` is needed if the method does not declare its own.
-    """
-    endpoint = route or declaration_of(method).endpoint
-    assert endpoint is not None
-    _, *parameters = read_signature(method).parameters.values()
-    annotations = get_annotations(method, format=Format.STRING)
-    placeholders = re.findall(r"{(\w+)}", endpoint.path)
-    names = [*placeholders, *(parameter.name.removesuffix("_us") for parameter in parameters[len(placeholders) :])]
-    return {
-        name: parameter
-        for name, parameter in zip(names, parameters, strict=True)
-        if name != "actor" and not annotations[parameter.name].startswith("Callable")
-    }

@@ -1,9 +1,12 @@
 """The REST route of each method of ``app.endpoints(tenant)``. The API and the client derive theirs from this table."""
 
-from collections.abc import Mapping
+import inspect
+import re
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from redrive.access.declaration import RouteDeclaration, get, post
+from redrive.process.argument_types import read_signature
 
 _ENDPOINT: Final = "/endpoints/{endpoint}"
 _DELIVERY: Final = "/endpoints/deliveries/{delivery}"
@@ -39,3 +42,11 @@ def is_repeatable(method_name: str, arguments: Mapping[str, Any]) -> bool:
     """Return whether a call of a method may be repeated after an unknown outcome."""
     key_name = ENDPOINT_ROUTES[method_name].idempotent_with
     return method_name not in NOT_IDEMPOTENT or (key_name is not None and arguments.get(key_name) is not None)
+
+
+def request_fields(method: Callable[..., Any], route: RouteDeclaration) -> dict[str, inspect.Parameter]:
+    """Map the parameter names of a method's route to the method's own parameters."""
+    _, *parameters = read_signature(method).parameters.values()
+    placeholders = re.findall(r"{(\w+)}", route.path)
+    names = [*placeholders, *(parameter.name for parameter in parameters[len(placeholders) :])]
+    return {name: parameter for name, parameter in zip(names, parameters, strict=True) if name != "actor"}

@@ -18,11 +18,9 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from redrive.alerts.health_url import HealthUrl
 from redrive.api import errors
-from redrive.api.authorization import RESTRICT_PARAMETER, Caller
 from redrive.api.customer_errors import for_customer
 from redrive.api.openapi import openapi
 from redrive.api.quota import Quota
-from redrive.api.requests import from_query
 from redrive.api.responses import TaggedResponse, serialize_response
 from redrive.api.route import ApiRoute
 from redrive.api.router import API_PREFIX, routes
@@ -44,6 +42,7 @@ from redrive.errors import (
 )
 from redrive.process.argument_types import constructor_reports_wrong_types
 from redrive.process.dry_run import dry_run
+from redrive.wire.caller import RESTRICT_PARAMETER, Caller
 lazy from redrive.app import Redrive
 
 _log = logging.getLogger("redrive.api")
@@ -211,17 +210,18 @@ class Api:
         return report.as_dict()  # type: ignore[unreachable]  # dry_run() may leave the block early
 
     async def _run_view(self, route: ApiRoute, caller: Caller, params: dict[str, Any]) -> Any:
-        if route.is_async:
-            return await route.act(caller, route.fields.read(params, "", caller))
-        return await run_in_threadpool(lambda: route.act(caller, route.fields.read(params, "", caller)))
+        def call() -> Any:
+            return route.act(caller, route.parser.read(params, caller, is_text=route.method == "GET"))
+
+        return await (call() if route.is_async else run_in_threadpool(call))
 
     async def _read_params(self, request: Request, route: ApiRoute) -> dict[str, Any]:
         """Merge the path parameters with the query string or JSON body."""
         if route.method == "GET":
-            params = from_query(route.fields.shapes, request.query_params.multi_items())
+            params = route.parser.from_query(request.query_params.multi_items())
         else:
             params = await self._read_body(
-                request, allow_empty=set(route.fields.required) <= set(route.path_parameters)
+                request, allow_empty=set(route.parser.required) <= set(route.path_parameters)
             )
             if request.query_params:  # ignoring a filter or dry_run would do more than the sender intended
                 name = min(request.query_params)[:100]

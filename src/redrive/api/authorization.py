@@ -5,85 +5,17 @@ Publishing and enqueuing take no actor, so their parameter types below consult t
 """
 
 import contextlib
-import json
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
 from redrive.access import lookup
-from redrive.api.requests import FieldFormat, RequestSchemas, field_doc, read_text
-from redrive.domain.actor import DEFAULT_TENANT, Actor, Role
+from redrive.api.requests import FieldFormat, field_doc, read_text
+from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.gates import Gate, GateKind, LiteralGate
 from redrive.domain.identity import from_text, to_text
 from redrive.domain.values import check_label, tenant_name
 from redrive.errors import Forbidden, InvalidInput
-lazy from redrive.app import Redrive
-
-RESTRICT_PARAMETER: Final = "restrict"
-"""A parameter of every route, with which a request gives up some of its token's access."""
-
-
-class Caller:
-    """The context of an authenticated request.
-
-    Attributes:
-        actor: The authenticated user, with the access that remains after :meth:`restrict`.
-        user: The authenticated user with all of their access. Rate limits and denials count against it.
-        app: The application, set up to record this user as the producer of new deliveries.
-        if_match: Value of the If-Match header, if any.
-    """
-
-    __slots__ = ("actor", "app", "if_match", "user")
-
-    def __init__(self, app: Redrive, actor: Actor, if_match: str | None = None) -> None:
-        self.app = app
-        self.actor = self.user = actor
-        self.if_match = if_match
-
-    @property
-    def now(self) -> int:
-        """Ledger time, in microseconds."""
-        return self.app.ledger.estimate()
-
-    def explicit_tenant(self, tenant: str | None) -> str | None:
-        """Return the tenant that a request names for a destination, or None if it names none.
-
-        If the API token is limited to one tenant, ``default`` means that tenant, and so also gives None.
-        """
-        return None if tenant == "default" and len(self.actor.tenants or ()) == 1 else tenant
-
-    def restrict(self, value: Any) -> None:
-        """Reduce the caller's role, tenants and event types to those in the request's ``restrict`` parameter.
-
-        ``value`` is an object, or its JSON text in a query string. It never grants additional access.
-        """
-        with contextlib.suppress(TypeError, ValueError, RecursionError):
-            value = json.loads(value)
-        restriction, actor = _RESTRICTION.read(value, RESTRICT_PARAMETER, self), self.actor
-        tenants, types = actor.tenants, actor.event_types
-        if restriction.tenants is not None:
-            tenants = frozenset(lookup.resolve_owner(actor, tenant) for tenant in restriction.tenants)
-        if restriction.event_types is not None:
-            types = frozenset(lookup.event_type(actor, pattern) for pattern in restriction.event_types)
-        role, higher_role = sorted((actor.role, Role.read(restriction.role)))
-        if not role.is_staff and higher_role not in (role, Role.ADMIN):
-            # Only an admin has all permissions of the customer and portal roles, so neither role includes the other.
-            raise Forbidden(f"{actor.role.person} cannot act as {Role.read(restriction.role).person}", param="restrict")
-        read_only = actor.read_only or restriction.read_only
-        restricted_actor = Actor(actor, role, actor.source, tenants, types, read_only=read_only)
-        self.actor = restricted_actor.within(actor.selected_tenant).within(restriction.selected_tenant)
-
-
-@dataclass(frozen=True, slots=True)
-class _Restriction:
-    role: str = Role.ADMIN.label
-    tenants: tuple[str, ...] | None = None
-    event_types: tuple[str, ...] | None = None
-    selected_tenant: str | None = None
-    read_only: bool = False
-
-
-_RESTRICTION: Final = RequestSchemas().fields(_Restriction)
+from redrive.wire.caller import Caller as Caller
 
 
 @contextlib.contextmanager

@@ -4,11 +4,12 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import MISSING, field, make_dataclass
 from typing import Annotated, Any, Final, get_origin
 
-from redrive.access import lookup
-from redrive.access.declaration import RouteDeclaration, request_fields, type_hints
-from redrive.access.endpoint_routes import ENDPOINT_ROUTES, is_repeatable
+from redrive.access import lookup, request
+from redrive.access.declaration import RouteDeclaration
+from redrive.access.endpoint_routes import ENDPOINT_ROUTES, is_repeatable, request_fields
+from redrive.access.request import to_markdown, type_hints
 from redrive.api.authorization import NAME_SCHEMA, Caller
-from redrive.api.derived import argument_descriptions, method_description, response_class
+from redrive.api.derived import method_description, response_class
 from redrive.api.descriptions import find_description
 from redrive.api.errors import non_idempotent_write
 from redrive.api.requests import FieldFormat, field_doc, read_text
@@ -85,7 +86,10 @@ def _build_view(method: Callable[..., Any], route: RouteDeclaration) -> Callable
 
 def _request_type(method: Callable[..., Any], route: RouteDeclaration) -> type:
     """Build the dataclass of a route's parameters: the method's arguments, and ``tenant``."""
-    hints, descriptions = type_hints(method), argument_descriptions(method)
+    hints, descriptions = (
+        type_hints(method),
+        {name: to_markdown(field.description) for name, field in request.request_fields(method).items()},
+    )
     specs: list[tuple[str, Any, Any]] = []
     for name, parameter in request_fields(method, route).items():
         hint = _JSON_TYPES.get(name, hints[parameter.name])

@@ -6,7 +6,6 @@ from typing import Any, Final
 
 from redrive.api import errors
 from redrive.api.descriptions import describe, describe_field
-from redrive.api.requests import RequestSchemas, object_schema
 from redrive.api.responses import ResponseSchemas
 from redrive.api.route import ApiRoute
 from redrive.api.router import API_PREFIX, routes
@@ -27,12 +26,14 @@ a replay of dead letters."""
 
 def openapi(root: str = "") -> dict[str, Any]:
     """Build the OpenAPI document for an API mounted at ``root``."""
-    shapes, responses = RequestSchemas(), ResponseSchemas()
+    responses = ResponseSchemas()
+    request_schemas: dict[str, Any] = {}
     paths: dict[str, dict[str, Any]] = {}
     for route in routes():
-        paths.setdefault(route.path, {})[route.method.lower()] = _build_operation(route, shapes, responses)
+        paths.setdefault(route.path, {})[route.method.lower()] = _build_operation(route, responses)
+        request_schemas |= route.parser.schema.get("$defs", {})
     response_schemas = {"Error": errors.SCHEMA, **responses.named}
-    shared_names = response_schemas.keys() & shapes.named.keys()
+    shared_names = response_schemas.keys() & request_schemas.keys()
     assert not shared_names, f"request and response schemas share these names: {shared_names}"
     return {
         "openapi": "3.1.0",
@@ -43,25 +44,26 @@ def openapi(root: str = "") -> dict[str, Any]:
         "components": {
             "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
             "schemas": {
-                name: describe(schema, name) for name, schema in sorted({**response_schemas, **shapes.named}.items())
+                name: describe(schema, name) for name, schema in sorted({**response_schemas, **request_schemas}.items())
             },
         },
     }
 
 
-def _build_operation(route: ApiRoute, shapes: RequestSchemas, responses: ResponseSchemas) -> dict[str, Any]:
-    request_fields = shapes.fields(route.hints["given"], route.selectors)
+def _build_operation(route: ApiRoute, responses: ResponseSchemas) -> dict[str, Any]:
     parameters = []
     body_fields = {}
-    for name, shape in request_fields.shapes.items():
+    for name, schema in route.parser.fields.items():
         if name in route.path_parameters:
-            parameters.append(_build_parameter(name, "path", shape.schema, route.name, required=True))
+            parameters.append(_build_parameter(name, "path", schema, route.name, required=True))
         elif route.method == "GET":
             parameters.append(
-                _build_parameter(name, "query", shape.schema, route.name, required=name in request_fields.required)
+                _build_parameter(
+                    name, "query", _without_null(schema), route.name, required=name in route.parser.required
+                )
             )
         else:
-            body_fields[name] = shape
+            body_fields[name] = schema
     if route.edits:
         schema = {"type": "string", "description": "ETag from an earlier response. Returns 412 if it is outdated."}
         parameters.append(_build_parameter("If-Match", "header", schema, route.name, required=False))
@@ -80,8 +82,10 @@ def _build_operation(route: ApiRoute, shapes: RequestSchemas, responses: Respons
         access_note += " A portal token may call it too."
     body = {}
     if body_fields:
-        required = [name for name in request_fields.required if name in body_fields]
-        content = {"application/json": {"schema": describe(object_schema(body_fields, required), route.name)}}
+        required = [name for name in route.parser.required if name in body_fields]
+        required_entry = {"required": required} if required else {}
+        body_schema = {"type": "object", "properties": body_fields, **required_entry, "additionalProperties": False}
+        content = {"application/json": {"schema": describe(body_schema, route.name)}}
         body = {"requestBody": {"required": bool(required), "content": content}}
     success_response = {
         "description": "Success.",
@@ -105,6 +109,14 @@ def _build_operation(route: ApiRoute, shapes: RequestSchemas, responses: Respons
             },
         },
     }
+
+
+def _without_null(schema: dict[str, Any]) -> dict[str, Any]:
+    """Return the schema of a query parameter of a dataclass request, which cannot be null."""
+    if isinstance(schema.get("type"), list):
+        return {**schema, "type": schema["type"][0]}
+    rest = {key: value for key, value in schema.items() if key != "anyOf"}
+    return {**schema["anyOf"][0], **rest} if "anyOf" in schema else schema
 
 
 def _build_parameter(

@@ -14,6 +14,7 @@ from typing import Annotated, Any, Final, NamedTuple, Union, get_args, get_origi
 from redrive.domain.selectors import refuse_missing
 from redrive.errors import InvalidInput
 from redrive.ledger.times import read_instant
+from redrive.wire.parser import RequestParser
 
 Read = Callable[[Any, str, Any], Any]
 """Parser that takes (JSON value, parameter path, caller) and returns the value or raises :class:`InvalidInput`."""
@@ -182,6 +183,23 @@ class RequestSchemas:
         )
         reference = {"$ref": f"#/components/schemas/{cls.__name__}"}
         return FieldParser(object_fields.read, reference)
+
+
+class DataclassParser(RequestParser):
+    """The parser of a request that is a dataclass."""
+
+    def __init__(self, kind: type, selectors: Collection[str]) -> None:
+        compiler = RequestSchemas()
+        self._parser = compiler.fields(kind, selectors)
+        self.schema = {**object_schema(self._parser.shapes, self._parser.required), "$defs": compiler.named}
+
+    def read(self, params: Mapping[str, Any], caller: Any, *, is_text: bool = False) -> Any:
+        """Validate and convert the parameters."""
+        return self._parser.read(params, "", caller)
+
+    def from_query(self, pairs: Any) -> dict[str, Any]:
+        """Convert query parameters to JSON types."""
+        return from_query(self._parser.shapes, pairs)
 
 
 def object_schema(shapes: Mapping[str, FieldParser], required: Sequence[str], text: str = "") -> dict[str, Any]:

@@ -6,7 +6,7 @@ reveal other tenants' volume.
 
 import enum
 import types
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, fields, is_dataclass
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final, Literal, Union, get_args, get_origin, get_type_hints
@@ -33,6 +33,15 @@ class TaggedResponse[T]:
 
     value: T
     etag: str
+
+
+def paginate[T](found: Iterable[T], after: str | None, limit: int, order: Callable[[T], str]) -> PageResponse[T]:
+    """Paginate a small collection in memory.
+
+    ``order`` returns a unique sort key. The last item's key is the cursor, which stays valid if that item is deleted.
+    """
+    remaining = sorted((item for item in found if after is None or order(item) > after), key=order)
+    return PageResponse(remaining[:limit], order(remaining[limit - 1]) if len(remaining) > limit else None)
 
 
 def serialize_response(value: Any) -> Any:

@@ -3,13 +3,16 @@
 import inspect
 import re
 from collections.abc import Callable, Mapping
+from dataclasses import is_dataclass
 from functools import cached_property
-from typing import Any, Final, get_type_hints
+from typing import Any, Final, cast, get_type_hints
 
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, AccessPartition, Operation, declaration_of
-from redrive.api.requests import ObjectParser, RequestSchemas
+from redrive.api.requests import DataclassParser
 from redrive.domain.actor import Role
 from redrive.ledger.queries.criteria import PARAMETERS
+from redrive.wire.parser import RequestParser
+from redrive.wire.request import RestRequest
 
 _FILTERS: Final = (*(parameter.name for parameter in PARAMETERS), "held")
 
@@ -47,6 +50,8 @@ class ApiRoute:
         """The required role, and whether callers restricted to some tenants or event types may use the route."""
         self.edits = edits
         """Whether the route honours If-Match."""
+        self.request: RestRequest | None = None
+        """The request of the operation from which the route is derived, if it is."""
 
     @property
     def name(self) -> str:
@@ -89,9 +94,13 @@ class ApiRoute:
         return get_type_hints(self.act)
 
     @cached_property
-    def fields(self) -> ObjectParser:
-        """The compiled request fields."""
-        return RequestSchemas().fields(self.hints["given"], self.selectors)
+    def parser(self) -> RequestParser:
+        """The parser and schema of the parameters."""
+        if self.request is not None:
+            return self.request.parser
+        if is_dataclass(self.hints["given"]):
+            return DataclassParser(cast("type", self.hints["given"]), self.selectors)
+        return RequestParser(self.hints["given"])
 
     @cached_property
     def selectors(self) -> frozenset[str]:

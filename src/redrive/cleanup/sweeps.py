@@ -104,7 +104,7 @@ class Sweeps:
         self.cleaner.schedule_interval = period
 
     @operation(
-        Role.VIEWER, "view sweeps", endpoint=get("/sweeps/policies", "list_sweep_policies", wrapper="PolicyNames.names")
+        Role.VIEWER, "view sweeps", route=get("/sweeps/policies", "list_sweep_policies", wrapper="PolicyNames.names")
     )
     def policy_names(self, *, actor: str = "library") -> Sequence[str]:
         """Return the names of the policies."""
@@ -237,7 +237,7 @@ class Sweeps:
                 former_databases.append(self._targets.for_policy(self._known.policy(name)))
         return Lifecycle(self._targets, self._policies.values(), database, former_databases)
 
-    @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/findings", "check_policies"))
+    @operation(Role.VIEWER, "view sweeps", route=get("/sweeps/findings", "check_policies"))
     @translate_errors()
     def check(self, policy: str | None = None, *, actor: str = "library") -> Sequence[PolicyFinding]:
         """Check one policy, or all of them, against the live schema. Read-only. See also :meth:`rehearse`.
@@ -247,7 +247,7 @@ class Sweeps:
         policies = self._policies.values() if policy is None else [self._cleanup_policy(policy)]
         return by_severity([*self._check(policy, read_only=True), *check_backups(self._targets, policies)])
 
-    @operation(Role.ADMIN, "rehearse sweeps", endpoint=post("/sweeps/rehearsals", "rehearse_policies"), changes=False)
+    @operation(Role.ADMIN, "rehearse sweeps", route=post("/sweeps/rehearsals", "rehearse_policies"), changes=False)
     @translate_errors()
     def rehearse(self, policy: str | None = None, *, actor: str = "library") -> Sequence[PolicyRehearsal]:
         """Check policies, then insert a trial hold, and delete, restore and compare a few rows. Always rolls back.
@@ -281,7 +281,7 @@ class Sweeps:
             ]
         return by_severity(findings)
 
-    @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/impact", "measure_sweep"))
+    @operation(Role.VIEWER, "view sweeps", route=get("/sweeps/impact", "measure_sweep"))
     @translate_errors()
     def impact(self, policy: str, at: datetime | None = None, *, actor: str = "library") -> Impact:
         """Return a sweep's cutoff, its effect on each table, and the open holds. Reads the affected tables in full."""
@@ -314,7 +314,7 @@ class Sweeps:
         with target.read_transaction() as db:
             return explain(db, *first_statement(rows, Scope(first_tenant, cutoff_at), cleanup_policy.batch))
 
-    @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/forecast", "forecast_sweep"))
+    @operation(Role.VIEWER, "view sweeps", route=get("/sweeps/forecast", "forecast_sweep"))
     @translate_errors()
     def forecast(self, policy: str, *, actor: str = "library") -> Forecast:
         """Estimate the duration of the policy's next sweep."""
@@ -324,7 +324,7 @@ class Sweeps:
 
     # Running.
 
-    @operation(Role.ADMIN, "run sweeps", endpoint=post("/sweeps", "run_sweep", idempotent_with="at"))
+    @operation(Role.ADMIN, "run sweeps", route=post("/sweeps", "run_sweep", idempotent_with="at"))
     @translate_errors()
     def run(self, policy: str, at: datetime | None = None, *, actor: str | None = None) -> SweepView:
         """Start a sweep, which workers then carry out. Idempotent for the same ``at``.
@@ -347,7 +347,7 @@ class Sweeps:
             _log.warning("%s awaits confirmation: %s", sweep, sweep_view.problem)
         return sweep_view
 
-    @operation(Role.ADMIN, "confirm sweeps", endpoint=post("/sweeps/{sweep}/confirm", "confirm_sweep"))
+    @operation(Role.ADMIN, "confirm sweeps", route=post("/sweeps/{sweep}/confirm", "confirm_sweep"))
     @translate_errors()
     def confirm(self, sweep: str, *, reason: str, actor: str = "library") -> SweepView:
         """Start a sweep that awaits confirmation, and record the actor, reason and row counts in the audit log.
@@ -374,7 +374,7 @@ class Sweeps:
         reopen_sweep(target, sweep, only_unconfirmed=True)
         return self.show(admit_sweep(target, policy, due_at, self._now, self._queue))
 
-    @operation(Role.OPERATOR, "cancel sweeps", endpoint=post("/sweeps/{sweep}/cancel", "cancel_sweep"))
+    @operation(Role.OPERATOR, "cancel sweeps", route=post("/sweeps/{sweep}/cancel", "cancel_sweep"))
     @translate_errors()
     def cancel(self, sweep: str, *, reason: str, actor: str = "library") -> SweepView:
         """Cancel a sweep. It deletes nothing after this method returns."""
@@ -384,7 +384,7 @@ class Sweeps:
         self._audit("sweep.cancelled", sweep, reason, actor)
         return self.show(sweep)
 
-    @operation(Role.ADMIN, "resume sweeps", endpoint=post("/sweeps/{sweep}/resume", "resume_sweep"))
+    @operation(Role.ADMIN, "resume sweeps", route=post("/sweeps/{sweep}/resume", "resume_sweep"))
     @translate_errors()
     def resume(self, sweep: str, *, reason: str | None = None, actor: str = "library") -> SweepView:
         """Resume a sweep that was cancelled, interrupted during admission, or ended by a disabled policy.
@@ -423,7 +423,7 @@ class Sweeps:
 
     # The archive.
 
-    @operation(Role.ADMIN, "restore sweeps", endpoint=get("/sweeps/{sweep}/restore", "preview_sweep_restore"))
+    @operation(Role.ADMIN, "restore sweeps", route=get("/sweeps/{sweep}/restore", "preview_sweep_restore"))
     @translate_errors()
     def preview_restore(
         self,
@@ -457,7 +457,7 @@ class Sweeps:
             preview = Restore(db, policy, sweep, tenants, options, preview=True)
         return preview.run(target)
 
-    @operation(Role.ADMIN, "restore sweeps", endpoint=post("/sweeps/{sweep}/restore", "restore_sweep"))
+    @operation(Role.ADMIN, "restore sweeps", route=post("/sweeps/{sweep}/restore", "restore_sweep"))
     @translate_errors()
     def restore(
         self,
@@ -529,7 +529,7 @@ class Sweeps:
     @operation(
         Role.OPERATOR,
         "extend undo periods",
-        endpoint=post("/sweeps/{sweep}/extend", "extend_sweep", idempotent_with="until"),
+        route=post("/sweeps/{sweep}/extend", "extend_sweep", idempotent_with="until"),
     )
     @translate_errors()
     def extend(
@@ -628,7 +628,7 @@ class Sweeps:
     @operation(
         Role.ADMIN,
         "erase archives",
-        endpoint=post("/archives/erase/preview", "preview_archive_erasure", idempotent_with="tenant"),
+        route=post("/archives/erase/preview", "preview_archive_erasure", idempotent_with="tenant"),
         changes=False,
     )
     def preview_erase(
@@ -656,7 +656,7 @@ class Sweeps:
     @operation(
         Role.ADMIN,
         "erase archives",
-        endpoint=post("/archives/erase", "erase_archives"),
+        route=post("/archives/erase", "erase_archives"),
         selectors=("table", "key", "policies"),
     )
     def erase(
@@ -743,7 +743,7 @@ class Sweeps:
         sweeps = [sweep for sweep in sweeps if cursor is None or listing.sort_key(sweep) < cursor]
         return sorted(sweeps, key=listing.sort_key, reverse=True)[:limit]
 
-    @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/{sweep}", "show_sweep"))
+    @operation(Role.VIEWER, "view sweeps", route=get("/sweeps/{sweep}", "show_sweep"))
     @translate_errors()
     def show(self, sweep: str, *, actor: str = "library") -> SweepView:
         """Return a sweep's current state. Raises :class:`NotFound`."""
@@ -812,7 +812,7 @@ class Sweeps:
         with target.read_transaction() as db:
             return report.count_receipts(db, sweep)
 
-    @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/{sweep}/proof", "verify_sweep"))
+    @operation(Role.VIEWER, "view sweeps", route=get("/sweeps/{sweep}/proof", "verify_sweep"))
     @translate_errors()
     def verify(self, sweep: str, *, actor: str = "library") -> ReceiptVerification:
         """Verify the chain and totals of a sweep's receipts."""

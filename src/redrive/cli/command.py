@@ -10,6 +10,7 @@ import functools
 import inspect
 import logging
 import os
+import re
 import sys
 import traceback
 from collections.abc import Callable, Mapping, Sequence
@@ -32,6 +33,8 @@ lazy from redrive.config.settings import DECLARATIONS, flag_name
 lazy from redrive.ledger.queries.criteria import PARAMETERS
 
 EXIT_INTERRUPTED: Final = 130
+IF_SET: Final = sentinel("IF_SET")
+"""Marks an option that is left out of a command's ``options`` unless the user sets it."""
 _FLAG_ALIASES: Final = {"--slots": ("--concurrency",)}
 
 
@@ -200,7 +203,12 @@ def command(
                 ):  # the actor confines IDs, so it is not a filter
                     arguments["tenant"] = None
             if options is not None:
-                arguments["options"] = {name: arguments.pop(name) for name in options}
+                values = {name: arguments.pop(name) for name in options}
+                arguments["options"] = {
+                    name: value
+                    for name, value in values.items()
+                    if value not in (None, []) or IF_SET not in get_args(options[name])
+                }
 
             def call() -> int | None:
                 if function_params.keys() & {"reason", "yes"}:  # the options of commands that change state
@@ -281,7 +289,12 @@ def _set_signature(
     parameters = [inspect.Parameter("ctx", inspect.Parameter.POSITIONAL_OR_KEYWORD, annotation=typer.Context)]
     parameters += [parameter.replace(kind=keyword) for parameter in function_params]
     parameters += [
-        inspect.Parameter(name, keyword, default=_FLAG_DEFAULTS.get(name), annotation=annotation)
+        inspect.Parameter(
+            name,
+            keyword,
+            default=None if IF_SET in get_args(annotation) else _FLAG_DEFAULTS.get(name),
+            annotation=annotation,
+        )
         for name, annotation in {**options, "help_all": HelpAll}.items()
     ]
     if hasattr(function, "__wrapped__"):
@@ -313,7 +326,13 @@ def _build_session(ctx: typer.Context, arguments: dict[str, Any], flags: Mapping
 
 
 def _name_flag_in_error(ctx: typer.Context, exc: RedriveError) -> None:
-    """Replace the parameter name that starts an error message with the flag that the user typed."""
+    """Replace the arguments that an error names, in backticks or at its start, with the command's flags."""
+    flags = {param.name: max(param.opts, key=len) for param in ctx.command.params if param.opts[0].startswith("-")}
+
+    def with_flags(text: str) -> str:
+        return re.sub(r"`(\w+)`", lambda span: flags.get(span[1], span[0]), text)
+
+    exc.message, exc.hint = with_flags(exc.message), exc.hint and with_flags(exc.hint)
     name = exc.param or ""
     flag = f"--{name.replace('_', '-')}"
     typed_flags = {option for param in ctx.command.params if _was_passed(ctx, param.name) for option in param.opts}

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from redrive.client.http import Http, format_path
+from redrive.client.http import Http
 from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote
 from redrive.ledger.tables.batches import BatchMember, BatchView, MemberResult
@@ -11,6 +11,7 @@ from redrive.operations.batches import Batches
 from redrive.process.argument_types import ReportsWrongTypes
 from redrive.producer.batch_results import return_values
 from redrive.producer.job_spec import JobSpec
+from redrive.wire.paths import format_path
 
 
 class RemoteBatches(RemoteService):

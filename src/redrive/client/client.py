@@ -10,6 +10,7 @@ from datetime import datetime, timedelta
 from typing import Any, Self
 
 from redrive.client.http import Http
+from redrive.client.remote import remote
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.channels import read_channels
 from redrive.domain.identity import UNIQUE, Key, Unique
@@ -28,6 +29,7 @@ from redrive.producer.job_spec import JobSpec, check_callback_keys
 from redrive.producer.results import Job, Publication, with_state_reader
 from redrive.tasks.scalar_codec import dump_object
 from redrive.verbs.entry import VerbsMixin
+from redrive.verbs.recover import RecoverMixin
 from redrive.worker.parent_tenant import parent_tenant, require_tenant
 lazy from redrive.client.audit import RemoteAudit
 lazy from redrive.client.batches import RemoteBatch, RemoteBatches
@@ -38,7 +40,6 @@ lazy from redrive.client.erasures import RemoteErasures
 lazy from redrive.client.gates import RemoteLimits, RemoteSchedules
 lazy from redrive.client.insight import RemoteFailures, RemoteHistory, RemoteInsight, fetch_diagnosis
 lazy from redrive.client.operations import RemoteOperations
-lazy from redrive.client.recoveries import RemoteRecoveries
 lazy from redrive.client.recovery import RemoteDeadLetters, RemotePlans, RemoteReleases
 lazy from redrive.client.sweeps import RemoteSweeps
 lazy from redrive.client.tenant_schedules import RemoteTenantSchedules
@@ -300,6 +301,9 @@ class Client(EraseTenantMixin, VerbsMixin):
 
     # Operator interfaces
 
+    recover = remote(RecoverMixin.recover)
+    preview_recovery = remote(RecoverMixin.preview_recovery)
+
     @property
     def operations(self) -> RemoteOperations:
         """The interface for deliveries, dead letters, pauses, workers and ledger status."""
@@ -328,11 +332,6 @@ class Client(EraseTenantMixin, VerbsMixin):
     def bulk(self) -> RemoteBulk:
         """The interface for retrying or cancelling many unfinished deliveries."""
         return RemoteBulk(self._http)
-
-    @property
-    def recoveries(self) -> RemoteRecoveries:
-        """The interface for retrying waiting deliveries and replaying dead letters in one action."""
-        return RemoteRecoveries(self._http)
 
     @property
     def dead_letters(self) -> RemoteDeadLetters:

@@ -8,7 +8,6 @@ from dataclasses import fields
 from datetime import datetime
 from typing import Any
 
-from redrive.client.http import format_path
 from redrive.client.remote import RemoteService, remote
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.etags import schema_etag
@@ -23,6 +22,7 @@ from redrive.webhooks.masking import MaskedUrl, check_source, etag_of
 from redrive.webhooks.model import Destination
 from redrive.webhooks.observation import Fault, Phase, Response, TransportFailure
 from redrive.webhooks.settings import DEFAULT_ACKNOWLEDGE, DestinationSettings
+from redrive.wire.paths import format_path
 from redrive.worker.parent_tenant import require_tenant
 lazy from redrive.webhooks.probe import ProbeResult
 

@@ -5,8 +5,9 @@ from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any, Concatenate, get_args, get_origin
 
-from redrive.access.declaration import declaration_of, request_fields, type_hints
-from redrive.access.endpoint_routes import ENDPOINT_ROUTES, is_repeatable
+from redrive.access.declaration import declaration_of
+from redrive.access.endpoint_routes import ENDPOINT_ROUTES, is_repeatable, request_fields
+from redrive.access.request import type_hints
 from redrive.client.http import Http
 from redrive.client.records import decode
 from redrive.domain.identity import is_id

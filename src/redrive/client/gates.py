@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from itertools import islice
 from typing import Any
 
-from redrive.client.http import format_path
 from redrive.client.operations import gate_params
 from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote
@@ -18,6 +17,7 @@ from redrive.ledger.limits.gates import GateView
 from redrive.ledger.tables.schedule_timing import read_timing
 from redrive.ledger.times import format_iso
 from redrive.scheduling.schedules import MAX_DUE_TIMES, OccurrenceView, Schedules
+from redrive.wire.paths import format_path
 
 
 class RemoteLimits(RemoteService):

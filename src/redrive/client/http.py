@@ -15,15 +15,13 @@ from urllib3.exceptions import HTTPError, ProxyError
 from redrive import errors
 from redrive.client.pool import ClientConnectionPool
 from redrive.domain.actor import Actor, Role, has_limited_scope
-from redrive.domain.identity import from_text, is_id
 from redrive.domain.payload import canonical_json
-from redrive.errors import ConfigError, LedgerUnavailable, NotFound, RedriveError, TooMuchWaiting
+from redrive.errors import ConfigError, LedgerUnavailable, RedriveError, TooMuchWaiting
 from redrive.process.dry_run import current_dry_run, stop_if_dry_run
 lazy from redrive.client.proxy import ClientProxy
 lazy from redrive.webhooks.proxy_setting import proxy_variable
 
 API_PREFIX: Final = "/api/v1"
-_ID_PREFIXES: Final = {"delivery": "dlv", "redrive": "rdr"}
 _TRANSIENT_STATUSES: Final = frozenset({408, 429, 502, 503, 504, *range(520, 525)})
 """Statuses that a proxy returns while the API is restarting or overloaded."""
 _PROXY_HINTS: Final[Mapping[int, str]] = {
@@ -116,8 +114,14 @@ class Http:
                 return
 
     def post(self, path: str, body: Mapping[str, Any], *, repeat: bool = False, method: str = "POST") -> Any:
+        """Like :meth:`send`, but omit the fields that are None."""
+        return self.send(
+            method, path, {name: value for name, value in body.items() if value is not None}, repeat=repeat
+        )
+
+    def send(self, method: str, path: str, body: Mapping[str, Any], *, repeat: bool = False) -> Any:
         """Send a JSON request and return the decoded body. ``repeat`` marks it as idempotent and safe to retry."""
-        fields = {name: value for name, value in {**body, "restrict": self._restriction}.items() if value is not None}
+        fields = dict(body) if self._restriction is None else {**body, "restrict": self._restriction}
         if (report := current_dry_run()) is None:
             return self._request(method, quote(path), canonical_json(fields), idempotent=repeat)
         # A route without dry runs rejects an unknown field, whereas it would ignore a header and make the change.
@@ -163,18 +167,6 @@ class Http:
             if not may_retry or delay is None or time.monotonic() + delay > deadline:
                 raise error
             time.sleep(max(delay, 0.1))
-
-
-def format_path(template: str, **values: str) -> str:
-    """Fill the placeholders of a path. Rejects a malformed ID, and any value that could select another route."""
-    for name, value in values.items():
-        if name in _ID_PREFIXES:
-            from_text(_ID_PREFIXES[name], value.strip())
-        elif "/" in value or not value.strip(". "):
-            raise NotFound(f"there is no {name} {value!r}", param="name")
-        elif name == "destination" and not (value.startswith("dst_") and is_id(value)):
-            values[name] = f"name:{value}"
-    return template.format_map({name: value.strip() for name, value in values.items()})
 
 
 def _ignored_proxy_hint() -> str | None:

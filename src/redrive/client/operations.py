@@ -7,7 +7,6 @@ from dataclasses import replace
 from itertools import chain
 from typing import Any
 
-from redrive.client.http import format_path
 from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote
 from redrive.domain.delivery import Disposition
@@ -40,6 +39,7 @@ from redrive.ledger.tables.retention import RetentionView
 from redrive.operations.hangs import Hangs
 from redrive.operations.naming import ResolvedScopes
 from redrive.operations.operator_api import Operations
+from redrive.wire.paths import format_path
 
 PAGE_SIZE = 50
 _POLL_S = 0.2
@@ -81,27 +81,28 @@ def _matches_nothing(filters: DeadLetterFilter) -> bool:
     return filters.deliveries is not None and not filters.deliveries
 
 
-def _decode_status(document: dict[str, Any]) -> StatusView:
-    status = decode_record(StatusView, document)
-    overloads = tuple(decode_record(Load, load) for load in status.overloads)
-    return replace(status, overloads=overloads, closed=tuple(decode_record(GateView, view) for view in status.closed))
-
-
 class RemoteOperations(RemoteService):
     """Blocking client for :class:`~redrive.operations.operator_api.Operations`, which documents the arguments."""
 
     show = remote(Operations.show)
     attempts = remote(Operations.attempts)
     timeline = remote(Operations.timeline)
-    result = remote(Operations.result, actor=None)
-    metadata = remote(Operations.metadata, actor=None)
-    arguments = remote(Operations.arguments, actor=None)
+    result = remote(Operations.result)
+    metadata = remote(Operations.metadata)
+    arguments = remote(Operations.arguments)
     progress = remote(Operations.progress)
     cancel = remote(Operations.cancel)
-    status = remote(Operations.status, _decode_status)
     due = remote(Operations.due)
     envelopes = remote(Operations.envelopes)
     workers = remote(Operations.workers)
+
+    def status(self, *, actor: str = "") -> StatusView:
+        """Return the ledger's status."""
+        status = decode_record(StatusView, self._http.acting_as(actor).get("/status"))
+        overloads = tuple(decode_record(Load, load) for load in status.overloads)
+        return replace(
+            status, overloads=overloads, closed=tuple(decode_record(GateView, view) for view in status.closed)
+        )
 
     def search(
         self,

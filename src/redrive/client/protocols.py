@@ -65,7 +65,6 @@ lazy from redrive.recovery.dead_letters import DiscardPreview
 lazy from redrive.recovery.obstacles import Obstacle
 lazy from redrive.recovery.plans import Pacing, PlanDiff, ReplayItem
 lazy from redrive.recovery.preview import PlanPreview, Selection
-lazy from redrive.recovery.recovery_report import RecoveryPreview, RecoveryReport
 lazy from redrive.recovery.releases import ReplayReasonCount
 lazy from redrive.recovery.resend import Resend
 lazy from redrive.scheduling.schedules import OccurrenceView, ScheduleView
@@ -252,32 +251,6 @@ class ReleasesProtocol(Protocol):
     def watch(
         self, redrive_id: str, *, stop: threading.Event, wait_s: float, seen: Callable[[RedriveView], None]
     ) -> RedriveView: ...
-
-
-class RecoveriesProtocol(Protocol):
-    """Retrying waiting deliveries and replaying dead letters in one action."""
-
-    def preview(
-        self,
-        selection: Selection,
-        *,
-        rate: Rate | str | None = ...,
-        resume: bool = ...,
-        attended: bool = ...,
-        selected_at: int | None = ...,
-        actor: str = ...,
-    ) -> RecoveryPreview: ...
-    def start(
-        self,
-        selection: Selection,
-        *,
-        reason: str,
-        rate: Rate | str | None = ...,
-        resume: bool = ...,
-        attended: bool = ...,
-        seen: RecoveryPreview | tuple[int, str] | None = ...,
-        actor: str = ...,
-    ) -> RecoveryReport: ...
 
 
 class BulkProtocol(Protocol):
@@ -507,8 +480,6 @@ class Backend(Protocol):
     def batches(self) -> BatchesProtocol: ...
     @property
     def bulk(self) -> BulkProtocol: ...
-    @property
-    def recoveries(self) -> RecoveriesProtocol: ...
     @property
     def dead_letters(self) -> DeadLettersProtocol: ...
     @property

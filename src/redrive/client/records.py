@@ -14,7 +14,12 @@ from redrive.domain.values import utc_us
 
 
 def decode_record[T](kind: Callable[..., T], shown: Mapping[str, Any]) -> T:
-    """Decode one record. Required fields that the API omits are set to 0."""
+    """Decode one record. Required fields that the API omits are set to 0.
+
+    A record whose JSON differs from its fields has a static method ``_fields_from_json`` that undoes the difference.
+    """
+    if hasattr(kind, "_fields_from_json"):
+        shown = kind._fields_from_json(shown)
     values = {}
     for name, hint, is_required in _field_specs(kind):
         if name in shown:

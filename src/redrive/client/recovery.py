@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, replace
 from typing import Any, Final
 
-from redrive.client.http import format_path
 from redrive.client.operations import RemoteOperations, dead_query
 from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote
@@ -25,6 +24,7 @@ from redrive.recovery.plans import Pacing, Plans, ReplayItem
 from redrive.recovery.preview import PlanPreview, Selection
 from redrive.recovery.releases import Releases
 from redrive.recovery.resend import Resend
+from redrive.wire.paths import format_path
 
 _POLL_S: Final = 0.5
 

@@ -1,17 +1,18 @@
-"""Client methods derived from the service methods that declare an endpoint."""
+"""The client's methods, derived from the operations' declarations."""
 
 import functools
-from collections.abc import Callable, Sequence
-from datetime import datetime, timedelta
-from typing import Any, Concatenate, get_args, get_origin, get_type_hints
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any, Concatenate, cast, get_args, get_origin
 
-from redrive.access.declaration import declaration_of, request_fields
-from redrive.client.http import Http, format_path
+from redrive.access.declaration import declaration_of, operations_of
+from redrive.client.http import Http
 from redrive.client.records import decode
-from redrive.domain.actor import DEFAULT_TENANT
-from redrive.domain.gates import Rate
-from redrive.process.argument_types import ReportsWrongTypes, read_signature
-from redrive.worker.parent_tenant import require_tenant
+from redrive.errors import ConfigError
+from redrive.process.argument_types import ReportsWrongTypes, read_signature, reports_wrong_types
+lazy from redrive.access.request import refuse_unknown_options
+lazy from redrive.ledger.queries.search import Page
+lazy from redrive.wire.paths import format_path
+lazy from redrive.wire.request import RestRequest, rest_request
 
 
 class RemoteService(ReportsWrongTypes):
@@ -21,65 +22,59 @@ class RemoteService(ReportsWrongTypes):
         self._http = http
 
 
-def remote[**P, R](
-    method: Callable[Concatenate[Any, P], R],
-    decoder: Callable[[Any], R] | None = None,
-    *,
-    actor: str | None = "",
-    checks_tenant: bool = False,
-) -> Callable[Concatenate[RemoteService, P], R]:
-    """Derive a client method with the same arguments and result as a service method.
+def remote_service[S](service: type[S], http: Http) -> S:
+    """Return an object that has a service's operations, and calls them over the API."""
+    return cast("S", _remote_class(cast("type", service))(http))
 
-    ``decoder`` builds the result from the response, if the result's type annotation is not enough. ``actor`` is the
-    default of that argument, which is always optional because the token identifies the caller. With ``checks_tenant``,
-    a call in a tenant's job must name its tenant.
-    """
-    endpoint, parameters = declaration_of(method).endpoint, request_fields(method)
-    assert endpoint is not None
-    signature, result_type = read_signature(method), get_type_hints(method)["return"]
-    optional_actor = {**signature.parameters, "actor": signature.parameters["actor"].replace(default=actor)}
-    signature = signature.replace(parameters=list(optional_actor.values()))
-    is_list = get_origin(result_type) in (Sequence, list)
+
+@functools.cache
+def _remote_class(service: type) -> type[RemoteService]:
+    methods: dict[str, Any] = {}
+    for method in operations_of(service):
+        methods[method.__name__] = method if declaration_of(method).composed else remote(method)
+    return type(f"Remote{service.__name__}", (RemoteService,), methods)
+
+
+def remote[**P, R](method: Callable[Concatenate[Any, P], R]) -> Callable[Concatenate[Any, P], R]:
+    """Derive a client method with the same arguments and result as an operation."""
+    declaration = declaration_of(method)
 
     @functools.wraps(method, updated=())
     def call(self: RemoteService, /, *args: P.args, **kwargs: P.kwargs) -> Any:
-        arguments = signature.bind(self, *args, **kwargs).arguments
-        declaration_of(method).check_selectors(arguments)
-        if checks_tenant and "tenant" not in arguments:
-            require_tenant(DEFAULT_TENANT, "change a schedule")
-        values = {
-            name: _encode(parameter.name, arguments[parameter.name])
-            for name, parameter in parameters.items()
-            if arguments.get(parameter.name, parameter.default) is not parameter.default
-        }
-        is_idempotent = any(parameters[name].name == endpoint.idempotent_with for name in values)
-        path = format_path(
-            endpoint.path, **{name: values.pop(name) for name in parameters if f"{{{name}}}" in endpoint.path}
-        )
-        http = self._http.acting_as(arguments.get("actor"))
-        if endpoint.page_key is not None:
-            response: Any = {"items": http.pages(path, **values)}
-        elif endpoint.method == "GET":
-            response = http.get(path, **values)
-        else:
-            response = http.post(path, values, repeat=is_idempotent)
-        if decoder is not None:
-            return decoder(response)
-        if endpoint.wrapper is not None or is_list:
-            response = response[(endpoint.wrapper or ".items").partition(".")[2]]
-        return (
-            [decode(get_args(result_type)[0], item) for item in response] if is_list else decode(result_type, response)
-        )
+        if declaration.route is None:
+            hint = "call it on a Redrive object with a database URL"
+            raise ConfigError(f"direct database access is required to {declaration.action}", param="ledger", hint=hint)
+        refuse_unknown_options(method, kwargs)
+        positional = read_signature(method).bind_partial(self, *args).arguments
+        read_signature(method).bind(self, *args, **{"actor": "", **kwargs})  # raises if an argument is missing
+        arguments = {**positional, **kwargs}
+        declaration.check_selectors(arguments)
+        return _send(self._http.acting_as(arguments.get("actor")), rest_request(method), arguments)
 
-    vars(call)["__signature__"] = signature
-    return call
+    return reports_wrong_types(call)
 
 
-def _encode(name: str, value: Any) -> Any:
-    if isinstance(value, datetime):
-        return value.isoformat()
-    if isinstance(value, timedelta):
-        return f"{value // timedelta(microseconds=1)}us"
-    if isinstance(value, Rate):
-        return str(value)
-    return f"{value}us" if name.endswith("_us") and value is not None else value
+def _send(http: Http, request: RestRequest, arguments: Mapping[str, Any]) -> Any:
+    route, params = request.route, request.write(arguments)
+    path = format_path(route.path, **{name: params.pop(name) for name in request.placeholders})
+    if request.returns_all_pages:
+        (item_type,) = get_args(request.result_type)
+        items = (decode(item_type, item) for item in http.pages(path, **params))
+        return items if get_origin(request.result_type) is Iterator else list(items)
+    if route.method == "GET":
+        response = http.get(path, **params)
+    else:
+        response = http.send(route.method, path, params, repeat=request.is_safe_to_repeat(arguments))
+    if request.result_type is type(None):
+        return None
+    container = get_origin(request.result_type)
+    if container is Page:
+        return Page(_decode_items(request, response["items"]), response["next"])
+    if container in (Sequence, list):
+        return _decode_items(request, response[route.wrapped_field or "items"])
+    return decode(request.result_type, response[route.wrapped_field] if route.wrapped_field else response)
+
+
+def _decode_items(request: RestRequest, items: Iterable[Any]) -> list[Any]:
+    (item_type,) = get_args(request.result_type)
+    return [decode(item_type, item) for item in items]

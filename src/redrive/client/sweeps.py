@@ -6,9 +6,9 @@ from datetime import datetime
 from redrive.cleanup.reports.report import SweepView, TenantView
 from redrive.cleanup.runs.counting import TenantBacklog
 from redrive.cleanup.sweeps import Sweeps
-from redrive.client.http import format_path
 from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote
+from redrive.wire.paths import format_path
 
 
 class RemoteSweeps(RemoteService):

@@ -5,24 +5,24 @@ from datetime import datetime
 from typing import Any
 
 from redrive.client.destinations import _tenant_param
-from redrive.client.http import format_path
 from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.ledger.queries.search import Page
 from redrive.scheduling.schedules import OccurrenceView
 from redrive.scheduling.tenant_schedules import TenantSchedules, TenantScheduleView
+from redrive.wire.paths import format_path
 
 
 class RemoteTenantSchedules(RemoteService):
     """Blocking client for :class:`~redrive.scheduling.tenant_schedules.TenantSchedules`, which has the details."""
 
-    set = remote(TenantSchedules.set, checks_tenant=True)
+    set = remote(TenantSchedules.set)
     get = remote(TenantSchedules.get)
-    run = remote(TenantSchedules.run, checks_tenant=True)
-    pause = remote(TenantSchedules.pause, checks_tenant=True)
-    resume = remote(TenantSchedules.resume, checks_tenant=True)
-    delete = remote(TenantSchedules.delete, checks_tenant=True)
+    run = remote(TenantSchedules.run)
+    pause = remote(TenantSchedules.pause)
+    resume = remote(TenantSchedules.resume)
+    delete = remote(TenantSchedules.delete)
 
     def payload(self, name: str, *, tenant: str = DEFAULT_TENANT, actor: str = "") -> dict[str, Any]:
         """Return the payload of a tenant's schedule."""

@@ -6,9 +6,12 @@ action refuses it instead of treating it as omitted.
 
 from collections.abc import Mapping
 from dataclasses import fields
-from typing import Any, Self
+from typing import Any, Final, Self
 
 from redrive.errors import InvalidInput
+
+OMITTED: Final[Any] = ...
+"""The default of an argument for which None would be a value, or a mistake."""
 
 
 class ExplicitEmpty(str):

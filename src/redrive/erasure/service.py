@@ -24,7 +24,7 @@ class Erasures:
     def __init__(self, eraser: TenantEraser, policies: KnownPolicies) -> None:
         self._eraser, self._policies = eraser, policies
 
-    @operation(Role.ADMIN, "erase tenants", endpoint=get("/erasures/preview", "preview_erasure"))
+    @operation(Role.ADMIN, "erase tenants", route=get("/erasures/preview", "preview_erasure"))
     def preview(self, tenant: str, *, missing_ok: bool = False, actor: str = "library") -> TenantErasure:
         """Count the records that erasing a tenant would delete, and list the data that would remain.
 
@@ -46,7 +46,7 @@ class Erasures:
             raise NotFound(f"found no data of tenant {tenant!r}{unchecked}", param="tenant", hint=hint)
         return preview
 
-    @operation(Role.ADMIN, "erase tenants", endpoint=post("/erasures", "start_erasure", idempotent_with="tenant"))
+    @operation(Role.ADMIN, "erase tenants", route=post("/erasures", "start_erasure", idempotent_with="tenant"))
     def start(self, tenant: str, *, reason: str, missing_ok: bool = False, actor: str = "library") -> TenantErasure:
         """Revoke a tenant's access, pause its work and start deleting its data permanently. Workers finish the erasure.
 
@@ -70,7 +70,7 @@ class Erasures:
         return self._eraser.start(tenant, actor=actor, reason=reason)
 
     @operation(
-        Role.ADMIN, "erase tenants", endpoint=post("/erasures/advance", "advance_erasure", idempotent_with="tenant")
+        Role.ADMIN, "erase tenants", route=post("/erasures/advance", "advance_erasure", idempotent_with="tenant")
     )
     def advance(self, tenant: str, *, actor: str = "library") -> TenantErasure:
         """Continue a started erasure for about two seconds without a worker, and return its progress.
@@ -82,7 +82,7 @@ class Erasures:
         lookup.resolve_tenants(actor, tenant)
         return self._eraser.run(tenant, timeout_s=_ADVANCE_S)
 
-    @operation(Role.ADMIN, "view erasures", endpoint=get("/erasures/status", "show_erasure"))
+    @operation(Role.ADMIN, "view erasures", route=get("/erasures/status", "show_erasure"))
     def show(self, tenant: str, *, actor: str = "library") -> TenantErasure:
         """Return the progress or final report of a tenant's latest erasure.
 
@@ -95,7 +95,7 @@ class Erasures:
             raise NotFound(f"no erasure of tenant {tenant!r} has been started", param="tenant")
         return erasure
 
-    @operation(Role.ADMIN, "view erasures", endpoint=get("/erasures", "list_unfinished_erasures"))
+    @operation(Role.ADMIN, "view erasures", route=get("/erasures", "list_unfinished_erasures"))
     def unfinished(self, *, actor: str = "library") -> Sequence[TenantErasure]:
         """List the erasures that have not finished."""
         tenants = lookup.resolve_tenants(actor)

@@ -148,7 +148,7 @@ class Insight:
             lambda tx: survey_health(tx, ledger_now(tx, estimate), tenant=tenant, limit=limit)
         )
 
-    @operation(Role.VIEWER, "explain delays", endpoint=get("/why", "explain"))
+    @operation(Role.VIEWER, "explain delays", route=get("/why", "explain"))
     def why(
         self,
         target: str | None = None,
@@ -242,7 +242,7 @@ class Insight:
         """List failing destinations with waiting deliveries or dead letters from the last day, worst first."""
         return Overview(self._ledger).failing(DAY, tenant=lookup.only_tenant(actor))
 
-    @operation(Role.VIEWER, "view statistics", endpoint=get("/figures", "show_figures"))
+    @operation(Role.VIEWER, "view statistics", route=get("/figures", "show_figures"))
     def statistics(self, window_us: int = WINDOW_US, *, actor: str = "library") -> FleetStatistics:
         """Return statistics for all workers over a recent time window.
 

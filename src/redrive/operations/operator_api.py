@@ -498,13 +498,13 @@ class Operations:
         """Map destination IDs to names."""
         return {destination_id: name for destination_id, (_, name) in self.naming.destinations(actor).items()}
 
-    @operation(Role.VIEWER, "view the ledger's status", endpoint=get("/status", "show_status"))
+    @operation(Role.VIEWER, "view the ledger's status", route=get("/status", "show_status"))
     def status(self, *, actor: str = "library") -> StatusView:
         """Return a summary of the ledger: delivery counts, due work and anything that blocks it."""
         now = self._ledger.estimate()
         return self._ledger.read_sync(lambda tx: status(tx, now))
 
-    @operation(Role.VIEWER, "view the ledger's status", endpoint=get("/status/due", "show_due"))
+    @operation(Role.VIEWER, "view the ledger's status", route=get("/status/due", "show_due"))
     def due(self, *, actor: str = "library") -> DueView:
         """Return the amount of due work and the next due time. Cheap enough for an autoscaler to poll."""
         now = self._ledger.estimate()
@@ -513,7 +513,7 @@ class Operations:
     @operation(
         Role.VIEWER,
         "view workers",
-        endpoint=get(
+        route=get(
             "/workers", "list_workers", page_key=lambda worker: f"{_MAX_TIMESTAMP - worker.started_at} {worker.name}"
         ),
     )
@@ -522,7 +522,7 @@ class Operations:
         now = self._ledger.estimate()
         return self._ledger.read_sync(lambda tx: fleet.list_workers(tx, now, include_stale=True))
 
-    @operation(Role.VIEWER, "view payload versions", endpoint=get("/envelopes", "list_envelopes"))
+    @operation(Role.VIEWER, "view payload versions", route=get("/envelopes", "list_envelopes"))
     def envelopes(self, *, actor: str = "library") -> Envelopes:
         """Count unfinished deliveries by handler, payload version and policy version, with their worker support.
 

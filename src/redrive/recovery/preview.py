@@ -237,6 +237,11 @@ class PlanPreview(Record):
         del summary["letters"], summary["died"]
         return {**summary, "left_out": dict(self.left_out), "selected": self.selected, "in_doubt": self.in_doubt}
 
+    @staticmethod
+    def _fields_from_json(summary: Mapping[str, Any]) -> dict[str, Any]:
+        """Fill ``letters`` with placeholders, because the JSON has only their number."""
+        return {**summary, "letters": [(0, 0, False)] * summary["selected"]}
+
 
 def selection_digest(letters: Iterable[tuple[str, int, bool]]) -> str:
     """Hash a list of dead letters, given newest first.

@@ -16,13 +16,22 @@ _NEEDS_NO_ACTION: Final = (ExclusionReason.APPLIED, ExclusionReason.DELIVERED, E
 
 
 @dataclass(frozen=True, slots=True)
-class RecoveryPreview(Record):
-    """A read-only preview of a recovery."""
+class SeenRecovery(Record):
+    """The part of a preview that a recovery confirms.
+
+    Attributes:
+        selected_at: Time of the preview. Deliveries accepted later, and dead letters created later, are not included.
+        digest: The preview's hash of the dead letters to replay, the blocks to lift and the need for approval.
+    """
 
     selected_at: int
-    """Time of the selection. Deliveries accepted later, and dead letters created later, are not included."""
     digest: str
-    """Hash of the dead letters to replay, the blocks to lift and the need for approval."""
+
+
+@dataclass(frozen=True, slots=True)
+class RecoveryPreview(SeenRecovery):
+    """A read-only preview of a recovery."""
+
     retry: BulkReport
     """The waiting deliveries that would be retried early."""
     replay: PlanPreview

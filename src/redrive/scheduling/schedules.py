@@ -113,7 +113,7 @@ class Schedules:
     # Queries
 
     @operation(
-        Role.VIEWER, "view schedules", endpoint=get("/schedules", "list_schedules", page_key=lambda view: view.name)
+        Role.VIEWER, "view schedules", route=get("/schedules", "list_schedules", page_key=lambda view: view.name)
     )
     def list(self, *, actor: str = "library") -> Sequence[ScheduleView]:
         """Return all schedules, sorted by name."""

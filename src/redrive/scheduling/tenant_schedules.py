@@ -33,7 +33,7 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.schedule_timing import read_timing
 from redrive.ledger.tables.schedules import Occurrence
 from redrive.ledger.tables.tenant_schedules import TenantScheduleRow
-from redrive.ledger.tx import Operation, Tx
+from redrive.ledger.tx import Tx
 from redrive.scheduling.definition import build
 from redrive.scheduling.runs import PrepareRuns, ScheduledRun, with_tenant_keys
 from redrive.scheduling.schedules import MAX_DUE_TIMES, OccurrenceView, _occurrence_view
@@ -92,7 +92,6 @@ class TenantSchedules:
     """The schedules that are created at run time, available as ``app.tenant_schedules``.
 
     ``check_job(schedule, allow_unknown)`` raises if the application could not run the schedule's jobs.
-    ``check_change(action, tenant)`` raises if the caller must name the omitted tenant.
     ``prepare`` enqueues a manual run.
 
     All methods block. They raise :class:`~redrive.errors.NotFound` for an unknown schedule, and
@@ -103,19 +102,13 @@ class TenantSchedules:
         self,
         ledger: Ledger,
         check_job: Callable[[Schedule, bool, str], None],
-        check_change: Callable[[str, str], None],
         prepare: PrepareRuns | None = None,
         default_zone: tzinfo = UTC,
     ) -> None:
         self._default_zone = default_zone
         self._ledger = ledger
         self._check_job = check_job
-        self._check_change = check_change
         self._prepare = prepare
-
-    def _commit(self, tenant: str, write: Operation[TenantScheduleView]) -> TenantScheduleView:
-        self._check_change("change a schedule", tenant)
-        return self._ledger.transact_sync(write)
 
     @operation(
         Role.OPERATOR,
@@ -123,6 +116,7 @@ class TenantSchedules:
         BY_TENANT,
         post(_PATH, "set_tenant_schedule", None, "name"),
         selectors=("destination",),
+        needs_tenant=True,
     )
     def set(
         self,
@@ -247,7 +241,7 @@ class TenantSchedules:
             )
             return _view(tx, row)
 
-        return self._commit(tenant, write)
+        return self._ledger.transact_sync(write)
 
     @operation(Role.VIEWER, "view schedules", BY_TENANT, get(_PATH, "get_tenant_schedule"), selectors=("tenant",))
     def get(self, name: str, *, tenant: str = DEFAULT_TENANT, actor: str = "library") -> TenantScheduleView:
@@ -333,7 +327,11 @@ class TenantSchedules:
         return self._ledger.read_sync(query)
 
     @operation(
-        Role.OPERATOR, "manage schedules", BY_TENANT, post(f"{_PATH}/run", "run_tenant_schedule", idempotent_with="at")
+        Role.OPERATOR,
+        "manage schedules",
+        BY_TENANT,
+        post(f"{_PATH}/run", "run_tenant_schedule", idempotent_with="at"),
+        needs_tenant=True,
     )
     def run(
         self,
@@ -360,7 +358,6 @@ class TenantSchedules:
         """
         if self._prepare is None:
             raise InvalidInput("this object cannot enqueue runs", hint="use app.tenant_schedules")
-        self._check_change("run a schedule", tenant)
         row, now = self._ledger.read_sync(
             lambda tx: (_resolve(tx, actor, tenant, name), ledger_now(tx, self._ledger.estimate()))
         )
@@ -393,7 +390,9 @@ class TenantSchedules:
         with self._prepare([ScheduledRun(with_tenant_keys(schedule), due_at, due_at)]) as insert:
             return self._ledger.transact_sync(write, "enqueue")
 
-    @operation(Role.OPERATOR, "manage schedules", BY_TENANT, post(f"{_PATH}/pause", "pause_tenant_schedule"))
+    @operation(
+        Role.OPERATOR, "manage schedules", BY_TENANT, post(f"{_PATH}/pause", "pause_tenant_schedule"), needs_tenant=True
+    )
     def pause(
         self, name: str, *, tenant: str = DEFAULT_TENANT, reason: str, actor: str = "library"
     ) -> TenantScheduleView:
@@ -419,9 +418,15 @@ class TenantSchedules:
             append_audit(tx, now, actor, "schedule.paused", _target(row), reason, tenant=row.tenant)
             return _view(tx, row)
 
-        return self._commit(tenant, write)
+        return self._ledger.transact_sync(write)
 
-    @operation(Role.OPERATOR, "manage schedules", BY_TENANT, post(f"{_PATH}/resume", "resume_tenant_schedule"))
+    @operation(
+        Role.OPERATOR,
+        "manage schedules",
+        BY_TENANT,
+        post(f"{_PATH}/resume", "resume_tenant_schedule"),
+        needs_tenant=True,
+    )
     def resume(
         self, name: str, *, tenant: str = DEFAULT_TENANT, reason: str | None = None, actor: str = "library"
     ) -> TenantScheduleView:
@@ -447,9 +452,15 @@ class TenantSchedules:
             append_audit(tx, now, actor, "schedule.resumed", _target(row), reason, tenant=row.tenant)
             return _view(tx, row)
 
-        return self._commit(tenant, write)
+        return self._ledger.transact_sync(write)
 
-    @operation(Role.OPERATOR, "manage schedules", BY_TENANT, post(f"{_PATH}/delete", "delete_tenant_schedule"))
+    @operation(
+        Role.OPERATOR,
+        "manage schedules",
+        BY_TENANT,
+        post(f"{_PATH}/delete", "delete_tenant_schedule"),
+        needs_tenant=True,
+    )
     def delete(
         self, name: str, *, tenant: str = DEFAULT_TENANT, reason: str | None = None, actor: str = "library"
     ) -> TenantScheduleView:
@@ -470,7 +481,7 @@ class TenantSchedules:
             )
             return _view(tx, row)
 
-        return self._commit(tenant, write)
+        return self._ledger.transact_sync(write)
 
 
 def _owner(actor: str, tenant: str) -> str:

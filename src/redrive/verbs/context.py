@@ -3,15 +3,17 @@
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
 from redrive.domain.actor import Actor, Role
 from redrive.domain.values import tenant_name
 from redrive.errors import InvalidInput
+from redrive.process.argument_types import ReportsWrongTypes
 
 if TYPE_CHECKING:  # defining a field would trigger a lazy import
     from redrive.auth.tokens import Tokens
     from redrive.cleanup.sweeps import Sweeps
+    from redrive.domain.recovery_rules import RecoveryRules
     from redrive.insight.failures.service import Failures
     from redrive.ledger.base import Ledger
     from redrive.operations.batches import Batches
@@ -21,7 +23,6 @@ if TYPE_CHECKING:  # defining a field would trigger a lazy import
     from redrive.recovery.bulk import Bulk
     from redrive.recovery.dead_letters import DeadLetters
     from redrive.recovery.plans import Plans
-    from redrive.recovery.recoveries import Recoveries
     from redrive.recovery.releases import Releases
     from redrive.webhooks.destinations import Destinations
 
@@ -41,10 +42,18 @@ class ManagementApis(Protocol):
     limits: Limits
     operations: Operations
     plans: Plans
-    recoveries: Recoveries
+    recovery: RecoveryRules
     releases: Releases
     sweeps: Sweeps
     tokens: Tokens
+
+
+class OperationHost(ReportsWrongTypes):
+    """Base of the mixins that each add an operation to the application."""
+
+    @property
+    def _apis(self) -> ManagementApis:
+        return cast("ManagementApis", self)
 
 
 @dataclass(frozen=True)

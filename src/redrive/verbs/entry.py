@@ -1,101 +1,39 @@
 """The verbs as methods, which the application and the API client share."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from datetime import datetime, timedelta
-from typing import Any, Final, Literal, Protocol, Unpack, overload, runtime_checkable
+from typing import Any, Literal, Unpack, overload
 
+from redrive.domain.filters import DeliveryFilterOptions, NamedTask
 from redrive.domain.gates import Rate
-from redrive.domain.selectors import refuse_missing
+from redrive.domain.selectors import OMITTED, refuse_missing
 from redrive.domain.units import SECOND
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
 from redrive.process.argument_types import ReportsWrongTypes
 from redrive.verbs.context import VerbContext, create_context
-from redrive.verbs.filters import CancelFilterOptions, FilterOptions
 lazy from redrive.ledger.records import DeliveryView, PauseView
 lazy from redrive.ledger.tables.redrives import RedriveView
-lazy from redrive.recovery.recovery_report import RecoveryReport
 lazy from redrive.verbs import cancellation, pauses, selection, subjects
 lazy from redrive.verbs.cancellation import CancelReport
 lazy from redrive.verbs.pauses import ResumeReport
-
-_OMITTED: Final[Any] = ...
-"""The default of a selector. None is refused, because a missing value would widen the call."""
-
-
-@runtime_checkable
-class NamedTask(Protocol):
-    """The object that ``@app.task`` returns."""
-
-    name: str
-    function: Callable[..., Any]
 
 
 class VerbsMixin(ReportsWrongTypes):
     """Adds the CLI's verbs to a class that has the management APIs."""
 
-    def recover(
-        self,
-        ids: str | Iterable[str] = _OMITTED,
-        /,
-        *,
-        reason: str,
-        handler: str | NamedTask = _OMITTED,
-        destination: str = _OMITTED,
-        tenant: str | int = _OMITTED,
-        include_retryable: bool = False,
-        allow_in_doubt: bool = False,
-        generations: int | None = None,
-        rate: Rate | str | None = None,
-        resume: bool = False,
-        actor: str = "library",
-        **filters: Unpack[FilterOptions],
-    ) -> RecoveryReport:
-        """Retry failed deliveries early and replay dead letters after a fix, as ``redrive recover`` does.
-
-        Pass IDs or at least one filter. Workers do the work after the call returns. For a preview, use ``recoveries``.
-
-        Args:
-            ids: One failure group (``flr_...``), which implies ``include_retryable``, or delivery IDs.
-            reason: Description of the fix, for the audit log.
-            handler: Only the deliveries of this task, or of the handler or task with this name.
-            destination: Only the deliveries of the destination with this name or ID.
-            tenant: Only the deliveries of this tenant. Another tenant's ID is not found.
-            include_retryable: Include dead jobs that raised an exception that their own policy retries. They are
-                excluded by default, because they may have taken effect.
-            allow_in_doubt: Include every dead letter that may have taken effect. Check with the receiver first.
-            generations: Maximum total replays per delivery. Exceeding the default of 3 requires the admin role.
-            rate: Rate of the retries, and of the replay. Defaults to ``10/s``.
-            resume: Also resume the handler, tenant and destination that the filters name, and enable the destination.
-            actor: User to authorize and record in the audit log.
-            **filters: Other filters, such as ``error="KeyError"`` or ``since="2h"``.
-
-        Raises:
-            InvalidInput: There are both IDs and filters, or neither, or a filter is None.
-            Conflict: Required evidence of a fix is missing.
-            Forbidden: The replay exceeds the limits of the actor's role, or the caller is a job handler.
-        """
-        keywords = _selectors(**filters, handler=handler, destination=destination, tenant=tenant)
-        context, listed_ids = self._select(ids, keywords, actor)
-        options = selection.check_filters("recover", keywords)
-        options.update(
-            resume=resume, include_retryable=include_retryable, doubts_settled=allow_in_doubt, generations=generations
-        )
-        selected = selection.select_recovery(context, listed_ids, options)
-        return context.backend.recoveries.start(selected, reason=reason, rate=rate, resume=resume, actor=context.actor)
-
     def resend(
         self,
-        ids: str | Iterable[str] = _OMITTED,
+        ids: str | Iterable[str] = OMITTED,
         /,
         *,
         reason: str,
-        destination: str = _OMITTED,
-        tenant: str | int = _OMITTED,
-        event_type: str = _OMITTED,
-        event_id: str = _OMITTED,
-        since: datetime | timedelta | str = _OMITTED,
-        until: datetime | timedelta | str = _OMITTED,
+        destination: str = OMITTED,
+        tenant: str | int = OMITTED,
+        event_type: str = OMITTED,
+        event_id: str = OMITTED,
+        since: datetime | timedelta | str = OMITTED,
+        until: datetime | timedelta | str = OMITTED,
         backfill: bool = False,
         include_received: bool = False,
         allow_in_doubt: bool = False,
@@ -157,7 +95,7 @@ class VerbsMixin(ReportsWrongTypes):
         *,
         reason: str,
         allow_in_doubt: bool = False,
-        tenant: str | int = _OMITTED,
+        tenant: str | int = OMITTED,
         actor: str = "library",
     ) -> DeliveryView:
         """Close a dead letter and resubmit it with a corrected payload, as ``redrive correct`` does.
@@ -191,10 +129,10 @@ class VerbsMixin(ReportsWrongTypes):
         /,
         *,
         reason: str,
-        handler: str | NamedTask = _OMITTED,
-        destination: str = _OMITTED,
-        tenant: str | int = _OMITTED,
-        credential: str = _OMITTED,
+        handler: str | NamedTask = OMITTED,
+        destination: str = OMITTED,
+        tenant: str | int = OMITTED,
+        credential: str = OMITTED,
         everything: bool = False,
         as_is: bool = False,
         duration: float | timedelta | str | None = None,
@@ -209,20 +147,20 @@ class VerbsMixin(ReportsWrongTypes):
         /,
         *,
         reason: str,
-        tenant: str | int = _OMITTED,
+        tenant: str | int = OMITTED,
         wait: float | timedelta | str | None = None,
         actor: str = "library",
     ) -> DeliveryView | RedriveView: ...
     def pause(
         self,
-        subject: str = _OMITTED,
+        subject: str = OMITTED,
         /,
         *,
         reason: str,
-        handler: str | NamedTask = _OMITTED,
-        destination: str = _OMITTED,
-        tenant: str | int = _OMITTED,
-        credential: str = _OMITTED,
+        handler: str | NamedTask = OMITTED,
+        destination: str = OMITTED,
+        tenant: str | int = OMITTED,
+        credential: str = OMITTED,
         everything: bool = False,
         as_is: bool = False,
         duration: float | timedelta | str | None = None,
@@ -264,7 +202,7 @@ class VerbsMixin(ReportsWrongTypes):
         scope = {**names, "everything": everything, "as_is": as_is}
         context, _ = self._select(subject, names, actor)
         backend, actor = context.backend, context.actor
-        if subject is _OMITTED:
+        if subject is OMITTED:
             context.refuse_options("a scope", {"wait": wait})
             return pauses.pause_scope(
                 context, scope, reason, duration=duration, stop_age=age == "stop", replace=replace
@@ -280,14 +218,14 @@ class VerbsMixin(ReportsWrongTypes):
 
     def resume(
         self,
-        subject: str = _OMITTED,
+        subject: str = OMITTED,
         /,
         *,
         reason: str,
-        handler: str | NamedTask = _OMITTED,
-        destination: str = _OMITTED,
-        tenant: str | int = _OMITTED,
-        credential: str = _OMITTED,
+        handler: str | NamedTask = OMITTED,
+        destination: str = OMITTED,
+        tenant: str | int = OMITTED,
+        credential: str = OMITTED,
         everything: bool = False,
         as_is: bool = False,
         force: bool = False,
@@ -317,7 +255,7 @@ class VerbsMixin(ReportsWrongTypes):
         names = _selectors(handler=handler, destination=destination, tenant=tenant, credential=credential)
         scope = {**names, "everything": everything, "as_is": as_is}
         context, _ = self._select(subject, names, actor)
-        if subject is _OMITTED:
+        if subject is OMITTED:
             return pauses.resume_scope(context, scope, reason, force=force)
         if pauses.is_delivery(context, subject, scope):
             can_start = context.backend.operations.pausing.release(subject, reason=reason, actor=context.actor)
@@ -327,17 +265,14 @@ class VerbsMixin(ReportsWrongTypes):
 
     def cancel(
         self,
-        ids: str | Iterable[str] = _OMITTED,
+        ids: str | Iterable[str] = OMITTED,
         /,
         *,
         reason: str,
-        handler: str | NamedTask = _OMITTED,
-        destination: str = _OMITTED,
-        tenant: str | int = _OMITTED,
         dead: bool = False,
         resolved: Literal["applied"] | None = None,
         actor: str = "library",
-        **filters: Unpack[CancelFilterOptions],
+        **filters: Unpack[DeliveryFilterOptions],
     ) -> CancelReport:
         """Cancel deliveries, dead letters or a replay permanently, as ``redrive cancel`` does, without confirmation.
 
@@ -348,9 +283,6 @@ class VerbsMixin(ReportsWrongTypes):
         Args:
             ids: One replay ID (``rdr_...``), or delivery IDs.
             reason: Explanation for the audit log.
-            handler: Only the deliveries of this task, or of the handler or task with this name.
-            destination: Only the deliveries of the destination with this name or ID.
-            tenant: Only the deliveries of this tenant. Another tenant's ID is not found.
             dead: Select only dead letters.
             resolved: ``applied`` records that the receiver confirmed that the dead letters took effect.
             actor: User to authorize and record in the audit log.
@@ -360,13 +292,13 @@ class VerbsMixin(ReportsWrongTypes):
             InvalidInput: There are both IDs and filters, or neither, or a filter is None.
             Conflict: The single delivery has succeeded or been cancelled, or closing the dead letters needs approval.
         """
-        keywords = _selectors(**filters, handler=handler, destination=destination, tenant=tenant)
+        keywords = _selectors(**filters)
         context, listed_ids = self._select(ids, keywords, actor)
         options = selection.check_filters("cancel", keywords, selection.STATE_FILTERS)
         options.update(dead=dead, resolved=resolved)
         return cancellation.cancel(context, listed_ids, options, reason, is_single=isinstance(ids, str))
 
-    def show(self, subject: str, /, *, tenant: str | int = _OMITTED, actor: str = "library") -> Any:
+    def show(self, subject: str, /, *, tenant: str | int = OMITTED, actor: str = "library") -> Any:
         """Return the delivery, batch, replay, destination, failure group, sweep or token that an ID refers to.
 
         An event's ID returns its history. The ID of an attempt or a generation returns its delivery, if that is among
@@ -389,9 +321,9 @@ class VerbsMixin(ReportsWrongTypes):
         self, ids: str | Iterable[str], selectors: dict[str, Any], actor: str
     ) -> tuple[VerbContext, tuple[str, ...]]:
         """Return a call's context and IDs. Beside IDs, the tenant moves from ``selectors`` to the context."""
-        if ids is _OMITTED:
+        if ids is OMITTED:
             return create_context(self, actor), ()
-        return create_context(self, actor, selectors.pop("tenant")), selection.check_ids(ids)
+        return create_context(self, actor, selectors.pop("tenant", None)), selection.check_ids(ids)
 
 
 def _selectors(**arguments: Any) -> dict[str, Any]:
@@ -401,5 +333,5 @@ def _selectors(**arguments: Any) -> dict[str, Any]:
     for name, value in arguments.items():
         if value in ([], (), set()):
             raise InvalidInput(f"{name} must not be empty", param=name, hint="omit the argument to select any")
-        selectors[name] = None if value is _OMITTED else value.name if isinstance(value, NamedTask) else value
+        selectors[name] = None if value is OMITTED else value.name if isinstance(value, NamedTask) else value
     return selectors

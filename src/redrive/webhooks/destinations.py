@@ -368,9 +368,7 @@ class Destinations:
         waiting, running = removal.cancel_pending(self._ledger, destination_id, actor, reason)
         return replace(self.preview_removal(destination_id), waiting=waiting, running=running)
 
-    @operation(
-        Role.ADMIN, "release event types", endpoint=declaration.post("/event-types/release", "release_event_type")
-    )
+    @operation(Role.ADMIN, "release event types", route=declaration.post("/event-types/release", "release_event_type"))
     def release_type(self, event_type: str, *, reason: str, actor: str = "library") -> ReleasedEventType:
         """Let tenants' destinations and endpoints get an event type that has been used only for jobs.
 

@@ -8,7 +8,6 @@ from tests.docs.combinations.scenario import SUBJECT, TENANT
 
 from redrive import JobSpec
 from redrive.domain.gates import Gate, GateKind
-from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.recovery.preview import Selection
 from redrive.recovery.resend import Resend
@@ -81,7 +80,7 @@ def replay(scenario):
 
 
 def recover(scenario):
-    scenario.app.recoveries.start(Selection(DeadLetterFilter(tenant=TENANT)), reason=REASON)
+    scenario.app.recover(tenant=TENANT, reason=REASON)
 
 
 def recover_endpoint(scenario):

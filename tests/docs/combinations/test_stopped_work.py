@@ -146,7 +146,7 @@ class Work:
         app, scenario, ids = self.app, self.scenario, tuple({self.first_id: None, self.id: None})
         calls = [
             lambda: app.releases.resume(self.replay_id or "", **CONSENT),
-            lambda: app.recoveries.start(self.everything, resume=True, **CONSENT),
+            lambda: app.recover(tenant=self.tenant, allow_in_doubt=True, resume=True, **CONSENT),
             lambda: app.plans.create(self.everything, start=True, **CONSENT),
             lambda: app.bulk.retry(ids, reason=REASON),
         ]
@@ -163,7 +163,7 @@ class Work:
             ]
         if by_id:
             calls += [
-                lambda: app.recoveries.start(Selection(deliveries=ids, doubts_settled=True), **CONSENT),
+                lambda: app.recover(ids, allow_in_doubt=True, **CONSENT),
                 lambda: app.resume(self.id, reason=REASON),
                 self.correct,
             ]
@@ -266,7 +266,7 @@ def test_stopped_work_runs_only_if_a_person_says_so(scenario, kind, state, stop,
         preview = work.app.plans.preview(work.everything)
         assert (preview.selected, preview.left_out) == (0, {"was_held": 1})
         (dead_letter,) = work.app.dead_letters.list()
-        work.app.recoveries.start(Selection(deliveries=(dead_letter.delivery,), doubts_settled=True), **CONSENT)
+        work.app.recover((dead_letter.delivery,), allow_in_doubt=True, **CONSENT)
         scenario.work(BACKOFF_S)
         assert scenario.names == [SUBJECT]
     assert not work.app.operations.verify().problems

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Annotated, Any, Final
 
+from redrive.api import responses
 from redrive.api.authorization import Caller, RedriveId, Whose
 from redrive.api.errors import PreconditionFailed
 from redrive.api.requests import FieldFormat, field_doc, read_text
@@ -52,13 +53,8 @@ class PageParams:
 
 
 def paginate[T](found: Iterable[T], given: PageParams, order: Callable[[T], str]) -> PageResponse[T]:
-    """Paginate a small collection in memory.
-
-    ``order`` returns a unique sort key. The last item's key is the cursor, which stays valid if that item is deleted.
-    """
-    remaining = sorted((item for item in found if given.after is None or order(item) > given.after), key=order)
-    has_more = len(remaining) > given.limit
-    return PageResponse(remaining[: given.limit], order(remaining[given.limit - 1]) if has_more else None)
+    """Paginate a small collection in memory."""
+    return responses.paginate(found, given.after, given.limit, order)
 
 
 def check_match(caller: Caller, etag: str | None, what: str) -> None:

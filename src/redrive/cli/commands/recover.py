@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from typing import Annotated, Any, Final
 
@@ -11,8 +10,6 @@ import typer
 from redrive.cli.bulk import read_ids, show_event_types
 from redrive.cli.command import Yes, check_reason, command
 from redrive.cli.commands.redrive_output import (
-    PACING,
-    SELECTION,
     Mended,
     format_replay,
     is_interactive,
@@ -22,17 +19,17 @@ from redrive.cli.commands.redrive_output import (
 )
 from redrive.cli.dry_run import PLACEHOLDER_REASON, check_change
 from redrive.cli.filters import SCOPE_HINT
+from redrive.cli.operation_options import operation_options
 from redrive.cli.output import format_time, plural, verbatim
 from redrive.cli.session import CliSession
-from redrive.cli.subjects import verb_context
 from redrive.domain.gates import Rate
 from redrive.domain.recovery import ExclusionReason
 from redrive.domain.release import ReplayState
+from redrive.domain.selectors import OMITTED
 from redrive.errors import RedriveError
 from redrive.ledger.tables.redrives import RedriveView
-from redrive.verbs.selection import select_recovery
+from redrive.verbs.recover import RecoveryOptions
 lazy from redrive.recovery.plans import Pacing
-lazy from redrive.recovery.preview import Selection
 lazy from redrive.recovery.recovery_report import RecoveryPreview, RecoveryReport
 
 Subjects = Annotated[
@@ -42,15 +39,6 @@ Subjects = Annotated[
         metavar="[ID]...",
     ),
 ]
-RecoveryRate = Annotated[
-    str | None, typer.Option("--rate", help="Rate of the retries, and of the replay (default: 10/s)", metavar="RATE")
-]
-Resume = Annotated[
-    bool,
-    typer.Option(
-        "--resume", help="First resume the handler, tenant or destination in the filters, and enable the destination"
-    ),
-]
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Show the preview without changing anything")]
 _ALL_LEFT_OUT: Final = "nothing can be recovered until the reasons above are resolved"
 _NO_MATCH: Final = "nothing to recover; to see each current failure and its exact filters, run: redrive failures"
@@ -58,16 +46,14 @@ _NO_MATCH: Final = "nothing to recover; to see each current failure and its exac
 
 def register(app: typer.Typer) -> None:
     """Add this module's command to the top-level ``redrive`` command group."""
-    replay_options = {name: PACING[name] for name in ("include_retryable", "doubts_settled", "generations")}
-    command(app, "recover", settings=("actor",), options={**SELECTION, **replay_options})(recover)
+    options = operation_options(RecoveryOptions, without=("attended",))
+    command(app, "recover", settings=("actor",), options=options)(recover)
 
 
 def recover(
     session: CliSession,
     options: dict[str, Any],
     reason: Mended = None,
-    rate: RecoveryRate = None,
-    resume: Resume = False,
     dry_run: DryRun = False,
     yes: Yes = False,
     deliveries: Subjects = None,
@@ -86,33 +72,32 @@ def recover(
 
     Example: redrive recover --handler mail --error KeyError --include-retryable --reason 'fixed in 1.4.2'
     """
-    selection = select_recovery(verb_context(session), read_ids(deliveries), {**options, "resume": resume})
-    recoveries, output = session.backend().recoveries, session.out
-    arguments: dict[str, Any] = {"rate": rate, "resume": resume, "attended": is_interactive(), "actor": session.actor}
+    ids, output = read_ids(deliveries) or OMITTED, session.out
+    options = {**options, "attended": is_interactive(), "actor": session.actor}
     if reason is not None:
         check_reason(reason)
-    preview = recoveries.preview(selection, **arguments)
+    load_preview = partial(session.backend().preview_recovery, ids)
+    preview = load_preview(**options)
     if output.can_ask and not (yes or dry_run):
-        selection, preview = _offer_in_doubt(session, selection, preview, partial(recoveries.preview, **arguments))
+        options, preview = _offer_in_doubt(session, options, preview, load_preview)
     if output.is_table:
         is_starting = reason is not None and not dry_run and preview.has_effect and preview.refusal is None
-        _print_preview(session, preview, selection.filter.handler, is_starting=is_starting)
+        _print_preview(session, preview, options.get("handler"), is_starting=is_starting)
     if dry_run and preview.refusal is not None:
-        backend = session.backend()
-        check_change(lambda: backend.recoveries.start(selection, reason=PLACEHOLDER_REASON, seen=preview, **arguments))
+        check_change(lambda: session.backend().recover(ids, reason=PLACEHOLDER_REASON, seen=preview, **options))
     if reason is None or dry_run or not preview.has_effect:
         if not output.is_table:
             output.document({**preview.as_dict(), "preview": True})
         elif not preview.has_effect:
             output.note(_ALL_LEFT_OUT if preview.left_out else _NO_MATCH)
-            if not preview.left_out and options["scope"] is not None:
+            if not preview.left_out and "scope" in options:
                 output.note(SCOPE_HINT)
         elif preview.refusal is None:
             output.note("preview only; " + ("nothing was changed" if dry_run else "pass --reason to recover"))
         return 5 if (reason is not None or dry_run) and not preview.has_effect and preview.left_out else 0
     if preview.refusal is None:  # otherwise the call below raises the refusal
         output.confirm(_question(preview), yes=yes)
-    result = recoveries.start(selection, reason=reason, seen=preview, **arguments)
+    result = session.backend().recover(ids, reason=reason, seen=preview, **options)
     if output.is_table:
         _print_result(session, preview, result)
     else:
@@ -123,22 +108,22 @@ def recover(
 
 
 def _offer_in_doubt(
-    session: CliSession, selection: Selection, preview: RecoveryPreview, refresh: Callable[[Selection], RecoveryPreview]
-) -> tuple[Selection, RecoveryPreview]:
+    session: CliSession, options: dict[str, Any], preview: RecoveryPreview, load_preview: Callable[..., RecoveryPreview]
+) -> tuple[dict[str, Any], RecoveryPreview]:
     """Ask whether to include the dead letters that may have taken effect, starting with the safer ones."""
     if count := preview.replay.retryable_left_out:
         if not session.out.ask(f"include {plural(count, 'job')} that may have partly run before raising an exception?"):
-            return selection, preview
-        selection = replace(selection, include_retryable=True)
-        preview = refresh(selection)
+            return options, preview
+        options = {**options, "include_retryable": True}
+        preview = load_preview(**options)
     count = preview.replay.left_out.get(ExclusionReason.IN_DOUBT, 0)
     if count and session.out.ask(
         f"{plural(count, 'delivery')} may have run partly or fully, and a replay can repeat side effects such as a "
         "payment; have you checked that a second run is safe?"
     ):
-        selection = replace(selection, doubts_settled=True)
-        preview = refresh(selection)
-    return selection, preview
+        options = {**options, "allow_in_doubt": True}
+        preview = load_preview(**options)
+    return options, preview
 
 
 def _question(preview: RecoveryPreview) -> str:

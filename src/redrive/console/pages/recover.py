@@ -17,14 +17,15 @@ from redrive.console.request_context import UserContext
 from redrive.domain.actor import Role, require_permission
 from redrive.domain.quantities import per_second_by_default
 from redrive.domain.recovery import ExclusionReason
-from redrive.domain.selectors import without_none
+from redrive.domain.selectors import OMITTED, without_none
 from redrive.domain.values import check_reason
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, RedriveError
 from redrive.insight.bounded_queries import BoundedQueries
 from redrive.ledger.records import ABSENT
 from redrive.recovery.bulk_selection import has_more_unfinished, to_waiting_filter
 from redrive.recovery.preview import Selection
-from redrive.recovery.recovery_report import RecoveryPreview, RecoveryReport
+from redrive.recovery.recovery_report import RecoveryPreview, RecoveryReport, SeenRecovery
+from redrive.verbs.filtering import to_filter_options
 
 _MAX_INLINE: Final = 300
 """Maximum number of waiting deliveries, and of dead letters, inspected during a request."""
@@ -56,6 +57,18 @@ def _selection(visit: UserContext) -> Selection:
     include_retryable = visit.param("include") != "safe"
     ids = without_none(deliveries=filters.delivery_ids(visit))
     return Selection(filters.dead_filter(visit), **ids, include_retryable=include_retryable)
+
+
+def _options(visit: UserContext, selection: Selection) -> dict[str, Any]:
+    """Return the options that the preview and the recovery share. A person confirms each recovery."""
+    is_by_filter = not selection.deliveries
+    return {
+        **to_filter_options(selection.filter),
+        "include_retryable": selection.include_retryable,
+        "resume": is_by_filter and _resumes(visit),
+        "attended": True,
+        "actor": visit.actor,
+    }
 
 
 def _resumes(visit: UserContext) -> bool:
@@ -90,16 +103,19 @@ def _user_key(visit: UserContext) -> Hashable:
 
 
 def _load_choices(visit: UserContext, selection: Selection, selected_at: int | None) -> RecoveryChoices:
-    def load(selection: Selection, selected_at: int | None) -> RecoveryPreview:
-        preview = visit.app.recoveries.preview(
-            selection, resume=_resumes(visit), attended=True, selected_at=selected_at, actor=visit.actor
+    def load(selected_at: int | None, *, allow_in_doubt: bool) -> RecoveryPreview:
+        preview = visit.app.preview_recovery(
+            selection.deliveries or OMITTED,
+            selected_at=selected_at,
+            allow_in_doubt=allow_in_doubt,
+            **_options(visit, selection),
         )
         return replace(preview, replay=counts_only(preview.replay))
 
-    default = load(selection, selected_at)
+    default = load(selected_at, allow_in_doubt=False)
     if ExclusionReason.IN_DOUBT not in default.replay.left_out:
         return RecoveryChoices(default, None)
-    with_unknown = load(replace(selection, doubts_settled=True), default.selected_at)
+    with_unknown = load(default.selected_at, allow_in_doubt=True)
     if default.replay.admin_command is None:  # a dead letter that is held for review may also have no replays left
         default = replace(default, replay=replace(default.replay, admin_command=with_unknown.replay.admin_command))
     return RecoveryChoices(default, with_unknown if with_unknown.replay.selected > default.replay.selected else None)
@@ -210,14 +226,13 @@ def confirm(visit: UserContext) -> Response:
 
     def start() -> RecoveryReport:
         try:
-            return visit.app.recoveries.start(
-                replace(selection, doubts_settled=bool(consent)),
+            return visit.app.recover(
+                selection.deliveries or OMITTED,
+                allow_in_doubt=bool(consent),
                 reason=reason,
                 rate=per_second_by_default(rate) or None,
-                resume=_resumes(visit),
-                attended=True,
-                seen=(selected_at, digest),
-                actor=visit.actor,
+                seen=SeenRecovery(selected_at, digest),
+                **_options(visit, selection),
             )
         except Forbidden as exc:
             if in_background:  # audit here, because the result page only displays the error

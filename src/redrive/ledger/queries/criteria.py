@@ -166,9 +166,14 @@ class Parameter:
         """Name of the CLI option."""
         return f"--{self.name.replace('_', '-')}"
 
-    def describe(self, of: type[DeliveryFilter | DeadLetterFilter]) -> str:
-        """Return the help text for a search of deliveries or of dead letters."""
-        text = self.help.format(time="dead-lettered" if of is DeadLetterFilter else "accepted")
+    def describe(self, of: type[DeliveryFilter | DeadLetterFilter] | None = None) -> str:
+        """Return the help text for a search of deliveries, of dead letters, or by default of both."""
+        events = {
+            DeliveryFilter: "accepted",
+            DeadLetterFilter: "dead-lettered",
+            None: "dead-lettered, or else accepted,",
+        }
+        text = self.help.format(time=events[of])
         return f"{text}: a timestamp, or an age such as 2h" if self.kind is datetime else text
 
     def encode(self, value: Any) -> Any:

@@ -22,7 +22,6 @@ from redrive.contrib.django.testing import DjangoSandbox
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.errors import ConfigError, PayloadInvalid, TooMuchWaiting
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
-from redrive.recovery.preview import Selection
 from redrive.worker import pool_routes
 
 QUEUE = Gate(GateKind.HANDLER, "django.default")
@@ -98,8 +97,7 @@ class QueueNames(SandboxCase):
         self.box.drain(may_die=True)
         app.operations.pausing.pause(QUEUE, reason="test")
         flaky.enqueue(0)
-        selection = Selection(DeadLetterFilter(handler=flaky.module_path), doubts_settled=True)
-        preview = app.recoveries.preview(selection, resume=True)
+        preview = app.preview_recovery(handler=flaky.module_path, allow_in_doubt=True, resume=True)
         assert preview.replay.resume_commands == (f"redrive resume --handler {QUEUE.name} --reason fixed",)
 
     def test_correction_must_match_the_parameters_of_its_task(self):

@@ -1,0 +1,85 @@
+"""A command's options, derived from the request of the operation that it calls."""
+
+import enum
+import re
+from collections.abc import Callable, Collection, Iterable, Mapping
+from datetime import datetime, timedelta
+from typing import Annotated, Any, Final, Literal, get_origin
+
+import typer
+
+from redrive.access.request import RequestField, request_fields, to_markdown
+from redrive.cli.command import IF_SET
+from redrive.cli.filter_help import FILTER_PANEL
+from redrive.cli.values import complete_destination, complete_handler
+from redrive.domain.filters import FILTER_NAMES
+from redrive.domain.gates import Rate
+
+_METAVARS: Final = {Rate: "RATE", datetime: "TIME", timedelta: "TIME", int: "N"}
+_COMPLETIONS: Final = {"destination": complete_destination, "handler": complete_handler}
+
+
+def operation_options(
+    *definitions: Callable[..., Any], without: Collection[str] = (), flags: Mapping[str, str] = frozendict()
+) -> dict[str, Any]:
+    """Return an option for each field of the operations or records, for the ``options`` argument of ``command``.
+
+    The command gets only the options that were set, and can pass them on as keyword arguments.
+
+    Args:
+        definitions: Methods of operations, or the records or ``TypedDict`` classes that they take.
+        without: The fields that the command sets itself, or takes in a form of its own.
+        flags: The flags that are not the field's name with hyphens, by field.
+    """
+    fields = {name: field for definition in definitions for name, field in request_fields(definition).items()}
+    flag_names = {name: flags.get(name, f"--{name.replace('_', '-')}") for name in fields}
+    has_filters = fields.keys() >= {"tenant", "since", "until"}
+    return {
+        name: _option(field, flag_names, is_filter=has_filters and name in FILTER_NAMES)
+        for name, field in fields.items()
+        if name not in without
+    }
+
+
+def _option(field: RequestField, flag_names: Mapping[str, str], *, is_filter: bool) -> Any:
+    flag, value_type = flag_names[field.name], _value_type(field)
+    if value_type is bool and is_filter:
+        flag = f"{flag}/--not-{flag.removeprefix('--')}"
+    option = typer.Option(
+        flag,
+        help=_help_text(field, flag_names),
+        metavar=None if value_type is bool or get_origin(value_type) is Literal else _metavar(field),
+        rich_help_panel=FILTER_PANEL if is_filter else None,
+        autocompletion=_COMPLETIONS.get(field.name),
+    )
+    return Annotated[value_type | None, option, IF_SET]
+
+
+def _value_type(field: RequestField) -> Any:
+    """Return the type that Typer parses. The operation parses durations, times and rates from their text."""
+    for member in field.types:
+        origin = get_origin(member)
+        if origin is Literal or isinstance(member, enum.EnumType):
+            return member
+        if isinstance(origin, type) and issubclass(origin, Iterable):
+            return list[str]
+    return field.types[0] if field.types in ((bool,), (int,), (float,)) else str
+
+
+def _metavar(field: RequestField) -> str:
+    if field.name in ("tenant", "lock", "sequence"):  # these also take an integer in Python
+        return "TEXT"
+    if any(isinstance(member, enum.EnumType) for member in field.types):
+        return field.name.upper()
+    return next((metavar for member, metavar in _METAVARS.items() if member in field.types), "TEXT")
+
+
+def _help_text(field: RequestField, flag_names: Mapping[str, str]) -> str:
+    """Return a field's description, with the flags of the fields that it names, and its default."""
+    text = re.sub(r"`([^`]*)`", lambda span: flag_names.get(span[1], span[1]), to_markdown(field.description))
+    text = text.removesuffix(".")
+    if get_origin(_value_type(field)) is list:
+        text += "; repeatable"
+    if type(field.default) in (int, float, str, Rate):
+        text += f" (default: {field.default})"
+    return text

@@ -1,0 +1,123 @@
+"""The REST request of an operation, derived from the arguments of its method."""
+
+import dataclasses
+import re
+from collections.abc import Callable, Iterator, Mapping
+from functools import cache, cached_property
+from typing import Annotated, Any, Final, NotRequired, TypedDict, get_origin
+
+from pydantic import Field, with_config
+
+from redrive.access.declaration import declaration_of
+from redrive.access.request import RequestField, request_fields, to_markdown, type_hints
+from redrive.domain.filters import FILTER_NAMES
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
+from redrive.wire.caller import Caller
+from redrive.wire.filters import FilterForm
+from redrive.wire.forms import (
+    ArgumentForm,
+    JsonField,
+    RecordForm,
+    ValueForm,
+    read_arguments,
+    record_type,
+    write_arguments,
+)
+from redrive.wire.parser import REQUEST_CONFIG, RequestParser
+from redrive.wire.paths import PLACEHOLDER_DESCRIPTIONS, PLACEHOLDER_TYPES
+
+DEFAULT_PAGE_SIZE: Final = 50
+_CUSTOM_FORMS: Final[Mapping[type, Callable[[RequestField], ArgumentForm]]] = {
+    DeadLetterFilter: FilterForm,
+    DeliveryFilter: FilterForm,
+}
+"""The types whose parameters are not simply their value or their fields."""
+
+
+def form_of(field: RequestField) -> ArgumentForm:
+    """Return the form in which an argument, or a field of one, is sent."""
+    for member in field.types:
+        if member in _CUSTOM_FORMS:
+            return _CUSTOM_FORMS[member](field)
+    record = record_type(field)
+    return ValueForm(field) if record is None else RecordForm(field, record, form_of)
+
+
+class RestRequest:
+    """The parameters of an operation's route. The API reads its arguments from them, and the client writes them."""
+
+    def __init__(self, method: Callable[..., Any]) -> None:
+        self._operation = declaration_of(method)
+        assert self._operation.route is not None
+        self.route = self._operation.route
+        self.result_type = type_hints(method)["return"]
+        self.placeholders: list[str] = re.findall(r"{(\w+)}", self.route.path)
+        """The names in the path, which stand for the method's first arguments."""
+        fields = [field for field in request_fields(method).values() if field.name not in self.route.omits]
+        self._forms: dict[str, ArgumentForm] = {
+            field.name: _path_form(name, field) for name, field in zip(self.placeholders, fields, strict=False)
+        }
+        for field in fields[len(self.placeholders) :]:
+            sent_name = self.route.names.get(field.name)
+            self._forms[field.name] = form_of(field) if sent_name is None else ValueForm(field, sent_name)
+
+    @property
+    def returns_all_pages(self) -> bool:
+        """Whether the method returns a whole list, which the route splits into pages and the client joins again."""
+        return self.route.page_key is not None or get_origin(self.result_type) is Iterator
+
+    @cached_property
+    def parser(self) -> RequestParser:
+        """The parser of the route's parameters. It returns a dictionary of those that were sent."""
+        fields = {name: field for form in self._forms.values() for name, field in form.fields.items()}
+        if self.returns_all_pages:
+            for paging_field in request_fields(PageOptions).values():
+                fields |= ValueForm(paging_field).fields
+        # A request that can list deliveries is an action or its preview, which a null filter must not widen.
+        selectors = {"tenant", *self._operation.selectors, *(FILTER_NAMES if "deliveries" in fields else ())}
+        annotations = {
+            name: _annotation(field, may_be_null=self.route.method != "GET" and name not in selectors)
+            for name, field in fields.items()
+        }
+        request_type = TypedDict(self.route.name, annotations)  # type: ignore[misc]
+        return RequestParser(with_config(REQUEST_CONFIG)(request_type))
+
+    def is_safe_to_repeat(self, arguments: Mapping[str, Any]) -> bool:
+        """Return whether the client may send the request again after losing its response."""
+        key_name = self.route.idempotent_with
+        return not self._operation.changes or (key_name is not None and arguments.get(key_name) is not None)
+
+    def read(self, sent: Mapping[str, Any], caller: Caller) -> dict[str, Any]:
+        """Return the method's arguments from the result of :attr:`parser`."""
+        return read_arguments(self._forms, sent, caller)
+
+    def write(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the JSON parameters that carry the method's arguments, including those of the path."""
+        return write_arguments(self._forms, arguments)
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class PageOptions:
+    """The parameters that a route adds if it splits its method's result into pages."""
+
+    after: str | None = None
+    limit: int = DEFAULT_PAGE_SIZE
+
+
+def _path_form(placeholder: str, field: RequestField) -> ValueForm:
+    description = PLACEHOLDER_DESCRIPTIONS.get(placeholder, field.description)
+    described_field = dataclasses.replace(field, description=description)
+    return ValueForm(described_field, placeholder, PLACEHOLDER_TYPES.get(placeholder))
+
+
+def _annotation(field: JsonField, *, may_be_null: bool) -> Any:
+    """Return the annotation with which pydantic validates and describes a parameter."""
+    value_type = field.annotation | None if field.accepts_null and may_be_null else field.annotation
+    default = None if field.default is None else {"default": field.default}
+    details = Field(description=to_markdown(field.description) or None, json_schema_extra=default)
+    annotation: Any = Annotated[value_type, details]
+    return annotation if field.is_required else NotRequired[annotation]
+
+
+rest_request: Final = cache(RestRequest)
+"""Return the request of a method that declares a route."""
