@@ -11,6 +11,7 @@ from redrive.bridge.settings import QueueSettings
 from redrive.errors import LedgerError
 from redrive.ledger.base import Ledger
 from redrive.ledger.tables.ledger_id import read_ledger_id
+from redrive.ledger.tables.location import check_location
 
 CLAIM_TIMEOUT_S: Final = 3.0
 """Seconds for which an unresponsive broker delays a worker's start."""
@@ -30,6 +31,7 @@ async def claim_queues(ledger: Ledger, queues: Iterable[QueueSettings]) -> None:
 async def _claim(ledger: Ledger, queue: QueueSettings) -> None:
     broker = open_reader(queue)
     try:
+        await ledger.read(lambda tx: check_location(tx, ledger.where))  # a copy must not claim with the original's ID
         if isinstance(broker, StreamBroker):
             broker.ledger_id = await ledger.read(read_ledger_id)
             await broker.claim()

@@ -37,7 +37,7 @@ from redrive.contrib.celery.letters import to_dead_letter
 from redrive.contrib.celery.reports import TaskFailure, TaskRoute, TaskSuccess
 from redrive.domain.identity import from_text
 from redrive.domain.message import decode
-from redrive.errors import LedgerFull
+from redrive.errors import LedgerCopied, LedgerFull
 from redrive.ledger import opening
 from redrive.ledger.statements import sql
 from redrive.recovery.preview import Selection
@@ -440,6 +440,15 @@ def test_replacement_ledger_takes_over_the_queue_as_the_hint_says(site: Site, re
     replacement.start().fail("x")
     assert replacement.imported_ids() == ["x"]
     until(lambda: replacement.depths() == (1, 0))
+
+
+@own_ledger
+def test_copy_that_was_not_adopted_imports_no_failure(site: Site) -> None:
+    site.start().fail("a")
+    opening.backup(site.app.url, "development", site.folder / "other.db")
+    with pytest.raises(LedgerCopied):
+        site.beside().import_all()
+    assert site.imported_ids() == ["a"]
 
 
 @own_ledger

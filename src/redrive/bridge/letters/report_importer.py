@@ -12,6 +12,7 @@ from redrive.bridge.settings import QueueSettings
 from redrive.errors import Conflict, LedgerBusy, LedgerFull, LedgerReadOnly, LedgerUnavailable, LedgerVersion
 from redrive.ledger.base import Ledger
 from redrive.ledger.tables.foreign_letters import CAPTURED
+from redrive.ledger.tables.location import check_location
 from redrive.ledger.tx import Tx
 
 
@@ -38,9 +39,13 @@ class ReportImporter(Importer):
         depth = await self.reader.depth()
         return (depth.ready or 0) + (depth.dead or 0)
 
+    def _load(self, tx: Tx) -> None:
+        check_location(tx, self._ledger.where)  # a copy has the original's ID, and would import its reports
+        self.reader.load(tx)
+
     async def register(self) -> None:
         """Record the queue's settings, which also shows that the ledger accepts writes."""
-        await self._ledger.read(self.reader.load)
+        await self._ledger.read(self._load)
         await self.reader.claim()  # first, because the ledger keeps reading a queue that it has recorded
         await self._store([])
 
@@ -86,7 +91,7 @@ class ReportImporter(Importer):
 
     def _split(self, tx: Tx, batch: Sequence[ReceivedMessage]) -> tuple[list[ReceivedMessage], list[ReceivedMessage]]:
         """Separate this ledger's reports from the others."""
-        self.reader.load(tx)
+        self._load(tx)
         own: list[ReceivedMessage] = []
         foreign: list[ReceivedMessage] = []
         for received in batch:
