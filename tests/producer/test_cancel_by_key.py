@@ -92,6 +92,15 @@ def test_cancels_a_job_also_if_it_was_merged(saas, cancel):
 
 
 @on_both_interfaces
+@pytest.mark.promise("key-spellings")
+def test_cancels_by_either_spelling_of_a_key(saas, cancel):
+    saas.app.enqueue("mail", key=(1, "2"), tenant="acme", policy=JOBS, allow_unknown=True, delay="1h")
+    saas.app.publish("jobs.remind", {}, event_id="3", tenant="acme", delay="1h")
+    assert cancel("acme", "03") == (0, 0, 0)
+    assert [cancel("acme", ["1", 2], "mail"), cancel("acme", 3)] == [(1, 0, 0)] * 2
+
+
+@on_both_interfaces
 @pytest.mark.full_except("postgres-sql")
 def test_running_delivery_is_not_retried(saas, cancel):
     has_arrived, may_respond = threading.Event(), threading.Event()

@@ -6,6 +6,7 @@ from typing import NamedTuple
 import psycopg
 import pytest
 from tests.support.endpoints_rig import add_internal, concurrently, saas_rig
+from tests.support.identity_reference import reference_id
 
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.units import HOUR, MINUTE
@@ -65,6 +66,16 @@ def test_key_matches_only_a_pending_job(shop):
     later = shop.publish("if_pending => 'keep'", payload=2)
     assert (later.decided, later.event_id != first.event_id) == ("created", True)
     assert shop.work()[2:] == [2]
+
+
+@pytest.mark.promise("key-spellings")
+def test_pending_key_has_one_job_for_both_spellings_also_under_a_legacy_id(shop):
+    first = shop.publish("if_pending => 'keep'", key=9)
+    assert shop.publish("if_pending => 'keep'", key="9") == first._replace(decided="duplicate")
+    shop.conn.execute("UPDATE redrive.ledger SET legacy_seq = 1")
+    shop.conn.execute("UPDATE redrive.pending_key SET key_id = %s", (reference_id("event", ("acme", ("9",))),))
+    for key in (9, "9"):
+        assert shop.publish("if_pending => 'keep'", key=key) == first._replace(decided="duplicate")
 
 
 def test_replacement_keeps_the_due_time_and_the_remaining_budget(shop):
