@@ -14,7 +14,7 @@ from tests.support.raw_sql import execute
 from redrive import Redrive
 from redrive.alerts.details import read_open_alerts
 from redrive.domain.identity import from_text
-from redrive.ledger.tables import message_tombstones, schedule_definitions
+from redrive.ledger.tables import message_tombstones, schedules
 
 pytestmark = [pytest.mark.full, pytest.mark.real_migrations, pytest.mark.promise("deploy-earlier-ledger")]
 RECORDING = stored.STORED / "1.0.0rc1"
@@ -45,8 +45,8 @@ def test_unfinished_work_of_1_0_0rc1_completes(
             skipped_s[0] += 300
             app.run(burst=True)
         check_jobs(app, shop["calls"])
-        declarations = app.ledger.read_sync(schedule_definitions.list_declarations)
-        assert len(declarations["close-books"]) == 1, "the unchanged schedule has another digest"
+        (state,) = app.ledger.read_sync(lambda tx: schedules.list_schedules(tx, clock(), "close-books"))
+        assert (state.application, state.definition) == ("default", "eb0b9796f6db58b2"), "the digest that rc1 stored"
 
         (dead_letter,) = app.operations.dead_letters().items  # the cancelled one stays closed
         app.cancel(dead_letter.delivery, reason="no such customer")

@@ -38,12 +38,14 @@ from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.stats import gauges, throttled
 from redrive.ledger.stats.status import status
 from redrive.ledger.tables import counters, destinations, schedules
+from redrive.ledger.tables.deployments import Deployment
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.operations.limits import Limits
 from redrive.operations.pausing import Pausing
 from redrive.recovery.plans import Pacing, Plans
 from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases
+from redrive.runtime.deployment import refresh_deployment
 from redrive.worker.counts import AttemptCounters
 from redrive.worker.tally import WorkerStatistics
 
@@ -349,8 +351,9 @@ def test_scheduler_last_tick_metric_stops_advancing_while_a_scheduled_run_is_ove
     assert scrape(harness)(name) == due / 1e6
     harness.pass_time(3 * DAY)
     assert scrape(harness)(name) == due / 1e6, "nobody works any more"
-    for worker in (harness.register("w2"), harness.register("w3")):
-        harness.change("UPDATE @worker SET stopped_at = seen_at WHERE worker = ?", worker)
+    harness.change("UPDATE @job_schedule SET application = 'shop'")
+    refresh_deployment(harness.ledger, Deployment("shop", frozenset(["job"]), schedules={}), harness.register("w2"))
+    harness.change("UPDATE @worker SET stopped_at = seen_at")
     assert scrape(harness)(name) == harness.now / 1e6, "its application has worked without it since"
 
 
