@@ -8,16 +8,21 @@ from contextlib import closing
 
 import pytest
 from tests.support import stored
+from tests.support.cli_rig import ok, run
 from tests.support.copies import copy_of
+from tests.support.engine_support import Receiver, loopback_policy
+from tests.support.source_rig import Source
 from tests.support.swept_support import POLICY, Swept
 from tests.support.table_scan import read_tables
 from tests.support.waiting import DEADLINE_S, until
 
-from redrive import Conflict, LedgerCopied, Redrive
+from redrive import Conflict, DestinationSettings, LedgerCopied, Redrive
+from redrive.alerts.checks import send_test_notice
 from redrive.ledger import opening
 from redrive.ledger.tables.ledger_id import read_ledger_id
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.transfer.copy import copy_ledger
+from redrive.runtime.dedicated_relay import relay
 
 pytestmark = pytest.mark.promise("copies-do-nothing")
 
@@ -113,11 +118,40 @@ def test_operator_cannot_send_or_delete_from_a_copy(tmp_path, request):
             lambda: copy.sweeps.erase("acme", reason="request"),
             lambda: copy.erase_tenant("acme", reason="request", missing_ok=True),
             lambda: copy.operations.purge(RetentionRules(delivered="1d"), actor="ann"),
+            lambda: asyncio.run(send_test_notice(copy.ledger, copy.job_handlers["charge"], None)),
             lambda: asyncio.run(copy.work(burst=True)),
         ):
             with pytest.raises(LedgerCopied):
                 action()
         assert (read_tables(swept.url), read_tables(copy_url)) == before
+
+
+@pytest.mark.slow
+def test_copy_leaves_the_broker_and_the_receivers_alone(file, redis_url, request, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    ok("init")
+    source = Source("sqs", request)
+    queues = source.create(**{"import": True})
+    source.publish([1])
+    source.publish([2], to=source.dead)
+    url = f"sqlite:///{shutil.copy(file, tmp_path / 'copy.db')}"
+    with (
+        Receiver() as receiver,
+        Shop(url, queues=queues, mechanism=redis_url, address_policy=loopback_policy(receiver.port)) as copy,
+    ):
+        copy.handler("ship")(lambda context, payload: None)
+        copy.destinations.add("orders", DestinationSettings(receiver.url("/")))
+        copy.publish("order.paid", {}, event_id=1)
+        for action in (
+            lambda: copy.run(burst=True),
+            lambda: asyncio.run(relay(copy, asyncio.Event())),
+            lambda: copy.destinations.test("orders"),
+        ):
+            with pytest.raises(LedgerCopied):
+                action()
+        assert run("dead", "import", "orders", "--ledger", url, "-o", "json").error["code"] == "ledger_copied"
+        assert not receiver.got
+    assert (source.remaining(), len(source.dead_bodies())) == (1, 1)
 
 
 @pytest.mark.slow

@@ -63,11 +63,14 @@ class TenantEraser:
             waiting_for=archives.waiting_for,
         )
 
+    def require_original(self) -> None:
+        """Raise ``LedgerCopied`` for a copy of the ledger, which may lack the latest legal holds."""
+        require_original(self._ledger)
+
     def start(self, tenant: str, *, actor: str, reason: str) -> TenantErasure:
         """Record an erasure, revoke the tenant's access and pause its work, unless an erasure is already running."""
         _check_erasable(tenant)
         check_reason(reason)
-        require_original(self._ledger)
 
         def write(tx: Tx, now: int) -> TenantErasure:
             prefer_index_scans(tx)
@@ -126,7 +129,7 @@ class TenantEraser:
     def _advance(
         self, tenant: str, timeout_s: float, progress: Callable[[TenantErasure], None] | None, takeover_us: int
     ) -> TenantErasure:
-        require_original(self._ledger)
+        self.require_original()
         deadline = time.monotonic() + timeout_s
         step = partial(_run_step, tenant=tenant, takeover_us=takeover_us)
         while True:

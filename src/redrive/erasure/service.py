@@ -63,6 +63,7 @@ class Erasures:
         """
         check_reason(reason)
         lookup.resolve_tenants(actor, tenant)
+        self._eraser.require_original()
         if not missing_ok:
             self.preview(tenant, actor=actor)
         if current_dry_run() is None:  # a worker that lacks the policies must not finish without their databases

@@ -6,7 +6,6 @@ import sys
 from collections.abc import Callable
 from functools import cache
 from typing import Final, NamedTuple
-
 lazy import ctypes
 
 # From Linux's statx(2). Its structure has the same layout on every architecture.
@@ -27,10 +26,8 @@ class FileIdentity(NamedTuple):
 def identify_file(path: str) -> FileIdentity:
     """Return the identity of the file at ``path``, without opening it. Raise ``OSError`` if it does not exist."""
     status = os.stat(path)  # noqa: PTH116
-    if sys.platform == "linux":
-        return FileIdentity(str(status.st_ino), _read_linux_birth(path))
-    birth = getattr(status, "st_birthtime", None)
-    return FileIdentity(str(status.st_ino), None if birth is None else f"{birth:.6f}")
+    birth = getattr(status, "st_birthtime", None)  # macOS and the BSDs
+    return FileIdentity(str(status.st_ino), _read_linux_birth(path) if birth is None else f"{birth:.6f}")
 
 
 def _read_linux_birth(path: str) -> str | None:
@@ -44,4 +41,4 @@ def _read_linux_birth(path: str) -> str | None:
 @cache
 def _find_statx() -> Callable[..., int] | None:
     """Return the C library's function, because the portable builds of Python have no ``os.statx``."""
-    return getattr(ctypes.CDLL(None), "statx", None)
+    return getattr(ctypes.CDLL(None), "statx", None) if sys.platform == "linux" else None

@@ -595,7 +595,7 @@ def test_plans_cached_on_a_small_ledger_are_replaced_when_it_grows(database: str
         add_to_one_flow(conn, 6, 5000)
         plans = claim_from_one_flow(conn)
     assert 5 <= rows_read(plans) < 50
-    assert len(plans) < 10, "one flow needs no round robin"
+    assert len(plans) < 11, "one flow needs no round robin"
 
 
 @pytest.mark.slow

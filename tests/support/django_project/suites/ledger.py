@@ -14,6 +14,7 @@ from shop.tasks.groups import create_group
 
 from redrive.contrib.django import app
 from redrive.contrib.django.testing import DjangoSandbox
+from redrive.ledger.tables.location import require_original
 
 
 class RolledBack(TestCase):
@@ -21,6 +22,9 @@ class RolledBack(TestCase):
         assert [create_group.using(key=1).enqueue("staff").created for _ in range(2)] == [True, False]
 
     test_again = test_idempotency_keys_do_not_leak_between_django_test_cases
+
+    def test_database_and_its_clones_are_not_copies(self):
+        require_original(app.ledger)
 
     def test_django_models_have_no_missing_migrations(self):
         call_command("makemigrations", "redrive", check=True, verbosity=0)
