@@ -11,7 +11,7 @@ from tests.cleanup.archive_support import (
     upkeep,
 )
 
-CHILD = {"tenant": False, "age": "at", "keep": "30d", "holds": False, "archive": "30d"}
+CHILD = {"tenant": False, "age": "at", "keep": "30d", "holds": False, "archive": "30d", "permanent_tenants": True}
 POLICIES = {
     "authors": {**CHILD, "table": "author"},
     "files": {**CHILD, "table": "file"},
