@@ -20,7 +20,11 @@ from redrive.ledger.sqlite.tx import RawTx
 
 pytestmark = [pytest.mark.real_migrations, pytest.mark.critical]
 
-FIRST = SchemaMigration(1, "ledger", migrate.migrations()[0].text + "ALTER TABLE clock RENAME TO ledger_time;\n")
+REQUIRED_CHANGES = """ALTER TABLE clock RENAME TO ledger_time;
+ALTER TABLE ledger ADD COLUMN id TEXT;
+ALTER TABLE ledger ADD COLUMN legacy_seq INTEGER;
+"""
+FIRST = SchemaMigration(1, "ledger", migrate.migrations()[0].text + REQUIRED_CHANGES)
 """The smallest schema that the current code can open."""
 ADDING = SchemaMigration(2, "adding", "-- A step that only adds.\nCREATE TABLE added (a INTEGER) STRICT;\n")
 BREAKING = SchemaMigration(2, "breaking", "-- breaking\nCREATE TABLE broken (a INTEGER) STRICT;\n")
@@ -279,7 +283,7 @@ def test_printed_migration_sql_produces_the_same_schema_as_migrate(
         with closing(sqlite3.connect(tmp_path / name / "ledger.db")) as conn:
             assert conn.execute("PRAGMA journal_mode").fetchone() == ("wal",)
             conn.execute("UPDATE schema_migration SET applied_at = 0")
-            conn.execute("UPDATE ledger SET created_at = 0")
+            conn.execute("UPDATE ledger SET created_at = 0, id = NULL")
             conn.execute("UPDATE ledger_time SET now = 0")
             conn.commit()
     assert dump(tmp_path / "one") == dump(tmp_path / "two")
