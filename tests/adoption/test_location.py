@@ -140,7 +140,7 @@ def test_copy_leaves_the_broker_and_the_receivers_alone(file, redis_url, request
         Shop(url, queues=queues, mechanism=redis_url, address_policy=loopback_policy(receiver.port)) as copy,
     ):
         copy.handler("ship")(lambda context, payload: None)
-        copy.destinations.add("orders", DestinationSettings(receiver.url("/")))
+        copy.destinations.add("orders", DestinationSettings(receiver.url("/"), allow_http=True))
         copy.publish("order.paid", {}, event_id=1)
         for action in (
             lambda: copy.run(burst=True),

@@ -15,7 +15,7 @@ _STATX: Final = struct.Struct("=I76xqI164x")
 """The mask of the fields that were filled in, and the seconds and nanoseconds of the birth time."""
 
 
-class FileIdentity(NamedTuple):
+class InodeIdentity(NamedTuple):
     """A file's inode number and creation time. It has no device number or path, which change in a new container."""
 
     inode: str
@@ -23,11 +23,11 @@ class FileIdentity(NamedTuple):
     """Distinguishes a file from a deleted one whose inode number it reuses. None if the file system has no record."""
 
 
-def identify_file(path: str) -> FileIdentity:
+def identify_file(path: str) -> InodeIdentity:
     """Return the identity of the file at ``path``, without opening it. Raise ``OSError`` if it does not exist."""
     status = os.stat(path)  # noqa: PTH116
     birth = getattr(status, "st_birthtime", None)  # macOS and the BSDs
-    return FileIdentity(str(status.st_ino), _read_linux_birth(path) if birth is None else f"{birth:.6f}")
+    return InodeIdentity(str(status.st_ino), _read_linux_birth(path) if birth is None else f"{birth:.6f}")
 
 
 def _read_linux_birth(path: str) -> str | None:

@@ -11,7 +11,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.migrate import SchemaMigration, check_running, copy_error
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
-from redrive.process.file_identity import FileIdentity, identify_file
+from redrive.process.file_identity import InodeIdentity, identify_file
 
 
 def adds_location(pending: Iterable[SchemaMigration]) -> bool:
@@ -54,6 +54,6 @@ def check_still_usable(ledger: Ledger) -> None:
     ledger.peek_sync(check)
 
 
-def _identify_sqlite_file(tx: Tx) -> FileIdentity:
+def _identify_sqlite_file(tx: Tx) -> InodeIdentity:
     _, _, path = tx.rows(sql("location_files"))[0]
     return identify_file(path)
