@@ -154,16 +154,18 @@ def test_upgrade_keeps_the_id_of_every_spelling(shop: Shop, url: str) -> None:
     assert shop.calls.count("march") == shop.calls.count("march payout") == 1
 
 
-def test_key_from_before_the_upgrade_is_a_duplicate_whatever_its_payload(shop: Shop) -> None:
-    app, complete = shop.app, Patch(name="unnamed", note=None)
-    spec = shop.update.using(key="patch").spec(complete)
+def test_key_from_before_the_upgrade_conflicts_only_if_the_call_has_no_unset_fields(shop: Shop) -> None:
+    app, partial, complete = shop.app, Patch(name="unnamed"), Patch(name="unnamed", note=None)
+    spec = shop.update.using(key="patch").spec(partial)
     first = shop.update.using(key="patch").enqueue(Patch(note=None))
     assert not first.created
     for (job,) in (app.enqueue_many([spec]), asyncio.run(app.enqueue_many_async([spec]))):
         assert (job.id, job.created) == (first.id, False)
-    assert shop.update.using(key="patch", sequence="edits").enqueue(complete) == first
+    assert shop.update.using(key="patch", sequence="edits").enqueue(partial) == first
     assert [member.delivery for member in app.batch([spec]).members()] == [first.id]
-    assert not shop.step.using(key=11, if_pending="keep").enqueue("another").created
+    for changed in (shop.step.using(key=7), shop.step.using(key=11, if_pending="keep")):
+        with pytest.raises(Conflict):
+            changed.enqueue("another")
 
     shop.update.using(key="new").enqueue(complete)
     with pytest.raises(Conflict):
@@ -171,12 +173,15 @@ def test_key_from_before_the_upgrade_is_a_duplicate_whatever_its_payload(shop: S
 
 
 def test_keep_after_an_upgrade_runs_beside_an_attempted_job_with_another_payload(url: str) -> None:
-    shop = Shop(url, has_outage=True)
-    with shop.app as app:
+    def update(patch: Patch) -> None:
+        raise ConnectionError
+
+    with Shop(url).app as app:
         app.init()
-        retried = shop.step.using(key=1, if_pending="keep").enqueue("pay")
+        fail = app.task(name="fail")(update)
+        retried = fail.using(key=1, if_pending="keep").enqueue(Patch(name="pay", note=None))
         app.run(burst=True)
         execute(url, f"UPDATE {'redrive.' * opening.is_postgres(url)}ledger SET legacy_seq = 1")
-        jobs = [shop.step.using(key=1, if_pending="keep").enqueue("another") for _ in range(2)]
+        jobs = [fail.using(key=1, if_pending="keep").enqueue(Patch(name="pay")) for _ in range(2)]
         assert [(job.created, job.replaced) for job in jobs] == [(True, None), (False, None)]
         assert retried.state == "waiting"

@@ -177,7 +177,7 @@ def _structured_type(annotation: Any) -> JsonType | None:
     if isinstance(origin, type) and issubclass(origin, Mapping):
         value = RequestField("value", arguments[1], None, "")
         value_type = json_type(value).annotation
-        return JsonType(dict[Text, value_type | None if value.accepts_none else value_type], dict)  # type: ignore[misc,valid-type]
+        return JsonType(dict[Text, value_type | None if value.accepts_none else value_type], dict)  # type: ignore[misc]
     if isinstance(origin, type) and issubclass(origin, Iterable):
         return list_type(json_type(RequestField("item", arguments[0], None, "")))
     return None

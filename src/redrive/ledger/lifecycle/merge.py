@@ -32,7 +32,7 @@ from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.lifecycle.successor import Predecessor, Succession, create_successor
 from redrive.ledger.limits.admission import queue_full_error
 from redrive.ledger.statements import ledger_now, sql
-from redrive.ledger.tables.legacy_keys import first_stored_id, is_legacy_job
+from redrive.ledger.tables.legacy_keys import first_stored_id, may_be_legacy_encoding
 from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tx import Tx
 
@@ -201,7 +201,7 @@ class _Merger:
         """
         is_keep = item.merge is not None and item.merge.mode is MergeMode.KEEP
         is_changed = bytes(job.payload_hash) != item.payload_hash
-        return is_keep and is_changed and job.fence > 0 and is_legacy_job(self.tx, job.seq)
+        return is_keep and is_changed and job.fence > 0 and may_be_legacy_encoding(self.tx, job.seq, item.payload)
 
     def _timing(self, job: _PendingJob, item: NewDelivery, pauses: _Pauses, now: int) -> PendingTiming:
         """Return a pending job's timing, with its paused time so far added to its deadline."""

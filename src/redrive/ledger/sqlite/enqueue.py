@@ -30,7 +30,7 @@ from redrive.ledger.base import FanOutOf
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.sqlite.admit import admit, count_refused
 from redrive.ledger.sqlite.statements import sql
-from redrive.ledger.tables.legacy_keys import first_stored_id, is_legacy_job
+from redrive.ledger.tables.legacy_keys import first_stored_id, may_be_legacy_encoding
 from redrive.ledger.tables.pools import options_row
 from redrive.ledger.tables.subscriptions import Subscriptions
 from redrive.ledger.tx import Params, Tx
@@ -163,7 +163,7 @@ def with_stored_ids(tx: Tx, items: Sequence[NewDelivery]) -> list[NewDelivery]:
 def _handle_existing(tx: Tx, now: int, item: NewDelivery, first_seq: int, *, path: str, producer: str) -> EnqueueResult:
     """Record a repeated ID. Seqs from ``first_seq`` on belong to the current batch, whose rows are not yet inserted."""
     seq, known_hash = tx.rows(sql("identity_find"), (item.delivery_id,))[0]
-    same_payload = known_hash == item.payload_hash or is_legacy_job(tx, seq)
+    same_payload = known_hash == item.payload_hash or may_be_legacy_encoding(tx, seq, item.payload)
     result = _record_repeat(tx, now, seq, item.delivery_id, same_payload=same_payload, path=path, producer=producer)
     state = [(Disposition.WAITING,)] if seq >= first_seq else tx.rows(sql("stands"), (seq,))
     return MatchedJob.of(result, state=state[0][0] if state else None)

@@ -15,9 +15,12 @@ def read_legacy_seq(tx: Tx) -> int | None:
     return seq
 
 
-def is_legacy_job(tx: Tx, seq: int) -> bool:
-    """Return whether a job's payload may have an older encoding, so that a different hash proves no conflict."""
-    return seq <= (read_legacy_seq(tx) or 0)
+def may_be_legacy_encoding(tx: Tx, seq: int, payload: bytes | None) -> bool:
+    """Return whether a stored job may have this payload in an older encoding, so that its hash proves no conflict.
+
+    The only change of encoding was the tag that lists a model's unset fields.
+    """
+    return b'"*unset":' in (payload or b"") and seq <= (read_legacy_seq(tx) or 0)
 
 
 def first_stored_id(tx: Tx, find_statement: str, possible_ids: Iterable[bytes], default: bytes) -> bytes:

@@ -127,7 +127,9 @@ BEGIN
         SELECT array_agg(CASE WHEN x.purged_at IS NULL THEN x.seq END ORDER BY i.o),
                array_agg(CASE WHEN i.o = ANY (opposed) OR (x.payload_hash <> substr(hashes, wide * (i.o::int - 1) + 1, wide)
                                                            AND NOT i.seq = ANY (fresh)
-                                                           AND NOT {schema}.is_legacy_job(x.seq)) THEN 'conflict'
+                                                           AND NOT {schema}.may_be_legacy_encoding(x.seq, substr(
+                                                             payloads, coalesce(ends[i.o - 1], 0) + 1,
+                                                             ends[i.o] - coalesce(ends[i.o - 1], 0)))) THEN 'conflict'
                               WHEN i.seq = ANY (fresh) OR calls[i.o] = ANY (refused) AND x.seq IS NULL THEN 'created'
                               WHEN x.seq IS NULL THEN 'gone'
                               WHEN mode & 1 = 1 AND x.first_seen >= again_us THEN 'again'

@@ -7,10 +7,12 @@ BEGIN
 END
 $$;
 
--- Return whether a job's payload may have an older encoding, so that a different hash proves no conflict.
-CREATE OR REPLACE FUNCTION {schema}.is_legacy_job(of_seq bigint) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+-- Return whether a stored job may have this payload in an older encoding, so that its hash proves no conflict.
+CREATE OR REPLACE FUNCTION {schema}.may_be_legacy_encoding(of_seq bigint, payload bytea) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
 BEGIN
-  RETURN of_seq <= coalesce((SELECT l.legacy_seq FROM {schema}.ledger l), 0);
+  RETURN position('"*unset":'::bytea IN coalesce(payload, '')) > 0
+     AND of_seq <= coalesce((SELECT l.legacy_seq FROM {schema}.ledger l), 0);
 END
 $$;
 
@@ -112,5 +114,6 @@ BEGIN
   RETURN decode(options ->> 'key_id', 'hex');
 END
 $$;
-GRANT EXECUTE ON FUNCTION {schema}.has_legacy_ids, {schema}.is_legacy_job, {schema}.key_spellings, {schema}.possible_ids,
-  {schema}.stored_ids, {schema}.first_stored_id, {schema}.stored_pending_key TO PUBLIC;   -- see submit.sql
+GRANT EXECUTE ON FUNCTION {schema}.has_legacy_ids, {schema}.may_be_legacy_encoding, {schema}.key_spellings,
+  {schema}.possible_ids, {schema}.stored_ids, {schema}.first_stored_id, {schema}.stored_pending_key
+  TO PUBLIC;   -- see submit.sql

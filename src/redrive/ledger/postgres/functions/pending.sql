@@ -40,7 +40,8 @@ BEGIN
     unfinished := unfinished || job_seq;
     CONTINUE WHEN pending_seq IS NOT NULL OR job.disposition <> 0;
     CONTINUE WHEN merge_mode = 'keep' AND job.fence > 0 AND job.payload_hash <> decode(part ->> 'hashes', 'hex')
-      AND NOT part ? 'event' AND {schema}.is_legacy_job(job_seq);  -- see _is_incomparable_retry
+      AND NOT part ? 'event' AND {schema}.may_be_legacy_encoding(  -- see _is_incomparable_retry
+        job_seq, substr(payloads, (part ->> 'payload_at')::int + 1, (part ->> 'payload_length')::int));
     max_age_us := draft.max_age;
     IF job.policy_version <> draft.policy_version THEN
       SELECT spec::json ->> 'max_age' INTO STRICT max_age_us FROM ({statement policy_find(job.policy_version)}) p;
