@@ -53,7 +53,7 @@ from redrive.worker.duties import Duties
 from redrive.worker.engine import Worker
 from redrive.worker.maintenance import Maintenance
 from redrive.worker.pool_routes import PoolRoutes
-from redrive.worker.registration import run_unless_stopped
+from redrive.worker.registration import register_with_retry, run_unless_stopped
 from redrive.worker.siblings import Siblings
 from redrive.worker.text_log import shorten_text_logs
 lazy from redrive.endpoints import upkeep
@@ -364,11 +364,14 @@ async def prepare_ledger(app: Application, stopping: asyncio.Event, *, is_burst:
     """Refuse a copy, finish interrupted enabling or disabling of destinations, and store the configured settings."""
     if app.endpoint_template is not None:
         upkeep.check_template(app.endpoint_template, app.signing.schemes, app.job_handlers)
-    while not stopping.is_set():  # first, so that a refused worker changes nothing
-        with contextlib.suppress(LedgerBusy):
-            await run_unless_stopped(stopping, to_daemon_thread(require_original, app.ledger))
-            await run_unless_stopped(stopping, to_daemon_thread(partial(start_deployment, app, is_burst=is_burst)))
-            break
+    ledger = app.ledger  # an unreachable ledger is an error here, and is not retried
+
+    def announce() -> None:
+        require_original(ledger)
+        start_deployment(app, is_burst=is_burst)
+
+    # First, so that a refused worker changes nothing.
+    await register_with_retry(partial(to_daemon_thread, announce), stopping, app.random)
     with contextlib.suppress(LedgerBusy):  # a maintenance task retries this
         await run_unless_stopped(stopping, to_daemon_thread(app.destinations.reconcile))
     if app._services is not None:

@@ -25,10 +25,10 @@ async def run_unless_stopped[T](stopping: asyncio.Event, work: Awaitable[T]) -> 
         stop_task.cancel()
 
 
-async def register_with_retry(
-    register: Callable[[], Awaitable[int]], stopping: asyncio.Event, random: Callable[[], float]
-) -> int | None:
-    """Retry ``register()`` until it succeeds and return the worker's number, or None if ``stopping`` is set first.
+async def register_with_retry[T](
+    register: Callable[[], Awaitable[T]], stopping: asyncio.Event, random: Callable[[], float]
+) -> T | None:
+    """Retry ``register()`` until it succeeds and return its result, or None if ``stopping`` is set first.
 
     There is no time limit, because the write lock's holder may be suspended. ``random`` returns a float in [0, 1).
     """
