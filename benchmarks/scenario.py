@@ -70,7 +70,7 @@ class Context:
         """Return ``name``. The first call creates that database as a copy of ``parent``, and fills it."""
         if name not in self.templates:
             self.server.drop_database(name)
-            fill(self.server.url(self.server.create_database(name, parent)))
+            fill(self.server.url(self._create_database(name, parent)))
             with self.server.connect(name) as conn:
                 conn.execute("VACUUM (ANALYZE)")
             self.templates.add(name)
@@ -79,11 +79,19 @@ class Context:
     @contextmanager
     def database(self, template: str | None = None) -> Iterator[str]:
         """Yield the URL of a new PostgreSQL database, which is dropped afterwards."""
-        name = self.server.create_database(template=template)
+        name = self._create_database(None, template)
         try:
             yield self.server.url(name)
         finally:
             self.server.drop_database(name)
+
+    def _create_database(self, name: str | None, template: str | None) -> str:
+        """Copy a template. If it has a ledger that records its location, let workers run on the copy."""
+        name = self.server.create_database(name, template)
+        with self.server.connect(name) as conn:
+            if conn.execute("SELECT FROM pg_proc WHERE oid = to_regproc('redrive.current_location')").rowcount:
+                conn.execute("UPDATE redrive.ledger SET location = DEFAULT")
+        return name
 
     @contextmanager
     def ledger_url(self, database: str) -> Iterator[str]:
