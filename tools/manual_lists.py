@@ -64,6 +64,8 @@ AUDIT_DETAILS = {
     "gate.unblocked": "Limit scope | The block or open circuit breaker",
     "ledger.adoption_started": "`ledger` | The new environment, and the counts of the inherited records",
     "ledger.adopted ledger.renamed": "`ledger` | Old and new environment",
+    "ledger.application_forgotten": "`ledger` | The application's name",
+    "ledger.declared_original": "`ledger` |",
     "ledger.copied ledger.reopened": "`ledger` | The target of a copy",
     "ledger.flushed": "`ledger` | The deleted counts",
     "limit.cleared limit.set": "Limit scope | The limits",
