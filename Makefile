@@ -24,7 +24,7 @@ sweep: ## Demonstrate a cleanup sweep with legal holds, and write its report to 
 	@tools/setup
 	@$(PY) examples/cleanup/run.py
 
-test: ## Run the tests that are neither slow nor full (AREA=recovery runs every test of one package)
+test: ## Run the tests that are neither slow nor full (AREA=operations runs every test of one package)
 	@tools/test $(if $(AREA),--area '$(AREA)')
 
 test-quick: ## Run the core tests on SQLite, without services

@@ -18,15 +18,16 @@ HEAVY = [
     *("prometheus_client", "tomlkit"),
 ]
 NEVER = [*CLI, *WEB, *BROKERS, *DRIVERS, *CLIENTS, *HEAVY]
-ENGINE = ["redrive.app", "redrive.producer", "redrive.runtime", "redrive.worker", "redrive.queues"]
+ENGINE = ["redrive.app", "redrive.jobs", "redrive.runtime", "redrive.worker"]
 LEDGERS = ["redrive.ledger.sqlite", "redrive.ledger.postgres"]
 NOT_FOR_PRODUCERS = [
-    *("redrive.webhooks", "redrive.cleanup", "redrive.bridge", "redrive.recovery", "redrive.insight"),
+    *("redrive.webhooks", "redrive.sweeps", "redrive.brokers", "redrive.health"),
+    *(f"redrive.operations.{name}" for name in ("replays", "recover.recovery", "bulk", "dead_letters", "correct")),
     *("redrive.worker.engine", "redrive.runtime.runner", "redrive.access.lookup", "redrive.ledger.records"),
     *("redrive.ledger.queries", "redrive.ledger.stats", "redrive.ledger.lifecycle.close"),
     *("redrive.ledger.postgres.hot_path", "redrive.ledger.postgres.migration_plan", "pydantic_core"),
 ]
-MAX_OWN_MODULES = 179
+MAX_OWN_MODULES = 181
 """A budget for redrive's modules, at about 1 ms each. To stay within it, use `lazy import`."""
 PRODUCER = (
     "import redrive.ledger.postgres.ledger; redrive.Redrive().task(name='add')(lambda count, label=None: None).spec(1)"

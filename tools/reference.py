@@ -25,20 +25,20 @@ from tree import report
 
 from redrive.api.openapi import format_document
 from redrive.app import _PLUMBING
-from redrive.bridge import settings as queue_settings
-from redrive.cleanup.policies import options as cleanup_options
+from redrive.brokers import settings as queue_settings
 from redrive.cli.command import COMMON_SETTINGS, GLOBAL_OPTIONS
 from redrive.cli.main import application
 from redrive.config.limits import BREAKER_OPTIONS, LIMIT_OPTIONS
 from redrive.config.portal import OPTIONS as PORTAL_OPTIONS
 from redrive.config.settings import DECLARATIONS, env_var_name, flag_name
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 from redrive.domain.options import Option, options_of
 from redrive.domain.outcome import Category
 from redrive.domain.policy import JOBS, Policy, policy_table
 from redrive.domain.recovery_rules import RecoveryRules, ReplayLimit
+from redrive.jobs.schedules import definition as schedule_definition
 from redrive.ledger.tables.retention import RetentionRules
-from redrive.scheduling import definition as schedule_definition
+from redrive.sweeps.policies import options as cleanup_options
 from redrive.webhooks import service_options
 from redrive.webhooks.endpoint_template import EndpointTemplate
 from redrive.webhooks.signature_formats import SignatureFormat
@@ -85,16 +85,18 @@ TOPICS = {
     "testing": r"testing\.",
     "integrations": r"(contrib|console|portal|api|receiver)\.",
     "errors": r"errors\.",
-    "verbs": r"verbs\.",
-    "sweeps": r"cleanup\.|runtime\.sweep_handlers",
+    "verbs": r"operations\.(entry|context|filtering|selection|cancel\.|pause\.pauses|show\.subjects|limits\.scopes"
+    r"|recover\.(entry|recovery))",
+    "sweeps": r"sweeps\.|runtime\.sweep_handlers",
     "webhooks": r"(webhooks|endpoints)\.|runtime\.webhook_registry|.*\.(publish\w*|endpoints|Publication)$",
-    "jobs": r"tasks\.|producer\.(?!producer)|worker\.(?!settings)|scheduling\.|operations\.(batches|results)"
+    "jobs": r"jobs\.(?!producer\.producer)|worker\.(?!settings|queues)"
     r"|runtime\.(\w+_)?registry|domain\.(policy|identity|outcome|results|schedule|signals|timing)"
     r"|ledger\.tables\.batches|.*\.enqueue\w*$",
-    "replays": r"recovery\.|ledger\.tables\.redrives|domain\.recovery",
-    "administration": r"(auth|erasure|adoption)\.|operations\.audit|domain\.actor"
+    "replays": r"operations\.(replays|recover|bulk|dead_letters|correct)\."
+    r"|ledger\.tables\.replay_plans|domain\.recovery",
+    "administration": r"operations\.(erasure|adoption)\.|access\.(tokens|audit)|domain\.actor"
     r"|ledger\.(integrity|tables\.retention)",
-    "application": r"(app|producer|runtime|worker|bridge)\.",
+    "application": r"(app|jobs|runtime|worker|brokers)\.",
     "operations": "",
 }
 """The pages in docs/reference/python. An object is on the first one whose pattern matches its path in the package."""

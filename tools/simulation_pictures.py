@@ -3,9 +3,9 @@
 import re
 from pathlib import Path
 
-from redrive.simulation.charts import render
-from redrive.simulation.engine import simulate
-from redrive.simulation.scenario import load
+from redrive.tuning.simulation.charts import render
+from redrive.tuning.simulation.engine import simulate
+from redrive.tuning.simulation.scenario import load
 
 PICTURES = Path(__file__).parents[1] / "docs" / "pictures"
 NAMES = ("trade-offs", "success", "backlog", "fleets", "capacity")

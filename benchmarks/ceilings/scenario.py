@@ -10,8 +10,8 @@ from benchmarks.saas.conditions import TENANT_CONCURRENCY
 from benchmarks.saas.queues import DbosQueue, RedriveQueue, RedriveSyncQueue
 from benchmarks.saas.rig import Rig
 from benchmarks.scenario import Figures, Row, Scenario
-from redrive.domain.gates import Gate
-from redrive.insight.status_report import read_status
+from redrive.domain.limits import Gate
+from redrive.health.status_report import read_status
 
 EACH_TENANT = Gate.for_tenant("*")
 LIMITS: dict[str, dict[str, Any]] = {"concurrency": {"concurrency": TENANT_CONCURRENCY}, "bucket": {"rate": "10/s"}}

@@ -18,7 +18,7 @@ from redrive.domain import identity
 from redrive.domain.delivery import Disposition
 from redrive.domain.histogram import build_histogram
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
-from redrive.insight.failures.snapshot import refresh_snapshot
+from redrive.health.failures.snapshot import refresh_snapshot
 from redrive.ledger.tables.handler_periods import RETENTION_US, SHARDS
 from redrive.webhooks.saving import new_destination_id
 

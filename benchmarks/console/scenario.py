@@ -18,7 +18,7 @@ from benchmarks.support import ledger_fill
 from redrive import Redrive
 from redrive.console import Console
 from redrive.domain.actor import Actor, Role
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 
 SIZES = {"deliveries": 1_000_000, "dead": 100_000, "failing": 60_000, "tenants": 10_000, "unavailable": 300}
 BACKGROUND_LIMIT_S = 120

@@ -8,7 +8,7 @@ from benchmarks.saas.queues import RedriveQueue, RedriveSyncQueue
 from benchmarks.saas.rig import Rig
 from benchmarks.scenario import Figures, Row, Scenario
 from benchmarks.support.measure import Meter
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 
 JOBS = 4000
 UNREACHED_RATE = "100000/s"

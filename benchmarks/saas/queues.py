@@ -21,7 +21,7 @@ from benchmarks.saas.rig import Rig, batches
 from benchmarks.saas.workers import WorkerOptions
 from benchmarks.support.redis_server import VolatileRedis
 from redrive import UNIQUE, JobSpec, Redrive
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.policy import JOBS
 
 WORKERS = "benchmarks.saas.workers"

@@ -10,7 +10,7 @@ from benchmarks.saas.rig import Rig, arrivals, batches, sleep_until
 from benchmarks.saas.senders import RedriveSender, WebhookQueue
 from benchmarks.scenario import Figures, RunFailed
 from benchmarks.support.measure import Meter
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 
 INTERVAL_S = 5
 """Time between an endpoint's webhooks in steady traffic. A round is one webhook to every endpoint."""

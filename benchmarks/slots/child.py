@@ -20,7 +20,7 @@ from benchmarks.scenario import Figures
 from benchmarks.support.delay_proxy import delayed
 from benchmarks.support.noop_jobs import application, drain_rate, enqueue_rate
 from redrive import UNIQUE, JobSpec, Redrive, WorkerSettings
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 
 HISTORY = 2000
 """Finished jobs in each ledger. redrive does not cache query plans while a ledger is nearly empty."""

@@ -9,8 +9,8 @@ import subprocess
 import sys
 
 import psycopg
-from tests.cleanup.guard_recorder import record_guarded_transactions
-from tests.cleanup.projects import CHILDREN_PER_PROJECT, PROJECT_POLICIES, create_project_schema
+from tests.sweeps.guard_recorder import record_guarded_transactions
+from tests.sweeps.projects import CHILDREN_PER_PROJECT, PROJECT_POLICIES, create_project_schema
 
 import redrive
 from benchmarks.scenario import Context, Figures, RunFailed

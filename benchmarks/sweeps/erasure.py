@@ -12,9 +12,9 @@ import sqlalchemy as sa
 
 from benchmarks.scenario import Context, Figures
 from redrive import AddressPolicy, JobSpec, Redrive
-from redrive.cleanup.database.archive_tables import ARCHIVE, ARCHIVE_PART, ARCHIVE_ROW
-from redrive.cleanup.database.tables import PARTITION
 from redrive.domain.policy import JOBS
+from redrive.sweeps.database.archive_tables import ARCHIVE, ARCHIVE_PART, ARCHIVE_ROW
+from redrive.sweeps.database.tables import PARTITION
 from redrive.webhooks.publish import Event
 
 SIZES = (1_000, 10_000)

@@ -11,7 +11,7 @@ import sys
 from datetime import UTC, datetime
 
 import psycopg
-from tests.cleanup.billing import EXPIRED_PER_ORGANIZATION, billing_policies, create_billing_schema
+from tests.sweeps.billing import EXPIRED_PER_ORGANIZATION, billing_policies, create_billing_schema
 
 import redrive
 from benchmarks.scenario import Context, Figures, RunFailed

@@ -25,8 +25,8 @@ import redrive
 from benchmarks.scenario import Figures, RunFailed
 from benchmarks.support.noop_jobs import application, drain_rate, enqueue_rate
 from redrive import UNIQUE, JobSpec, Permanent, Redrive
-from redrive.domain.gates import Gate, GateKind
-from redrive.insight.status_report import read_status
+from redrive.domain.limits import Gate, GateKind
+from redrive.health.status_report import read_status
 
 THROTTLED = 300
 SETTLE_S, IDLE_S = 20, 60

@@ -45,13 +45,13 @@ lazy from redrive.errors import (
     Unauthenticated,
     UnknownHandler,
 )
+lazy from redrive.jobs.producer.job_spec import JobSpec
+lazy from redrive.jobs.producer.results import Job, Publication
+lazy from redrive.jobs.tasks.batch import Batch
+lazy from redrive.jobs.tasks.job import TaskJob
+lazy from redrive.jobs.tasks.task import Task
 lazy from redrive.ledger.tables.retention import RetentionRules
-lazy from redrive.producer.job_spec import JobSpec
-lazy from redrive.producer.results import Job, Publication
 lazy from redrive.runtime.backlog import BurstResult
-lazy from redrive.tasks.batch import Batch
-lazy from redrive.tasks.job import TaskJob
-lazy from redrive.tasks.task import Task
 lazy from redrive.webhooks.endpoint_template import EndpointTemplate
 lazy from redrive.webhooks.guard import AddressPolicy
 lazy from redrive.webhooks.handler import UnconfirmedDelivery

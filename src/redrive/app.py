@@ -8,25 +8,27 @@ from datetime import timedelta
 from functools import partial
 from typing import Any
 
-from redrive.adoption.entry import AdoptionMixin
 from redrive.config import parsers as setting_parsers
-from redrive.domain.gates import Gate, Limit
 from redrive.domain.identity import is_id
+from redrive.domain.limits import Gate, Limit
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.schedule import Schedule
 from redrive.domain.values import DEFAULT_APPLICATION, check_slug
-from redrive.erasure.entry import EraseTenantMixin
 from redrive.errors import LedgerVersion, NotFound
+from redrive.jobs.producer.job_spec import JobSpec
+from redrive.jobs.producer.producer import MIB
+from redrive.jobs.producer.results import Job, Publication
+from redrive.jobs.tasks.lazy_imports import calling_module, import_lazy_modules
 from redrive.ledger.base import PublishRequest
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.retention import RetentionRules, read_default_rules
 from redrive.log_redaction import redact_own_logs
+from redrive.operations.adoption.entry import AdoptionMixin
+from redrive.operations.entry import VerbsMixin
+from redrive.operations.erasure.entry import EraseTenantMixin
+from redrive.operations.recover.entry import RecoverMixin
 from redrive.process.argument_types import constructor_reports_wrong_types, require_type
 from redrive.process.fork import FORK_LOCK
-from redrive.producer.job_spec import JobSpec
-from redrive.producer.producer import MIB
-from redrive.producer.results import Job, Publication
-from redrive.queues.url import DATABASE, check_mechanism
 from redrive.runtime.batch_registry import BatchRegistry
 from redrive.runtime.configuration import Configured
 from redrive.runtime.engine_binding import UNSPECIFIED_LEDGER, sharing_engine
@@ -35,42 +37,40 @@ from redrive.runtime.queue_registry import QueueRegistry
 from redrive.runtime.task_defaults import TaskDefaults, check_task_defaults
 from redrive.runtime.task_registry import TaskRegistry
 from redrive.runtime.webhook_registry import WebhookRegistry
-from redrive.tasks.lazy_imports import calling_module, import_lazy_modules
-from redrive.verbs.entry import VerbsMixin
-from redrive.verbs.recover import RecoverMixin
 from redrive.worker.context import Context
 from redrive.worker.error_details import package_of
+from redrive.worker.queues.url import DATABASE, check_mechanism
 from redrive.worker.settings import WorkerSettings
-lazy from redrive.auth.tokens import Tokens
-lazy from redrive.bridge.health import QueueStatus, statuses
-lazy from redrive.bridge.settings import QueueSettings
-lazy from redrive.cleanup.archives.stranded_archives import find_stranded_archives
-lazy from redrive.cleanup.policies.policy import RetentionPolicy
-lazy from redrive.cleanup.sweeps import Sweeps
+lazy from redrive.access.audit import Audit
+lazy from redrive.access.tokens import Tokens
+lazy from redrive.brokers.health import QueueStatus, statuses
+lazy from redrive.brokers.settings import QueueSettings
 lazy from redrive.config import alert_target
 lazy from redrive.config import limits as limit_settings
-lazy from redrive.doctor.diagnosis import Diagnosis
-lazy from redrive.doctor.ledger import examine_ledger, with_stranded_archives
 lazy from redrive.endpoints.base import EndpointsConfig
 lazy from redrive.endpoints.service import Endpoints
-lazy from redrive.erasure.service import Erasures
-lazy from redrive.insight.failures.service import Failures
-lazy from redrive.insight.metrics import render_metrics
-lazy from redrive.insight.why import Insight
-lazy from redrive.operations.audit import Audit
-lazy from redrive.operations.history import History
-lazy from redrive.operations.limits import Limits
-lazy from redrive.operations.operator_api import Operations
-lazy from redrive.recovery.bulk import Bulk
-lazy from redrive.recovery.dead_letters import DeadLetters
-lazy from redrive.recovery.plans import Plans
-lazy from redrive.recovery.releases import Releases
+lazy from redrive.health.failures.service import Failures
+lazy from redrive.health.metrics import render_metrics
+lazy from redrive.health.why import Insight
+lazy from redrive.jobs.schedules.service import Schedules
+lazy from redrive.jobs.schedules.tenant_schedules import TenantSchedules
+lazy from redrive.operations.bulk.actions import Bulk
+lazy from redrive.operations.dead_letters.service import DeadLetters
+lazy from redrive.operations.deliveries.service import Operations
+lazy from redrive.operations.erasure.service import Erasures
+lazy from redrive.operations.limits.service import Limits
+lazy from redrive.operations.replays.plans import Plans
+lazy from redrive.operations.replays.releases import Releases
+lazy from redrive.operations.show.history import History
 lazy from redrive.runtime import embedded, runner
 lazy from redrive.runtime.backlog import BurstResult
 lazy from redrive.runtime.runner import run
 lazy from redrive.runtime.sweep_handlers import CleanupPolicies
-lazy from redrive.scheduling.schedules import Schedules
-lazy from redrive.scheduling.tenant_schedules import TenantSchedules
+lazy from redrive.sweeps.archives.stranded_archives import find_stranded_archives
+lazy from redrive.sweeps.policies.policy import RetentionPolicy
+lazy from redrive.sweeps.service import Sweeps
+lazy from redrive.tuning.doctor.diagnosis import Diagnosis
+lazy from redrive.tuning.doctor.ledger import examine_ledger, with_stranded_archives
 lazy from redrive.webhooks.catalog import DestinationCache
 lazy from redrive.webhooks.destinations import Destinations
 lazy from redrive.webhooks.endpoint_template import EndpointTemplate

@@ -7,20 +7,20 @@ import pytest
 from tests.support.reads_support import LEDGERS, REFUSED, LedgerHarness, ledger_location, opened
 from tests.support.wording import mentions
 
-from redrive.auth.tokens import LINK_TTL_US, SESSION_TTL_US, Tokens
+from redrive.access.audit import Audit
+from redrive.access.tokens import LINK_TTL_US, SESSION_TTL_US, Tokens
 from redrive.domain.actor import Actor, Role
 from redrive.domain.event_filter import EventFilter, matches_any
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.units import HOUR
 from redrive.errors import Forbidden, InvalidInput, NotFound, Unauthenticated
 from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, DeliveryFilter
-from redrive.operations.audit import Audit
-from redrive.operations.operator_api import Operations
-from redrive.operations.pausing import Pausing
-from redrive.recovery.plans import Plans
-from redrive.recovery.preview import Selection
-from redrive.recovery.releases import Releases
+from redrive.operations.deliveries.service import Operations
+from redrive.operations.pause.pausing import Pausing
+from redrive.operations.replays.plans import Plans
+from redrive.operations.replays.preview import Selection
+from redrive.operations.replays.releases import Releases
 
 
 @pytest.fixture(params=LEDGERS)

@@ -9,7 +9,7 @@ from tests.support.cli_rig import ok
 from tests.support.duties import run_duties
 
 from redrive import Permanent, Redrive
-from redrive.insight.health.records import BlockerCode, BlockerSeverity, HealthReport, WorkBlocker
+from redrive.health.blockers.records import BlockerCode, BlockerSeverity, HealthReport, WorkBlocker
 from redrive.ledger.records import Count
 from redrive.ledger.stats.duties import DutyKind
 

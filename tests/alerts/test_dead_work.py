@@ -22,13 +22,13 @@ from redrive import DestinationSettings, Permanent, Redrive, WorkerSettings, __v
 from redrive.domain.delivery import AttemptCompletion
 from redrive.domain.selectors import without_none
 from redrive.domain.units import SECOND
-from redrive.insight.health import dead_work
-from redrive.insight.metrics import render_metrics
+from redrive.health.blockers import dead_work
+from redrive.health.metrics import render_metrics
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.duties import DutyKind
 from redrive.logs import JSON_FIELDS
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 from redrive.testing import Clock
 from redrive.worker import engine
 from redrive.worker.lanes import Lanes

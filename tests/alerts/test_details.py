@@ -24,12 +24,12 @@ from redrive.alerts.details import console_url
 from redrive.alerts.notices import opened_notice, resolved_notice
 from redrive.console import Console
 from redrive.domain.actor import Role
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.policy import JOBS
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.recovery import steps
-from redrive.recovery.plans import Pacing
-from redrive.recovery.preview import Selection
+from redrive.operations.replays import steps
+from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.preview import Selection
 from redrive.testing import Clock
 
 pytestmark = pytest.mark.slow

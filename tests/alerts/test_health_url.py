@@ -12,7 +12,7 @@ from tests.support.fleet_support import register_worker
 from redrive.alerts import health_url
 from redrive.api import Api
 from redrive.console import Console
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.testing import Clock
 
 pytestmark = pytest.mark.promise("health-url")

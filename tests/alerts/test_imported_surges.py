@@ -10,17 +10,17 @@ import pytest
 from tests.alerts.rig import plan_command, survey_after
 
 from redrive import Redrive
-from redrive.bridge.broker import ReceivedMessage
-from redrive.bridge.letters import formats
-from redrive.bridge.letters.source import DeadLetterSource
-from redrive.bridge.letters.store import store
-from redrive.bridge.settings import QueueSettings
+from redrive.brokers.broker import ReceivedMessage
+from redrive.brokers.dead_letters import formats
+from redrive.brokers.dead_letters.source import DeadLetterSource
+from redrive.brokers.dead_letters.store import store
+from redrive.brokers.settings import QueueSettings
 from redrive.contrib.celery.letters import store_results, to_dead_letter
 from redrive.contrib.celery.reports import TaskFailure, TaskRoute
 from redrive.domain.message import QueueMessage
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.ledger.statements import sql
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 from redrive.runtime.expected_causes import review_expected_causes
 from redrive.testing import Clock
 

@@ -14,7 +14,7 @@ from tests.support.waiting import until
 
 from redrive import DestinationSettings, JobSpec, Redrive, WorkerSettings
 from redrive.domain.policy import JOBS
-from redrive.insight.failures import snapshot
+from redrive.health.failures import snapshot
 from redrive.testing import Clock
 from redrive.webhooks.settings import SigningSecret
 

@@ -21,11 +21,11 @@ from redrive.alerts import duty, sending, store
 from redrive.alerts.details import NoticeSettings
 from redrive.alerts.surges.history import FailureHistory
 from redrive.config.alert_target import parse_alert_target
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.hints import HintBuilder
+from redrive.domain.limits import Gate, GateKind
 from redrive.errors import LedgerError
 from redrive.hints import use_hints
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 from redrive.testing import Clock
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("alerts-delivered")]

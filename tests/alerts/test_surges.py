@@ -22,7 +22,7 @@ from redrive.domain.units import MINUTE, SECOND
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.times import format_iso
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 from redrive.runtime.expected_causes import review_expected_causes
 from redrive.testing import Clock
 from redrive.worker.lanes import Lanes

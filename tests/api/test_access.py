@@ -18,18 +18,18 @@ from tests.support.reads_support import START
 from tests.support.wording import mentions
 
 from redrive import Redrive
+from redrive.access.audit_descriptions import REFUSED
 from redrive.api import Api
 from redrive.api.application import beside
 from redrive.api.route import ApiRoute
 from redrive.api.router import routes
 from redrive.console import Console
 from redrive.domain.actor import Actor, Role
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.units import DAY
 from redrive.errors import Forbidden, LedgerUnavailable
 from redrive.ledger.tables.retention import RetentionRules
-from redrive.operations.audit_descriptions import REFUSED
 
 
 @pytest.fixture

@@ -24,7 +24,7 @@ from redrive.api import Api
 from redrive.api.application import beside
 from redrive.console import Console
 from redrive.domain.actor import Role
-from redrive.domain.gates import Gate, GateKind, Limit
+from redrive.domain.limits import Gate, GateKind, Limit
 from redrive.domain.policy import JOBS, policy_table
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.errors import Conflict

@@ -7,7 +7,7 @@ import pytest
 from tools.check_slim import NEVER, NOT_FOR_PRODUCERS, loaded_by, unwanted
 
 from redrive import Batch, Redrive
-from redrive.operations.batches import Batches
+from redrive.jobs.batches import Batches
 from redrive.process.preload import WORKER_MODULES
 
 pytestmark = pytest.mark.promise("import-slim")

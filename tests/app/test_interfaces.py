@@ -15,7 +15,7 @@ from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter, DeliveryFilter
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 
 
 @pytest.fixture

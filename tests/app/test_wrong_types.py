@@ -21,13 +21,13 @@ from redrive.api import Api
 from redrive.client import Client
 from redrive.console import Console
 from redrive.domain.actor import Actor, Role
-from redrive.domain.gates import Gate, GateKind, Limit
+from redrive.domain.limits import Gate, GateKind, Limit
 from redrive.errors import LedgerError
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
+from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.preview import Selection
+from redrive.operations.replays.resend import Resend
 from redrive.portal import Portal
-from redrive.recovery.plans import Pacing
-from redrive.recovery.preview import Selection
-from redrive.recovery.resend import Resend
 
 WRONG_VALUES = (None, 1.5, "text", b"text", {"name": 1.5}, [1.5])
 SECRET = "whsec_" + "A" * 32

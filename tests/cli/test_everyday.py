@@ -16,7 +16,7 @@ from tests.support.services.needs import required
 from tests.support.wording import mentions
 
 from redrive import Event, Permanent, Redrive
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.errors import PayloadInvalid
 from redrive.ledger.statements import sql
 

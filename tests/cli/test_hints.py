@@ -13,7 +13,7 @@ from tests.support.wording import mentions
 from redrive.app import Redrive
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.units import HOUR, SECOND
-from redrive.insight.explanation import ExplanationInput, describe
+from redrive.health.explanation import ExplanationInput, describe
 from redrive.ledger.queries import timeline
 
 RULED_OUT = Outcome(OutcomeKind.PERMANENT, Category.HTTP_4XX, status=400, flags=Flag.RULED_OUT)

@@ -4,11 +4,11 @@ from dataclasses import fields
 
 import pytest
 
+from redrive.access.audit import csv_lines
 from redrive.cli.id_file import parse_ids
 from redrive.domain.identity import delivery_id, to_text
 from redrive.errors import InvalidInput
-from redrive.operations.audit import csv_lines
-from redrive.recovery.plans import ReplayItem
+from redrive.operations.replays.plans import ReplayItem
 
 A, B, C = (to_text("dlv", delivery_id("job", "acme", key)) for key in "abc")
 

@@ -28,7 +28,7 @@ class Buffer:
 app, buffer = Redrive(), Buffer()
 """
 OPTIONAL_FEATURES = (
-    *("redrive.console", "redrive.api", "redrive.client", "redrive.simulation", "redrive.rehearsal"),
+    *("redrive.console", "redrive.api", "redrive.client", "redrive.tuning.simulation", "redrive.rehearsal"),
     *(
         "starlette",
         "uvicorn",
@@ -80,7 +80,7 @@ def test_help_version_and_completion_import_no_subcommand_or_database_modules(
 ) -> None:
     modules = imported_modules(tmp_path, *arguments, **env)
     assert "redrive.cli.main" in modules
-    unused = {"redrive.cli.commands", "redrive.config", "redrive.ledger.records", "redrive.app", "redrive.cleanup"}
+    unused = {"redrive.cli.commands", "redrive.config", "redrive.ledger.records", "redrive.app", "redrive.sweeps"}
     assert modules & {*unused, "sqlalchemy", "sqlite3", "psycopg", "asyncio", *OPTIONAL_FEATURES} == set()
 
 
@@ -102,7 +102,7 @@ def test_status_imports_only_its_own_command(folder: Path, dialect: str, request
 
     modules = imported_modules(folder, "status", "-o", "json", "--config", "redrive.toml")
     assert {name for name in modules if name.startswith("redrive.cli.commands.")} == {"redrive.cli.commands.status"}
-    unused = {"psycopg" if dialect == "sqlite" else "sqlite3", "sqlalchemy", "redrive.cleanup", "redrive.bridge"}
+    unused = {"psycopg" if dialect == "sqlite" else "sqlite3", "sqlalchemy", "redrive.sweeps", "redrive.brokers"}
     assert modules & {*unused, *OPTIONAL_FEATURES} == set()
 
 

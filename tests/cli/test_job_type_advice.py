@@ -23,10 +23,10 @@ from redrive.client import Client
 from redrive.console import Console
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Actor, Role
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
-from redrive.recovery.preview import Selection
-from redrive.recovery.resend import Resend
+from redrive.operations.replays.preview import Selection
+from redrive.operations.replays.resend import Resend
 
 pytestmark = pytest.mark.slow
 

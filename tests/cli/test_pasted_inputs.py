@@ -5,9 +5,9 @@ import json
 import pytest
 from tests.support.cli_rig import run
 
-from redrive.bridge.settings import parse_queues
-from redrive.doctor import rows
+from redrive.brokers.settings import parse_queues
 from redrive.errors import ConfigError
+from redrive.tuning.doctor import rows
 from redrive.webhooks.schema import CompiledSchema
 
 ACCOUNT = "https://sqs.eu-west-1.amazonaws.com/123456789012"

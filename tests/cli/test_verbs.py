@@ -16,9 +16,9 @@ from tests.support.console_rig import SAME_ORIGIN
 from redrive import InvalidInput, Permanent, Policy, Redrive
 from redrive.console import Console
 from redrive.domain.actor import Role
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.units import HOUR
-from redrive.ledger.limits import gates
+from redrive.ledger.limits import limit_scopes
 
 pytestmark = pytest.mark.slow
 
@@ -161,7 +161,7 @@ def test_disabled_destination_is_named_in_the_hint_and_enabled_only_after_confir
 
 def test_resume_lifts_a_429_block_after_confirmation(app: Redrive) -> None:
     gate = Gate(GateKind.DESTINATION, "crm")
-    app.ledger.transact_sync(lambda tx, now: gates.block(tx, now, gate, now + HOUR, "http_429"))
+    app.ledger.transact_sync(lambda tx, now: limit_scopes.block(tx, now, gate, now + HOUR, "http_429"))
     assert refusal("resume --destination crm")["code"] == "not_found"
     assert app.limits.list()
     act("resume --destination crm --yes")

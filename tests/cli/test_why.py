@@ -12,10 +12,10 @@ from tests.support.wording import mentions
 
 from redrive import Redrive
 from redrive.domain.breaker import BreakerRules
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.units import MINUTE
 from redrive.domain.worker_report import TenantTally, WorkerReport
-from redrive.ledger.limits import gates
+from redrive.ledger.limits import limit_scopes
 
 pytestmark = pytest.mark.slow
 
@@ -142,7 +142,7 @@ def test_status_reports_a_destination_blocked_by_429(ledger: str) -> None:
         destination = app.destinations.get("orders", tenant="acme").destination_id
         gate = Gate(GateKind.DESTINATION, destination)
         until = time.time_ns() // 1000 + MINUTE
-        app.ledger.transact_sync(lambda tx, now: gates.block(tx, now, gate, until, "http_429"))
+        app.ledger.transact_sync(lambda tx, now: limit_scopes.block(tx, now, gate, until, "http_429"))
     first, *facts = ok("status").out.splitlines()
     assert mentions(first, "partly stopped:", "destination orders", "rate limiting", "until", at_start=True), first
     assert mentions(first, "http_429", "redrive why --destination orders"), first

@@ -20,14 +20,14 @@ from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
-from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.identity import UNIQUE
+from redrive.domain.limits import Gate, GateKind, Rate
 from redrive.domain.policy import JOBS, policy_table
 from redrive.errors import Conflict, Forbidden, LedgerUnavailable, NotFound, Unauthenticated
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.records import Count
-from redrive.recovery.plans import Pacing
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.preview import Selection
 from redrive.testing import Sandbox
 
 

@@ -14,8 +14,8 @@ from tests.support.sender_rig import Response, Sender, both_loops, endpoint, req
 from tests.support.services.postgres import PostgresServer
 
 from redrive import errors
-from redrive.cleanup.selection.target import SweptDatabase
 from redrive.client.http import Http
+from redrive.sweeps.selection.target import SweptDatabase
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
 

@@ -14,7 +14,7 @@ from pydantic import BaseModel
 from redrive import AddressPolicy, Context, DestinationSettings, Permanent, Policy, Redrive, Retry, WorkerSettings
 from redrive.domain.actor import Role
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 RECORDED_PORT = 8099

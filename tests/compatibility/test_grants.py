@@ -9,10 +9,10 @@ from tests.support import stored
 from tests.support.broker_rig import connect, new_queue
 
 from redrive import DestinationSettings, JobSpec, Redrive
-from redrive.domain.gates import Gate, GateKind
-from redrive.erasure.engine import TenantEraser
+from redrive.domain.limits import Gate, GateKind
 from redrive.errors import Conflict
-from redrive.ledger.maintenance.gate_cleaner import clean_up
+from redrive.ledger.maintenance.limit_cleaner import clean_up
+from redrive.operations.erasure.engine import TenantEraser
 
 pytestmark = [pytest.mark.promise("deploy-earlier-ledger"), pytest.mark.real_migrations, pytest.mark.full]
 PRODUCER = """

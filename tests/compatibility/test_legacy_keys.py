@@ -17,9 +17,9 @@ from tests.support.raw_sql import execute
 
 from redrive import Conflict
 from redrive.domain.envelope import payload_hash
+from redrive.jobs.producer.large_batch import LARGE_BATCH
 from redrive.ledger import opening
 from redrive.ledger.queries.criteria import DeliveryFilter
-from redrive.producer.large_batch import LARGE_BATCH
 from redrive.testing import Clock
 
 pytestmark = [

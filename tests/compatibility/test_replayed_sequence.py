@@ -4,7 +4,7 @@ import pytest
 from tests.support import stored
 
 from redrive import Permanent, Redrive
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 from redrive.testing import Clock
 
 pytestmark = [pytest.mark.full, pytest.mark.real_migrations, pytest.mark.promise("sequence-dead-letters")]

@@ -13,12 +13,12 @@ pytestmark = pytest.mark.real_migrations
     ("module", "stored_name"),
     [
         ("redrive.runtime.sweep_handlers", "redrive.cleaning.RetentionNotSet"),
-        ("redrive.cleanup.deletion.cleaner", "redrive.cleanup.cleaner.Hindered"),
-        ("redrive.cleanup.deletion.cleaner", "redrive.cleanup.cleaner.Refused"),
-        ("redrive.cleanup.deletion.cleaner", "redrive.cleanup.cleaner.UnknownPolicy"),
-        ("redrive.cleanup.deletion.cleaner", "redrive.cleanup.cleaner.UnknownSweep"),
-        ("redrive.cleanup.deletion.row_rate", "redrive.cleanup.row_rate.Throttled"),
-        ("redrive.cleanup.selection.target", "redrive.cleanup.target.SweptDatabaseError"),
+        ("redrive.sweeps.deletion.cleaner", "redrive.cleanup.cleaner.Hindered"),
+        ("redrive.sweeps.deletion.cleaner", "redrive.cleanup.cleaner.Refused"),
+        ("redrive.sweeps.deletion.cleaner", "redrive.cleanup.cleaner.UnknownPolicy"),
+        ("redrive.sweeps.deletion.cleaner", "redrive.cleanup.cleaner.UnknownSweep"),
+        ("redrive.sweeps.deletion.row_rate", "redrive.cleanup.row_rate.Throttled"),
+        ("redrive.sweeps.selection.target", "redrive.cleanup.target.SweptDatabaseError"),
     ],
 )
 def test_moved_error_is_stored_under_its_released_name(module, stored_name):

@@ -6,14 +6,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.cleanup.archive_support import add_notes, contents, expire, role_url, run_sweep
 from tests.compatibility.sample_archive import HOLDS, POLICY, SWEEP, fill, has_archives, notes_policy
 from tests.support import stored
 from tests.support.swept_support import Swept
+from tests.sweeps.archive_support import add_notes, contents, expire, role_url, run_sweep
 
 from redrive import Redrive
-from redrive.cleanup.setup.installation import SchemaChange, plan_install
 from redrive.errors import ConfigError
+from redrive.sweeps.setup.installation import SchemaChange, plan_install
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("upgrade-deletes-no-more")]
 VERSIONS = stored.versions("swept.sqlite.sql")
@@ -184,7 +184,7 @@ def test_archive_follows_its_stored_samples_to_a_renamed_tenant(version: str, sw
         if route == "archived":
             swept.do("UPDATE note SET at = '2020-01-01' WHERE tenant = 'apex'")
             with pytest.MonkeyPatch.context() as patch:
-                patch.setattr("redrive.cleanup.upkeep.migrate_samples", lambda target: None)
+                patch.setattr("redrive.sweeps.upkeep.migrate_samples", lambda target: None)
                 run_sweep(app)
             app.sweeps.install()
         swept.do("INSERT INTO hold (id, tenant) VALUES (9, 'apex')")

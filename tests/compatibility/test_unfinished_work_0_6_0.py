@@ -17,8 +17,8 @@ from tests.support.raw_sql import execute
 
 from redrive.domain.actor import Role
 from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.operations.replays.preview import Selection
 from redrive.receiver import verify
-from redrive.recovery.preview import Selection
 
 pytestmark = [pytest.mark.full, pytest.mark.real_migrations, pytest.mark.promise("deploy-earlier-ledger")]
 RECORDING = stored.STORED / "0.6.0"

@@ -12,7 +12,7 @@ from tests.support import stored
 from tests.support.cli_rig import receiver
 from tests.support.raw_sql import execute
 
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.units import MINUTE
 from redrive.errors import ConfigError
 

@@ -12,7 +12,7 @@ from tests.support.raw_sql import execute
 from redrive.config import settings
 from redrive.domain.actor import Role
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 from redrive.webhooks.services import DeclaredServices
 
 pytestmark = [pytest.mark.full, pytest.mark.real_migrations, pytest.mark.promise("deploy-earlier-ledger")]

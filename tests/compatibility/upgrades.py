@@ -17,8 +17,8 @@ from tests.support.worker_time import LeaseClock
 
 from redrive import Redrive, WorkerSettings
 from redrive.domain.actor import Actor, Role
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import Key
+from redrive.domain.limits import Gate, GateKind
 from redrive.errors import Unauthenticated
 from redrive.ledger.transfer.copy import copy_ledger
 from redrive.webhooks.guard import AddressPolicy

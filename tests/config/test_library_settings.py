@@ -229,5 +229,5 @@ def test_process_that_only_enqueues_loads_no_code_for_unused_settings() -> None:
     FILE.write_text(FILE.read_text() + POLICY)
     program = "import redrive, sys; redrive.Redrive().task(name='a')(lambda: None).enqueue(); print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
-    assert "redrive.cleanup.policies.policy" in modules
-    assert {"redrive.webhooks", "redrive.cleanup.sweeps", "redrive.runtime.runner"}.isdisjoint(modules)
+    assert "redrive.sweeps.policies.policy" in modules
+    assert {"redrive.webhooks", "redrive.sweeps.service", "redrive.runtime.runner"}.isdisjoint(modules)

@@ -11,18 +11,18 @@ import pytest
 from tests.support.commands import COMMANDS
 from tests.support.pages import ROOT, keys, section
 
-from redrive.bridge import settings as queues
-from redrive.cleanup.policies import options as cleanup
+from redrive.brokers import settings as queues
 from redrive.config.limits import BREAKER_OPTIONS, LIMIT_OPTIONS
 from redrive.config.portal import OPTIONS as PORTAL_OPTIONS
 from redrive.config.settings import DECLARATIONS, READERS, Settings, flag_name, load
 from redrive.domain.breaker import BreakerRules
-from redrive.domain.gates import Limit
+from redrive.domain.limits import Limit
 from redrive.domain.options import options_of
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.errors import ConfigError
+from redrive.jobs.schedules import definition as schedules
 from redrive.ledger.tables.retention import RetentionRules
-from redrive.scheduling import definition as schedules
+from redrive.sweeps.policies import options as cleanup
 from redrive.webhooks import service_options
 from redrive.webhooks.endpoint_template import EndpointTemplate
 from redrive.webhooks.signature_formats import SignatureFormat

@@ -10,14 +10,14 @@ from typing import Any
 import pytest
 from tests.support.wording import mentions
 
-from redrive.cleanup.policies.options import OPTIONS as CLEANUP_OPTIONS
 from redrive.config.limits import format_table
 from redrive.config.settings import DEFAULT, NAMES, Settings, default_actor, env_var_name, flag_name, load
 from redrive.domain.breaker import BreakerRules
-from redrive.domain.gates import Gate, GateKind, Limit, Rate, WhenFull
+from redrive.domain.limits import Gate, GateKind, Limit, Rate, WhenFull
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.errors import ConfigError
 from redrive.ledger.tables.retention import RetentionRules
+from redrive.sweeps.policies.options import OPTIONS as CLEANUP_OPTIONS
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.sender.request import Proxy
 from redrive.worker.settings import WorkerSettings

@@ -19,14 +19,14 @@ from tests.support.policies import full_policy
 from tests.support.wording import mentions
 
 from redrive import JobSpec
-from redrive.auth.denials import DenialRecorder
+from redrive.access.denials import DenialRecorder
 from redrive.console import Console
 from redrive.console.application import ACTIONS, PAGES
 from redrive.domain.actor import Actor, Role
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.outcome import Outcome
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 
 
 @pytest.fixture
@@ -219,7 +219,7 @@ def test_viewer_is_read_only(testbed: ConsoleRig) -> None:
 @pytest.mark.promise("console-posts", "console-refusals")
 def test_cross_site_posts_are_audited_at_a_limited_rate(testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch) -> None:
     clock = [0.0]
-    monkeypatch.setattr("redrive.auth.denials.time", SimpleNamespace(monotonic=lambda: clock[0]))
+    monkeypatch.setattr("redrive.access.denials.time", SimpleNamespace(monotonic=lambda: clock[0]))
     path, evil = f"/destinations/{testbed.destination('portal')}/pause", {"sec-fetch-site": "cross-site"}
     ops, anonymous, before = testbed.browser("ops"), TestClient(Console(testbed.app)), audit_count(testbed)
     for _ in range(5):
@@ -243,7 +243,7 @@ def test_access_denials_over_the_audit_rate_limit_are_counted_instead_of_logged_
     testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     clock = [0.0]
-    monkeypatch.setattr("redrive.auth.denials.time", SimpleNamespace(monotonic=lambda: clock[0]))
+    monkeypatch.setattr("redrive.access.denials.time", SimpleNamespace(monotonic=lambda: clock[0]))
     refusals, before = DenialRecorder(testbed.app), audit_count(testbed)
     for name in ["ada"] * 100 + ["ben"]:
         refusals.record(name, "look", "a viewer may not do that")
@@ -310,10 +310,10 @@ def test_pages_do_not_change_with_work_that_the_user_may_not_see(
 
     The hidden work happens before, between and during the user's own deliveries.
     """
-    for page_size in ("deliveries._PAGE", "redrives._PAGE_SIZE"):
+    for page_size in ("deliveries._PAGE", "replays._PAGE_SIZE"):
         monkeypatch.setattr(f"redrive.console.pages.{page_size}", 1)
-    monkeypatch.setattr("redrive.insight.bounded_queries._TIME_LIMIT_S", 0)
-    monkeypatch.setattr("redrive.insight.bounded_queries._CHUNK_ROWS", 3)
+    monkeypatch.setattr("redrive.health.bounded_queries._TIME_LIMIT_S", 0)
+    monkeypatch.setattr("redrive.health.bounded_queries._CHUNK_ROWS", 3)
     hidden_tenant = "zoe" if restriction == "tenant" else "acme"
     limits = {"tenants": ["acme"]} if restriction == "tenant" else {"event_types": ["lease.**"]}
     renderings: list[dict[str, str]] = []

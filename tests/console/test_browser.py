@@ -31,10 +31,10 @@ from tests.support.console_rig import (
 from tests.support.wording import mentions
 
 from redrive.domain.actor import Role
-from redrive.domain.gates import Gate, GateKind, Rate
+from redrive.domain.limits import Gate, GateKind, Rate
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.recovery.plans import Pacing
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.preview import Selection
 from redrive.webhooks.settings import SigningSecret
 
 

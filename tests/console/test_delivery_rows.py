@@ -105,7 +105,7 @@ def test_console_shows_arguments_on_request_and_audits_each_page(rig: ConsoleRig
         raise LedgerReadOnly("the database is read-only")
 
     with monkeypatch.context() as patch:
-        patch.setattr("redrive.operations.arguments.append_audit", refuse)
+        patch.setattr("redrive.operations.deliveries.arguments.append_audit", refuse)
         page = browser.get("/deliveries").text
     assert (job in page, "planted" in page) == (True, False)
     assert "planted" not in press(browser, page, "Hide arguments")

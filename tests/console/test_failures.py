@@ -15,11 +15,11 @@ from tests.support.policies import full_policy
 from tests.support.wording import mentions
 
 from redrive.domain.actor import Role
-from redrive.domain.gates import Gate
+from redrive.domain.limits import Gate
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
-from redrive.insight.failures import snapshot
-from redrive.insight.failures.survey import ScanLimits
-from redrive.recovery.preview import Selection
+from redrive.health.failures import snapshot
+from redrive.health.failures.survey import ScanLimits
+from redrive.operations.replays.preview import Selection
 from redrive.webhooks.service_options import parse_services
 from redrive.webhooks.services import DeclaredServices
 from redrive.webhooks.settings import DestinationSettings

@@ -19,8 +19,8 @@ from redrive.domain.actor import Actor, Role
 from redrive.domain.schedule import DueDecision
 from redrive.ledger.tables import schedules
 from redrive.ledger.tx import Tx
-from redrive.recovery.plans import Pacing
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.preview import Selection
 
 FEW, MANY, DEAD = 12_000, 36_000, 200
 """``FEW`` exceeds every page's scan limit, and ``MANY`` is three times as large."""
@@ -73,7 +73,7 @@ def record_runs(tx: Tx, now: int, seqs: Sequence[int]) -> None:
 def test_rows_read_per_page_do_not_grow_with_the_ledger(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("redrive.insight.bounded_queries._TIME_LIMIT_S", 0)  # scan only one chunk
+    monkeypatch.setattr("redrive.health.bounded_queries._TIME_LIMIT_S", 0)  # scan only one chunk
     monkeypatch.setattr("redrive.ledger.queries.text_search._TIME_LIMIT_S", 0)
     monkeypatch.setattr("redrive.console.key_search._WAIT_S", 60)  # always count the background lookup
     monkeypatch.setattr("redrive.console.pages.deliveries._TIME_LIMIT_S", 60)  # always count filter suggestions

@@ -18,7 +18,7 @@ from redrive.domain.breaker import BreakerRules
 from redrive.domain.outcome import Outcome
 from redrive.domain.units import DAY, MINUTE
 from redrive.domain.worker_report import WorkerReport
-from redrive.insight.handlers import HandlerStatistics
+from redrive.health.handlers import HandlerStatistics
 from redrive.ledger.records import Count
 from redrive.ledger.stats import handler_backlog
 from redrive.worker.counts import AttemptCounters

@@ -14,7 +14,7 @@ from tests.support.waiting import until
 from redrive import Redrive
 from redrive.domain.actor import Role
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 
 
 @pytest.fixture(scope="module")

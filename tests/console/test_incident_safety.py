@@ -16,10 +16,10 @@ from redrive.api import Api
 from redrive.console.application import PAGES
 from redrive.domain.policy import OnUnknown
 from redrive.errors import InvalidInput
-from redrive.insight.overview import Overview
-from redrive.insight.situation import HealthLevel
+from redrive.health.overview import Overview
+from redrive.health.situation import HealthLevel
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 
 HOLD = full_policy(max_attempts=1, max_age=HOUR, on_unknown=OnUnknown.HOLD)
 
@@ -137,7 +137,7 @@ def test_every_page_renders_at_every_stage_of_an_incident(testbed: ConsoleRig) -
 def test_destination_shows_as_healthy_after_a_successful_replay_even_if_a_larger_one_has_not_started(
     testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("redrive.insight.overview._HISTORY", 50)
+    monkeypatch.setattr("redrive.health.overview._HISTORY", 50)
     testbed.destination("bank")
     oldest = testbed.publish(51)[0]
     testbed.work(INVALID)

@@ -55,7 +55,7 @@ def test_payloads_are_searched_only_with_an_audit_entry(rig, monkeypatch):
     def refuse(*args, **kwargs):
         raise LedgerReadOnly("the database is read-only")
 
-    monkeypatch.setattr("redrive.operations.text_search.append_audit", refuse)
+    monkeypatch.setattr("redrive.operations.deliveries.text_search.append_audit", refuse)
     assert listed(ops, "order_id=4711") == []
 
 

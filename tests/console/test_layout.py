@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Browser, Page, expect
-from tests.operations.batch_support import settle_batches
+from tests.jobs.batch_support import settle_batches
 from tests.support.cleanup_rig import SWEEP
 from tests.support.console_forms import BlockedPlans
 from tests.support.console_people import launch_browser, serve_console, signed_in_page
@@ -26,13 +26,13 @@ from redrive.alerts.store import record_survey
 from redrive.app import JobSpec
 from redrive.console.application import PAGES
 from redrive.domain.actor import Role
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.results import EncodedResult
 from redrive.ledger.maintenance.election import set_turn_time
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.stats.duties import ALERT_SURVEY
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 from redrive.webhooks.settings import SigningSecret
 
 SCREENS: Final[dict[tuple[int, int], Any]] = {(1280, 800): "light", (390, 844): "dark"}

@@ -40,14 +40,14 @@ from redrive import AddressPolicy, DestinationSettings, Redrive
 from redrive.app import JobSpec
 from redrive.console import Console
 from redrive.domain.actor import Actor, Role
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.policy import OnUnknown
 from redrive.domain.units import DAY
 from redrive.errors import LedgerUnavailable
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.recovery.plans import Plans
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.plans import Plans
+from redrive.operations.replays.preview import Selection
 from redrive.webhooks.settings import SigningSecret
 
 pytestmark = pytest.mark.slow
@@ -209,7 +209,7 @@ def test_destination_page_says_unknown_outcomes_were_not_counted_when_there_are_
     testbed.destination("portal")
     testbed.publish(6)
     testbed.work(UNSURE)
-    monkeypatch.setattr("redrive.insight.destination_survey._MAX_INSPECTED", 5)
+    monkeypatch.setattr("redrive.health.destination_survey._MAX_INSPECTED", 5)
     ops = testbed.browser()
     page = ops.get(f"/destinations/{testbed.ids['portal']}").text
     assert "possible effects not counted" in visible(page)
@@ -805,8 +805,8 @@ def test_unknown_outcomes_are_found_behind_a_large_backlog(
     testbed.work(UNSURE)
     testbed.publish(20)
     monkeypatch.setattr("redrive.ledger.queries.builder.LIVE_DRIVES", 5)
-    monkeypatch.setattr("redrive.insight.bounded_queries._TIME_LIMIT_S", 0)
-    monkeypatch.setattr("redrive.insight.bounded_queries._CHUNK_ROWS", 5)
+    monkeypatch.setattr("redrive.health.bounded_queries._TIME_LIMIT_S", 0)
+    monkeypatch.setattr("redrive.health.bounded_queries._CHUNK_ROWS", 5)
     ops = testbed.browser("ops", Role.OPERATOR)
     page = ops.get(f"/deliveries?state=waiting&doubt=1&destination={bank}").text
     assert set(re.findall(r"/deliveries/(dlv_\w+)", page)) == set(unknown_ids)
@@ -818,8 +818,8 @@ def test_unknown_outcomes_are_found_behind_a_large_backlog(
 def test_bulk_hold_affects_exactly_the_matching_deliveries(
     testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("redrive.insight.bounded_queries._TIME_LIMIT_S", 0.0)
-    monkeypatch.setattr("redrive.insight.bounded_queries._CHUNK_ROWS", 3)
+    monkeypatch.setattr("redrive.health.bounded_queries._TIME_LIMIT_S", 0.0)
+    monkeypatch.setattr("redrive.health.bounded_queries._CHUNK_ROWS", 3)
     monkeypatch.setattr("redrive.ledger.queries.builder.LIVE_DRIVES", 5)
     monkeypatch.setattr("redrive.console.pages.deliveries._MAX_HOLDS", 5)
     testbed.destination("bank", event_types=("lease.*",), policy=full_policy(max_attempts=5, max_age=24 * HOUR))
@@ -1294,8 +1294,8 @@ def test_list_filters_pagination_and_empty_results(testbed: ConsoleRig, monkeypa
     assert ids[-1] in ops.get("/deliveries?q=lease.paid&since=1h").text
     with_key_part = [*reversed(ids[39:49]), ids[3]]  # E-49 to E-40, and E-4
     assert re.findall(r"/deliveries/(dlv_\w+)", ops.get("/deliveries?q=E-4").text) == with_key_part
-    monkeypatch.setattr("redrive.insight.bounded_queries._TIME_LIMIT_S", 0)
-    monkeypatch.setattr("redrive.insight.bounded_queries._CHUNK_ROWS", 30)
+    monkeypatch.setattr("redrive.health.bounded_queries._TIME_LIMIT_S", 0)
+    monkeypatch.setattr("redrive.health.bounded_queries._CHUNK_ROWS", 30)
     rare = ops.get("/deliveries?state=delivered").text
     assert "No matches among the newest" in visible(rare)
     assert "No deliveries match" not in visible(rare), "older deliveries have not been searched yet"
@@ -1416,8 +1416,8 @@ def test_halt_all_replays_button_works_on_the_ledger_unavailable_error_page(
         raise LedgerUnavailable("the ledger did not answer within 5 s")
 
     with monkeypatch.context() as broken:
-        broken.setattr("redrive.insight.bounded_queries.BoundedQueries.deliveries", fails)
-        broken.setattr("redrive.operations.pausing.Pausing.active_pauses", fails)
+        broken.setattr("redrive.health.bounded_queries.BoundedQueries.deliveries", fails)
+        broken.setattr("redrive.operations.pause.pausing.Pausing.active_pauses", fails)
         page = ops.get("/deliveries")
         assert page.status_code == 503
         assert mentions(visible(page.text), "ledger", "not", "within 5 s")
@@ -1496,7 +1496,7 @@ def test_unexpected_error_is_logged_with_a_request_id(
     testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     ops = testbed.browser()
-    monkeypatch.setattr("redrive.insight.overview.Overview.brief_summary", lambda *args, **kwargs: 1 / 0)
+    monkeypatch.setattr("redrive.health.overview.Overview.brief_summary", lambda *args, **kwargs: 1 / 0)
     page = page_text(ops, "/", 500)
     assert mentions(page, "bug", "Nothing was changed")
     number = re.search(r"request (\w+)\.", page)

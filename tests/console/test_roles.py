@@ -13,7 +13,7 @@ from redrive import JobSpec
 from redrive.console.application import ACTIONS, EVENT_SCOPED_VIEWS
 from redrive.domain.actor import Role
 from redrive.domain.policy import JOBS
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 
 FORMS: Final[tuple[tuple[str, Mapping[str, str], Role], ...]] = (
     ("/batches/{id}/cancel", {}, Role.OPERATOR),

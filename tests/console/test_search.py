@@ -18,11 +18,11 @@ from tests.support.policies import full_policy
 from redrive.app import JobSpec
 from redrive.console import Console, filters
 from redrive.domain.actor import Actor, Role
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.units import HOUR
 from redrive.ledger.queries.criteria import PARAMETERS
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 
 RAISED = Outcome(OutcomeKind.PERMANENT, Category.REJECTED, error="KeyError", location="app.py:12 in send")
 ONCE = full_policy(max_attempts=1, max_age=HOUR)

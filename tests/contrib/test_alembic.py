@@ -16,9 +16,9 @@ from tests.support.cli_rig import environment, ok
 from tests.support.pages import ROOT
 
 from redrive import ConfigError, Redrive
-from redrive.cleanup.database.tables import SWEEP
 from redrive.contrib.alembic import ignore_redrive_tables
 from redrive.receiver import Inbox
+from redrive.sweeps.database.tables import SWEEP
 
 
 @contextlib.contextmanager

@@ -30,8 +30,8 @@ from tests.support.policies import full_policy
 
 from redrive.domain.actor import Role
 from redrive.errors import LedgerUnavailable
-from redrive.insight.bounded_queries import BoundedQueries
-from redrive.recovery.preview import Selection
+from redrive.health.bounded_queries import BoundedQueries
+from redrive.operations.replays.preview import Selection
 from redrive.webhooks.settings import SigningSecret
 
 PICTURES_DIR: Final = Path(__file__).parents[2] / "docs" / "pictures"

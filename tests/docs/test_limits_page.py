@@ -9,8 +9,8 @@ from tests.support.pages import examples
 from redrive.config.limits import parse_limits
 from redrive.domain import fairness
 from redrive.domain.decide import OWN_FAULTS_PER_ATTEMPT
-from redrive.domain.gates import Rate
-from redrive.insight.why import MAX_WINDOW_US
+from redrive.domain.limits import Rate
+from redrive.health.why import MAX_WINDOW_US
 from redrive.ledger.stats.load import WINDOW_US
 from redrive.worker.settings import WorkerSettings
 

@@ -49,7 +49,7 @@ def test_retry_guide_charges_the_card_once(reader: Walkthrough) -> None:
 
 
 def test_schedule_guide_runs_the_report_once(reader: Walkthrough) -> None:
-    reader.follow("jobs/schedules", until="Use an external scheduler")  # tests/scheduling runs that section
+    reader.follow("jobs/schedules", until="Use an external scheduler")  # tests/jobs/schedules runs that section
     assert reader.output.count("days before 2026-08-21") == 1
 
 

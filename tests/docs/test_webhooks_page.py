@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from redrive.domain.gates import blocks_destination
+from redrive.domain.limits import blocks_destination
 from redrive.domain.outcome import Outcome, OutcomeKind
 from redrive.errors import InvalidInput
 from redrive.webhooks.compiled import PER_REQUEST_HEADERS, SIGNATURE

@@ -18,7 +18,7 @@ from redrive.domain.breaker import (
     evaluate_breaker,
     health_signal,
 )
-from redrive.domain.gates import Breaker
+from redrive.domain.limits import Breaker
 from redrive.domain.outcome import (
     CONFIRM_FAILED,
     CONFIRMED,

@@ -31,7 +31,7 @@ from redrive.domain import outcome as outcomes
 from redrive.domain.decide import MIN_DEFERRAL, OWN_FAULTS_PER_ATTEMPT, Decision, EntryKind, decide
 from redrive.domain.delivery import DeadLetterCause, DeliverySnapshot, Disposition, HoldReason
 from redrive.domain.effect import may_have_taken_effect
-from redrive.domain.gates import blocks_destination
+from redrive.domain.limits import blocks_destination
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import Jitter, OnUnknown, Policy
 from redrive.domain.signals import Postponed

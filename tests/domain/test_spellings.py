@@ -4,15 +4,15 @@ from datetime import UTC, date, datetime
 
 import pytest
 
-from redrive.cleanup.policies.options import parse_policies
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 from redrive.domain.quantities import parse_size
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND, duration_text
 from redrive.domain.values import duration_us, long_duration_us, utc_us
 from redrive.errors import InvalidInput
+from redrive.jobs.schedules.definition import build
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.times import format_ago, format_iso, format_span, format_utc, read_past
-from redrive.scheduling.definition import build
+from redrive.sweeps.policies.options import parse_policies
 
 MIDNIGHT = utc_us(datetime(2026, 12, 30, tzinfo=UTC))
 NOW = MIDNIGHT + 38 * HOUR

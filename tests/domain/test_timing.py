@@ -10,7 +10,7 @@ import pytest
 from redrive.domain.timing import Cron, Every
 from redrive.domain.units import DAY, MINUTE, SECOND
 from redrive.errors import InvalidInput
-from redrive.scheduling.definition import build
+from redrive.jobs.schedules.definition import build
 
 ZONES = {
     "America/New_York": 2026,

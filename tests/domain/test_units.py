@@ -6,12 +6,12 @@ from typing import Any
 import pytest
 
 from redrive import DestinationSettings, InvalidInput, RetentionRules, SigningSecret
-from redrive.domain.gates import Rate
 from redrive.domain.instants import read_past
+from redrive.domain.limits import Rate
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.units import Microseconds
 from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, DeliveryFilter
-from redrive.recovery.resend import Resend
+from redrive.operations.replays.resend import Resend
 
 NOW_S = 1_790_000_000
 TIMES = [

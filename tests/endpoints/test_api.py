@@ -26,8 +26,8 @@ from redrive import (
     RedriveError,
     SigningSecret,
 )
+from redrive.access.denials import DenialRecorder
 from redrive.api import Api
-from redrive.auth.denials import DenialRecorder
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Actor, Role

@@ -8,7 +8,7 @@ from tests.support.cli_rig import ok
 from tests.support.endpoints_rig import CUSTOMER
 
 from redrive import Conflict, DestinationSettings
-from redrive.recovery.resend import Resend
+from redrive.operations.replays.resend import Resend
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("endpoint-catalog")]
 

@@ -7,7 +7,7 @@ from tests.support.endpoints_rig import CUSTOMER, concurrently
 
 from redrive import UNIQUE, Conflict, DestinationSettings, NotFound
 from redrive.ledger.tables.retention import RetentionRules
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 
 STORED_PAYLOAD = {"sqlite": "SELECT payload FROM event", "postgres": "SELECT payload FROM redrive.event"}
 pytestmark = pytest.mark.promise("payload-erasure")

@@ -16,8 +16,8 @@ from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.units import HOUR
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
+from redrive.operations.replays.resend import Resend
 from redrive.receiver import verify
-from redrive.recovery.resend import Resend
 
 pytestmark = pytest.mark.slow
 

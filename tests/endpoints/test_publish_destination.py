@@ -8,7 +8,7 @@ from tests.endpoints.worker_thread import running
 from tests.support.waiting import until
 
 from redrive import Conflict, DestinationSettings, Event, InvalidInput, NotFound
-from redrive.recovery.resend import Resend
+from redrive.operations.replays.resend import Resend
 
 pytestmark = pytest.mark.slow
 

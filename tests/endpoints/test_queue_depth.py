@@ -9,7 +9,7 @@ import pytest
 from tests.support.endpoints_rig import CUSTOMER
 
 from redrive import DestinationSettings, Event, TooMuchWaiting
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 
 pytestmark = pytest.mark.slow
 

@@ -7,10 +7,10 @@ import pytest
 from tests.support.endpoints_rig import concurrently
 
 from redrive import Conflict, LedgerUnavailable
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.endpoints import redelivery
 from redrive.errors import RateLimited
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("endpoint-resend")]
 on_sqlite_by_default = pytest.mark.full_except("sqlite")

@@ -9,9 +9,9 @@ from tests.support.portal_rig import Visitor
 from tests.support.raw_sql import execute
 
 from redrive import Conflict, LedgerUnavailable
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.endpoints import redelivery
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 
 pytestmark = pytest.mark.promise("endpoint-resume")
 on_sqlite_by_default = pytest.mark.full_except("sqlite")

@@ -11,7 +11,7 @@ from tests.support.endpoints_rig import KEY, Saas
 from tests.support.raw_sql import execute
 
 from redrive import Redrive
-from redrive.auth.tokens import Tokens
+from redrive.access.tokens import Tokens
 from redrive.domain.actor import Role
 
 pytestmark = [pytest.mark.real_migrations, pytest.mark.critical, pytest.mark.promise("deploy-earlier-ledger")]

@@ -16,8 +16,8 @@ from tests.support.services.needs import required
 
 from redrive import Policy, Redrive
 from redrive.domain.outcome import Category, OutcomeKind
-from redrive.insight.failures.records import FailureKind, FailureState
-from redrive.insight.health.records import BlockerCode, BlockerSeverity
+from redrive.health.blockers.records import BlockerCode, BlockerSeverity
+from redrive.health.failures.records import FailureKind, FailureState
 
 pytestmark = pytest.mark.real_migrations
 

@@ -11,7 +11,7 @@ from tests.support.cli_rig import call, spawn, wait_for_exit
 from tests.support.mechanism_rig import new_queue, on_queue
 from tests.support.waiting import until
 
-from redrive.queues.broker import TicketBroker
+from redrive.worker.queues.broker import TicketBroker
 
 pytestmark = pytest.mark.real_migrations
 

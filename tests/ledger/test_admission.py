@@ -13,22 +13,22 @@ from tests.support.wording import mentions
 
 from redrive.domain import identity
 from redrive.domain.delivery import AcceptResult, EnqueueResult, NewDelivery
-from redrive.domain.gates import Gate, GateKind, Limit, WhenFull
+from redrive.domain.limits import Gate, GateKind, Limit, WhenFull
 from redrive.domain.units import HOUR, SECOND
 from redrive.errors import LedgerError
 from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.integrity.verify import verify
-from redrive.ledger.limits import gates
+from redrive.ledger.limits import limit_scopes
 from redrive.ledger.limits.admission import (
     DEFAULT_RETRY_AFTER_US,
     MAX_RETRY_AFTER_US,
     estimate_retry_after_us,
     queue_full_error,
 )
-from redrive.ledger.maintenance.gate_cleaner import clean_up
+from redrive.ledger.maintenance.limit_cleaner import clean_up
 from redrive.ledger.queries import timeline
 from redrive.ledger.records import format_iso
-from redrive.operations.pausing import Pausing
+from redrive.operations.pause.pausing import Pausing
 
 ACME = Gate(GateKind.TENANT, "acme")
 TABLES = ("identity", "delivery", "delivery_state", "event", "policy", "transition", "repeat")
@@ -48,7 +48,7 @@ def set_depth_limit(
     harness: LedgerHarness, gate: Gate, max_waiting: int, when_full: WhenFull = WhenFull.REFUSE
 ) -> None:
     limit = Limit(max_waiting=max_waiting, when_full=when_full)
-    harness.ledger.transact_sync(lambda tx, now: gates.set_limit(tx, now, gate, limit, actor="ada"))
+    harness.ledger.transact_sync(lambda tx, now: limit_scopes.set_limit(tx, now, gate, limit, actor="ada"))
 
 
 def accept_batch(harness: LedgerHarness, *items: NewDelivery) -> list[EnqueueResult]:
@@ -207,7 +207,7 @@ def test_cleared_depth_limit_rejects_nothing(harness: LedgerHarness) -> None:
     set_depth_limit(harness, ACME, 1)
     harness.enqueue("a")
     assert harness.enqueue("b").decided is AcceptResult.REFUSED
-    harness.ledger.transact_sync(lambda tx, now: gates.set_limit(tx, now, ACME, Limit(), actor="ada"))
+    harness.ledger.transact_sync(lambda tx, now: limit_scopes.set_limit(tx, now, ACME, Limit(), actor="ada"))
     assert harness.enqueue("b").decided is AcceptResult.CREATED
 
 
@@ -356,7 +356,9 @@ def test_depth_is_not_counted_when_no_limit_is_set(harness: LedgerHarness, monke
     def counting(*arguments: Any) -> int:
         raise AssertionError("it counted")
 
-    harness.ledger.transact_sync(lambda tx, now: gates.set_limit(tx, now, ACME, Limit(concurrency=1), actor="ada"))
+    harness.ledger.transact_sync(
+        lambda tx, now: limit_scopes.set_limit(tx, now, ACME, Limit(concurrency=1), actor="ada")
+    )
     if harness.dialect == "sqlite":
         monkeypatch.setattr("redrive.ledger.sqlite.admit._waiting", counting)
     else:

@@ -31,9 +31,9 @@ from tests.support.wording import mentions
 
 from redrive import Conflict, Context, Redrive
 from redrive.app import JobSpec
-from redrive.domain.gates import Gate, GateKind, Limit, WhenFull
+from redrive.domain.limits import Gate, GateKind, Limit, WhenFull
 from redrive.errors import TooMuchWaiting
-from redrive.ledger.limits import gates
+from redrive.ledger.limits import limit_scopes
 from redrive.webhooks.settings import DestinationSettings
 
 pytestmark = pytest.mark.slow
@@ -41,7 +41,7 @@ pytestmark = pytest.mark.slow
 
 def set_max_waiting(app: Redrive, gate: Gate, max_waiting: int, when_full: WhenFull = WhenFull.REFUSE) -> None:
     limit = Limit(max_waiting=max_waiting, when_full=when_full)
-    app.ledger.transact_sync(lambda tx, now: gates.set_limit(tx, now, gate, limit, actor="ada"))
+    app.ledger.transact_sync(lambda tx, now: limit_scopes.set_limit(tx, now, gate, limit, actor="ada"))
 
 
 def tenant(name: str) -> Gate:

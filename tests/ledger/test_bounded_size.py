@@ -7,18 +7,18 @@ from pathlib import Path
 
 import pytest
 from tests.support.reads_support import LEDGERS, OK, REFUSED, LedgerHarness, ledger_location, opened
-from tests.support.redrive_support import attempt_all, create_dead_letters, start_replay, step_replay
+from tests.support.replay_support import attempt_all, create_dead_letters, start_replay, step_replay
 
 from redrive import UNIQUE, Redrive
 from redrive.domain import keyless
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.units import DAY, HOUR
 from redrive.errors import LedgerError
 from redrive.ledger.integrity.verify import verify
-from redrive.ledger.maintenance.gate_cleaner import clean_up
+from redrive.ledger.maintenance.limit_cleaner import clean_up
 from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.tables.retention import PurgeCounts, RetentionRules
-from redrive.operations.pausing import Pausing
+from redrive.operations.pause.pausing import Pausing
 from redrive.webhooks.settings import DestinationSettings
 
 RULES = RetentionRules(delivered="1d", no_op="1d", dead="1d", cancelled="1d")

@@ -15,16 +15,16 @@ from tests.support.policies import full_policy
 from tests.support.reads_support import BUSY, LEDGERS, OK, SECOND, START, ledger_location, opened
 from tests.support.wording import mentions
 
-from redrive.domain import gates
+from redrive.domain import limits
 from redrive.domain.breaker import HEARD_US
 from redrive.domain.delivery import Lease
-from redrive.domain.gates import Breaker, Gate, GateKind, Limit, Rate
+from redrive.domain.limits import Breaker, Gate, GateKind, Limit, Rate
 from redrive.domain.outcome import THROTTLED, Category, Flag, Outcome, OutcomeKind
 from redrive.domain.units import DAY, HOUR, MINUTE
 from redrive.domain.worker_report import DestinationTally, TenantTally, WorkerReport
 from redrive.ledger.lifecycle.worker_report import RETENTION_US
-from redrive.ledger.limits import gates as gate_store
-from redrive.ledger.maintenance import gate_cleaner
+from redrive.ledger.limits import limit_scopes as gate_store
+from redrive.ledger.maintenance import limit_cleaner
 from redrive.worker.tally import WorkerStatistics
 
 GATE = Gate(GateKind.DESTINATION, "d")
@@ -340,7 +340,7 @@ def test_old_statistics_are_deleted(queue: QueueHarness) -> None:
 def test_breaker_and_throttling_history_is_deleted_after_ninety_days(
     queue: QueueHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(gate_cleaner, "CHUNK_SIZE", 2)
+    monkeypatch.setattr(limit_cleaner, "CHUNK_SIZE", 2)
 
     def event(tx: Any, now: int) -> None:
         gate_store.record_event(tx, now, GATE, "blocked", str(now - START))
@@ -349,16 +349,16 @@ def test_breaker_and_throttling_history_is_deleted_after_ninety_days(
         queue.desk.ledger.transact_sync(event)
         queue.desk.pass_time(HOUR)
     queue.desk.now = START + 90 * DAY
-    assert not gate_cleaner.clean_up(queue.desk.ledger)
+    assert not limit_cleaner.clean_up(queue.desk.ledger)
     queue.desk.now += 3 * HOUR
-    assert gate_cleaner.clean_up(queue.desk.ledger)
+    assert limit_cleaner.clean_up(queue.desk.ledger)
     assert [reason for _, reason, _ in history(queue)] == [str(3 * HOUR), str(4 * HOUR)]
 
 
 def test_history_cleanup_interrupted_by_shutdown_is_finished_by_the_next_run(
     queue: QueueHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(gate_cleaner, "CHUNK_SIZE", 1)
+    monkeypatch.setattr(limit_cleaner, "CHUNK_SIZE", 1)
     for reason in ("first", "second", "third"):
         queue.desk.ledger.transact_sync(
             lambda tx, now, reason=reason: gate_store.record_event(tx, now, GATE, "blocked", reason)
@@ -366,9 +366,9 @@ def test_history_cleanup_interrupted_by_shutdown_is_finished_by_the_next_run(
     queue.desk.now = START + 91 * DAY
     stop = threading.Event()
     stop.set()
-    assert gate_cleaner.clean_up(queue.desk.ledger, stop)
+    assert limit_cleaner.clean_up(queue.desk.ledger, stop)
     assert [reason for _, reason, _ in history(queue)] == ["second", "third"]
-    assert gate_cleaner.clean_up(queue.desk.ledger)
+    assert limit_cleaner.clean_up(queue.desk.ledger)
     assert history(queue) == []
 
 
@@ -501,7 +501,7 @@ def test_jitter_is_added_to_retry_after(queue: QueueHarness, u: float, jitter_us
 def test_jitter_and_retry_after_are_capped(queue: QueueHarness) -> None:
     policy = full_policy(LONG_LIVED_POLICY, retry_after_cap=10 * MINUTE)
     attempt_once(queue, retry_outcome(Category.HTTP_429, 429, 24 * HOUR), 0.999, policy=policy)
-    assert blocked_gates(queue)[0][2] == START + 10 * MINUTE + int(0.999 * gates.MAX_JITTER_US)
+    assert blocked_gates(queue)[0][2] == START + 10 * MINUTE + int(0.999 * limits.MAX_JITTER_US)
 
 
 def test_longest_retry_after_wins_and_a_slightly_longer_one_adds_no_history_entry(queue: QueueHarness) -> None:

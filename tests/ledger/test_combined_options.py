@@ -15,8 +15,8 @@ from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.job_options import JobOptions, options_of
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.ordering import Ordering
 from redrive.domain.pools import route_name
 from redrive.domain.units import DAY, HOUR, SECOND

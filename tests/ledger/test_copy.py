@@ -16,7 +16,7 @@ from tests.support.cli_rig import CliResult, command, environment, ok, run
 from tests.support.raw_sql import execute
 
 from redrive import Context, Permanent, Policy, Redrive, Retry
-from redrive.domain.gates import Gate
+from redrive.domain.limits import Gate
 from redrive.errors import LedgerReadOnly
 from redrive.ledger import opening
 from redrive.ledger.queries.criteria import DeliveryFilter

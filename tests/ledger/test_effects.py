@@ -18,12 +18,12 @@ from tests.support.reads_support import (
     ledger_location,
     opened,
 )
-from tests.support.redrive_support import assert_consistent, start_replay, step_replay
+from tests.support.replay_support import assert_consistent, start_replay, step_replay
 
 from redrive.domain import decide
 from redrive.domain.effect import EffectVerdict
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import OnUnknown
 from redrive.domain.units import HOUR, MINUTE, SECOND
@@ -34,11 +34,11 @@ from redrive.ledger.queries.ambiguity import effect_of
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.records import Count
 from redrive.ledger.stats import in_doubt
-from redrive.operations.operator_api import Operations
-from redrive.operations.pausing import Pausing
-from redrive.recovery.plans import Plans
-from redrive.recovery.preview import Selection
-from redrive.recovery.releases import Releases
+from redrive.operations.deliveries.service import Operations
+from redrive.operations.pause.pausing import Pausing
+from redrive.operations.replays.plans import Plans
+from redrive.operations.replays.preview import Selection
+from redrive.operations.replays.releases import Releases
 from redrive.worker.failure_log import log_reaped
 
 RAISED = Outcome(OutcomeKind.RETRYABLE, Category.HANDLER_ERROR, error="KeyError")

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 import pytest
-from tests.operations.batch_support import POLICY, spec
+from tests.jobs.batch_support import POLICY, spec
 from tests.support.reads_support import BUSY, LEDGERS, ledger_location, opened
 
 from redrive import Redrive

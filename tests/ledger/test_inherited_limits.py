@@ -6,18 +6,18 @@ import pytest
 from tests.support.fair_support import JOB, LEASE, QueueHarness
 from tests.support.reads_support import LEDGERS, POLICY, ledger_location, opened
 
-from redrive.domain.gates import Gate, GateKind, Limit, Rate
+from redrive.domain.limits import Gate, GateKind, Limit, Rate
 from redrive.domain.selectors import without_none
 from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.errors import InvalidInput
-from redrive.insight.health.records import BlockerCode, BlockerSeverity
-from redrive.insight.why import Insight
-from redrive.ledger.limits import adaptive_rate, gates
-from redrive.ledger.maintenance.gate_cleaner import clean_up
+from redrive.health.blockers.records import BlockerCode, BlockerSeverity
+from redrive.health.why import Insight
+from redrive.ledger.limits import adaptive_rate, limit_scopes
+from redrive.ledger.maintenance.limit_cleaner import clean_up
 from redrive.ledger.records import Count
 from redrive.ledger.stats import fleet
-from redrive.operations.limits import Limits
-from redrive.operations.pausing import Pausing
+from redrive.operations.limits.service import Limits
+from redrive.operations.pause.pausing import Pausing
 
 pytestmark = pytest.mark.promise("limits-inherited")
 EACH_TENANT, EACH_DESTINATION = Gate.for_tenant("*"), Gate(GateKind.DESTINATION, "*")
@@ -109,7 +109,7 @@ def test_each_webhook_destination_keeps_its_limit_beside_an_adaptive_rate_and_jo
     harness.ledger.transact_sync(lambda tx, now: adaptive_rate.apply(tx, now, change))
     started = Counter(lease.destination for lease in claim_all(queue, (JOB, WEBHOOK)))
     assert started == {"dst_a": 2, "dst_b": 2, "crm": 4}
-    view = harness.ledger.read_sync(lambda tx: gates.find(tx, harness.now, *change))
+    view = harness.ledger.read_sync(lambda tx: limit_scopes.find(tx, harness.now, *change))
     assert (view.rate, view.origin, view.in_use, view.inherited) == ("900/s", "answers", 2, ("concurrency",))
 
 
@@ -309,7 +309,7 @@ def test_remedy_for_a_named_rate_does_not_restore_the_lower_inherited_one(harnes
 )
 def test_limit_that_would_not_be_enforced_is_refused(gate, limit, param):
     with pytest.raises(InvalidInput) as error:
-        gates.validate_limit(gate, limit)
+        limit_scopes.validate_limit(gate, limit)
     assert error.value.param == param
 
 

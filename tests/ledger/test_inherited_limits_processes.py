@@ -12,7 +12,7 @@ from tests.support.policies import full_policy
 from tests.support.waiting import until
 
 from redrive import JobSpec, Redrive
-from redrive.domain.gates import Gate
+from redrive.domain.limits import Gate
 from redrive.ledger.lifecycle.reap import reap_lease
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("limits-inherited")]

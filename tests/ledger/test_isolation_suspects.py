@@ -9,7 +9,7 @@ from tests.support.fair_support import LEASE, LONG_LIVED_POLICY, QueueHarness
 from tests.support.reads_support import BUSY, LEDGERS, OK, OWN_FAULT, ROUTES, SHUTDOWN, ledger_location, opened
 
 from redrive.domain.delivery import Disposition, Lease, QueueStage
-from redrive.domain.gates import GateKind
+from redrive.domain.limits import GateKind
 from redrive.domain.outcome import THROTTLED, Outcome
 from redrive.domain.ports import LaneDemand
 from redrive.domain.units import HOUR

@@ -20,7 +20,7 @@ from tests.support.waiting import until
 
 from redrive import Redrive
 from redrive.app import JobSpec
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.ledger.integrity.verify import verify
 
 CONCURRENCY, WORKERS, DISRUPTIONS = 5, 3, 6

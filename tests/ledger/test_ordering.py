@@ -11,14 +11,14 @@ from tests.support.reads_support import BUSY, LEDGERS, OK, POLICY, REFUSED, Ledg
 
 from redrive import UNIQUE, Conflict, InvalidInput, JobSpec, Redrive
 from redrive.domain.delivery import Lease
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.outcome import Outcome
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.ledger.lifecycle import turns
 from redrive.ledger.stats.fleet import count_due
 from redrive.ledger.tables.retention import RetentionRules
-from redrive.recovery.plans import Pacing
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.preview import Selection
 
 ROUTES = (("job", 1), ("other", 1), ("webhook", 1))
 

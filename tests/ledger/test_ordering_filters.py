@@ -18,11 +18,11 @@ from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.delivery import Disposition
 from redrive.errors import InvalidInput
-from redrive.insight import bounded_queries
+from redrive.health import bounded_queries
 from redrive.ledger.lifecycle import turns
 from redrive.ledger.queries import builder
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("search-keyset")]
 NAME = "<o> '1' & %"

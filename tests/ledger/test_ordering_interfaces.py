@@ -19,7 +19,7 @@ from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.policy import JOBS
 from redrive.ledger.transfer.copy import copy_ledger
 from redrive.testing import Sandbox

@@ -9,9 +9,9 @@ from tests.support.engine_support import assert_verified, drain
 from tests.support.reads_support import LEDGERS, START, ledger_location, opened
 
 from redrive import UNIQUE, Context, JobSpec, Redrive
-from redrive.doctor.loops import ANY_PAYLOAD, JobLink, find_loops
-from redrive.doctor.rules import Rule
 from redrive.ledger.queries import timeline
+from redrive.tuning.doctor.loops import ANY_PAYLOAD, JobLink, find_loops
+from redrive.tuning.doctor.rules import Rule
 
 pytestmark = pytest.mark.slow
 

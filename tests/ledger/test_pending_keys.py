@@ -21,8 +21,8 @@ from tests.support.reads_support import (
 )
 
 from redrive import UNIQUE, Conflict, InvalidInput, JobSpec, Redrive
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.errors import ResultTimeout, TooMuchWaiting
 from redrive.ledger.stats.duties import DutyKind

@@ -11,8 +11,8 @@ from tests.support.policies import full_policy
 from tests.support.reads_support import BUSY, LEDGERS, REFUSED, SHUTDOWN, ledger_location, opened
 
 from redrive import Redrive
-from redrive.domain.gates import GateKind
 from redrive.domain.handlers import CLEANUP, SWEEP, WEBHOOK
+from redrive.domain.limits import GateKind
 from redrive.domain.outcome import Outcome
 from redrive.domain.policy import Policy
 from redrive.domain.ports import ClaimResult, LaneDemand, Prefetch

@@ -8,7 +8,7 @@ from tests.support.replay_rig import replay_rig
 
 from redrive import AddressPolicy, JobSpec, RedriveError
 from redrive.ledger.statements import reason_expressions, sql
-from redrive.recovery.resend import Resend
+from redrive.operations.replays.resend import Resend
 
 pytestmark = pytest.mark.slow
 BY_CUSTOMER = "disabled through the endpoints API"

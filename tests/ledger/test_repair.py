@@ -12,9 +12,9 @@ from tests.support.services import python
 
 from redrive import JobSpec, Redrive, WorkerSettings
 from redrive.domain.actor import Actor, Role
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.policy import JOBS
-from redrive.insight.metrics import parse_metrics
+from redrive.health.metrics import parse_metrics
 from redrive.ledger.lifecycle import turns, unreachable
 from redrive.runtime.wakeup_repairer import WakeupRepairer
 from redrive.testing import Clock

@@ -20,16 +20,16 @@ from tests.support.waiting import DEADLINE_S, until_async
 
 from redrive import Redrive
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.outcome import INTERRUPTED
 from redrive.domain.policy import JOBS
 from redrive.domain.ports import LaneDemand, Unregistered
 from redrive.domain.results import JobProgress, encode_result
 from redrive.errors import Conflict, EnvironmentMismatch, LedgerVersion
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
-from redrive.recovery import bulk
-from redrive.recovery.preview import Selection
+from redrive.operations.bulk import actions
+from redrive.operations.replays.preview import Selection
 from redrive.runtime.job_control import LedgerJobControl
 from redrive.runtime.job_ledger import JobLedger
 from redrive.runtime.job_process import _ChildLeaseGuard
@@ -374,7 +374,7 @@ def test_a_bulk_cancellation_across_a_restore_cancels_no_other_delivery(ledger, 
     with Redrive(ledger.url) as app:
         enqueue = partial(app.enqueue, "job", policy=JOBS, allow_unknown=True)
         ledger.mark()
-        lost, select = enqueue(key="lost", tenant="acme"), bulk.batches
+        lost, select = enqueue(key="lost", tenant="acme"), actions.batches
 
         def select_then_restore(*arguments, **options):
             batches = list(select(*arguments, **options))
@@ -382,6 +382,6 @@ def test_a_bulk_cancellation_across_a_restore_cancels_no_other_delivery(ledger, 
             enqueue(key="new", tenant="zenith")
             return batches
 
-        monkeypatch.setattr(bulk, "batches", select_then_restore)
+        monkeypatch.setattr(actions, "batches", select_then_restore)
         app.bulk.cancel(DeliveryFilter(tenant="acme") if by == "filter" else [lost.delivery_id], reason="test")
         assert [view.disposition for view in app.operations.search().items] == ["waiting"]

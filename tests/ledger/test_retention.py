@@ -51,7 +51,7 @@ from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import retention
 from redrive.ledger.tables.retention import PurgeCounts, RetentionRules
-from redrive.operations.operator_api import Operations
+from redrive.operations.deliveries.service import Operations
 from redrive.runtime import periodic
 
 ROOT = Path(__file__).parents[2]

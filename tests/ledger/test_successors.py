@@ -7,18 +7,18 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.operations.batch_support import POLICY, settle_batches, spec
+from tests.jobs.batch_support import POLICY, settle_batches, spec
 from tests.support.policies import full_policy
 from tests.support.reads_support import BUSY, LEDGERS, OK, REFUSED, LedgerHarness, ledger_location, opened
 
 from redrive import AddressPolicy, Batch, DestinationSettings, Event, Permanent, Redrive, RetentionRules
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.outcome import Outcome
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.ledger.lifecycle import turns
 from redrive.ledger.tables.stored_request import dump_request
-from redrive.recovery.plans import Pacing
-from redrive.recovery.resend import Resend
+from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.resend import Resend
 
 pytestmark = pytest.mark.promise("successor-inherits")
 MERGING = {mode: {"if_pending": mode} for mode in ("keep", "replace", "reschedule")} | {"debounce": {"debounce": "4s"}}

@@ -31,22 +31,22 @@ from tests.support.reads_support import (
     ledger_location,
     opened,
 )
-from tests.support.redrive_support import create_dead_letters, start_replay, step_replay
+from tests.support.replay_support import create_dead_letters, start_replay, step_replay
 from tests.support.waiting import DEADLINE_S
 
-from redrive.domain.gates import Gate, GateKind, Rate
+from redrive.domain.limits import Gate, GateKind, Rate
 from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.errors import Conflict, InvalidInput, LedgerCorrupt
 from redrive.ledger.integrity import verify as verify_module
 from redrive.ledger.integrity.clock_repair import repair_clock
 from redrive.ledger.integrity.verify import IntegrityReport, verify
-from redrive.ledger.limits import gates
+from redrive.ledger.limits import limit_scopes
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.opening import open_ledger
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import GENESIS, append_audit, audit_digest
-from redrive.operations.limits import Limits
-from redrive.recovery.plans import Pacing
+from redrive.operations.limits.service import Limits
+from redrive.operations.replays.plans import Pacing
 
 
 def rules(report: IntegrityReport) -> set[str]:
@@ -617,7 +617,7 @@ def test_setting_the_ledger_clock_back_does_not_leave_limits_or_replays_waiting_
     Limits(harness.ledger).set(limited, rate="1/min")
     harness.enqueue("the only token", destination=limited.name)
     harness.attempt(OK)
-    harness.ledger.transact_sync(lambda tx, now: gates.block(tx, now, blocked, now + HOUR, "http_429"))
+    harness.ledger.transact_sync(lambda tx, now: limit_scopes.block(tx, now, blocked, now + HOUR, "http_429"))
     harness.ledger.transact_sync(lambda tx, now: tx.rows(sql("breaker_set"), (failing.name, 1, now, now + HOUR, 1)))
     harness.now -= 9 * HOUR
     assert repair_clock(harness.ledger, "ada").repaired

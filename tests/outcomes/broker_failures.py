@@ -13,10 +13,10 @@ from functools import partial
 
 from tests.outcomes.scenario import EPOCH_S
 
-from redrive.bridge.adapters.sandbox import SandboxBroker
-from redrive.bridge.broker import ReceivedMessage
-from redrive.bridge.letters import readers
-from redrive.bridge.settings import QueueSettings
+from redrive.brokers.adapters.sandbox import SandboxBroker
+from redrive.brokers.broker import ReceivedMessage
+from redrive.brokers.dead_letters import readers
+from redrive.brokers.settings import QueueSettings
 from redrive.domain.message import QueueMessage
 
 ERRORS = {

@@ -21,8 +21,8 @@ from tests.support import cli_rig
 
 from redrive import Event
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.recovery.bulk_selection import to_waiting_filter
-from redrive.recovery.preview import Selection
+from redrive.operations.bulk.candidates import to_waiting_filter
+from redrive.operations.replays.preview import Selection
 from redrive.webhooks.observation import Response
 from redrive.webhooks.service_options import parse_services
 from redrive.webhooks.services import DeclaredServices

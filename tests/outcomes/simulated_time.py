@@ -167,8 +167,8 @@ def ignore_other_processes(ledger):
 
 
 def _poll_less_often():
-    from redrive.queues import database
     from redrive.worker import duties, hang_monitor, maintenance
+    from redrive.worker.queues import database
 
     housekeeping = "TURNS", "BATCHES", "REAPING", "ERASURES", "LIMITS", "TENANT_SCHEDULES", "DISABLING", "ENDPOINTS"
     shortest_s = dict.fromkeys(housekeeping, 60) | {"STATISTICS": 0, "BREAKERS": 0, "SCHEDULES": 0, "ALERTS": 7}

@@ -11,8 +11,8 @@ from tests.outcomes.scenario import EPOCH_S, FAULT_AT, SWEEP_INTERVAL_S, TENANTS
 from tests.outcomes.ways import Driver
 
 from redrive import current_context
-from redrive.cleanup.selection.target import SweptDatabase
 from redrive.errors import Conflict, NotFound
+from redrive.sweeps.selection.target import SweptDatabase
 
 
 class Sweeps(Driver):

@@ -13,7 +13,7 @@ from tests.outcomes.scenario import QUICK_S, WAYS
 from tests.outcomes.simulated_time import ignore_other_processes
 
 from redrive import AddressPolicy, Redrive
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 from redrive.webhooks.observation import Response
 from redrive.webhooks.sender.sender import Sender
 

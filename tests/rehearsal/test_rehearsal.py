@@ -20,7 +20,7 @@ from tests.support.waiting import until
 
 from redrive import Conflict, Redrive
 from redrive.domain.actor import Role
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.ledger.tables.counters import MAX_DESTINATIONS
 from redrive.rehearsal import guards
@@ -185,16 +185,16 @@ from redrive.domain.policy import ResolvedPolicy
 ResolvedPolicy.delay = lambda *arguments: 0
 """,
     "approval": """
-from redrive.recovery import plans
+from redrive.operations.replays import plans
 plans.is_same_person = lambda one, other: False
 """,
     "halt": """
-from redrive.recovery import releases
+from redrive.operations.replays import releases
 releases.halt = lambda *arguments: set()
 """,
     "replay": """
-from redrive.domain import gates
-gates.available_tokens = lambda *arguments: 100
+from redrive.domain import limits
+limits.available_tokens = lambda *arguments: 100
 """,
     "rejection": """
 from dataclasses import replace
@@ -257,7 +257,7 @@ def test_self_test_cleans_up_when_interrupted_by_a_signal(app: Redrive, number: 
 def test_self_test_cleans_up_after_a_previous_run_that_was_killed(app: Redrive) -> None:
     stall = """
 import pathlib, time
-from redrive.recovery.releases import Releases
+from redrive.operations.replays.releases import Releases
 Releases.halt = lambda *arguments, **options: (pathlib.Path("stalled").touch(), time.sleep(400))
 """
     with start_cli("ledger", "rehearse", **plant_fault(stall)):

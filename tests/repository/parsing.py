@@ -14,8 +14,8 @@ from tests.support.fake_transport import Rig
 
 from redrive.config.settings import load
 from redrive.domain.event_filter import EventFilter
-from redrive.domain.gates import Rate
 from redrive.domain.identity import delivery_id, from_text
+from redrive.domain.limits import Rate
 from redrive.domain.payload import parse_json_bytes
 from redrive.domain.retry_after import parse_retry_after
 from redrive.domain.text import strip_bom

@@ -186,7 +186,7 @@ def test_statements_that_write_delivery_state_are_refused_outside_lifecycle(tmp_
     write(tmp_path, "src/redrive/domain/unrelated.py", 'MODE = "finish"\n')
     code, output = run("check_sql.py", tmp_path)
     assert code == 0, output
-    write(tmp_path, "src/redrive/recovery/refused.py", caller)
+    write(tmp_path, "src/redrive/operations/replays/refused.py", caller)
     code, output = run("check_sql.py", tmp_path)
     assert code == 1, output
     problems = set(re.findall(r"(\w+)\.py:(\d+): (\w+)", output))
@@ -228,6 +228,7 @@ def test_import_linter_detects_a_layer_violation(tmp_path: Path) -> None:
         for name in re.findall(r"\w+", " ".join(contract.get("layers", []))):
             package = contract["containers"][0].replace(".", "/")
             write(tmp_path, f"src/{package}/{name}/__init__.py", "")
+    write(tmp_path, "src/redrive/operations/context/__init__.py", "import redrive.operations.replays\n")
     code, output = lint_imports(tmp_path)
     assert code == 0, output
     for module, source in (
@@ -235,7 +236,7 @@ def test_import_linter_detects_a_layer_violation(tmp_path: Path) -> None:
         ("domain/x.py", "import redrive.ledger\n"),
         ("ledger/tables/x.py", "import redrive.worker\n"),
         ("ledger/tables/x.py", "if TYPE_CHECKING:\n    import redrive.ledger.limits\n"),
-        ("webhooks/x.py", "import redrive.recovery\n"),
+        ("webhooks/x.py", "import redrive.operations.replays\n"),
         ("worker/x.py", "import flask\n"),
         ("stray.py", ""),
     ):

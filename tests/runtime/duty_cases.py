@@ -14,16 +14,16 @@ from tests.support.swept_support import HOLDS, POLICY, Swept
 
 from redrive import AddressPolicy, JobSpec, Permanent, Redrive, WorkerSettings
 from redrive.domain.breaker import BreakerRules
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.policy import JOBS
 from redrive.domain.units import MINUTE
 from redrive.domain.values import duration_us
 from redrive.domain.worker_report import DestinationTally, WorkerReport
-from redrive.erasure.engine import TenantEraser
-from redrive.insight.failures import snapshot
+from redrive.health.failures import snapshot
 from redrive.ledger.lifecycle.worker_report import store_report
 from redrive.ledger.stats.duties import DutyKind
-from redrive.recovery.preview import Selection
+from redrive.operations.erasure.engine import TenantEraser
+from redrive.operations.replays.preview import Selection
 from redrive.testing import Clock, Sandbox
 from redrive.webhooks.service_options import parse_services
 from redrive.webhooks.settings import DestinationSettings

@@ -24,8 +24,8 @@ from tests.support.worker_time import LeaseClock, freeze_monotonic, record_calls
 from redrive import Context, Retry
 from redrive.app import JobSpec
 from redrive.errors import InvalidInput
+from redrive.jobs.schedules.scheduler import Scheduler
 from redrive.runtime.backlog import BurstResult
-from redrive.scheduling.scheduler import Scheduler
 from redrive.worker import burst as burst_module
 from redrive.worker.exit_condition import ExitCondition
 

@@ -13,13 +13,13 @@ from tests.support.fleet_support import execute
 from tests.support.mechanism_rig import new_queue
 from tests.support.waiting import DEADLINE_S, until_async
 
-from redrive.domain.gates import Gate, GateKind, Rate
+from redrive.domain.limits import Gate, GateKind, Rate
 from redrive.errors import LedgerBusy
 from redrive.ledger.maintenance import purge
 from redrive.ledger.stats.duties import DutyKind
-from redrive.recovery.driver import ReplayDriver
-from redrive.recovery.plans import Pacing
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.driver import ReplayDriver
+from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.preview import Selection
 from redrive.runtime import dedicated_relay, periodic, relay_role, runner
 from redrive.runtime.turn_keeper import TurnKeeper
 from redrive.worker import maintenance

@@ -8,12 +8,12 @@ import pytest
 from tests.support.waiting import DEADLINE_S, until_async
 
 from redrive import Context, Policy, Redrive
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.ports import ClaimResult, LaneDemand
 from redrive.domain.units import HOUR
-from redrive.queues.database import DatabaseMechanism
 from redrive.worker.engine import Worker
 from redrive.worker.maintenance import Maintenance
+from redrive.worker.queues.database import DatabaseMechanism
 from redrive.worker.settings import WorkerSettings
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("permits-go-in-turn")]

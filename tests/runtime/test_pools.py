@@ -15,11 +15,11 @@ from tests.support.reads_support import LEDGERS, ledger_location
 from tests.support.waiting import DEADLINE_S
 
 from redrive import UNIQUE, Context, InvalidInput, JobSpec, Redrive, WorkerSettings
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.ports import LaneDemand
 from redrive.errors import TooMuchWaiting
-from redrive.insight.overview import Overview
-from redrive.insight.pools import check_pools
+from redrive.health.overview import Overview
+from redrive.health.pools import check_pools
 from redrive.worker import pool_priority
 
 Started = list[tuple[str, str, Any]]

@@ -23,12 +23,12 @@ from tests.support.worker_time import LeaseClock
 
 from redrive import Context, Policy, Redrive
 from redrive.app import JobSpec
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.ports import LaneDemand
-from redrive.queues.database import DatabaseMechanism
 from redrive.runtime.isolation import locate_app
 from redrive.worker.engine import Worker
 from redrive.worker.maintenance import Maintenance, MaintenanceTask
+from redrive.worker.queues.database import DatabaseMechanism
 from redrive.worker.settings import WorkerSettings
 
 pytestmark = pytest.mark.slow

@@ -16,7 +16,7 @@ from tests.support.worker_time import LeaseClock, freeze_monotonic, record_calls
 from redrive import Context, Redrive
 from redrive.console import Console
 from redrive.domain.actor import Role
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.testing import Sandbox
 from redrive.worker import jobs as job_runner
 from redrive.worker.exit_condition import ExitCondition

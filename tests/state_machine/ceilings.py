@@ -14,7 +14,7 @@ from tests.support.reads_support import BUSY, OK
 from tests.support.repairs import repair
 
 from redrive import DestinationSettings, JobSpec
-from redrive.domain import gates
+from redrive.domain import limits
 from redrive.domain.delivery import Lease
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
@@ -23,7 +23,7 @@ from redrive.domain.ports import ClaimResult, LaneDemand
 from redrive.domain.selectors import without_none
 from redrive.domain.units import DAY, SECOND
 from redrive.ledger.limits import adaptive_rate
-from redrive.ledger.maintenance.gate_cleaner import clean_up
+from redrive.ledger.maintenance.limit_cleaner import clean_up
 from redrive.process.shared_loop import run_in_shared_loop
 from redrive.testing import Sandbox
 
@@ -38,14 +38,14 @@ MAX_OVERDUE_S = 2
 POLICY = full_policy(max_attempts=100, max_age=DAY, base=BACKOFF_S * SECOND, cap=BACKOFF_S * SECOND, jitter=Jitter.NONE)
 
 
-def _to_gate(scope: Scope) -> gates.Gate:
+def _to_gate(scope: Scope) -> limits.Gate:
     if scope.kind == "tenant":
-        return gates.Gate.for_tenant(scope.name, **without_none(handler=scope.handler))
-    return gates.Gate(gates.GateKind[scope.kind.upper()], scope.name)
+        return limits.Gate.for_tenant(scope.name, **without_none(handler=scope.handler))
+    return limits.Gate(limits.GateKind[scope.kind.upper()], scope.name)
 
 
-def _to_rate(rate: Rate) -> gates.Rate:
-    return gates.Rate(1, per_us=int(rate.interval_s * SECOND))
+def _to_rate(rate: Rate) -> limits.Rate:
+    return limits.Rate(1, per_us=int(rate.interval_s * SECOND))
 
 
 class ShortLeaseFleet(Fleet):

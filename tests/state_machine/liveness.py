@@ -12,14 +12,14 @@ from tests.support.duties import run_duties
 from tests.support.repairs import delete_wakeup_records
 
 from redrive.domain.breaker import HEARD_US
-from redrive.domain.gates import Gate
 from redrive.domain.handlers import HTTP_JOB_PREFIX, WEBHOOK, executor_of
 from redrive.domain.identity import to_text
+from redrive.domain.limits import Gate
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.pools import PRIORITIES
 from redrive.domain.ports import LaneDemand
 from redrive.domain.units import SECOND
-from redrive.ledger.limits.gates import CONFIGURATION, GateView
+from redrive.ledger.limits.limit_scopes import CONFIGURATION, GateView
 from redrive.ledger.statements import ALL_ROWS
 from redrive.ledger.stats.duties import DutyKind
 from redrive.ledger.tables.failing_work import list_slowed

@@ -16,11 +16,11 @@ from tests.support.reads_support import OK
 
 from redrive import Conflict, InvalidInput, RetentionRules
 from redrive.domain.delivery import Lease
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.ledger.stats.duties import DutyKind
-from redrive.recovery.plans import Pacing
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.preview import Selection
 from redrive.testing import Sandbox
 
 TENANTS = ("acme", "globex", "initech")

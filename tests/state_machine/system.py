@@ -11,8 +11,8 @@ from tests.support.reads_support import START, LedgerHarness
 
 from redrive import Context, JobSpec, NotFound, Redrive
 from redrive.domain.delivery import Disposition, Lease
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.policy import Jitter
 from redrive.domain.units import DAY, SECOND
 from redrive.process.running_job import RUNNING_JOB

@@ -9,7 +9,7 @@ from tests.support.console_rig import BUSY, OK
 from redrive import JobSpec
 from redrive.api.route import ApiRoute
 from redrive.domain.actor import Role
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.policy import JOBS, policy_table
 
 MISSING: Final = "00000000000000000000000000"

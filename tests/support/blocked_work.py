@@ -13,12 +13,12 @@ from tests.support.reads_support import REFUSED
 
 from redrive import Redrive
 from redrive.domain.breaker import BreakerRules
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.ledger.lifecycle import turns
 from redrive.ledger.lifecycle.worker_report import store_report
-from redrive.recovery.plans import Pacing
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.preview import Selection
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.settings import SigningSecret
 

@@ -16,9 +16,9 @@ from urllib.parse import urlsplit
 import pytest
 from tests.support.services.needs import required
 
-from redrive.bridge.adapters import open_broker
-from redrive.bridge.broker import OutgoingMessage, ReceivedMessage
-from redrive.bridge.settings import parse_queues
+from redrive.brokers.adapters import open_broker
+from redrive.brokers.broker import OutgoingMessage, ReceivedMessage
+from redrive.brokers.settings import parse_queues
 from redrive.domain.message import QueueMessage
 from redrive.runtime.runner import loop_factory
 

@@ -16,12 +16,12 @@ from tests.support.cli_rig import command, environment
 from tests.support.waiting import until
 
 from redrive import Redrive
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import DeadLetterView
-from redrive.ledger.tables.redrives import RedriveView
-from redrive.recovery.plans import Pacing
-from redrive.recovery.preview import Selection
+from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.preview import Selection
 
 SHOP = Path(__file__).parents[1] / "contrib" / "celery" / "shop.py"
 TIMEOUT_S = 240

@@ -10,7 +10,7 @@ import pytest
 from starlette.testclient import TestClient
 from tests.support.waiting import DEADLINE_S
 
-from redrive.recovery.plans import Plans
+from redrive.operations.replays.plans import Plans
 
 
 def page_text(client: TestClient, path: str, status: int = 200) -> str:

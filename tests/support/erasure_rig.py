@@ -4,9 +4,9 @@ import pytest
 
 from redrive import AddressPolicy, DestinationSettings, JobSpec, Permanent, Redrive, WorkerSettings
 from redrive.domain.actor import Actor, Role
-from redrive.domain.gates import Gate, GateKind
-from redrive.erasure.engine import TenantEraser
-from redrive.recovery.preview import Selection
+from redrive.domain.limits import Gate, GateKind
+from redrive.operations.erasure.engine import TenantEraser
+from redrive.operations.replays.preview import Selection
 from redrive.testing import Clock
 
 _LIST_TABLES = {

@@ -3,7 +3,7 @@
 from contextlib import contextmanager
 
 import pytest
-from tests.erasure.planting import Planter, create_notes, plant_everything, register_handlers
+from tests.operations.erasure.planting import Planter, create_notes, plant_everything, register_handlers
 from tests.support.cleanup_rig import DUE
 from tests.support.endpoints_rig import saas_rig
 from tests.support.swept_support import Swept

@@ -5,7 +5,7 @@ from typing import Any
 from tests.support.console_rig import ConsoleRig
 from tests.support.policies import full_policy
 
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.units import DAY
 from redrive.ledger.base import EnqueueRequest

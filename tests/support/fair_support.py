@@ -9,7 +9,7 @@ from tests.support.policies import full_policy
 from tests.support.reads_support import OK, SECOND, LedgerHarness
 
 from redrive.domain.delivery import Lease
-from redrive.domain.gates import FOREVER, GateKind, Limit, Rate
+from redrive.domain.limits import FOREVER, GateKind, Limit, Rate
 from redrive.domain.ports import ClaimResult, LaneDemand
 from redrive.domain.units import HOUR
 from redrive.ledger.base import EnqueueRequest

@@ -12,8 +12,8 @@ import pytest
 from tests.support.waiting import until
 
 from redrive import Context, Policy, Redrive, Retry, WorkerSettings
-from redrive.queues.broker import TicketBroker
 from redrive.runtime.dedicated_relay import relay
+from redrive.worker.queues.broker import TicketBroker
 
 BROKERS = ("redis", "rabbitmq", "sqs")
 

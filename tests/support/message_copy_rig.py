@@ -7,21 +7,21 @@ from typing import Any
 from tests.support.reads_support import OK, LedgerHarness
 
 from redrive import Redrive
-from redrive.bridge.broker import ReceivedMessage
-from redrive.bridge.letters import formats
-from redrive.bridge.letters.source import DeadLetterSource
-from redrive.bridge.letters.store import store
-from redrive.domain.gates import Rate
+from redrive.brokers.broker import ReceivedMessage
+from redrive.brokers.dead_letters import formats
+from redrive.brokers.dead_letters.source import DeadLetterSource
+from redrive.brokers.dead_letters.store import store
 from redrive.domain.identity import to_text
+from redrive.domain.limits import Rate
 from redrive.domain.message import QueueMessage, decode
 from redrive.domain.message_copy import COPY_VERSION
 from redrive.domain.outcome import Outcome
 from redrive.domain.units import MINUTE, SECOND
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.statements import sql
-from redrive.recovery.plans import Pacing
-from redrive.recovery.preview import Selection
-from redrive.recovery.resend import Resend
+from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.preview import Selection
+from redrive.operations.replays.resend import Resend
 
 RABBIT = {"kind": "rabbitmq", "url": "amqp://127.0.0.1", "idempotent": True}
 QUEUES = {

@@ -9,8 +9,8 @@ from redrive import UNIQUE, Redrive
 from redrive.domain.selectors import without_none
 from redrive.domain.units import SECOND
 from redrive.ledger.lifecycle import turns
-from redrive.recovery.plans import Pacing
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.preview import Selection
 
 
 def payload_of(lease):

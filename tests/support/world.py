@@ -18,12 +18,12 @@ from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.policy import JOBS
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.statements import sql
-from redrive.recovery.plans import Pacing
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.preview import Selection
 from redrive.webhooks.settings import DestinationSettings
 
 _UNKNOWN = "0" * 25

@@ -10,13 +10,13 @@ from tests.support.world import dump
 from redrive.access.declaration import declaration_of, operations_of
 from redrive.api.derived import SERVICES
 from redrive.domain.actor import Role
-from redrive.domain.gates import Gate, GateKind, Rate
+from redrive.domain.limits import Gate, GateKind, Rate
 from redrive.errors import RedriveError
 from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, DeliveryFilter
 from redrive.ledger.tables.retention import RetentionRules
-from redrive.recovery.preview import Selection
-from redrive.recovery.resend import Resend
-from redrive.verbs.filtering import to_filter_options
+from redrive.operations.filtering import to_filter_options
+from redrive.operations.replays.preview import Selection
+from redrive.operations.replays.resend import Resend
 
 OPERATIONS = {
     f"{attribute}.{method.__name__}".removeprefix("."): declaration_of(method)

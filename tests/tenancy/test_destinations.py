@@ -8,11 +8,11 @@ import pytest
 
 from redrive import Redrive
 from redrive.domain.actor import Actor, Role
-from redrive.domain.gates import Gate, GateKind, Limit
+from redrive.domain.limits import Gate, GateKind, Limit
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 from redrive.webhooks.settings import SigningSecret
 
 pytestmark = pytest.mark.promise("tenant-scope")

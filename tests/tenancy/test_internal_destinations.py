@@ -6,9 +6,9 @@ import pytest
 
 from redrive import DestinationSettings, Forbidden, NotFound
 from redrive.domain.actor import Actor, Role
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.ledger.queries.criteria import DeliveryFilter
-from redrive.recovery.resend import Resend
+from redrive.operations.replays.resend import Resend
 
 pytestmark = pytest.mark.promise("tenant-scope")
 

@@ -12,7 +12,7 @@ from redrive.console.server import AsgiServer
 from redrive.domain.actor import Actor, Role
 from redrive.domain.policy import JOBS
 from redrive.errors import Forbidden
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 
 BROKER = {"kind": "rabbitmq", "url": "amqp://127.0.0.1:1", "dead": "dead"}
 QUEUES = {

@@ -11,8 +11,8 @@ from tests.support import stored
 from tests.support.portal_rig import MOUNT, Visitor, shop_rig
 
 from redrive import Redrive
+from redrive.access import tokens
 from redrive.api import Api
-from redrive.auth import tokens
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Actor, Role

@@ -7,7 +7,7 @@ from tests.tenancy.cases import attempt
 from redrive.domain.actor import Actor, Role
 from redrive.domain.identity import attempt_id, from_text, to_text
 from redrive.errors import Forbidden, NotFound
-from redrive.verbs.entry import VerbsMixin
+from redrive.operations.entry import VerbsMixin
 
 pytestmark = pytest.mark.promise("tenant-scope")
 

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from redrive import Context, Redrive, Retry
-from redrive.domain.gates import Gate
+from redrive.domain.limits import Gate
 from redrive.errors import JobFailed
 from redrive.testing import Sandbox
 

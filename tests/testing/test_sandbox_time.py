@@ -6,9 +6,9 @@ from datetime import UTC, datetime
 import pytest
 
 from redrive import Permanent, Redrive
-from redrive.domain.gates import Gate, GateKind, Rate
-from redrive.recovery.plans import Pacing
-from redrive.recovery.preview import Selection
+from redrive.domain.limits import Gate, GateKind, Rate
+from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.preview import Selection
 from redrive.testing import Clock, Sandbox, UnexpectedDeadLetters
 
 pytestmark = pytest.mark.slow

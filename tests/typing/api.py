@@ -46,8 +46,8 @@ from redrive import (
 )
 from redrive.client import Client
 from redrive.ledger.records import AttemptView, DeliveryView
+from redrive.operations.replays.preview import Selection
 from redrive.receiver import DUPLICATE, Inbox, Message
-from redrive.recovery.preview import Selection
 from redrive.webhooks.signing import SignatureInvalid, verify
 
 assert_type(__version__, str)

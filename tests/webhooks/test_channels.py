@@ -15,7 +15,7 @@ from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
-from redrive.recovery.resend import Resend
+from redrive.operations.replays.resend import Resend
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("channels")]
 

@@ -27,17 +27,17 @@ from redrive.api import Api
 from redrive.console import Console
 from redrive.domain.actor import Actor, Role
 from redrive.domain.breaker import BreakerRules
-from redrive.domain.gates import Gate, GateKind, Limit
+from redrive.domain.limits import Gate, GateKind, Limit
 from redrive.domain.policy import WEBHOOKS
 from redrive.domain.worker_report import DestinationTally, WorkerReport
 from redrive.errors import ForbiddenAddress
 from redrive.ledger.lifecycle.worker_report import store_report
-from redrive.ledger.limits import gates
+from redrive.ledger.limits import limit_scopes
 from redrive.ledger.limits.probe_search import search_probe
 from redrive.ledger.limits.service_limits import limit_new_types
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
-from redrive.recovery.resend import Resend
+from redrive.operations.replays.resend import Resend
 from redrive.testing import Sandbox
 from redrive.webhooks.sender.request import Timeouts
 from redrive.webhooks.service_options import parse_services
@@ -350,7 +350,9 @@ def test_new_long_types_divide_the_default_share_but_keep_configured_limits(saas
     text = JOBS + 'types."jobs.*".timeout = "5m"'
     cli(text)
     gate, limit = Gate(GateKind.HANDLER, "http/jobs.a"), Limit(concurrency=8)
-    saas.app.ledger.transact_sync(lambda tx, now: gates.apply_configured(tx, now, {gate: limit}, actor="configuration"))
+    saas.app.ledger.transact_sync(
+        lambda tx, now: limit_scopes.apply_configured(tx, now, {gate: limit}, actor="configuration")
+    )
     for name in "abc":
         saas.publish(f"jobs.{name}")
         limit_new_types(saas.app.ledger)
@@ -485,7 +487,9 @@ def test_open_breaker_probes_with_a_short_job(saas, cli):
         write(lambda tx, now: store_report(tx, now, 1, report, BreakerRules()))
         saas.clock.advance(2)
     write(partial(search_probe, BreakerRules(), jobs, 0))
-    assert saas.app.ledger.read_sync(lambda tx: gates.load_row(tx, Gate(GateKind.DESTINATION, jobs))).probe_seq == 2
+    assert (
+        saas.app.ledger.read_sync(lambda tx: limit_scopes.load_row(tx, Gate(GateKind.DESTINATION, jobs))).probe_seq == 2
+    )
 
 
 @pytest.mark.parametrize(

@@ -32,12 +32,12 @@ from tests.support.wording import mentions
 from redrive import Context, Redrive, Retry
 from redrive.app import JobSpec
 from redrive.domain.breaker import HEARD_US, BreakerRules
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.ports import LaneDemand
 from redrive.domain.units import HOUR
 from redrive.domain.worker_report import DestinationTally, WorkerReport
 from redrive.errors import RedriveError, TooMuchWaiting
-from redrive.ledger.limits import gates
+from redrive.ledger.limits import limit_scopes
 from redrive.webhooks.disabling import DISABLED, AutoDisabler
 from redrive.worker.settings import WorkerSettings
 
@@ -76,7 +76,7 @@ def unsigned_settings(receiver: Receiver, path: str = "/a", **options: Any) -> A
 
 def history(app: Redrive, gate: Gate) -> list[str]:
     """What happened to a gate, oldest first."""
-    return [event for _, _, event, _ in reversed(app.ledger.read_sync(lambda tx: gates.history(tx, gate)))]
+    return [event for _, _, event, _ in reversed(app.ledger.read_sync(lambda tx: limit_scopes.history(tx, gate)))]
 
 
 def run_disabling(app: Redrive, after_us: int | None = None) -> None:

@@ -21,10 +21,10 @@ from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.breaker import BreakerRules
-from redrive.domain.gates import Gate, GateKind, Limit, Rate
+from redrive.domain.limits import Gate, GateKind, Limit, Rate
 from redrive.domain.worker_report import DestinationTally, WorkerReport
 from redrive.ledger.lifecycle.worker_report import store_report
-from redrive.recovery.resend import Resend
+from redrive.operations.replays.resend import Resend
 from redrive.webhooks.settings import SigningSecret
 
 pytestmark = pytest.mark.slow

@@ -10,7 +10,7 @@ from tests.support.endpoints_rig import CUSTOMER, add_internal
 
 from redrive import Conflict, Event, Forbidden, InvalidInput, Redrive
 from redrive.domain.actor import Actor, Role
-from redrive.recovery.resend import Resend
+from redrive.operations.replays.resend import Resend
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("private-types")]
 

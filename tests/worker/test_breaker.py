@@ -33,9 +33,9 @@ from redrive import Context, Permanent, Policy, Redrive, Retry
 from redrive.app import JobSpec
 from redrive.domain import breaker
 from redrive.domain.breaker import BreakerRules
-from redrive.domain.gates import Gate, GateKind
-from redrive.insight.why import Insight
-from redrive.ledger.limits import gates
+from redrive.domain.limits import Gate, GateKind
+from redrive.health.why import Insight
+from redrive.ledger.limits import limit_scopes
 from redrive.webhooks.sender.sender import Sender
 from redrive.worker.settings import WorkerSettings
 
@@ -60,7 +60,8 @@ def make_breaker_app(folder: Path, rules: BreakerRules = RULES, **options: Any) 
 def history(app: Redrive, gate: Gate = ACME) -> list[tuple[str, str]]:
     """What happened to a gate and why, oldest first."""
     return [
-        (event, reason) for _, _, event, reason in reversed(app.ledger.read_sync(lambda tx: gates.history(tx, gate)))
+        (event, reason)
+        for _, _, event, reason in reversed(app.ledger.read_sync(lambda tx: limit_scopes.history(tx, gate)))
     ]
 
 

@@ -21,7 +21,7 @@ from tests.support.waiting import until, until_async
 from redrive import Context, InvalidInput, Permanent, Policy, Redrive, Retry, Snooze, WorkerSettings, current_context
 from redrive.console import Console
 from redrive.domain.actor import Role
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.errors import Conflict
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.testing import Sandbox

@@ -21,11 +21,11 @@ from tests.support.worker_time import freeze_monotonic
 from redrive import Context, Redrive
 from redrive.alerts import duty as alert_duty
 from redrive.alerts import tracking
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.hangs import assess
 from redrive.domain.histogram import build_histogram
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.units import SECOND
-from redrive.insight.health import causes
+from redrive.health.blockers import causes
 from redrive.ledger.tables.stuck import read_reports
 from redrive.testing import Sandbox
 from redrive.worker import hang_monitor, stuck

@@ -18,10 +18,10 @@ from tests.support.virtual_time import EPOCH_US, VirtualLoop, open_app, run, vir
 from tests.support.waiting import until, until_async
 
 from redrive import Context, JobSpec, Permanent, Redrive
-from redrive.erasure.engine import TenantEraser
 from redrive.ledger.maintenance.signals import WorkSignal, read_signals
 from redrive.ledger.postgres.listen import Listener
-from redrive.recovery.preview import Selection
+from redrive.operations.erasure.engine import TenantEraser
+from redrive.operations.replays.preview import Selection
 from redrive.worker.heartbeat import Heartbeat
 
 pytestmark = pytest.mark.slow

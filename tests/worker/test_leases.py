@@ -35,7 +35,7 @@ from tests.support.waiting import DEADLINE_S, NEVER_S, until_async
 from tests.support.worker_time import LeaseClock
 
 from redrive import Context, Policy, Redrive
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.policy import JOBS
 from redrive.domain.ports import RenewalResult, Withdrawn
 from redrive.errors import LedgerUnavailable

@@ -25,7 +25,7 @@ from tests.support.waiting import NEVER_S, until_async
 from tests.support.worker_time import LeaseClock
 
 from redrive import Context, Policy, Redrive, Unknown
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.errors import LedgerUnavailable
 from redrive.webhooks.catalog import DestinationCache
 from redrive.webhooks.compiled import CACHE_TTL_S

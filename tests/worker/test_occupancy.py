@@ -15,10 +15,10 @@ from redrive.domain.delivery import Lease
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.outcome import DELIVERED, Outcome
 from redrive.domain.ports import ClaimResult
-from redrive.queues.database import DatabaseMechanism
 from redrive.worker import claim_planner, slots
 from redrive.worker.engine import Worker
 from redrive.worker.maintenance import Maintenance
+from redrive.worker.queues.database import DatabaseMechanism
 
 pytestmark = pytest.mark.slow
 SETTINGS = WorkerSettings().for_threads()

@@ -30,7 +30,7 @@ from tests.worker.deliveries import count_deliveries
 
 from redrive import ConfigError, Context, Redrive, WorkerSettings
 from redrive.app import JobSpec
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.policy import JOBS
 from redrive.runtime import runner
 from redrive.worker import prefetch

@@ -1,1 +1,1 @@
-"""Authorization for every interface: declarations of operations, and lookups within the caller's scope."""
+"""Access control for every interface: authentication, the declarations of operations, and the audit log."""

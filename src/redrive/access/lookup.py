@@ -20,18 +20,18 @@ from redrive.domain.actor import (
     tenants_of,
 )
 from redrive.domain.event_filter import EventFilter
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK, runs_user_code
 from redrive.domain.identity import from_text
 from redrive.domain.internal import NO_OWNER
+from redrive.domain.limits import Gate, GateKind
 from redrive.errors import Forbidden, InvalidInput, NotFound
-from redrive.ledger.limits import gate_names
+from redrive.ledger.limits import scope_names
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.criteria import NO_DESTINATION, NO_DESTINATION_LABEL, DeadLetterFilter, DeliveryFilter
 from redrive.ledger.statements import prefer_index_scans, sql
-from redrive.ledger.tables import destinations, redrives
+from redrive.ledger.tables import destinations, replay_plans
 from redrive.ledger.tables.destinations import DestinationRow
-from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tables.replay_plans import RedriveView
 from redrive.ledger.tx import Tx, int_array
 lazy from redrive.ledger.queries import search
 
@@ -227,7 +227,9 @@ def resolve_destination(tx: Tx, actor: str, name: str, tenant: str | None = None
     if searched_tenant is None and tenant is DEFAULT_TENANT and not name.startswith("dst_"):
         searched_tenant = resolve_owner(actor, tenant)
     may_suggest = event_types_of(actor) is None and (searched_tenant is not None or tenant_scope is None)
-    suggestion = gate_names.suggest_name(tx, Gate(GateKind.DESTINATION, name), searched_tenant) if may_suggest else None
+    suggestion = (
+        scope_names.suggest_name(tx, Gate(GateKind.DESTINATION, name), searched_tenant) if may_suggest else None
+    )
     raise NotFound(
         f"there is no destination {name!r}"
         if searched_tenant is None
@@ -251,7 +253,7 @@ def destination_key(tx: Tx, actor: str, name: str, tenant: str | None = None, ha
         return name
     # In a search across all tenants, a tenant's webhook destination may have the same name as a job destination.
     if resolve_tenants(actor, tenant) is None and row.tenant not in ("default", NO_OWNER) and handler != WEBHOOK:
-        if not gate_names.is_known_name(tx, Gate(GateKind.DESTINATION, name)):
+        if not scope_names.is_known_name(tx, Gate(GateKind.DESTINATION, name)):
             return row.destination_id
         if handler is not None:
             return name
@@ -306,9 +308,9 @@ def resolve_gate(tx: Tx, actor: str, scope: Gate) -> Gate:
 
 def resolve_replay(tx: Tx, actor: str, redrive_id: str, *, lock: bool = False) -> RedriveView:
     """Return a replay whose deliveries are all in scope. With ``lock``, lock it until the transaction ends."""
-    view = redrives.lock_replay(tx, redrive_id) if lock else redrives.get_replay(tx, redrive_id)
+    view = replay_plans.lock_replay(tx, redrive_id) if lock else replay_plans.get_replay(tx, redrive_id)
     if not can_view_replay(actor, view):
-        raise redrives.not_found_error(redrive_id)
+        raise replay_plans.not_found_error(redrive_id)
     return view
 
 

@@ -12,14 +12,14 @@ from redrive.config.alert_target import AlertWebhook
 from redrive.domain.delivery import Disposition
 from redrive.domain.handlers import ALERT, ALERT_TENANT
 from redrive.domain.text import plural
-from redrive.insight.health.records import BlockerCode, BlockerSeverity, WorkBlocker
+from redrive.health.blockers.records import BlockerCode, BlockerSeverity, WorkBlocker
 from redrive.ledger.base import Ledger
 from redrive.ledger.checks import CheckResult, warning
 from redrive.ledger.lifecycle.alert_leases import unstored_lease
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.records import NONE
 from redrive.ledger.tables.location import check_location
-from redrive.operations.operator_api import Operations
+from redrive.operations.deliveries.service import Operations
 from redrive.worker.jobs import JobHandler
 
 _TEST_CODE: Final = "test"

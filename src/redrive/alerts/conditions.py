@@ -12,8 +12,8 @@ from redrive.alerts.harm import Example, FailedWork, scope_id
 from redrive.alerts.notices import SURGE
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.units import MINUTE
-from redrive.insight.health.dead_work import NEW_AGAIN_US
-from redrive.insight.health.records import BlockerCode, BlockerSeverity, HealthReport, WorkBlocker
+from redrive.health.blockers.dead_work import NEW_AGAIN_US
+from redrive.health.blockers.records import BlockerCode, BlockerSeverity, HealthReport, WorkBlocker
 
 Incidents = Mapping[str, Sequence[WorkBlocker]]
 """The incidents of each condition that holds, by the key ``GROUP/NAME``."""

@@ -14,7 +14,7 @@ from redrive.alerts.notices import DIGEST, SURGE, AlertNotice, shorten
 from redrive.domain.hints import CONNECTION_OPTIONS, PROGRAM
 from redrive.domain.identity import from_text
 from redrive.domain.units import DAY
-from redrive.insight.health.records import BlockerCode
+from redrive.health.blockers.records import BlockerCode
 from redrive.ledger.queries.criteria import PARAMETERS
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.duties import ALERT_SURVEY

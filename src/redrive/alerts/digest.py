@@ -8,9 +8,9 @@ from typing import Final
 from redrive.alerts.notices import DIGEST, AlertNotice, opened_notice
 from redrive.domain.identity import derive_id
 from redrive.domain.text import plural
+from redrive.health.blockers.causes import LASTING_US
+from redrive.health.blockers.records import BlockerCode, WorkBlocker
 from redrive.hints import current_hints
-from redrive.insight.health.causes import LASTING_US
-from redrive.insight.health.records import BlockerCode, WorkBlocker
 from redrive.ledger.times import format_iso, format_span
 
 _MAX_LISTED: Final = 20

@@ -11,8 +11,8 @@ from redrive.alerts.sending import NoticeSender
 from redrive.config.alert_target import AlertWebhook
 from redrive.domain.handlers import ALERT
 from redrive.domain.units import SECOND
-from redrive.insight.health.records import HealthReport
-from redrive.insight.health.survey import survey_health
+from redrive.health.blockers.records import HealthReport
+from redrive.health.blockers.survey import survey_health
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.election import set_turn_time, try_acquire_turn
 from redrive.ledger.statements import sql

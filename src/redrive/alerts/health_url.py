@@ -16,8 +16,8 @@ from redrive.domain.handlers import ALERT
 from redrive.domain.ports import LIVE_US
 from redrive.domain.units import MINUTE
 from redrive.errors import RedriveError
-from redrive.insight.health.records import BlockerCode
-from redrive.insight.health.survey import survey_health
+from redrive.health.blockers.records import BlockerCode
+from redrive.health.blockers.survey import survey_health
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tx import Tx

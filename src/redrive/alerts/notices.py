@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import Any, Final, Literal, NotRequired, TypedDict
 
 from redrive.domain.text import plural
+from redrive.health.blockers.records import BlockerCode, WorkBlocker
 from redrive.hints import current_hints
-from redrive.insight.health.records import BlockerCode, WorkBlocker
 from redrive.ledger.times import format_iso
 
 DIGEST: Final = "digest"

@@ -22,7 +22,8 @@ from redrive.domain.delivery import Lease
 from redrive.domain.handlers import ALERT, ALERT_TENANT
 from redrive.domain.policy import JOBS, Policy
 from redrive.domain.units import DAY, HOUR, MINUTE
-from redrive.insight.health.records import BlockerCode, HealthReport
+from redrive.health.blockers.records import BlockerCode, HealthReport
+from redrive.jobs.producer.notices import enqueue_notice
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import alert_leases
 from redrive.ledger.maintenance.election import release_turn, set_turn_time
@@ -30,7 +31,6 @@ from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats.duties import ALERT_REVIEW
 from redrive.ledger.tables.location import check_location
 from redrive.ledger.tx import Tx
-from redrive.producer.notices import enqueue_notice
 
 TENANT: Final = ALERT_TENANT
 """The tenant of the notices' jobs."""

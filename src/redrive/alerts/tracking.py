@@ -15,7 +15,7 @@ from redrive.alerts.conditions import Condition, Incidents
 from redrive.alerts.harm import Example, FailedWork
 from redrive.alerts.notices import MAX_LISTED, AlertNotice, muting_notice, opened_notice, resolved_notice
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
-from redrive.insight.health.records import BlockerCode, WorkBlocker
+from redrive.health.blockers.records import BlockerCode, WorkBlocker
 
 _OPEN_AFTER_US: Final = 30 * SECOND
 _RESOLVE_AFTER_US: Final = 30 * SECOND

@@ -16,6 +16,8 @@ from starlette.responses import Response
 from starlette.routing import Route, Router
 from starlette.types import ASGIApp, Receive, Scope, Send
 
+from redrive.access.denials import DenialRecorder
+from redrive.access.resolver import ResolveActor, is_same_origin, resolve_actor
 from redrive.alerts.health_url import HealthUrl
 from redrive.api import errors
 from redrive.api.customer_errors import for_customer
@@ -24,10 +26,8 @@ from redrive.api.quota import Quota
 from redrive.api.responses import TaggedResponse, serialize_response
 from redrive.api.route import ApiRoute
 from redrive.api.router import API_PREFIX, routes
-from redrive.auth.denials import DenialRecorder
-from redrive.auth.resolver import ResolveActor, is_same_origin, resolve_actor
 from redrive.domain.actor import Actor, Role
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 from redrive.domain.payload import parse_json_bytes
 from redrive.domain.text import strip_bom
 from redrive.errors import (

@@ -11,8 +11,8 @@ from typing import Annotated, Any, Final
 from redrive.access import lookup
 from redrive.api.requests import FieldFormat, field_doc, read_text
 from redrive.domain.actor import DEFAULT_TENANT
-from redrive.domain.gates import Gate, GateKind, LiteralGate
 from redrive.domain.identity import from_text, to_text
+from redrive.domain.limits import Gate, GateKind, LiteralGate
 from redrive.domain.values import check_label, tenant_name
 from redrive.errors import Forbidden, InvalidInput
 from redrive.wire.caller import Caller as Caller

@@ -11,33 +11,33 @@ from itertools import islice
 from operator import attrgetter
 from typing import Any, Final, get_args, get_origin
 
+from redrive.access.audit import Audit
 from redrive.access.declaration import RouteDeclaration, declaration_of, operations_of
 from redrive.access.request import request_fields, to_markdown
+from redrive.access.tokens import Tokens
 from redrive.api.descriptions import find_description
 from redrive.api.errors import non_idempotent_write
 from redrive.api.responses import PageResponse, paginate
 from redrive.api.route import ApiRoute, service_route
 from redrive.app import Redrive
-from redrive.auth.tokens import Tokens
-from redrive.cleanup.sweeps import Sweeps
-from redrive.erasure.service import Erasures
-from redrive.insight.failures.service import Failures
-from redrive.insight.why import Insight
+from redrive.health.failures.service import Failures
+from redrive.health.why import Insight
+from redrive.jobs.batches import Batches
+from redrive.jobs.schedules.service import Schedules
+from redrive.jobs.schedules.tenant_schedules import TenantSchedules
 from redrive.ledger.queries.search import Page
-from redrive.operations.audit import Audit
-from redrive.operations.batches import Batches
-from redrive.operations.hangs import Hangs
-from redrive.operations.history import History
-from redrive.operations.limits import Limits
-from redrive.operations.naming import Naming
-from redrive.operations.operator_api import Operations
-from redrive.operations.pausing import Pausing
-from redrive.recovery.bulk import Bulk
-from redrive.recovery.dead_letters import DeadLetters
-from redrive.recovery.plans import Plans
-from redrive.recovery.releases import Releases
-from redrive.scheduling.schedules import Schedules
-from redrive.scheduling.tenant_schedules import TenantSchedules
+from redrive.operations.bulk.actions import Bulk
+from redrive.operations.dead_letters.service import DeadLetters
+from redrive.operations.deliveries.hangs import Hangs
+from redrive.operations.deliveries.service import Operations
+from redrive.operations.erasure.service import Erasures
+from redrive.operations.limits.naming import Naming
+from redrive.operations.limits.service import Limits
+from redrive.operations.pause.pausing import Pausing
+from redrive.operations.replays.plans import Plans
+from redrive.operations.replays.releases import Releases
+from redrive.operations.show.history import History
+from redrive.sweeps.service import Sweeps
 from redrive.webhooks.destinations import Destinations
 from redrive.wire.caller import Caller
 from redrive.wire.request import DEFAULT_PAGE_SIZE, rest_request

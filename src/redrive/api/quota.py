@@ -6,9 +6,9 @@ from collections.abc import Hashable, Iterator
 from typing import Final
 
 from redrive.api.errors import Overloaded, TooManyRequests
-from redrive.domain import gates
+from redrive.domain import limits
 from redrive.domain.actor import budget_key
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 
 MAX_CONCURRENT_REQUESTS: Final = 1_000
 _MAX_TRACKED_CALLERS: Final = 10_000
@@ -40,8 +40,8 @@ class Quota:
         now_us, interval_ns = time.monotonic_ns() // 1000, self._rate.interval_ns
         key = budget_key(caller)
         full_at_ns = self._bucket_full_at_ns.get(key, 0)
-        if not gates.available_tokens(full_at_ns, interval_ns, self._burst, now_us):
-            wait_us = gates.refilled_at(full_at_ns, interval_ns, self._burst, 1) - now_us
+        if not limits.available_tokens(full_at_ns, interval_ns, self._burst, now_us):
+            wait_us = limits.refilled_at(full_at_ns, interval_ns, self._burst, 1) - now_us
             raise TooManyRequests(f"{caller} exceeded the API rate limit of {self._rate}", wait_us / 1e6)
         # Bound memory use by forgetting the callers whose buckets are full again.
         if len(self._bucket_full_at_ns) >= _MAX_TRACKED_CALLERS:
@@ -50,4 +50,4 @@ class Quota:
                 for name, bucket_full_ns in self._bucket_full_at_ns.items()
                 if bucket_full_ns > now_us * 1000
             }
-        self._bucket_full_at_ns[key] = gates.spend_tokens(full_at_ns, interval_ns, now_us, requests)
+        self._bucket_full_at_ns[key] = limits.spend_tokens(full_at_ns, interval_ns, now_us, requests)

@@ -12,7 +12,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Final, Literal, Union, get_args, get_origin, get_type_hints
 
 from redrive.api import schemas
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 from redrive.ledger.records import Record
 
 if TYPE_CHECKING:

@@ -3,13 +3,13 @@
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
+from redrive.access.audit_descriptions import AuditChange
 from redrive.api.settings import setting_parsers
-from redrive.doctor.diagnosis import Diagnosis
 from redrive.ledger.records import DeadLetterView, PauseView
 from redrive.ledger.tables.audit import AuditEntry
-from redrive.ledger.tables.redrives import RedriveView
-from redrive.operations.audit_descriptions import AuditChange
-from redrive.recovery.preview import PlanPreview
+from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.operations.replays.preview import PlanPreview
+from redrive.tuning.doctor.diagnosis import Diagnosis
 from redrive.webhooks.model import Destination
 from redrive.webhooks.probe import ProbeResult
 

@@ -15,10 +15,10 @@ from redrive.cli.subjects import verb_context
 from redrive.cli.values import read_payload
 from redrive.domain.text import event_types_text, tenants_text
 from redrive.errors import InvalidInput
+from redrive.operations.selection import require_ids_or_filters
 from redrive.process.dry_run import describe_change
-from redrive.verbs.selection import require_ids_or_filters
-lazy from redrive.recovery.bulk_report import BulkReport
-lazy from redrive.recovery.bulk_selection import Deliveries
+lazy from redrive.operations.bulk.candidates import Deliveries
+lazy from redrive.operations.bulk.report import BulkReport
 
 _MAX_FILE_BYTES: Final = 32 << 20
 """Enough for a million IDs."""

@@ -8,7 +8,7 @@ from rich.text import Text
 from redrive.cli.gates import gate_text
 from redrive.cli.output import escape_controls, format_ago, format_utc
 from redrive.domain.outcome import OutcomeKind
-from redrive.insight.failures.records import FailureGroup, FailureReport
+from redrive.health.failures.records import FailureGroup, FailureReport
 from redrive.ledger.records import (
     Count,
     PauseView,

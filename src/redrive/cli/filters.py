@@ -15,7 +15,7 @@ from redrive.ledger.queries.criteria import (
     DeadLetterFilter,
     DeliveryFilter,
 )
-from redrive.verbs import selection
+from redrive.operations import selection
 
 ALL_PAGE_SIZE: Final = 500
 """Page size used with ``--all``."""

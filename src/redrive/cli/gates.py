@@ -9,9 +9,9 @@ import typer
 from redrive.cli.session import CliSession
 from redrive.cli.subjects import verb_context
 from redrive.cli.values import complete_destination, complete_handler
-from redrive.domain.gates import Gate
+from redrive.domain.limits import Gate
 from redrive.ledger.records import Record
-from redrive.verbs import scopes
+from redrive.operations.limits import scopes
 
 _PANEL: Final = "Limit scope (choose one)"
 

@@ -6,7 +6,7 @@ from typing import Final
 from redrive.cli.output import format_ago, format_count, plural
 from redrive.cli.session import CliSession
 from redrive.errors import Forbidden
-from redrive.insight.health.records import BlockerCode, BlockerSeverity, HealthReport, WorkBlocker
+from redrive.health.blockers.records import BlockerCode, BlockerSeverity, HealthReport, WorkBlocker
 from redrive.ledger.records import StatusView, format_span
 
 _MAX_NOTES: Final = 3

@@ -8,7 +8,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from redrive.errors import InvalidInput
-lazy from redrive.doctor.rows import decode_file
+lazy from redrive.tuning.doctor.rows import decode_file
 
 _ID: Final = re.compile(r"dlv_[0-7ilo][0-9a-tv-z]{25}", re.IGNORECASE | re.ASCII)
 _DAMAGED_ID: Final = re.compile(r"^dlv_(?!ids?$)|[0-9][0-9a-z]{15}", re.IGNORECASE)

@@ -7,15 +7,15 @@ from typing import Final
 
 from redrive.cli.session import CliSession
 from redrive.domain.actor import DEFAULT_TENANT
-from redrive.domain.gates import EACH, Gate, GateKind, Limit
 from redrive.domain.handlers import ALERT_TENANT, WEBHOOK
+from redrive.domain.limits import EACH, Gate, GateKind, Limit
 from redrive.ledger.checks import CheckResult, warning
 from redrive.ledger.tx import Tx
-lazy from redrive.ledger.limits.gate_names import ScopeFormatter, pattern_error
 lazy from redrive.ledger.limits.inheritance import list_templates
-lazy from redrive.ledger.limits.stored_gates import load_rows
+lazy from redrive.ledger.limits.scope_names import ScopeFormatter, pattern_error
+lazy from redrive.ledger.limits.stored_scopes import load_rows
 lazy from redrive.ledger.queries.criteria import DeliveryFilter
-lazy from redrive.operations.limits import Limits, list_overridden, read_limits
+lazy from redrive.operations.limits.service import Limits, list_overridden, read_limits
 
 _SAMPLE_SIZE: Final = 200
 """The number of the newest deliveries to examine."""

@@ -13,7 +13,7 @@ from redrive.cli.command import IF_SET
 from redrive.cli.filter_help import FILTER_PANEL
 from redrive.cli.values import complete_destination, complete_handler
 from redrive.domain.filters import FILTER_NAMES
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 
 _METAVARS: Final = {Rate: "RATE", datetime: "TIME", timedelta: "TIME", int: "N"}
 _COMPLETIONS: Final = {"destination": complete_destination, "handler": complete_handler}

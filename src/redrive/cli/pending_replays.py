@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from redrive.cli.session import CliSession
-lazy from redrive.ledger.tables.redrives import RedriveView
+lazy from redrive.ledger.tables.replay_plans import RedriveView
 
 _PAGE_SIZE: Final = 500
 

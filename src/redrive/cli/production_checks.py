@@ -8,10 +8,10 @@ from redrive.cli.limit_checks import newest_tenants
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.domain.actor import DEFAULT_TENANT
-from redrive.domain.gates import EACH, Gate
+from redrive.domain.limits import EACH, Gate
 from redrive.domain.units import MINUTE
 from redrive.ledger.checks import CheckResult, ok, warning
-from redrive.ledger.limits.stored_gates import load_rows
+from redrive.ledger.limits.stored_scopes import load_rows
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.duties import ALERT_SURVEY
 from redrive.ledger.tables.retention import RetentionRules

@@ -7,8 +7,8 @@ from redrive.client import Client
 from redrive.client.records import decode_record
 from redrive.domain.actor import Actor
 from redrive.errors import ConfigError
+from redrive.jobs.producer.rejections import RejectionCounter
 from redrive.ledger.tables.retention import RetentionRules
-from redrive.producer.rejections import RejectionCounter
 from redrive.worker.jobs import JobHandler
 lazy from redrive.config.settings import Settings
 

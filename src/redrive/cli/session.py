@@ -21,10 +21,10 @@ lazy from redrive.app import Redrive
 lazy from redrive.cli.remote import RemoteApp
 lazy from redrive.client.insight import RemoteHistory, RemoteInsight
 lazy from redrive.client.operations import RemoteOperations
-lazy from redrive.insight.why import Insight
-lazy from redrive.operations.history import History
-lazy from redrive.operations.operator_api import Operations
-lazy from redrive.tasks.lazy_imports import describe_import_error, import_lazy_modules
+lazy from redrive.health.why import Insight
+lazy from redrive.jobs.tasks.lazy_imports import describe_import_error, import_lazy_modules
+lazy from redrive.operations.deliveries.service import Operations
+lazy from redrive.operations.show.history import History
 lazy from redrive.worker.parent_tenant import require_tenant
 
 LAUNCHER_VARIABLE: Final = "_REDRIVE_LAUNCHER"

@@ -1,4 +1,4 @@
-"""The context in which commands call :mod:`redrive.verbs`."""
+"""The context in which commands call :mod:`redrive.operations`."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -7,8 +7,8 @@ from typing import Final, cast
 from redrive.cli.output import Output
 from redrive.cli.session import CliSession
 from redrive.ledger.queries.criteria import PARAMETERS
-from redrive.verbs import context
-from redrive.verbs.context import ManagementApis, VerbContext
+from redrive.operations import context
+from redrive.operations.context import ManagementApis, VerbContext
 
 _FILTERS: Final = {parameter.field: parameter for parameter in PARAMETERS}
 _FLAGS: Final = {"everything": "--all", "duration": "--for"}

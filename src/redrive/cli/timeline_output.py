@@ -7,7 +7,7 @@ from redrive.cli.explain import entry_line
 from redrive.cli.session import CliSession
 from redrive.domain.stack import Stack, StackFrame
 from redrive.domain.text import plural
-from redrive.insight.repeated_attempts import RepeatedAttempts, collapse_attempts
+from redrive.health.repeated_attempts import RepeatedAttempts, collapse_attempts
 from redrive.ledger.records import AttemptView, TimelineEntry
 
 _MAX_STACKS: Final = 3

@@ -3,17 +3,17 @@
 import json
 from typing import Any
 
+from redrive.access.audit_descriptions import AuditChange
 from redrive.client.operations import time_range_params
 from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService
 from redrive.ledger.queries.criteria import AuditFilter
 from redrive.ledger.queries.search import Page
 from redrive.ledger.tables.audit import AuditEntry
-from redrive.operations.audit_descriptions import AuditChange
 
 
 class RemoteAudit(RemoteService):
-    """Blocking client for :class:`~redrive.operations.audit.Audit`, which documents the arguments."""
+    """Blocking client for :class:`~redrive.access.audit.Audit`, which documents the arguments."""
 
     def list(
         self, filters: AuditFilter | None = None, *, after: str | None = None, limit: int = 50, actor: str = ""

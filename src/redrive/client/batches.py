@@ -6,16 +6,16 @@ from typing import Any
 from redrive.client.http import Http
 from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote
+from redrive.jobs.batches import Batches
+from redrive.jobs.producer.batch_results import return_values
+from redrive.jobs.producer.job_spec import JobSpec
 from redrive.ledger.tables.batches import BatchMember, BatchView, MemberResult
-from redrive.operations.batches import Batches
 from redrive.process.argument_types import ReportsWrongTypes
-from redrive.producer.batch_results import return_values
-from redrive.producer.job_spec import JobSpec
 from redrive.wire.paths import format_path
 
 
 class RemoteBatches(RemoteService):
-    """Blocking client for :class:`~redrive.operations.batches.Batches`, which documents the arguments."""
+    """Blocking client for :class:`~redrive.jobs.batches.Batches`, which documents the arguments."""
 
     list = remote(Batches.list)
     show = remote(Batches.show)

@@ -5,15 +5,15 @@ from typing import Any
 from redrive.client.operations import delivery_query
 from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.times import format_iso
-from redrive.recovery.bulk_report import BulkReport
-from redrive.recovery.bulk_selection import Deliveries, validate
+from redrive.operations.bulk.candidates import Deliveries, validate
+from redrive.operations.bulk.report import BulkReport
 
 
 class RemoteBulk(RemoteService):
-    """Blocking client for :class:`~redrive.recovery.bulk.Bulk`, which documents the arguments."""
+    """Blocking client for :class:`~redrive.operations.bulk.actions.Bulk`, which documents the arguments."""
 
     def preview_retry(self, deliveries: Deliveries, *, rate: Rate | str | None = None, actor: str = "") -> BulkReport:
         """Report the effect of :meth:`retry`, without changing anything."""

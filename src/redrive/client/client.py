@@ -22,14 +22,14 @@ from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy, policy_table
 from redrive.domain.text_values import with_text_values
 from redrive.domain.values import check_event_version, duration_us, tenant_name
-from redrive.erasure.entry import EraseTenantMixin
+from redrive.jobs.producer.inheritance import with_parent_tenant
+from redrive.jobs.producer.job_spec import JobSpec, check_callback_keys
+from redrive.jobs.producer.results import Job, Publication, with_state_reader
+from redrive.jobs.tasks.scalar_codec import dump_object
+from redrive.operations.entry import VerbsMixin
+from redrive.operations.erasure.entry import EraseTenantMixin
+from redrive.operations.recover.entry import RecoverMixin
 from redrive.process.argument_types import constructor_reports_wrong_types
-from redrive.producer.inheritance import with_parent_tenant
-from redrive.producer.job_spec import JobSpec, check_callback_keys
-from redrive.producer.results import Job, Publication, with_state_reader
-from redrive.tasks.scalar_codec import dump_object
-from redrive.verbs.entry import VerbsMixin
-from redrive.verbs.recover import RecoverMixin
 from redrive.worker.parent_tenant import parent_tenant, require_tenant
 lazy from redrive.client.audit import RemoteAudit
 lazy from redrive.client.batches import RemoteBatch, RemoteBatches
@@ -44,7 +44,7 @@ lazy from redrive.client.recovery import RemoteDeadLetters, RemotePlans, RemoteR
 lazy from redrive.client.sweeps import RemoteSweeps
 lazy from redrive.client.tenant_schedules import RemoteTenantSchedules
 lazy from redrive.client.tokens import RemoteTokens
-lazy from redrive.doctor.diagnosis import Diagnosis
+lazy from redrive.tuning.doctor.diagnosis import Diagnosis
 lazy from redrive.webhooks.proxy_setting import ProxySetting
 lazy from redrive.webhooks.publish import Event
 

@@ -1,11 +1,11 @@
 """Erasing tenants over the REST API."""
 
 from redrive.client.remote import RemoteService, remote
-from redrive.erasure.service import Erasures
+from redrive.operations.erasure.service import Erasures
 
 
 class RemoteErasures(RemoteService):
-    """Blocking client for :class:`~redrive.erasure.service.Erasures`, which documents the arguments."""
+    """Blocking client for :class:`~redrive.operations.erasure.service.Erasures`, which documents the arguments."""
 
     preview = remote(Erasures.preview)
     start = remote(Erasures.start)

@@ -10,18 +10,18 @@ from typing import Any
 from redrive.client.operations import gate_params
 from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote
-from redrive.domain.gates import Gate, Limit, Rate, WhenFull
+from redrive.domain.limits import Gate, Limit, Rate, WhenFull
 from redrive.domain.timing import Timing
 from redrive.errors import NotFound
-from redrive.ledger.limits.gates import GateView
+from redrive.jobs.schedules.service import MAX_DUE_TIMES, OccurrenceView, Schedules
+from redrive.ledger.limits.limit_scopes import GateView
 from redrive.ledger.tables.schedule_timing import read_timing
 from redrive.ledger.times import format_iso
-from redrive.scheduling.schedules import MAX_DUE_TIMES, OccurrenceView, Schedules
 from redrive.wire.paths import format_path
 
 
 class RemoteLimits(RemoteService):
-    """Blocking client for :class:`~redrive.operations.limits.Limits`, which documents the arguments."""
+    """Blocking client for :class:`~redrive.operations.limits.service.Limits`, which documents the arguments."""
 
     def list(self, *, actor: str = "") -> list[GateView]:
         """List the scopes that have a limit, a block, a pause, or a circuit breaker that is not closed."""
@@ -59,7 +59,7 @@ def _encode_limit(value: Any) -> Any:
 
 
 class RemoteSchedules(RemoteService):
-    """Blocking client for :class:`~redrive.scheduling.schedules.Schedules`, which documents the arguments."""
+    """Blocking client for :class:`~redrive.jobs.schedules.service.Schedules`, which documents the arguments."""
 
     list = remote(Schedules.list)
     run = remote(Schedules.run)

@@ -7,20 +7,20 @@ from typing import Any
 from redrive.client.http import Http
 from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote
-from redrive.doctor.diagnosis import Diagnosis, ProblemGroup
-from redrive.doctor.entry import LogEntry, LogStep
-from redrive.doctor.history import AttemptSeries, LoggedDelivery, SeriesReason
-from redrive.doctor.rules import DoctorFinding, Rule
 from redrive.domain.values import utc_us
-from redrive.insight.failures.service import Failures
-from redrive.insight.situation import FailingDestination, HealthLevel, is_incident
-from redrive.insight.why import Insight
-from redrive.ledger.limits.gates import GateView
+from redrive.health.failures.service import Failures
+from redrive.health.situation import FailingDestination, HealthLevel, is_incident
+from redrive.health.why import Insight
+from redrive.ledger.limits.limit_scopes import GateView
 from redrive.ledger.records import TimelineEntry
+from redrive.tuning.doctor.diagnosis import Diagnosis, ProblemGroup
+from redrive.tuning.doctor.entry import LogEntry, LogStep
+from redrive.tuning.doctor.history import AttemptSeries, LoggedDelivery, SeriesReason
+from redrive.tuning.doctor.rules import DoctorFinding, Rule
 
 
 class RemoteInsight(RemoteService):
-    """Blocking client for :class:`~redrive.insight.why.Insight`, which documents the arguments."""
+    """Blocking client for :class:`~redrive.health.why.Insight`, which documents the arguments."""
 
     health = remote(Insight.health)
     why = remote(Insight.why)
@@ -45,14 +45,14 @@ class RemoteInsight(RemoteService):
 
 
 class RemoteFailures(RemoteService):
-    """Blocking client for :class:`~redrive.insight.failures.service.Failures`, which documents the arguments."""
+    """Blocking client for :class:`~redrive.health.failures.service.Failures`, which documents the arguments."""
 
     list = remote(Failures.list)
     get = remote(Failures.get)
 
 
 class RemoteHistory(RemoteService):
-    """Blocking client for :class:`~redrive.operations.history.History`, which documents the arguments."""
+    """Blocking client for :class:`~redrive.operations.show.history.History`, which documents the arguments."""
 
     def event(self, event_id: str, *, actor: str = "") -> Sequence[TimelineEntry]:
         """Return the combined timeline of an event's deliveries."""

@@ -10,10 +10,10 @@ from typing import Any
 from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote
 from redrive.domain.delivery import Disposition
-from redrive.domain.gates import Gate, GateKind, LiteralGate
 from redrive.domain.identity import Key
+from redrive.domain.limits import Gate, GateKind, LiteralGate
 from redrive.errors import InvalidInput, NotFound
-from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits.limit_scopes import GateView
 from redrive.ledger.limits.pauses import ActivePauses
 from redrive.ledger.queries.criteria import (
     NO_DESTINATION,
@@ -36,9 +36,9 @@ from redrive.ledger.records import (
 )
 from redrive.ledger.stats.load import Load
 from redrive.ledger.tables.retention import RetentionView
-from redrive.operations.hangs import Hangs
-from redrive.operations.naming import ResolvedScopes
-from redrive.operations.operator_api import Operations
+from redrive.operations.deliveries.hangs import Hangs
+from redrive.operations.deliveries.service import Operations
+from redrive.operations.limits.naming import ResolvedScopes
 from redrive.wire.paths import format_path
 
 PAGE_SIZE = 50
@@ -82,7 +82,7 @@ def _matches_nothing(filters: DeadLetterFilter) -> bool:
 
 
 class RemoteOperations(RemoteService):
-    """Blocking client for :class:`~redrive.operations.operator_api.Operations`, which documents the arguments."""
+    """Blocking client for :class:`~redrive.operations.deliveries.service.Operations`, which documents the arguments."""
 
     show = remote(Operations.show)
     attempts = remote(Operations.attempts)
@@ -247,14 +247,14 @@ class RemoteNaming(RemoteService):
 
 
 class RemoteHangs(RemoteService):
-    """Blocking client for :class:`~redrive.operations.hangs.Hangs`, which documents the arguments."""
+    """Blocking client for :class:`~redrive.operations.deliveries.hangs.Hangs`, which documents the arguments."""
 
     stacks = remote(Hangs.stacks)
     interrupt = remote(Hangs.interrupt)
 
 
 class RemotePausing(RemoteService):
-    """Blocking client for :class:`~redrive.operations.pausing.Pausing`, which documents the arguments."""
+    """Blocking client for :class:`~redrive.operations.pause.pausing.Pausing`, which documents the arguments."""
 
     def active_pauses(self, *, tenant: str | None = None, actor: str = "") -> ActivePauses:
         """Return the active pauses.

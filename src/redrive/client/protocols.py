@@ -11,29 +11,25 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any, Protocol
 
-from redrive.domain.gates import Gate, Rate
 from redrive.domain.identity import UNIQUE, Key, Unique
+from redrive.domain.limits import Gate, Rate
 from redrive.domain.policy import Policy
 from redrive.domain.results import JobProgress
 from redrive.domain.timing import Timing
 from redrive.errors import NotFound
-from redrive.producer.job_spec import JobSpec
-from redrive.producer.results import Job, Publication
-lazy from redrive.cleanup.checks.check import PolicyFinding
-lazy from redrive.cleanup.reports.forecast import Forecast
-lazy from redrive.cleanup.reports.report import ReceiptVerification, SweepView, TenantView
-lazy from redrive.cleanup.restores.restore import RestoreReport
-lazy from redrive.cleanup.runs.counting import TenantBacklog
-lazy from redrive.cleanup.selection.impact import Impact
-lazy from redrive.cleanup.setup.rehearsal import PolicyRehearsal
-lazy from redrive.doctor.diagnosis import Diagnosis
+from redrive.jobs.producer.job_spec import JobSpec
+from redrive.jobs.producer.results import Job, Publication
+lazy from redrive.access.audit_descriptions import AuditChange
 lazy from redrive.domain.recovery_rules import RecoveryRules
-lazy from redrive.insight.explanation import Explanation
-lazy from redrive.insight.failures.records import FailureGroup, FailureReport
-lazy from redrive.insight.situation import FailingDestination
-lazy from redrive.insight.why import StatusExplanation
+lazy from redrive.health.explanation import Explanation
+lazy from redrive.health.failures.records import FailureGroup, FailureReport
+lazy from redrive.health.situation import FailingDestination
+lazy from redrive.health.why import StatusExplanation
+lazy from redrive.jobs.batches import BatchMemberPage
+lazy from redrive.jobs.results import JobResult
+lazy from redrive.jobs.schedules.service import OccurrenceView, ScheduleView
 lazy from redrive.ledger.lifecycle.expected_causes import ExpectedCause
-lazy from redrive.ledger.limits.gates import GateView
+lazy from redrive.ledger.limits.limit_scopes import GateView
 lazy from redrive.ledger.limits.pauses import ActivePauses
 lazy from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, DeliveryFilter
 lazy from redrive.ledger.queries.search import Page
@@ -52,22 +48,26 @@ lazy from redrive.ledger.records import (
 lazy from redrive.ledger.stats.fairness import FleetStatistics
 lazy from redrive.ledger.stats.fleet import DueView, Envelopes, ListedWorker
 lazy from redrive.ledger.tables.batches import BatchView
-lazy from redrive.ledger.tables.redrives import RedriveView
+lazy from redrive.ledger.tables.replay_plans import RedriveView
 lazy from redrive.ledger.tables.retention import RetentionView
-lazy from redrive.operations.audit_descriptions import AuditChange
-lazy from redrive.operations.batches import BatchMemberPage
-lazy from redrive.operations.hangs import Interruption, LiveStack
-lazy from redrive.operations.naming import ResolvedScopes
-lazy from redrive.operations.results import JobResult
-lazy from redrive.recovery.bulk_report import BulkReport
-lazy from redrive.recovery.bulk_selection import Deliveries
-lazy from redrive.recovery.dead_letters import DiscardPreview
-lazy from redrive.recovery.obstacles import Obstacle
-lazy from redrive.recovery.plans import Pacing, PlanDiff, ReplayItem
-lazy from redrive.recovery.preview import PlanPreview, Selection
-lazy from redrive.recovery.releases import ReplayReasonCount
-lazy from redrive.recovery.resend import Resend
-lazy from redrive.scheduling.schedules import OccurrenceView, ScheduleView
+lazy from redrive.operations.bulk.candidates import Deliveries
+lazy from redrive.operations.bulk.report import BulkReport
+lazy from redrive.operations.dead_letters.service import DiscardPreview
+lazy from redrive.operations.deliveries.hangs import Interruption, LiveStack
+lazy from redrive.operations.limits.naming import ResolvedScopes
+lazy from redrive.operations.replays.obstacles import Obstacle
+lazy from redrive.operations.replays.plans import Pacing, PlanDiff, ReplayItem
+lazy from redrive.operations.replays.preview import PlanPreview, Selection
+lazy from redrive.operations.replays.releases import ReplayReasonCount
+lazy from redrive.operations.replays.resend import Resend
+lazy from redrive.sweeps.checks.check import PolicyFinding
+lazy from redrive.sweeps.reports.forecast import Forecast
+lazy from redrive.sweeps.reports.report import ReceiptVerification, SweepView, TenantView
+lazy from redrive.sweeps.restores.restore import RestoreReport
+lazy from redrive.sweeps.runs.counting import TenantBacklog
+lazy from redrive.sweeps.selection.impact import Impact
+lazy from redrive.sweeps.setup.rehearsal import PolicyRehearsal
+lazy from redrive.tuning.doctor.diagnosis import Diagnosis
 lazy from redrive.webhooks.model import Destination
 lazy from redrive.webhooks.probe import ProbeResult
 lazy from redrive.webhooks.publish import Event

@@ -8,7 +8,7 @@ from datetime import datetime
 from functools import cache
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 from redrive.domain.units import Microseconds
 from redrive.domain.values import utc_us
 

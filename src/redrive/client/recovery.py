@@ -16,14 +16,14 @@ from redrive.domain.release import ReplayState
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import DeadLetterView
-from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tables.replay_plans import RedriveView
 from redrive.ledger.times import format_iso
-from redrive.recovery.dead_letters import DeadLetters, DiscardPreview
-from redrive.recovery.export import ExportPage, iter_export
-from redrive.recovery.plans import Pacing, Plans, ReplayItem
-from redrive.recovery.preview import PlanPreview, Selection
-from redrive.recovery.releases import Releases
-from redrive.recovery.resend import Resend
+from redrive.operations.dead_letters.export import ExportPage, iter_export
+from redrive.operations.dead_letters.service import DeadLetters, DiscardPreview
+from redrive.operations.replays.plans import Pacing, Plans, ReplayItem
+from redrive.operations.replays.preview import PlanPreview, Selection
+from redrive.operations.replays.releases import Releases
+from redrive.operations.replays.resend import Resend
 from redrive.wire.paths import format_path
 
 _POLL_S: Final = 0.5
@@ -55,7 +55,7 @@ def _selection_params(selection: Selection | Resend) -> dict[str, Any]:
 
 
 class RemotePlans(RemoteService):
-    """Blocking client for :class:`~redrive.recovery.plans.Plans`, which documents the arguments."""
+    """Blocking client for :class:`~redrive.operations.replays.plans.Plans`, which documents the arguments."""
 
     show = remote(Plans.show)
     diff = remote(Plans.diff)
@@ -158,7 +158,7 @@ class RemotePlans(RemoteService):
 
 
 class RemoteReleases(RemoteService):
-    """Blocking client for :class:`~redrive.recovery.releases.Releases`, which documents the arguments."""
+    """Blocking client for :class:`~redrive.operations.replays.releases.Releases`, which documents the arguments."""
 
     start = remote(Releases.start)
     halt = remote(Releases.halt)
@@ -194,7 +194,7 @@ class RemoteReleases(RemoteService):
 
 
 class RemoteDeadLetters(RemoteService):
-    """Blocking client for :class:`~redrive.recovery.dead_letters.DeadLetters`, which documents the arguments."""
+    """Blocking client for :class:`~redrive.operations.dead_letters.service.DeadLetters`. See it for the arguments."""
 
     def list(
         self,

@@ -3,16 +3,16 @@
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 
-from redrive.cleanup.reports.report import SweepView, TenantView
-from redrive.cleanup.runs.counting import TenantBacklog
-from redrive.cleanup.sweeps import Sweeps
 from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote
+from redrive.sweeps.reports.report import SweepView, TenantView
+from redrive.sweeps.runs.counting import TenantBacklog
+from redrive.sweeps.service import Sweeps
 from redrive.wire.paths import format_path
 
 
 class RemoteSweeps(RemoteService):
-    """Blocking client for :class:`~redrive.cleanup.sweeps.Sweeps`, which documents the arguments."""
+    """Blocking client for :class:`~redrive.sweeps.service.Sweeps`, which documents the arguments."""
 
     policy_names = remote(Sweeps.policy_names)
     check = remote(Sweeps.check)

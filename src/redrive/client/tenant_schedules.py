@@ -8,14 +8,14 @@ from redrive.client.destinations import _tenant_param
 from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote
 from redrive.domain.actor import DEFAULT_TENANT
+from redrive.jobs.schedules.service import OccurrenceView
+from redrive.jobs.schedules.tenant_schedules import TenantSchedules, TenantScheduleView
 from redrive.ledger.queries.search import Page
-from redrive.scheduling.schedules import OccurrenceView
-from redrive.scheduling.tenant_schedules import TenantSchedules, TenantScheduleView
 from redrive.wire.paths import format_path
 
 
 class RemoteTenantSchedules(RemoteService):
-    """Blocking client for :class:`~redrive.scheduling.tenant_schedules.TenantSchedules`, which has the details."""
+    """Blocking client for :class:`~redrive.jobs.schedules.tenant_schedules.TenantSchedules`, which has the details."""
 
     set = remote(TenantSchedules.set)
     get = remote(TenantSchedules.get)

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from redrive.domain.breaker import BreakerRules
-from redrive.domain.gates import Gate, GateKind, Limit, Rate, WhenFull
+from redrive.domain.limits import Gate, GateKind, Limit, Rate, WhenFull
 from redrive.domain.options import (
     Option,
     Reader,
@@ -20,7 +20,7 @@ from redrive.domain.options import (
 from redrive.domain.spelling import did_you_mean
 from redrive.domain.values import check_label, duration_us
 from redrive.errors import InvalidInput
-from redrive.ledger.limits.gates import validate_limit
+from redrive.ledger.limits.limit_scopes import validate_limit
 from redrive.ledger.records import format_span
 
 _KINDS: Final = {kind.label: kind for kind in GateKind}

@@ -14,7 +14,7 @@ from redrive.errors import InvalidInput
 from redrive.ledger.opening import check_url
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.times import read_instant
-from redrive.queues.url import check_mechanism, redacted
+from redrive.worker.queues.url import check_mechanism, redacted
 from redrive.worker.settings import WorkerSettings
 lazy from redrive.config import alert_target, limits, log_url, portal
 lazy from redrive.webhooks import guard, secrets

@@ -32,7 +32,7 @@ lazy import getpass
 import redrive.config.parsers as types
 from redrive.config.parsers import MIB, InvalidSetting, Setting, setting
 from redrive.domain.breaker import BreakerRules
-from redrive.domain.gates import Gate, Limit
+from redrive.domain.limits import Gate, Limit
 from redrive.domain.options import errors_at
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.spelling import closest_name, did_you_mean
@@ -41,23 +41,23 @@ from redrive.domain.values import DEFAULT_APPLICATION, check_label
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.process.unix import IS_UNIX
-from redrive.queues.url import DATABASE
+from redrive.worker.queues.url import DATABASE
 from redrive.worker.settings import MAX_DRAIN_S, WorkerSettings
-lazy from redrive.bridge.settings import parse_queues
-lazy from redrive.cleanup.policies.options import parse_policies
+lazy from redrive.brokers.settings import parse_queues
 lazy from redrive.config import limits as limit_tables
 lazy from redrive.domain import toml
 lazy from redrive.domain.services import DEFAULT_TIMEOUT_S
-lazy from redrive.scheduling.definition import parse_schedules
+lazy from redrive.jobs.schedules.definition import parse_schedules
+lazy from redrive.sweeps.policies.options import parse_policies
 lazy from redrive.webhooks import guard, secrets
 lazy from redrive.webhooks.service_options import parse_services
 lazy from redrive.webhooks.signature_formats import parse_formats
 
 if TYPE_CHECKING:  # defining a field would trigger a lazy import
-    from redrive.bridge.settings import QueueSettings
-    from redrive.cleanup.policies.policy import RetentionPolicy
+    from redrive.brokers.settings import QueueSettings
     from redrive.config.alert_target import AlertTarget
     from redrive.domain.schedule import Schedule
+    from redrive.sweeps.policies.policy import RetentionPolicy
     from redrive.webhooks.endpoint_template import EndpointTemplate
     from redrive.webhooks.proxy_setting import ProxySetting
     from redrive.webhooks.service_options import ServiceDeclaration

@@ -10,10 +10,10 @@ from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
 from starlette.responses import Response
 
-from redrive.auth.browser import set_cookie
-from redrive.auth.denials import DenialRecorder
-from redrive.auth.resolver import ResolveActor, is_same_origin, resolve_actor
-from redrive.auth.tokens import SESSION_TTL_US
+from redrive.access.browser import set_cookie
+from redrive.access.denials import DenialRecorder
+from redrive.access.resolver import ResolveActor, is_same_origin, resolve_actor
+from redrive.access.tokens import SESSION_TTL_US
 from redrive.domain.actor import Actor, Role, role_of
 from redrive.errors import Forbidden, LedgerError, TooMuchWaiting, Unauthenticated
 from redrive.ledger import opening

@@ -10,10 +10,10 @@ from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route, Router
 from starlette.types import Receive, Scope, Send
 
+from redrive.access.browser import read_form, with_security_headers
+from redrive.access.denials import DenialRecorder
+from redrive.access.resolver import ResolveActor
 from redrive.alerts.health_url import HealthUrl
-from redrive.auth.browser import read_form, with_security_headers
-from redrive.auth.denials import DenialRecorder
-from redrive.auth.resolver import ResolveActor
 from redrive.console import error_page
 from redrive.console.access import TOKEN_FIELD, Access
 from redrive.console.arguments import toggle_arguments
@@ -38,9 +38,9 @@ from redrive.console.pages import (
     plan,
     queues,
     recover,
-    redrive,
-    redrives,
     removal,
+    replay,
+    replays,
     resend,
     schedules,
     settings,
@@ -97,11 +97,11 @@ PAGES: Final[Mapping[str, Page]] = {
     "/pauses": pauses.list_pauses,
     "/recover": recover.show_preview,
     "/recover/result": recover.show_result,
-    "/redrives": redrives.list_replays,
+    "/redrives": replays.list_replays,
     "/redrives/new": plan.preview_plan,
     "/redrives/making/{number}": plan.show_progress,
-    "/redrives/{id}.csv": redrive.download,
-    "/redrives/{id}": redrive.show,
+    "/redrives/{id}.csv": replay.download,
+    "/redrives/{id}": replay.show,
     "/resends/new": resend.new,
     "/schedules": schedules.list_schedules,
     "/sweeps": sweeps.list_sweeps,
@@ -144,13 +144,13 @@ ACTIONS: Final[Mapping[str, Action]] = {
     "/pauses": Action(pauses.resume, pauses.list_pauses, "end a pause"),
     "/recover": Action(recover.confirm, recover.show_preview, "recover deliveries"),
     "/redrives": Action(plan.create, plan.preview_plan, "plan a replay"),
-    "/redrives/halt": Action(redrives.halt_all, redrives.list_replays, "halt all replays"),
-    "/redrives/{id}/decide": Action(redrive.decide, redrive.show, "approve or reject a replay"),
-    "/redrives/{id}/start": Action(redrive.start, redrive.show, "start a replay"),
-    "/redrives/{id}/halt": Action(redrive.halt, redrive.show, "halt a replay"),
-    "/redrives/{id}/resume": Action(redrive.resume, redrive.show, "resume a replay"),
-    "/redrives/{id}/rate": Action(redrive.set_rate, redrive.show, "change the rate of a replay"),
-    "/redrives/{id}/end": Action(redrive.end, redrive.show, "end a replay"),
+    "/redrives/halt": Action(replays.halt_all, replays.list_replays, "halt all replays"),
+    "/redrives/{id}/decide": Action(replay.decide, replay.show, "approve or reject a replay"),
+    "/redrives/{id}/start": Action(replay.start, replay.show, "start a replay"),
+    "/redrives/{id}/halt": Action(replay.halt, replay.show, "halt a replay"),
+    "/redrives/{id}/resume": Action(replay.resume, replay.show, "resume a replay"),
+    "/redrives/{id}/rate": Action(replay.set_rate, replay.show, "change the rate of a replay"),
+    "/redrives/{id}/end": Action(replay.end, replay.show, "end a replay"),
     "/resends": Action(resend.create, resend.new, "resend events"),
     "/schedules/pause": Action(schedules.pause, schedules.list_schedules, "pause a schedule"),
     "/schedules/resume": Action(schedules.resume, schedules.list_schedules, "resume a schedule"),
@@ -164,7 +164,7 @@ ACTIONS: Final[Mapping[str, Action]] = {
 _PAGE_PATHS: Final[Mapping[Page, str]] = {page: path for path, page in PAGES.items()}
 EVENT_SCOPED_VIEWS: Final[frozenset[Page]] = frozenset(
     {
-        *(deliveries.search, deliveries.hold, deliveries.release, redrive.download, legend.show, pauses.list_pauses),
+        *(deliveries.search, deliveries.hold, deliveries.release, replay.download, legend.show, pauses.list_pauses),
         *(
             delivery.show,
             delivery.download,
@@ -180,19 +180,19 @@ EVENT_SCOPED_VIEWS: Final[frozenset[Page]] = frozenset(
         *(bulk.preview_acknowledge, bulk.acknowledge),
         *(bulk.preview_discard, bulk.discard, bulk.approve_discard, correction.show, correction.submit),
         *(
-            redrives.list_replays,
+            replays.list_replays,
             plan.preview_plan,
             plan.create,
-            redrive.show,
-            redrive.decide,
-            redrive.start,
-            redrive.halt,
+            replay.show,
+            replay.decide,
+            replay.start,
+            replay.halt,
         ),
         *(
-            redrive.resume,
-            redrive.set_rate,
-            redrive.end,
-            redrives.halt_all,
+            replay.resume,
+            replay.set_rate,
+            replay.end,
+            replays.halt_all,
             plan.show_progress,
             resend.new,
             resend.create,

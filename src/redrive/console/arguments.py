@@ -5,7 +5,7 @@ from typing import Final, NamedTuple
 
 from starlette.responses import RedirectResponse, Response
 
-from redrive.auth.browser import set_cookie
+from redrive.access.browser import set_cookie
 from redrive.console.request_context import UserContext
 from redrive.domain.actor import Role
 from redrive.errors import LedgerError, NotFound

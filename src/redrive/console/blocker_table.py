@@ -5,8 +5,8 @@ from typing import Final, NamedTuple
 
 from redrive.console.formatting import Badge, capitalize_first, format_minute, shorten_timestamps
 from redrive.console.request_context import UserContext
-from redrive.insight.failures.records import FailureReport
-from redrive.insight.health.records import BlockerCode, BlockerSeverity, WorkBlocker
+from redrive.health.blockers.records import BlockerCode, BlockerSeverity, WorkBlocker
+from redrive.health.failures.records import FailureReport
 
 _TITLES: Final = {
     BlockerCode.LEDGER_COPIED: "The ledger has been a copy on which no worker starts",

@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from redrive.console.formatting import clock
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 from redrive.domain.release import ReplayProgress
-from redrive.insight.destination_health import TimeBucket
-from redrive.insight.tuning.survival import Curve
+from redrive.health.destination_health import TimeBucket
+from redrive.tuning.estimates.survival import Curve
 
 _PRECISE_US: Final = 600_000_000
 """Ranges shorter than this show seconds on the axis."""

@@ -12,9 +12,9 @@ from redrive.domain.handlers import is_http_job
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.outcome import Category
 from redrive.domain.services import is_wrong_success
-from redrive.insight.failures.records import FailureGroup, FailureKind, FailureReport, FailureState, trend_label
-from redrive.insight.failures.survey import MAX_GROUPS
-from redrive.insight.situation import DestinationSummary
+from redrive.health.failures.records import FailureGroup, FailureKind, FailureReport, FailureState, trend_label
+from redrive.health.failures.survey import MAX_GROUPS
+from redrive.health.situation import DestinationSummary
 from redrive.ledger.limits.pauses import gate_of
 
 _MAX_ROWS: Final = 10

@@ -18,7 +18,7 @@ from redrive.ledger.queries.criteria import (
     DeliveryFilter,
     Parameter,
 )
-from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tables.replay_plans import RedriveView
 from redrive.ledger.times import format_iso, read_past
 
 WINDOWS: Final[Mapping[str, str]] = {"1h": "last hour", "3h": "last 3 h", "24h": "last 24 h", "7d": "last 7 days"}

@@ -14,8 +14,8 @@ from redrive.domain.release import ReplayState
 from redrive.domain.text import event_types_text, tenants_text
 from redrive.domain.text import plural as plural
 from redrive.domain.units import DAY
-from redrive.insight.explanation import describe_failure as describe_failure
-from redrive.insight.situation import HealthLevel
+from redrive.health.explanation import describe_failure as describe_failure
+from redrive.health.situation import HealthLevel
 from redrive.ledger.records import Count
 from redrive.ledger.times import format_iso, format_span, format_whole_seconds
 

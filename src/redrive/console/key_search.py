@@ -7,7 +7,7 @@ from typing import Final
 from redrive.console.request_context import UserContext
 from redrive.domain.actor import tenants_of
 from redrive.domain.typed_keys import stored_text
-from redrive.insight.bounded_queries import BoundedQueries
+from redrive.health.bounded_queries import BoundedQueries
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.records import DeliveryView
 

@@ -4,12 +4,12 @@ from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 
-from redrive.auth.denials import DenialRecorder
+from redrive.access.denials import DenialRecorder
 from redrive.console.access import Access
 from redrive.domain.actor import Actor, Role, require_permission
 from redrive.errors import Forbidden, RedriveError, Unauthenticated
-from redrive.insight.exporter import ScrapeQueue
-from redrive.insight.metrics import CONTENT_TYPE
+from redrive.health.exporter import ScrapeQueue
+from redrive.health.metrics import CONTENT_TYPE
 lazy from redrive.app import Redrive
 
 

@@ -16,20 +16,20 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse
 
 from redrive import __version__
+from redrive.access.denials import DenialRecorder
 from redrive.alerts.details import find_page, read_open_alerts
 from redrive.alerts.notices import AlertNotice
-from redrive.auth.denials import DenialRecorder
 from redrive.console import formatting
 from redrive.console.background_queries import BackgroundQueries
 from redrive.domain.actor import Actor, Role, event_types_of, tenants_of
-from redrive.domain.gates import GateKind, LiteralGate
 from redrive.domain.hints import HintBuilder
 from redrive.domain.internal import NO_OWNER
+from redrive.domain.limits import GateKind, LiteralGate
 from redrive.errors import RedriveError
+from redrive.health.bounded_queries import BoundedQueries
 from redrive.hints import current_hints
-from redrive.insight.bounded_queries import BoundedQueries
 from redrive.ledger.records import Count, PauseView
-from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tables.replay_plans import RedriveView
 lazy from redrive.app import Redrive
 
 _ALL_MEANS_UNSET: Final = frozenset(

@@ -11,10 +11,10 @@ from starlette.responses import Response
 from redrive.console import filters
 from redrive.console.request_context import UserContext
 from redrive.console.search_syntax import MAX_LENGTH, SearchKey, Term, find_key, quote_value, split_terms, suggest_key
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import is_id
+from redrive.domain.limits import Gate, GateKind
 from redrive.errors import InvalidInput, NotFound, RedriveError
-from redrive.ledger.limits import gate_names
+from redrive.ledger.limits import scope_names
 from redrive.ledger.queries.criteria import NO_DESTINATION_LABEL, PARAMETERS, DeadLetterFilter, DeliveryFilter
 from redrive.ledger.records import ABSENT
 
@@ -277,7 +277,7 @@ def _pasted_id(term: Term) -> str | None:
 
 
 def _is_known(visit: UserContext, scope: Gate) -> bool:
-    return visit.app.ledger.read_sync(lambda tx: gate_names.is_known_name(tx, scope))
+    return visit.app.ledger.read_sync(lambda tx: scope_names.is_known_name(tx, scope))
 
 
 def _resolve_destination(visit: UserContext, term: Term, params: Mapping[str, str]) -> str:

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from redrive.console.formatting import format_duration, format_number, plural
 from redrive.console.request_context import UserContext
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
-from redrive.insight.handlers import HandlerStatistics
+from redrive.health.handlers import HandlerStatistics
 from redrive.ledger.stats.handler_history import AttemptStatistics, PeriodRange
 
 _SCALE_STEPS: Final = (1, 2, 3, 4, 5, 6, 8, 10)

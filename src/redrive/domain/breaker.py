@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from redrive.domain.gates import Breaker
+from redrive.domain.limits import Breaker
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.errors import InvalidInput

@@ -11,7 +11,7 @@ from dataclasses import asdict, dataclass, field
 from typing import Final, NamedTuple
 
 from redrive.domain.breaker import BreakerRules, BreakerTransition
-from redrive.domain.gates import Breaker
+from redrive.domain.limits import Breaker
 from redrive.domain.units import MINUTE
 
 EXCUSE_US: Final = 2 * MINUTE

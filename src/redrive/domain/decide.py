@@ -17,7 +17,7 @@ from redrive.domain.delivery import (
     HoldReason,
 )
 from redrive.domain.effect import may_have_taken_effect
-from redrive.domain.gates import blocks_destination
+from redrive.domain.limits import blocks_destination
 from redrive.domain.outcome import SUCCESS, UNCHARGED, Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import OnUnknown, ResolvedPolicy
 from redrive.domain.units import MINUTE, SECOND

@@ -7,8 +7,8 @@ from itertools import repeat
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from redrive.domain.gates import Gate
 from redrive.domain.job_options import NO_OPTIONS, JobOptions
+from redrive.domain.limits import Gate
 from redrive.domain.ordering import Ordering
 from redrive.domain.outcome import SUCCESS, Outcome
 from redrive.domain.pending import Merge

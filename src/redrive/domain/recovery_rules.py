@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any, Final, Self
 
 from redrive.domain.actor import Role
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 from redrive.domain.options import errors_at, integer_in, option, optional, options_of, read_table
 from redrive.domain.units import HOUR, MINUTE, Microseconds
 from redrive.domain.values import duration_us, duration_with_unit

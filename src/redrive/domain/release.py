@@ -3,7 +3,7 @@
 import enum
 from typing import Final, NamedTuple
 
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 
 DEFAULT_CANARY_SIZE: Final = 20
 """Default size of the canary batch, which must finish before the rest is released."""

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from redrive.domain.gates import blocks_destination
+from redrive.domain.limits import blocks_destination
 from redrive.domain.outcome import Outcome
 
 AttemptSample = tuple[int, int, int, str, int]

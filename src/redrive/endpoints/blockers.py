@@ -3,11 +3,11 @@
 from dataclasses import dataclass
 from typing import Final
 
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.endpoints.missed_events import find_missed
 from redrive.endpoints.store import StoredEndpoint
-from redrive.insight.health.records import BlockerCode
-from redrive.insight.health.survey import survey_health
+from redrive.health.blockers.records import BlockerCode
+from redrive.health.blockers.survey import survey_health
 from redrive.ledger.records import Count, Record
 from redrive.ledger.tx import Tx
 

@@ -11,9 +11,9 @@ from redrive.domain import identity
 from redrive.domain.actor import Actor, Role, role_of
 from redrive.domain.delivery import AcceptResult, Disposition, HoldReason
 from redrive.domain.event_filter import matches_any
-from redrive.domain.gates import Rate
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.instants import is_age
+from redrive.domain.limits import Rate
 from redrive.domain.options import integer_in, one_of
 from redrive.domain.values import check_event_type, duration_us, long_duration_us, utc_us
 from redrive.endpoints import redelivery
@@ -48,7 +48,7 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.legacy_keys import first_stored_id
 from redrive.ledger.times import read_past
 from redrive.ledger.tx import Tx
-from redrive.recovery.renewals import automatic_caller
+from redrive.operations.replays.renewals import automatic_caller
 from redrive.webhooks.endpoint_template import CatalogEntry
 from redrive.webhooks.publish import Event
 lazy from redrive.ledger.queries import search

@@ -18,7 +18,7 @@ from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Row, Tx
-from redrive.recovery.dead_letters import DISCARDED, close_dead_letters
+from redrive.operations.dead_letters.service import DISCARDED, close_dead_letters
 from redrive.webhooks.switching import SYSTEM_ACTOR
 
 _EXPIRY_BATCH_SIZE: Final = 100

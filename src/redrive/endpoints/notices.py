@@ -9,12 +9,12 @@ from typing import Final
 from redrive.domain.values import duration_us
 from redrive.endpoints.store import StoredEndpoint, list_endpoints
 from redrive.errors import InvalidInput, NotFound, RedriveError
+from redrive.jobs.producer.notices import enqueue_notice, publish_notice
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.failure_streaks import MIN_FAILURES
 from redrive.ledger.times import format_iso
 from redrive.ledger.tx import Tx
-from redrive.producer.notices import enqueue_notice, publish_notice
 from redrive.webhooks.endpoint_template import EndpointTemplate
 from redrive.webhooks.publish import Event
 from redrive.worker.jobs import JobHandler

@@ -30,11 +30,11 @@ from redrive.ledger.records import DeliveryView
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import resends
 from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.tables.redrives import dead_letter_states, other_replays
+from redrive.ledger.tables.replay_plans import dead_letter_states, other_replays
 from redrive.ledger.tables.resends import ResendCause, ResendItem
 from redrive.ledger.tx import Row, Tx, int_array
-from redrive.recovery.dead_letters import DISCARDED, close_dead_letters
-from redrive.recovery.renewals import REMEDY, automatic_caller, check_renewable, find_exhausted
+from redrive.operations.dead_letters.service import DISCARDED, close_dead_letters
+from redrive.operations.replays.renewals import REMEDY, automatic_caller, check_renewable, find_exhausted
 from redrive.webhooks.removal import cancel_deliveries
 lazy from redrive.ledger.queries.filters import keys_between
 lazy from redrive.ledger.queries.schema import delivery

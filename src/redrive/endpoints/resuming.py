@@ -17,10 +17,10 @@ from redrive.ledger.lifecycle.holds import hold_for_destination
 from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.tables.redrives import dead_letter_states
+from redrive.ledger.tables.replay_plans import dead_letter_states
 from redrive.ledger.tx import Tx
-from redrive.recovery.dead_letters import DISCARDED, close_dead_letters
-from redrive.recovery.renewals import automatic_caller
+from redrive.operations.dead_letters.service import DISCARDED, close_dead_letters
+from redrive.operations.replays.renewals import automatic_caller
 
 _BATCH_SIZE: Final = 500
 _GRACE_US: Final = HOUR

@@ -6,11 +6,11 @@ from datetime import timedelta
 from typing import Final
 
 from redrive.access.declaration import BY_TENANT, operation
-from redrive.auth.tokens import Tokens
+from redrive.access.tokens import Tokens
 from redrive.domain.actor import Role
 from redrive.domain.channels import read_channels
 from redrive.domain.delivery import ReasonCode
-from redrive.domain.gates import GateKind, Rate
+from redrive.domain.limits import GateKind, Rate
 from redrive.domain.units import DAY
 from redrive.domain.values import check_label, duration_us, long_duration_us
 from redrive.endpoints import inputs, redelivery, resuming, store

@@ -6,14 +6,14 @@ import math
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
-from redrive.domain import gates
+from redrive.domain import limits
 from redrive.domain.actor import Role, role_of
 from redrive.domain.delivery import ReasonCode
 from redrive.domain.envelope import CURRENT_VERSION
 from redrive.domain.event_filter import matches_any
-from redrive.domain.gates import Rate
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import compute_flow_id, compute_route_id, compute_share_id, is_id, to_text
+from redrive.domain.limits import Rate
 from redrive.domain.ordering import sequence_id
 from redrive.domain.values import check_label
 from redrive.endpoints.inputs import EndpointUrl, display_url
@@ -298,11 +298,11 @@ def spend_quota(tx: Tx, now: int, tenant: str, action: str, limit: Rate | str | 
     if not isinstance(limit, Rate):
         return
     full_at_ns = min(full_at_ns, (now + limit.per_us) * 1000 + limit.tokens)  # the limit may have been raised
-    if not gates.available_tokens(full_at_ns, limit.interval_ns, limit.tokens, now):
-        wait_s = math.ceil((gates.refilled_at(full_at_ns, limit.interval_ns, limit.tokens, 1) - now) / 1e6)
+    if not limits.available_tokens(full_at_ns, limit.interval_ns, limit.tokens, now):
+        wait_s = math.ceil((limits.refilled_at(full_at_ns, limit.interval_ns, limit.tokens, 1) - now) / 1e6)
         message = f"too many {action}: the limit is {limit}; try again in {wait_s} s"
         raise RateLimited(message, retry_after_s=wait_s)
-    tx.run(sql("endpoint_quota_spend"), (tenant, action, gates.spend_tokens(full_at_ns, limit.interval_ns, now, 1)))
+    tx.run(sql("endpoint_quota_spend"), (tenant, action, limits.spend_tokens(full_at_ns, limit.interval_ns, now, 1)))
 
 
 def save_template(tx: Tx, now: int, template: EndpointTemplate, actor: str) -> None:

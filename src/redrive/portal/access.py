@@ -11,9 +11,9 @@ from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
 from starlette.responses import Response
 
-from redrive.auth.browser import set_cookie
-from redrive.auth.resolver import ResolveActor, resolve_actor
-from redrive.auth.tokens import SESSION_TTL_US
+from redrive.access.browser import set_cookie
+from redrive.access.resolver import ResolveActor, resolve_actor
+from redrive.access.tokens import SESSION_TTL_US
 from redrive.domain.actor import Actor, Role, tenants_of
 from redrive.domain.options import errors_at
 from redrive.domain.values import check_label

@@ -18,8 +18,8 @@ from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route, Router
 from starlette.types import Receive, Scope, Send
 
-from redrive.auth.browser import read_form, with_security_headers
-from redrive.auth.resolver import is_same_origin
+from redrive.access.browser import read_form, with_security_headers
+from redrive.access.resolver import is_same_origin
 from redrive.errors import (
     ConfigError,
     Conflict,

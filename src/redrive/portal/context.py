@@ -9,7 +9,7 @@ from jinja2 import Environment, PackageLoader, StrictUndefined
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 
-from redrive.auth.browser import mount_path
+from redrive.access.browser import mount_path
 from redrive.portal import formatting, messages
 from redrive.portal.access import ACCOUNT_PARAMETER, Customer
 from redrive.portal.brand import Brand

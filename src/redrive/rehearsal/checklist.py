@@ -7,13 +7,13 @@ from typing import NamedTuple
 
 from redrive.app import Redrive
 from redrive.ledger.tables.location import require_original
-from redrive.queues.url import redacted
 from redrive.rehearsal import deliveries, mechanism, observability
 from redrive.rehearsal.guards import deferred_signals, locked
 from redrive.rehearsal.leftovers import clean_up
 from redrive.rehearsal.outage import OutageDrill
 from redrive.rehearsal.report import RehearsalReport, RehearsalResult, RehearsalStatus, evaluate
 from redrive.rehearsal.rig import RehearsalHarness
+from redrive.worker.queues.url import redacted
 
 
 class ChecklistItem(NamedTuple):

@@ -6,17 +6,17 @@ from functools import partial
 
 from redrive.app import Redrive
 from redrive.domain.delivery import Disposition
-from redrive.domain.gates import FOREVER
 from redrive.domain.handlers import WEBHOOK
+from redrive.domain.limits import FOREVER
 from redrive.errors import Conflict
 from redrive.ledger.lifecycle.reap import reap_lease
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.statements import sql
-from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tables.replay_plans import RedriveView
 from redrive.ledger.tx import Tx
-from redrive.operations.operator_api import MAX_PAGE
-from redrive.recovery.preview import Selection
+from redrive.operations.deliveries.service import MAX_PAGE
+from redrive.operations.replays.preview import Selection
 from redrive.rehearsal.exemptions import set_exemption
 from redrive.rehearsal.names import EVENT_TYPE, ROUTES, TENANTS, actor, administrator
 from redrive.rehearsal.report import require

@@ -5,10 +5,10 @@ import contextlib
 from collections.abc import Iterator
 
 from redrive.errors import RedriveError
-from redrive.queues.broker import TicketBroker
-from redrive.queues.url import DATABASE, BrokerUrl, redacted
 from redrive.rehearsal.report import Inconclusive
 from redrive.rehearsal.rig import RehearsalHarness
+from redrive.worker.queues.broker import TicketBroker
+from redrive.worker.queues.url import DATABASE, BrokerUrl, redacted
 
 
 def private_queue(mechanism: str, environment: str) -> str:

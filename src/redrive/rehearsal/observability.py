@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from redrive.domain.handlers import WEBHOOK
-from redrive.insight.metrics import parse_metrics, render_metrics
+from redrive.health.metrics import parse_metrics, render_metrics
 from redrive.ledger.tables.counters import MAX_DESTINATIONS, OTHER
 from redrive.rehearsal.names import TENANTS
 from redrive.rehearsal.receiver import WORKING

@@ -7,14 +7,14 @@ from typing import Final
 
 from redrive.domain.actor import Role
 from redrive.domain.delivery import DeadLetterCause
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.release import ReplayState
 from redrive.errors import Conflict, Forbidden, RedriveError
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.ledger.tables.redrives import RedriveView
-from redrive.recovery.plans import Pacing
-from redrive.recovery.preview import Selection
+from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.preview import Selection
 from redrive.rehearsal.names import APPROVER, EVENT_TYPE, OPERATOR, OTHER_TENANT, TENANT, actor
 from redrive.rehearsal.receiver import BROKEN, WORKING, Behaviour, RehearsalRequest
 from redrive.rehearsal.report import CheckFailed, require

@@ -8,11 +8,10 @@ from typing import Final, NamedTuple
 from redrive.app import Redrive
 from redrive.domain.policy import JOBS, Policy
 from redrive.errors import NotFound
+from redrive.jobs.producer.producer import MIB
+from redrive.jobs.producer.results import to_publications
 from redrive.ledger.base import PublishRequest
 from redrive.ledger.records import DeliveryView
-from redrive.producer.producer import MIB
-from redrive.producer.results import to_publications
-from redrive.queues.url import DATABASE
 from redrive.rehearsal.exemptions import set_exemption
 from redrive.rehearsal.names import ENVELOPE_VERSION, EVENT_TYPE, OPERATOR, TENANT, actor, administrator
 from redrive.rehearsal.processes import WorkerProcess
@@ -26,6 +25,7 @@ from redrive.webhooks.model import Destination
 from redrive.webhooks.publish import Event, fan_out_callback, prepare_event
 from redrive.webhooks.sender.request import Timeouts
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
+from redrive.worker.queues.url import DATABASE
 
 TIMEOUT_S: Final = 120.0
 """The limit on every wait. No check has a tighter deadline, so a busy machine only slows the rehearsal down."""

@@ -16,11 +16,6 @@ from typing import Final, NamedTuple
 from redrive.ledger.opening import open_ledger
 from redrive.logs import JsonFormatter
 from redrive.process.threads import to_daemon_thread
-from redrive.queues.broker import TicketBroker
-from redrive.queues.database import DatabaseMechanism
-from redrive.queues.relay import Relay
-from redrive.queues.tickets import TicketMechanism, subscribe
-from redrive.queues.url import DATABASE
 from redrive.rehearsal.names import ENVELOPE_VERSION, ROUTES
 from redrive.rehearsal.receiver import address_policy
 from redrive.runtime.runner import run_loop
@@ -29,6 +24,11 @@ from redrive.webhooks.handler import WebhookHandler
 from redrive.webhooks.sender.sender import Sender
 from redrive.worker.engine import Worker
 from redrive.worker.maintenance import Maintenance, MaintenanceTask
+from redrive.worker.queues.broker import TicketBroker
+from redrive.worker.queues.database import DatabaseMechanism
+from redrive.worker.queues.relay import Relay
+from redrive.worker.queues.tickets import TicketMechanism, subscribe
+from redrive.worker.queues.url import DATABASE
 from redrive.worker.settings import WorkerSettings
 from redrive.worker.tally import INTERVAL_S as REPORT_S
 

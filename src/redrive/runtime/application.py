@@ -5,22 +5,22 @@ from contextlib import AbstractContextManager
 from threading import Event
 from typing import Any, Protocol
 
-lazy from redrive.bridge.settings import QueueSettings
-lazy from redrive.cleanup.runs.late_jobs import LateJobs
+lazy from redrive.brokers.settings import QueueSettings
 lazy from redrive.config.alert_target import AlertTarget
 lazy from redrive.domain.delivery import NewDelivery
-lazy from redrive.domain.gates import Gate, Limit
+lazy from redrive.domain.limits import Gate, Limit
 lazy from redrive.domain.policy import Policy
 lazy from redrive.domain.schedule import Schedule
-lazy from redrive.erasure.engine import TenantEraser
+lazy from redrive.jobs.producer.hooks import Hooks
+lazy from redrive.jobs.producer.results import Job, Publication
+lazy from redrive.jobs.schedules.runs import InsertRuns, ScheduledRun
 lazy from redrive.ledger.base import Ledger
 lazy from redrive.ledger.tables.retention import RetentionRules
-lazy from redrive.operations.limits import Limits
-lazy from redrive.operations.operator_api import Operations
-lazy from redrive.producer.hooks import Hooks
-lazy from redrive.producer.results import Job, Publication
-lazy from redrive.recovery.releases import Releases
-lazy from redrive.scheduling.runs import InsertRuns, ScheduledRun
+lazy from redrive.operations.deliveries.service import Operations
+lazy from redrive.operations.erasure.engine import TenantEraser
+lazy from redrive.operations.limits.service import Limits
+lazy from redrive.operations.replays.releases import Releases
+lazy from redrive.sweeps.runs.late_jobs import LateJobs
 lazy from redrive.webhooks.destinations import Destinations
 lazy from redrive.webhooks.endpoint_template import EndpointTemplate
 lazy from redrive.webhooks.guard import AddressPolicy

@@ -4,10 +4,10 @@ from functools import partial
 from typing import Any, Final
 
 from redrive.domain.delivery import Lease, lease_key
+from redrive.jobs.producer.producer import Producer
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 from redrive.process.ownership import own_job
-from redrive.producer.producer import Producer
 from redrive.worker.commit_hooks import run_after_commit_hooks
 from redrive.worker.context import NO_CHECKPOINT, CheckpointWrite, StoppedAtCheckpoint
 

@@ -6,19 +6,19 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from typing import Final
 
-from redrive.bridge.adapters import open_broker
-from redrive.bridge.broker import ReceivedMessage
-from redrive.bridge.claims import claim_queues
-from redrive.bridge.consumer import Consumer
-from redrive.bridge.health import statuses
-from redrive.bridge.incoming import MessageReader
-from redrive.bridge.letters.readers import has_reports_queue
-from redrive.bridge.settings import QueueSettings
+from redrive.brokers.adapters import open_broker
+from redrive.brokers.broker import ReceivedMessage
+from redrive.brokers.claims import claim_queues
+from redrive.brokers.consumer import Consumer
+from redrive.brokers.dead_letters.readers import has_reports_queue
+from redrive.brokers.health import statuses
+from redrive.brokers.incoming import MessageReader
+from redrive.brokers.settings import QueueSettings
 from redrive.domain.delivery import NewDelivery
 from redrive.errors import RedriveError
+from redrive.jobs.producer.job_spec import JobSpec, prepare_job
 from redrive.ledger.maintenance.queue_stops import StopRecorder
 from redrive.process.threads import to_daemon_thread
-from redrive.producer.job_spec import JobSpec, prepare_job
 from redrive.worker.jobs import JobHandler
 from redrive.worker.registration import run_unless_stopped
 lazy from redrive.runtime.application import Application

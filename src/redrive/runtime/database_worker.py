@@ -6,8 +6,8 @@ from functools import partial
 
 from redrive.ledger.maintenance.signals import read_signals
 from redrive.ledger.opening import is_postgres
-from redrive.queues.database import DatabaseMechanism
 from redrive.worker.maintenance import MaintenanceTask, on_signals
+from redrive.worker.queues.database import DatabaseMechanism
 lazy from redrive.runtime.application import Application
 lazy from redrive.worker.engine import Worker
 

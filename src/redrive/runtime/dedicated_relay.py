@@ -9,8 +9,6 @@ from redrive.errors import ConfigError, LedgerError, RedriveError
 from redrive.ledger.stats.duties import DutyRole
 from redrive.ledger.tables.location import check_still_usable
 from redrive.process.threads import to_daemon_thread
-from redrive.queues.broker import TicketBroker
-from redrive.queues.url import DATABASE
 from redrive.runtime.application import Application
 from redrive.runtime.hook_runner import HookRunner
 from redrive.runtime.periodic import DutyHost, check_schedules, create_duties
@@ -22,6 +20,8 @@ from redrive.runtime.stop_signals import StopSignals, stop_signals
 from redrive.worker.closer import OutcomeWriter
 from redrive.worker.duties import Duty
 from redrive.worker.heartbeat import Heartbeat
+from redrive.worker.queues.broker import TicketBroker
+from redrive.worker.queues.url import DATABASE
 from redrive.worker.reaper import reap
 from redrive.worker.registration import Registration
 from redrive.worker.tally import WorkerStatistics

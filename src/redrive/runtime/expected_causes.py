@@ -7,7 +7,7 @@ from itertools import batched
 from redrive.alerts.conditions import Surge
 from redrive.alerts.store import find_surges
 from redrive.domain.handlers import ALERT
-from redrive.insight.health.survey import MAX_BLOCKERS, survey_health
+from redrive.health.blockers.survey import MAX_BLOCKERS, survey_health
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import expected_causes
 from redrive.ledger.lifecycle.expected_causes import BATCH_SIZE, ExpectedCause

@@ -11,7 +11,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.stats.duties import DutyKind
 from redrive.worker.duties import IDLE, Duty
 from redrive.worker.maintenance import DutyResult, in_thread
-lazy from redrive.insight.failures.snapshot import refresh_snapshot
+lazy from redrive.health.failures.snapshot import refresh_snapshot
 lazy from redrive.runtime.expected_causes import review_expected_causes
 
 IDLE_RECHECK_US: Final = 300 * SECOND

@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import NamedTuple
 
-from redrive.bridge.outbox import open_outboxes
+from redrive.brokers.outbox import open_outboxes
 from redrive.domain.delivery import Lease
 from redrive.domain.handlers import CLEANUP, has_registered_destinations
 from redrive.domain.ports import Handler

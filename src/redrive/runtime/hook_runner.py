@@ -13,11 +13,11 @@ from typing import Final
 from redrive.domain.handlers import customer_tenant
 from redrive.domain.identity import to_text
 from redrive.errors import RedriveError
+from redrive.jobs.producer.hooks import Hook
 from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, subscription
 from redrive.process.ownership import WorkOwner
 from redrive.process.running_job import RUNNING_HOOK
 from redrive.process.threads import to_daemon_thread
-from redrive.producer.hooks import Hook
 from redrive.worker import scopes
 from redrive.worker.failures import FailureStreak
 from redrive.worker.jobs import is_async

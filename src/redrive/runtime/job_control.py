@@ -7,9 +7,9 @@ from functools import cached_property, partial
 from redrive.domain.delivery import Lease
 from redrive.domain.identity import to_text
 from redrive.domain.results import EncodedResult, JobProgress, encode_result
+from redrive.jobs.producer.producer import Producer
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
-from redrive.producer.producer import Producer
 from redrive.worker.jobs import JobHandler
 from redrive.worker.progress import ProgressWriter
 lazy from redrive.runtime import checkpoint_store

@@ -11,7 +11,7 @@ from redrive.ledger.tx import Tx
 from redrive.process.threads import to_daemon_thread
 lazy from redrive.ledger.base import Ledger
 lazy from redrive.ledger.lifecycle import close
-lazy from redrive.ledger.limits import gates
+lazy from redrive.ledger.limits import limit_scopes
 
 
 class JobLedger:
@@ -44,7 +44,7 @@ class JobLedger:
         """Return whether the lease's handler, destination or tenant is paused or blocked. Queries the ledger."""
         ledger = self._ledger()
         scope_names = (lease.handler, lease.destination, lease.tenant, options_of(lease.options).pool)
-        scopes = ledger.read_sync(lambda tx: gates.gates_for_delivery(tx, ledger.estimate(), *scope_names))
+        scopes = ledger.read_sync(lambda tx: limit_scopes.gates_for_delivery(tx, ledger.estimate(), *scope_names))
         return any(gate.paused or gate.blocked_until_at is not None for gate in scopes)
 
     def _close_operation(self, lease: Lease, outcome: Outcome) -> Callable[[Tx, int], CompletionStatus]:

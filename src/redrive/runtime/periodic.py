@@ -14,10 +14,13 @@ from redrive.config.alert_target import AlertTarget, AlertWebhook, resolve_alert
 from redrive.domain.handlers import CLEANUP, OWN_RETENTION, SWEEP, WEBHOOK
 from redrive.domain.units import DAY, SECOND
 from redrive.errors import ConfigError, InvalidInput, RedriveError
+from redrive.jobs.producer.job_spec import prepare_scheduled_job, scheduled_spec
+from redrive.jobs.schedules.scheduler import Scheduler
+from redrive.jobs.schedules.tenant_scheduler import TenantScheduler
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.breaker_probes import review_breakers
 from redrive.ledger.maintenance.election import try_acquire_turn
-from redrive.ledger.maintenance.gate_cleaner import clean_up
+from redrive.ledger.maintenance.limit_cleaner import clean_up
 from redrive.ledger.maintenance.purge import purge_in_steps
 from redrive.ledger.maintenance.queue_stops import StopRecorder, read_stops
 from redrive.ledger.maintenance.shared_retention import read_periods
@@ -30,14 +33,11 @@ from redrive.ledger.tables.deployments import REFRESH_US
 from redrive.ledger.tables.location import require_original
 from redrive.ledger.tables.retention import longest_periods
 from redrive.process.threads import to_daemon_thread
-from redrive.producer.job_spec import prepare_scheduled_job, scheduled_spec
 from redrive.runtime.batch_watcher import BatchWatcher
 from redrive.runtime.deployment import describe_deployment, refresh_deployment
 from redrive.runtime.failure_counter import FailureCounter
 from redrive.runtime.turn_keeper import TurnKeeper
 from redrive.runtime.wakeup_repairer import WakeupRepairer
-from redrive.scheduling.scheduler import Scheduler
-from redrive.scheduling.tenant_scheduler import TenantScheduler
 from redrive.webhooks.disabling import AutoDisabler
 from redrive.webhooks.job_deaths import announce_deaths
 from redrive.webhooks.services import RENEW_S, DeclaredServices
@@ -50,10 +50,10 @@ from redrive.worker.tally import INTERVAL_S as REPORT_S
 lazy from redrive.alerts.details import NoticeSettings
 lazy from redrive.alerts.duty import AlertDuty
 lazy from redrive.alerts.standby import AlertStandby
-lazy from redrive.bridge.letters.background import import_duties
+lazy from redrive.brokers.dead_letters.background import import_duties
 lazy from redrive.endpoints.upkeep import maintain
-lazy from redrive.erasure.engine import erase_late_publishes
-lazy from redrive.recovery.driver import ReplayDriver
+lazy from redrive.operations.erasure.engine import erase_late_publishes
+lazy from redrive.operations.replays.driver import ReplayDriver
 lazy from redrive.runtime.application import Application
 
 ARCHIVE_INTERVAL_S: Final = 10.0

@@ -16,18 +16,18 @@ from redrive.domain.ordering import OnDead, OrderKey
 from redrive.domain.payload import canonical_json
 from redrive.domain.policy import Policy, ResolvedPolicy
 from redrive.errors import ConfigError, InvalidInput, UnknownHandler
+from redrive.jobs.producer.inheritance import with_parent_tenant
+from redrive.jobs.producer.job_spec import JobSpec
+from redrive.jobs.producer.results import Job
 from redrive.ledger.base import EnqueueRequest, PublishRequest
-from redrive.producer.inheritance import with_parent_tenant
-from redrive.producer.job_spec import JobSpec
-from redrive.producer.results import Job
 from redrive.runtime.registry import HandlerRegistry
 from redrive.runtime.task_defaults import register_built_in
 lazy from redrive.access.messages import require_message_permission
-lazy from redrive.bridge.letters.source import copy_versions, describe_queues
-lazy from redrive.bridge.limits import check_message, is_sqs_group
-lazy from redrive.bridge.properties import check_properties
-lazy from redrive.bridge.sending import admit_job, build_message, envelope_versions, group_of_sequence, with_message
-lazy from redrive.bridge.settings import QueueSettings, parse_queues
+lazy from redrive.brokers.dead_letters.source import copy_versions, describe_queues
+lazy from redrive.brokers.limits import check_message, is_sqs_group
+lazy from redrive.brokers.properties import check_properties
+lazy from redrive.brokers.sending import admit_job, build_message, envelope_versions, group_of_sequence, with_message
+lazy from redrive.brokers.settings import QueueSettings, parse_queues
 lazy from redrive.domain.message import CONTENT_TYPE
 lazy from redrive.domain.message_copy import ConfiguredQueue
 lazy from redrive.ledger.records import DeliveryView

@@ -18,28 +18,28 @@ from redrive.domain.schedule import Schedule
 from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.domain.values import check_slug, duration_us
 from redrive.errors import ConfigError
+from redrive.jobs.producer.job_spec import scheduled_spec, with_schedule_lock
+from redrive.jobs.producer.producer import Producer
+from redrive.jobs.producer.results import to_jobs
+from redrive.jobs.tasks.schedules import check_scheduled
+from redrive.jobs.tasks.task import Task
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.tx import Tx
 from redrive.process.argument_types import require_type
 from redrive.process.running_job import running_job
-from redrive.producer.job_spec import scheduled_spec, with_schedule_lock
-from redrive.producer.producer import Producer
-from redrive.producer.results import to_jobs
 from redrive.runtime.job_control import LedgerJobControl
 from redrive.runtime.job_ledger import JobLedger
 from redrive.runtime.pools import with_selected_pools
 from redrive.runtime.task_defaults import policy_of_options, with_task_defaults
-from redrive.tasks.schedules import check_scheduled
-from redrive.tasks.task import Task
 from redrive.worker import scopes
 from redrive.worker.jobs import ConfirmFunction, HandlerOptions, JobHandler, check_function, is_async
 from redrive.worker.outcomes import check_outcomes
 from redrive.worker.settings import WorkerSettings
 from redrive.worker.threads import Threads
-lazy from redrive.operations.results import Results
-lazy from redrive.producer.scheduled_events import publish_runs, scheduled_event
-lazy from redrive.scheduling.definition import build, parse_schedules
-lazy from redrive.scheduling.runs import InsertRuns, ScheduledRun
+lazy from redrive.jobs.producer.scheduled_events import publish_runs, scheduled_event
+lazy from redrive.jobs.results import Results
+lazy from redrive.jobs.schedules.definition import build, parse_schedules
+lazy from redrive.jobs.schedules.runs import InsertRuns, ScheduledRun
 lazy from redrive.webhooks.handler import Confirm
 
 

@@ -12,12 +12,12 @@ from redrive.errors import RedriveError
 from redrive.ledger.maintenance.election import release_turn, try_acquire_turn
 from redrive.ledger.tables.schedules import definition_digest
 from redrive.process.threads import to_daemon_thread
-from redrive.queues.broker import TicketBroker
-from redrive.queues.relay import Relay
-from redrive.queues.tickets import subscribe
 from redrive.runtime.backlog import pool_routes, worker_routes
 from redrive.runtime.periodic import pool_discovery
 from redrive.worker.maintenance import Maintenance, MaintenanceTask
+from redrive.worker.queues.broker import TicketBroker
+from redrive.worker.queues.relay import Relay
+from redrive.worker.queues.tickets import subscribe
 lazy from redrive.runtime.application import Application
 
 RENEW_S: Final = 3.0

@@ -26,7 +26,6 @@ from redrive.process.ownership import sharing_running_threads
 from redrive.process.preload import preload_modules
 from redrive.process.threads import to_daemon_thread
 from redrive.process.unix import require_unix
-from redrive.queues.url import DATABASE
 from redrive.runtime import isolation, open_files
 from redrive.runtime.application import Application
 from redrive.runtime.backlog import BurstResult, build_burst_result, count_throttled, pool_routes
@@ -53,6 +52,7 @@ from redrive.worker.duties import Duties
 from redrive.worker.engine import Worker
 from redrive.worker.maintenance import Maintenance
 from redrive.worker.pool_routes import PoolRoutes
+from redrive.worker.queues.url import DATABASE
 from redrive.worker.registration import register_with_retry, run_unless_stopped
 from redrive.worker.siblings import Siblings
 from redrive.worker.text_log import shorten_text_logs

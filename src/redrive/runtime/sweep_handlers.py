@@ -7,18 +7,6 @@ from datetime import datetime, timedelta
 from itertools import islice
 from typing import Any, Final
 
-from redrive.cleanup.archives.known_policies import KnownPolicies
-from redrive.cleanup.archives.tenant_kinds import job_separator
-from redrive.cleanup.deletion.cleaner import UnknownPolicy, defer_to_other_worker
-from redrive.cleanup.outcomes import OutcomeTracker
-from redrive.cleanup.policies.options import parse_policies
-from redrive.cleanup.policies.policy import RetentionPolicy, with_shared_sources
-from redrive.cleanup.runs.admission import HANDLER, SweepPartition
-from redrive.cleanup.runs.hung_partitions import RunningPartitions
-from redrive.cleanup.runs.outbox_relay import JobQueue
-from redrive.cleanup.selection.target import SweptDatabase, SweptDatabases
-from redrive.cleanup.sweeps import Sweeps
-from redrive.cleanup.upkeep import SweepMaintenance
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.handlers import OWN_RETENTION, SWEEP
 from redrive.domain.policy import JOBS, Policy, ResolvedPolicy
@@ -26,16 +14,28 @@ from redrive.domain.signals import Retry
 from redrive.domain.units import SECOND
 from redrive.domain.values import utc_us
 from redrive.errors import InvalidInput, NotFound
+from redrive.jobs.producer.job_spec import JobSpec, prepare_job
 from redrive.ledger.maintenance.election import try_acquire_turn
 from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.maintenance.shared_retention import read_periods
 from redrive.ledger.tables.retention import longest_periods
 from redrive.process.argument_types import ReportsWrongTypes
-from redrive.producer.job_spec import JobSpec, prepare_job
 from redrive.runtime.task_defaults import register_built_in
+from redrive.sweeps.archives.known_policies import KnownPolicies
+from redrive.sweeps.archives.tenant_kinds import job_separator
+from redrive.sweeps.deletion.cleaner import UnknownPolicy, defer_to_other_worker
+from redrive.sweeps.outcomes import OutcomeTracker
+from redrive.sweeps.policies.options import parse_policies
+from redrive.sweeps.policies.policy import RetentionPolicy, with_shared_sources
+from redrive.sweeps.runs.admission import HANDLER, SweepPartition
+from redrive.sweeps.runs.hung_partitions import RunningPartitions
+from redrive.sweeps.runs.outbox_relay import JobQueue
+from redrive.sweeps.selection.target import SweptDatabase, SweptDatabases
+from redrive.sweeps.service import Sweeps
+from redrive.sweeps.upkeep import SweepMaintenance
 from redrive.worker.context import Context
-lazy from redrive.erasure.archives import TenantArchives
-lazy from redrive.erasure.engine import TenantEraser
+lazy from redrive.operations.erasure.archives import TenantArchives
+lazy from redrive.operations.erasure.engine import TenantEraser
 lazy from redrive.runtime.application import Application
 
 SWEEP_RETRY_POLICY: Final = JOBS.overlay(Policy(max_age="365d"))

@@ -8,19 +8,20 @@ from redrive.domain.envelope import Undecodable
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.schedule import Schedule
 from redrive.errors import ConfigError, PayloadInvalid, UnknownHandler
+from redrive.jobs.producer.job_spec import prepare_job, scheduled_spec
+from redrive.jobs.tasks.names import default_name
+from redrive.jobs.tasks.options import check_options
+from redrive.jobs.tasks.scalar_codec import dump_object
+from redrive.jobs.tasks.task import Task, build_handler
 from redrive.ledger.base import EnqueueRequest, PublishRequest
 from redrive.process.argument_types import parameter_names
-from redrive.producer.job_spec import prepare_job, scheduled_spec
 from redrive.runtime.registry import HandlerRegistry
-from redrive.tasks.names import default_name
-from redrive.tasks.options import check_options
-from redrive.tasks.scalar_codec import dump_object
-from redrive.tasks.task import Task, build_handler
 from redrive.worker.context import Context
 from redrive.worker.jobs import HandlerOptions
+lazy from redrive.jobs.producer.scheduled_events import scheduled_event
 lazy from redrive.ledger.records import DeliveryView
 lazy from redrive.ledger.tables.event_targets import resolve_destinations
-lazy from redrive.producer.scheduled_events import scheduled_event
+lazy from redrive.operations.deliveries.service import Operations
 
 _OPTIONS: Final = set(parameter_names(HandlerRegistry.handler)) - {"self"}
 
@@ -127,6 +128,9 @@ class TaskRegistry(HandlerRegistry):
         prepare_job(spec, handler, False, self.max_payload_bytes, lambda: 0)
         if handler.check_arguments is not None:
             handler.check_arguments(spec.payload)
+
+    def _cancel_job(self, delivery_id: str, reason: str) -> bool:
+        return Operations(self.ledger).cancel(delivery_id, reason=reason)
 
 
 def _check_function(function: object) -> None:

@@ -7,13 +7,13 @@ from functools import partial
 from typing import Final
 
 from redrive.errors import RedriveError
+from redrive.jobs.schedules.scheduler import Scheduler
 from redrive.process.threads import to_daemon_thread
-from redrive.queues.broker import MAX_DEPTH, TicketBroker
-from redrive.queues.tickets import TicketMechanism
 from redrive.runtime.periodic import create_scheduler
 from redrive.runtime.relay_role import EXPIRY_S, RelayRole
-from redrive.scheduling.scheduler import Scheduler
 from redrive.worker.maintenance import MaintenanceTask
+from redrive.worker.queues.broker import MAX_DEPTH, TicketBroker
+from redrive.worker.queues.tickets import TicketMechanism
 lazy from redrive.runtime.application import Application
 lazy from redrive.worker.engine import Worker
 

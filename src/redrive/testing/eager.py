@@ -47,7 +47,7 @@ class _EagerSandbox(Protocol):
 
 
 class EagerRunner:
-    """Implements :class:`~redrive.producer.producer.WriteObserver` by running a sandbox's jobs after each commit."""
+    """Implements :class:`~redrive.jobs.producer.producer.WriteObserver`: runs a sandbox's jobs after each commit."""
 
     def __init__(self, sandbox: _EagerSandbox) -> None:
         self._sandbox = sandbox

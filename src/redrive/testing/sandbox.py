@@ -24,6 +24,8 @@ from redrive.domain.message import decode
 from redrive.domain.pools import handler_names
 from redrive.domain.values import duration_us
 from redrive.errors import ConfigError, Conflict, InvalidInput
+from redrive.jobs.tasks.arguments import split_tags
+from redrive.jobs.tasks.task import Task
 from redrive.ledger.callers import async_connection_error
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.criteria import DeliveryFilter
@@ -36,9 +38,6 @@ from redrive.log_redaction import RedactedError
 from redrive.process.argument_types import ReportsWrongTypes, read_signature
 from redrive.process.shared_loop import run_in_shared_loop
 from redrive.process.unix import require_unix
-from redrive.queues.url import DATABASE
-from redrive.tasks.arguments import split_tags
-from redrive.tasks.task import Task
 from redrive.testing import embedded_workers
 from redrive.testing.clock import Clock
 from redrive.testing.eager import EagerRunner, next_due_without_repeats
@@ -46,6 +45,7 @@ from redrive.testing.inbox import SandboxReceiver
 from redrive.testing.ledgers import ENVIRONMENT, ledger_in, temporary_ledger
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
+from redrive.worker.queues.url import DATABASE
 lazy from redrive.app import Redrive
 lazy from redrive.testing import job_connections, open_connections
 lazy from redrive.testing.eager_commits import CommitWatcher

@@ -14,13 +14,13 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from redrive.domain.delivery import HoldReason
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.internal import NO_OWNER
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.values import duration_us
 from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.holds import set_hold
-from redrive.ledger.limits import gates
+from redrive.ledger.limits import limit_scopes
 from redrive.ledger.limits.destination_state import FIRST_PROBE_US
 from redrive.ledger.records import format_iso, format_span
 from redrive.ledger.statements import sql
@@ -156,7 +156,7 @@ class AutoDisabler:
             destinations_table.bump_revision(tx)
             reason = "trial of a disabled destination"
             set_hold(tx, now, (seq, generation, fence), HoldReason.NONE, None, SYSTEM_ACTOR, reason)
-            gates.record_event(
+            limit_scopes.record_event(
                 tx,
                 now,
                 Gate(GateKind.DESTINATION, row.destination_id),

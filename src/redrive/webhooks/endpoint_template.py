@@ -8,7 +8,7 @@ from datetime import timedelta
 from functools import cached_property, lru_cache
 from typing import Any, Final, Self
 
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 from redrive.domain.options import errors_at, integer_in, one_of, option, optional, options_of, read_table, string
 from redrive.domain.payload import canonical_json
 from redrive.domain.policy import (

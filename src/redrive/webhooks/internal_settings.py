@@ -4,11 +4,11 @@ import json
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from redrive.domain.gates import Gate, GateKind, Limit
 from redrive.domain.internal import DEFAULT_CONCURRENCY
+from redrive.domain.limits import Gate, GateKind, Limit
 from redrive.domain.services import DEFAULT_SUCCESS_STATUS, SERVICE_KEY, ServiceRules
 from redrive.errors import Conflict, Forbidden, InvalidInput
-from redrive.ledger.limits import gates
+from redrive.ledger.limits import limit_scopes
 from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import event_type_uses
@@ -139,4 +139,4 @@ def release_type(tx: Tx, now: int, event_type: str, actor: str, reason: str) -> 
 def set_default_limit(tx: Tx, now: int, destination_id: str, actor: str) -> None:
     """Limit a new destination's concurrency, without waiting for a worker to apply the configuration."""
     gate, limit = Gate(GateKind.DESTINATION, destination_id), Limit(concurrency=DEFAULT_CONCURRENCY)
-    gates.set_limit(tx, now, gate, limit, actor=actor, origin=gates.CONFIGURATION)
+    limit_scopes.set_limit(tx, now, gate, limit, actor=actor, origin=limit_scopes.CONFIGURATION)

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Final
 
-from redrive.domain.gates import blocks_destination
+from redrive.domain.limits import blocks_destination
 from redrive.domain.outcome import UNSTARTED, Category, Flag, Outcome, OutcomeKind
 from redrive.domain.redaction import redact
 from redrive.domain.services import GATEWAY_TIMEOUTS, STILL_RUNNING

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Final
 
 from redrive.domain.delivery import ReasonCode
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.units import DAY
 from redrive.errors import NotFound
 from redrive.ledger.base import Ledger

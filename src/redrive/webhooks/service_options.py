@@ -6,8 +6,8 @@ from dataclasses import dataclass, field, fields, replace
 from typing import Any, Final
 
 from redrive.domain.event_filter import EventFilter, filter_matches
-from redrive.domain.gates import Limit
 from redrive.domain.internal import DEFAULT_CONCURRENCY
+from redrive.domain.limits import Limit
 from redrive.domain.options import Option, Reader, errors_at, integer, integer_in, read_table, string
 from redrive.domain.policy import WEBHOOKS, OnUnknown, ResolvedPolicy, policy_from_table
 from redrive.domain.services import DEFAULT_SUCCESS_STATUS, DEFAULT_TIMEOUT_S, JobTypeRule, ServiceRules

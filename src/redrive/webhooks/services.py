@@ -13,17 +13,17 @@ from dataclasses import replace
 from typing import Final
 
 from redrive.domain.event_filter import EventFilter, matches_any
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.internal import NO_OWNER, delivery_handler
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.options import errors_at
 from redrive.domain.services import ServiceRules
 from redrive.domain.units import SECOND
 from redrive.errors import ConfigError, Conflict, InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.checks import CheckResult, check_from_error, ok, warning
-from redrive.ledger.limits import gates, service_limits
-from redrive.ledger.limits.gate_names import display_name
-from redrive.ledger.limits.gates import CONFIGURATION
+from redrive.ledger.limits import limit_scopes, service_limits
+from redrive.ledger.limits.limit_scopes import CONFIGURATION
+from redrive.ledger.limits.scope_names import display_name
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tables import destinations, event_type_uses
 from redrive.ledger.tables.destinations import DestinationRow
@@ -174,7 +174,7 @@ class DeclaredServices:
                 yield self._check_service(name, destinations.filters_of(tx, row.destination_id))
                 yield from _check_long_types(tx, row, row.service)
         for gate, declared in service_limits.read_concurrency(tx).items():
-            actual = gates.get_limit(tx, gate).concurrency
+            actual = limit_scopes.get_limit(tx, gate).concurrency
             if actual not in (None, declared):
                 yield ok(
                     "services", f"a limit on {display_name(tx, gate)} replaces concurrency {declared} with {actual}"
@@ -220,9 +220,11 @@ def _record_use(tx: Tx, now: int, digest: str) -> None:
 
 
 def _check_long_types(tx: Tx, row: DestinationRow, service: ServiceRules) -> Iterator[CheckResult]:
-    total = gates.get_limit(tx, Gate(GateKind.DESTINATION, row.destination_id)).concurrency or service.concurrency
+    total = (
+        limit_scopes.get_limit(tx, Gate(GateKind.DESTINATION, row.destination_id)).concurrency or service.concurrency
+    )
     needed = sum(
-        gates.get_limit(tx, Gate(GateKind.HANDLER, delivery_handler(NO_OWNER, name))).concurrency or 1
+        limit_scopes.get_limit(tx, Gate(GateKind.HANDLER, delivery_handler(NO_OWNER, name))).concurrency or 1
         for name in service_limits.long_types(tx, row.destination_id, service)
     )
     if needed >= total:

@@ -11,7 +11,7 @@ from redrive.domain.filters import DeliveryFilterOptions, FilterOptions
 from redrive.domain.selectors import OMITTED
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter, DeliveryFilter
-from redrive.verbs.filtering import to_filter_fields, to_filter_options
+from redrive.operations.filtering import to_filter_fields, to_filter_options
 from redrive.wire.caller import Caller
 from redrive.wire.forms import JsonField, ValueForm, read_arguments, write_arguments
 from redrive.wire.values import JsonType, id_type, list_type

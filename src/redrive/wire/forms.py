@@ -9,7 +9,7 @@ from typing import Annotated, Any, Final, NamedTuple, Protocol
 
 from redrive.access.request import REQUIRED, RequestField, request_fields
 from redrive.domain.actor import DEFAULT_TENANT
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 from redrive.domain.selectors import OMITTED
 from redrive.errors import InvalidInput
 from redrive.wire.caller import Caller

@@ -14,8 +14,8 @@ from typing import Annotated, Any, Final, Literal, NamedTuple, get_args, get_ori
 from pydantic import AfterValidator, Field, WithJsonSchema
 
 from redrive.access.request import RequestField
-from redrive.domain.gates import Rate
 from redrive.domain.identity import from_text, to_text
+from redrive.domain.limits import Rate
 from redrive.domain.ordering import key_name
 from redrive.domain.units import SECOND
 from redrive.domain.values import check_label, duration_us, tenant_name

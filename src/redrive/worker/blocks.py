@@ -4,8 +4,8 @@ from collections.abc import Callable
 from typing import Final
 
 from redrive.domain.delivery import Lease
-from redrive.domain.gates import blocks_destination
 from redrive.domain.handlers import is_http_job
+from redrive.domain.limits import blocks_destination
 from redrive.domain.outcome import Outcome
 from redrive.worker.heartbeat import lease_clock
 

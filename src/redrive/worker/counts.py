@@ -9,9 +9,9 @@ from typing import Final, NamedTuple
 from redrive.domain.blame import SLOW_FAILURE_US
 from redrive.domain.breaker import health_signal
 from redrive.domain.delivery import Lease
-from redrive.domain.gates import blocks_destination
 from redrive.domain.handlers import WEBHOOK, is_http_job, is_reported_error, is_tenant_job
 from redrive.domain.histogram import build_histogram
+from redrive.domain.limits import blocks_destination
 from redrive.domain.metrics import ATTEMPT_BUCKETS_S, count_by_bucket, microseconds
 from redrive.domain.outcome import DRAIN_EXCEEDED, SUCCESS, WORKER_LOST, Category, Flag, Outcome
 from redrive.domain.worker_report import AgesLeft, AttemptSample, DestinationTally, EndTally, HandlerTally, JobAttempts

@@ -17,7 +17,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.pools import Route, handler_of, level_of
 from redrive.domain.ports import ClaimResult
 from redrive.errors import LedgerError

@@ -20,7 +20,7 @@ from tests.support.waiting import until
 from redrive.console import Console
 from redrive.contrib.celery import capture
 from redrive.domain.actor import Role
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 
 
 def location_of(text: str, function: str) -> str:

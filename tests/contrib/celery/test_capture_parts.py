@@ -12,8 +12,8 @@ from celery import Celery
 from tests.support.waiting import until
 
 from redrive import Redrive
-from redrive.bridge.adapters import open_broker
-from redrive.bridge.broker import OutgoingMessage
+from redrive.brokers.adapters import open_broker
+from redrive.brokers.broker import OutgoingMessage
 from redrive.contrib.celery import capture, writer
 from redrive.contrib.celery.backup import BrokerBackup
 from redrive.contrib.celery.messages import to_stored

@@ -19,9 +19,9 @@ from tests.support.celery_deployment import (
 )
 from tests.support.waiting import until
 
-from redrive.domain.gates import Rate
-from redrive.recovery.plans import Pacing
-from redrive.recovery.preview import Selection
+from redrive.domain.limits import Rate
+from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.preview import Selection
 
 BROKERS = {"redis": CeleryRedis, "rabbitmq": CeleryRabbit}
 TASKS = ("early", "late")

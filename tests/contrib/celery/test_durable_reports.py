@@ -28,9 +28,9 @@ from tests.support.services.brokers import RabbitServer, RedisServer
 from tests.support.waiting import until
 
 from redrive import Redrive
-from redrive.bridge.broker import ClaimRefused
-from redrive.bridge.letters.background import import_duties
-from redrive.bridge.letters.report_importer import ReportImporter
+from redrive.brokers.broker import ClaimRefused
+from redrive.brokers.dead_letters.background import import_duties
+from redrive.brokers.dead_letters.report_importer import ReportImporter
 from redrive.contrib.celery import capture, import_thread, reader, transports, writer
 from redrive.contrib.celery.backup import BrokerBackup, decode_result, encode_result
 from redrive.contrib.celery.letters import to_dead_letter
@@ -40,7 +40,7 @@ from redrive.domain.message import decode
 from redrive.errors import LedgerCopied, LedgerFull
 from redrive.ledger import opening
 from redrive.ledger.statements import sql
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 
 RABBITMQ, SQS = (pytest.param(name, marks=pytest.mark.full) for name in ("rabbitmq", "sqs"))
 every_broker = pytest.mark.parametrize("site", ["redis", RABBITMQ, SQS], indirect=True)

@@ -14,8 +14,8 @@ from tests.support import stored
 from tests.support.celery_shop import Shop
 from tests.support.waiting import until
 
-from redrive.bridge.adapters import open_broker
-from redrive.bridge.broker import OutgoingMessage
+from redrive.brokers.adapters import open_broker
+from redrive.brokers.broker import OutgoingMessage
 from redrive.contrib.celery import capture
 from redrive.domain.message import QueueMessage, decode
 from redrive.errors import Conflict, PayloadInvalid

@@ -19,10 +19,10 @@ from tests.support.services.process import accepts, free_port
 from tests.support.waiting import until
 
 from redrive import AddressPolicy, DestinationSettings, Redrive, SigningSecret
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.recovery.plans import Pacing
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.preview import Selection
 from redrive.testing.inbox import SandboxReceiver
 
 TIMEOUT_S = 120

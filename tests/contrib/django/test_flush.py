@@ -12,7 +12,7 @@ from tests.support.pages import ROOT
 
 from redrive import DestinationSettings, JobSpec, Permanent, Redrive, SigningSecret
 from redrive.domain.actor import Role
-from redrive.erasure.flush import flush_ledger
+from redrive.operations.erasure.flush import flush_ledger
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("django-flush")]
 
@@ -51,7 +51,7 @@ with patch("builtins.input", return_value="no"):
 with transaction.atomic():
     flush()
     transaction.set_rollback(True)
-with patch("redrive.erasure.flush.append_audit", side_effect=LedgerBusy("busy")):
+with patch("redrive.operations.erasure.flush.append_audit", side_effect=LedgerBusy("busy")):
     try:
         flush()
     except CommandError as error:

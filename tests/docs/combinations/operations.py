@@ -7,10 +7,10 @@ from typing import NamedTuple
 from tests.docs.combinations.scenario import SUBJECT, TENANT
 
 from redrive import JobSpec
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.ledger.tables.retention import RetentionRules
-from redrive.recovery.preview import Selection
-from redrive.recovery.resend import Resend
+from redrive.operations.replays.preview import Selection
+from redrive.operations.replays.resend import Resend
 
 NEW_PAYLOAD = {"name": SUBJECT, "version": 2}
 REASON = "test"

@@ -22,8 +22,8 @@ from redrive import Conflict, InvalidInput, NotFound
 from redrive.api import Api
 from redrive.domain.actor import Role
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.recovery.preview import Selection
-from redrive.recovery.resend import Resend
+from redrive.operations.replays.preview import Selection
+from redrive.operations.replays.resend import Resend
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("stopped-stays-stopped")]
 DAY_S = 24 * 3600

@@ -13,7 +13,7 @@ from tests.support.reads_support import BUSY, LEDGERS, SECOND, START, ledger_loc
 
 from redrive.domain import identity
 from redrive.domain.delivery import Lease, QueueStage
-from redrive.domain.gates import GateKind
+from redrive.domain.limits import GateKind
 from redrive.domain.ports import LaneDemand
 from redrive.domain.units import MINUTE
 from redrive.ledger.integrity.verify import verify

@@ -12,7 +12,7 @@ from tests.support.reads_support import LEDGERS, OK, SECOND, LedgerHarness, ledg
 from tests.support.waiting import DEADLINE_S
 
 from redrive.domain.delivery import Lease
-from redrive.domain.gates import GateKind
+from redrive.domain.limits import GateKind
 from redrive.domain.units import HOUR
 
 pytestmark = [pytest.mark.promise("permits-go-in-turn"), pytest.mark.slow]

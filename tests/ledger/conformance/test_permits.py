@@ -11,7 +11,7 @@ from tests.support.fair_support import JOB, LEASE, QueueHarness, destinations, t
 from tests.support.reads_support import BUSY, LEDGERS, OK, SECOND, SHUTDOWN, UNSURE, ledger_location, opened
 
 from redrive.domain.delivery import Lease
-from redrive.domain.gates import GateKind
+from redrive.domain.limits import GateKind
 from redrive.domain.ports import LaneDemand
 from redrive.ledger.opening import open_ledger
 

@@ -11,7 +11,7 @@ import pytest
 from tests.support.fair_support import QueueHarness, destinations, tenants
 from tests.support.reads_support import LEDGERS, SECOND, LedgerHarness, ledger_location, opened
 
-from redrive.domain.gates import GateKind
+from redrive.domain.limits import GateKind
 from redrive.domain.ports import LaneDemand
 
 

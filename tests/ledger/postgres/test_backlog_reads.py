@@ -10,7 +10,7 @@ from tests.support.fair_support import QueueHarness, tenants
 from tests.support.page_reads import measure
 from tests.support.reads_support import LedgerHarness
 
-from redrive.domain.gates import GateKind
+from redrive.domain.limits import GateKind
 from redrive.ledger.postgres import round_robin
 
 pytestmark = pytest.mark.slow

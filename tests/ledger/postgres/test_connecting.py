@@ -14,10 +14,10 @@ from tests.support.certificates import Authority
 from tests.support.hosts import HOSTS, imitate
 
 from redrive import Redrive
-from redrive.cleanup.selection.target import SweptDatabase
 from redrive.errors import LedgerUnavailable
 from redrive.ledger.postgres import connect
 from redrive.ledger.postgres.connect import PostgresUrl
+from redrive.sweeps.selection.target import SweptDatabase
 
 pytestmark = pytest.mark.promise("postgres-hosted")
 VERIFIED = {"sslmode": "verify-full", "sslrootcert": "/host/ca file.pem"}

@@ -11,8 +11,8 @@ from tests.support.fair_support import JOB, LEASE, QueueHarness, tenants
 from tests.support.page_reads import measure
 from tests.support.reads_support import LedgerHarness
 
-from redrive.domain.gates import GateKind
 from redrive.domain.identity import compute_route_id, compute_share_id
+from redrive.domain.limits import GateKind
 from redrive.domain.ports import LaneDemand
 
 pytestmark = pytest.mark.slow

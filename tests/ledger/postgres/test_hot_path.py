@@ -17,7 +17,7 @@ from tests.support.waiting import DEADLINE_S, NEVER_S, until, until_async
 
 from redrive.domain import identity
 from redrive.domain.delivery import AcceptResult, AttemptCompletion, CompletionStatus, Lease
-from redrive.domain.gates import GateKind
+from redrive.domain.limits import GateKind
 from redrive.domain.outcome import DELIVERED
 from redrive.domain.ports import LaneDemand
 from redrive.errors import LedgerBusy

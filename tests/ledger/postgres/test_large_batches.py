@@ -9,7 +9,7 @@ from tests.support.waiting import DEADLINE_S, until
 
 from redrive import UNIQUE, JobSpec, Redrive
 from redrive.errors import Conflict, InvalidInput, TooMuchWaiting
-from redrive.producer.large_batch import LARGE_BATCH
+from redrive.jobs.producer.large_batch import LARGE_BATCH
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("postgres-large-batches")]
 

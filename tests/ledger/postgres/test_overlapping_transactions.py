@@ -13,20 +13,20 @@ from tests.support.fair_support import QueueHarness
 from tests.support.reads_support import POLICY, ROUTES, LedgerHarness
 from tests.support.waiting import until
 
-from redrive.cleanup.deletion.batch_rate import BatchPacer
 from redrive.domain.delivery import Disposition, NewDelivery
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.ports import ClaimResult
 from redrive.domain.schedule import Schedule
 from redrive.domain.units import MINUTE, SECOND
+from redrive.jobs.schedules.definition import build
+from redrive.jobs.schedules.scheduler import Scheduler
 from redrive.ledger.lifecycle.reap import reap
-from redrive.ledger.limits import gates, inheritance
-from redrive.ledger.maintenance.gate_cleaner import clean_up
+from redrive.ledger.limits import inheritance, limit_scopes
+from redrive.ledger.maintenance.limit_cleaner import clean_up
 from redrive.ledger.tx import Tx
-from redrive.operations.limits import Limits
-from redrive.operations.pausing import Pausing
-from redrive.scheduling.definition import build
-from redrive.scheduling.scheduler import Scheduler
+from redrive.operations.limits.service import Limits
+from redrive.operations.pause.pausing import Pausing
+from redrive.sweeps.deletion.batch_rate import BatchPacer
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical]
 
@@ -227,7 +227,7 @@ def test_sweeps_batch_is_charged_although_its_gate_is_deleted_concurrently(harne
     Limits(harness.ledger).set(EACH_TENANT, rate="1/h", burst=2)
     harness.ledger.transact_sync(lambda tx, now: inheritance.create_missing(tx, [acme]))
     overlap(harness, lambda: clean_up(harness.ledger), lambda: charge_batch(harness))
-    assert harness.ledger.read_sync(lambda tx: gates.find(tx, harness.now, acme)).tokens == 1
+    assert harness.ledger.read_sync(lambda tx: limit_scopes.find(tx, harness.now, acme)).tokens == 1
 
 
 @pytest.mark.promise("limits-inherited")

@@ -17,7 +17,7 @@ from tests.support.reads_support import START, LedgerHarness, ledger_location, o
 
 from redrive import Redrive
 from redrive.domain.delivery import Lease
-from redrive.domain.gates import FOREVER, Gate, GateKind
+from redrive.domain.limits import FOREVER, Gate, GateKind
 from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.ledger.stats import startable, throttled
 

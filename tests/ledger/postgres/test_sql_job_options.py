@@ -8,7 +8,7 @@ import pytest
 from tests.support.endpoints_rig import add_internal, concurrently, saas_rig
 from tests.support.identity_reference import reference_id
 
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.units import HOUR, MINUTE
 
 pytestmark = pytest.mark.slow

@@ -15,7 +15,7 @@ from tests.support.services.postgres import PostgresServer
 from tests.support.waiting import DEADLINE_S
 
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus
-from redrive.domain.gates import GateKind
+from redrive.domain.limits import GateKind
 from redrive.domain.ports import ClaimResult, LaneDemand
 from redrive.domain.units import SECOND
 from redrive.ledger.base import EnqueueRequest
@@ -25,8 +25,8 @@ from redrive.ledger.postgres.connect import PostgresUrl, connect
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import policies
-from redrive.queues import database as database_queue
-from redrive.queues.database import DatabaseMechanism
+from redrive.worker.queues import database as database_queue
+from redrive.worker.queues.database import DatabaseMechanism
 
 pytestmark = pytest.mark.slow
 

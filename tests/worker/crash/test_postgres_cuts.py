@@ -27,7 +27,7 @@ from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.ports import LaneDemand
 from redrive.errors import LedgerUnavailable, MaybeDone

@@ -13,7 +13,7 @@ from tests.support.engine_support import assert_verified
 from tests.support.policies import full_policy
 
 from redrive.app import JobSpec
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 
 pytestmark = [
     pytest.mark.slow,

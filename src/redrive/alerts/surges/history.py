@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 from redrive.alerts.surges.shares import MIN_FAILURES, Period
 from redrive.domain.handlers import ALERT
 from redrive.domain.units import DAY, HOUR, MINUTE
-from redrive.insight.health.records import BlockerCode, WorkBlocker
+from redrive.health.blockers.records import BlockerCode, WorkBlocker
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.attempt_history import complete_since
 from redrive.ledger.stats.cached_reads import with_cached_reads

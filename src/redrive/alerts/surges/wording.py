@@ -16,8 +16,8 @@ from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import derive_id
 from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT
 from redrive.domain.units import HOUR
-from redrive.insight.health.records import BlockerCode, BlockerSeverity
-from redrive.insight.health.wording import failing, of_tenant, tenant_option
+from redrive.health.blockers.records import BlockerCode, BlockerSeverity
+from redrive.health.blockers.wording import failing, of_tenant, tenant_option
 from redrive.ledger.queries.ambiguity import find_recovery_options
 from redrive.ledger.records import Count
 from redrive.ledger.stats.failures import load_examples

@@ -10,7 +10,7 @@ from redrive.api.route import ApiRoute
 from redrive.api.routes.work import MAX_BATCH_SIZE, JsonKey, NewJob, _convert_each, _idempotency_key, job_converter
 from redrive.domain.actor import DEFAULT_TENANT, Role
 from redrive.errors import InvalidInput
-from redrive.producer.job_spec import JobSpec
+from redrive.jobs.producer.job_spec import JobSpec
 
 AllowUnknown = Annotated[bool, field_doc("Accept handlers that the server does not define. Such jobs need a `policy`.")]
 

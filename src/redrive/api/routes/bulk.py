@@ -11,9 +11,9 @@ from redrive.api.routes.pagination import FilterParams, Past, Reason, common_fil
 from redrive.domain.selectors import without_none
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import PARAMETERS, DeliveryFilter
-from redrive.recovery.bulk import Bulk
-from redrive.recovery.bulk_report import BulkReport
-from redrive.recovery.bulk_selection import Deliveries
+from redrive.operations.bulk.actions import Bulk
+from redrive.operations.bulk.candidates import Deliveries
+from redrive.operations.bulk.report import BulkReport
 
 SelectedAt = Annotated[Past, field_doc("The preview's `selected_at`. Deliveries accepted later are not changed.")]
 

@@ -14,7 +14,7 @@ from redrive.domain.values import check_label, check_slug
 from redrive.errors import InvalidInput
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Tx
-from redrive.recovery import bulk_selection
+from redrive.operations.bulk import candidates
 
 _LABEL: Final = FieldFormat(NAME_SCHEMA, lambda value, param, caller: check_label(value, param))
 
@@ -58,7 +58,7 @@ def cancel_by_key(caller: Caller, given: KeyCancellation) -> KeyCancellationResu
         prefer_index_scans(tx)
         statements = ("deliveries_of_event_key", "deliveries_of_job_key", "dead_letters_of_pending_key")
         seqs = {seq for key_id in key_ids for statement in statements for (seq,) in tx.rows(sql(statement), (key_id,))}
-        return [delivery.id for delivery in bulk_selection.load(tx, sorted(seqs), caller.actor)]
+        return [delivery.id for delivery in candidates.load(tx, sorted(seqs), caller.actor)]
 
     if not (delivery_ids := caller.app.ledger.read_sync(find_deliveries)):
         return KeyCancellationResult(0, 0, 0)

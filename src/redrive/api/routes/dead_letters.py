@@ -16,10 +16,10 @@ from redrive.domain.selectors import without_none
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter
 from redrive.ledger.records import DeadLetterCount, DeadLetterView, ErrorGroup
-from redrive.operations.operator_api import Operations
-from redrive.recovery.dead_letters import DeadLetters, DiscardPreview
-from redrive.recovery.export import ExportPage
-from redrive.recovery.preview import Selection
+from redrive.operations.dead_letters.export import ExportPage
+from redrive.operations.dead_letters.service import DeadLetters, DiscardPreview
+from redrive.operations.deliveries.service import Operations
+from redrive.operations.replays.preview import Selection
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

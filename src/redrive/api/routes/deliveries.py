@@ -12,8 +12,8 @@ from redrive.api.routes.pagination import After, FilterParams, Limit, Reason, co
 from redrive.domain.delivery import Disposition
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.records import DeliveryView, SearchPage
-from redrive.operations.operator_api import Operations
-from redrive.operations.pausing import Pausing
+from redrive.operations.deliveries.service import Operations
+from redrive.operations.pause.pausing import Pausing
 
 _STATE: Final = enum_parser({state.label: state for state in Disposition})
 State = Annotated[Disposition, FieldFormat(_STATE.schema, _STATE.read)]

@@ -4,24 +4,24 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from redrive.access import lookup
+from redrive.access.audit_descriptions import AuditChange
 from redrive.api.authorization import Caller, Whose
 from redrive.api.requests import field_doc
 from redrive.api.responses import PageResponse
 from redrive.api.route import ApiRoute, service_route
 from redrive.api.routes.pagination import After, EmptyRequest, Limit, Past
 from redrive.api.routes.work import Time
-from redrive.doctor.diagnosis import Diagnosis
 from redrive.domain.actor import Role
 from redrive.domain.values import duration_us
-from redrive.insight.overview import Overview
-from redrive.insight.situation import OverallStatus
-from redrive.insight.why import Insight
+from redrive.health.overview import Overview
+from redrive.health.situation import OverallStatus
+from redrive.health.why import Insight
 from redrive.ledger.queries.criteria import AuditFilter
 from redrive.ledger.records import Count, Record, TimelineEntry
 from redrive.ledger.tables.retention import RetentionRules, RetentionView
-from redrive.operations.audit_descriptions import AuditChange
-from redrive.operations.history import History
-from redrive.operations.operator_api import Operations
+from redrive.operations.deliveries.service import Operations
+from redrive.operations.show.history import History
+from redrive.tuning.doctor.diagnosis import Diagnosis
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,15 +12,15 @@ from redrive.api.responses import PageResponse
 from redrive.api.route import service_route
 from redrive.api.routes.pagination import EmptyRequest, PageParams, Reason, WhyNot, check_match, paginate
 from redrive.api.routes.work import Time
-from redrive.domain.gates import Gate, GateKind, Limit, LiteralGate, WhenFull
+from redrive.domain.limits import Gate, GateKind, Limit, LiteralGate, WhenFull
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, NotFound
-from redrive.insight.why import Insight
-from redrive.ledger.limits.gates import GateView
+from redrive.health.why import Insight
+from redrive.ledger.limits.limit_scopes import GateView
 from redrive.ledger.records import PauseView, format_iso
-from redrive.operations.limits import Limits
-from redrive.operations.naming import Naming
-from redrive.operations.pausing import Pausing
+from redrive.operations.limits.naming import Naming
+from redrive.operations.limits.service import Limits
+from redrive.operations.pause.pausing import Pausing
 
 _KIND_ORDER: Final = {kind.label: int(kind) for kind in GateKind}
 

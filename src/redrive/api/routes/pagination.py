@@ -10,7 +10,7 @@ from redrive.api.authorization import Caller, RedriveId, Whose
 from redrive.api.errors import PreconditionFailed
 from redrive.api.requests import FieldFormat, field_doc, read_text
 from redrive.api.responses import PageResponse
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 from redrive.domain.selectors import without_none
 from redrive.ledger.queries.criteria import (
     PARAMETERS,

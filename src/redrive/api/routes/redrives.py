@@ -14,10 +14,10 @@ from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, MAX_GENERATIONS
 from redrive.domain.recovery_rules import RecoveryRules, ReplayLimit
 from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT
 from redrive.errors import Conflict, Forbidden
-from redrive.ledger.tables.redrives import RedriveView
-from redrive.recovery.plans import DEFAULT_RATE, Pacing, Plans, ReplayItem
-from redrive.recovery.preview import PlanPreview, Selection
-from redrive.recovery.resend import Resend
+from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.operations.replays.plans import DEFAULT_RATE, Pacing, Plans, ReplayItem
+from redrive.operations.replays.preview import PlanPreview, Selection
+from redrive.operations.replays.resend import Resend
 
 Canary = Annotated[
     int, field_doc("Size of the canary batch, which must finish before the rest is sent.", minimum=0, maximum=10_000)

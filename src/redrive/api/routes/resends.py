@@ -10,10 +10,10 @@ from redrive.api.routes.pagination import Pace, Past, Reason, TenantFilter
 from redrive.api.routes.redrives import Attempts, Canary, Digest, HaltPercent, StartNow, Unpaused, verify_preview
 from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS
 from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT
-from redrive.ledger.tables.redrives import RedriveView
-from redrive.recovery.plans import DEFAULT_RATE, Pacing, Plans
-from redrive.recovery.preview import PlanPreview
-from redrive.recovery.resend import FILTERS, OVERRIDES, Resend
+from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.operations.replays.plans import DEFAULT_RATE, Pacing, Plans
+from redrive.operations.replays.preview import PlanPreview
+from redrive.operations.replays.resend import FILTERS, OVERRIDES, Resend
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

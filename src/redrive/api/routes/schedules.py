@@ -10,12 +10,12 @@ from redrive.api.requests import field_doc
 from redrive.api.responses import PageResponse
 from redrive.api.route import service_route
 from redrive.api.routes.pagination import Limit, PageParams
-from redrive.cleanup.reports.report import SweepView, TenantView
-from redrive.cleanup.runs.counting import TenantBacklog
-from redrive.cleanup.sweeps import Sweeps
 from redrive.domain.values import utc_us
+from redrive.jobs.schedules.service import OccurrenceView, Schedules
 from redrive.ledger.times import format_iso
-from redrive.scheduling.schedules import OccurrenceView, Schedules
+from redrive.sweeps.reports.report import SweepView, TenantView
+from redrive.sweeps.runs.counting import TenantBacklog
+from redrive.sweeps.service import Sweeps
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -8,9 +8,9 @@ from redrive.api.responses import PageResponse
 from redrive.api.route import service_route
 from redrive.api.routes.pagination import PageParams
 from redrive.api.routes.schedules import OccurrenceQuery
+from redrive.jobs.schedules.service import OccurrenceView
+from redrive.jobs.schedules.tenant_schedules import TenantSchedules, TenantScheduleView
 from redrive.ledger.times import format_iso
-from redrive.scheduling.schedules import OccurrenceView
-from redrive.scheduling.tenant_schedules import TenantSchedules, TenantScheduleView
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -26,8 +26,8 @@ from redrive.domain.pending import IfPending
 from redrive.domain.policy import Jitter, OnUnknown, Policy
 from redrive.domain.values import check_label
 from redrive.errors import ConfigError, InvalidInput
+from redrive.jobs.producer.job_spec import JobSpec, prepare_job
 from redrive.ledger.tx import Tx
-from redrive.producer.job_spec import JobSpec, prepare_job
 from redrive.webhooks.publish import Event, is_json_type, prepare_event
 
 MAX_BATCH_SIZE: Final = 500

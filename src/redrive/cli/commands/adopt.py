@@ -10,7 +10,7 @@ from redrive.cli.command import WhyNot, Yes, check_reason
 from redrive.cli.output import Output, plural
 from redrive.cli.session import CliSession
 from redrive.process.dry_run import describe_change
-lazy from redrive.adoption.records import EnvironmentChange
+lazy from redrive.operations.adoption.records import EnvironmentChange
 
 FromEnvironment = Annotated[
     str, typer.Option("--from", help="Environment to which the ledger belongs now, such as production", metavar="NAME")

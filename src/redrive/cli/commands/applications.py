@@ -6,7 +6,7 @@ import typer
 
 from redrive.cli.command import Reason, command
 from redrive.cli.session import CliSession
-from redrive.ledger.limits import gate_names
+from redrive.ledger.limits import scope_names
 from redrive.runtime.deployment import forget_application
 
 Name = Annotated[str, typer.Argument(help="Name of the application, or default", metavar="NAME")]
@@ -26,7 +26,7 @@ def forget(session: CliSession, name: Name, reason: Reason) -> int | None:
     Example: redrive ledger forget-application billing --reason renamed
     """
     ledger = session.app().ledger
-    session.refuse_other_tenants("forget-application", lambda: ledger.read_sync(gate_names.list_tenants))
+    session.refuse_other_tenants("forget-application", lambda: ledger.read_sync(scope_names.list_tenants))
     released = forget_application(ledger, name, actor=session.actor, reason=reason)
     if not session.out.is_table:
         session.out.document({"application": name, "schedules": released})

@@ -16,9 +16,9 @@ from redrive.cli.values import read_file
 from redrive.domain.text import decode_text
 from redrive.errors import InvalidInput
 from redrive.ledger.times import read_past
+lazy from redrive.access.audit import csv_lines
+lazy from redrive.access.audit_descriptions import AuditChange
 lazy from redrive.ledger.queries.criteria import AuditFilter
-lazy from redrive.operations.audit import csv_lines
-lazy from redrive.operations.audit_descriptions import AuditChange
 
 group = typer.Typer(help="List, export and verify the audit log.", no_args_is_help=True)
 

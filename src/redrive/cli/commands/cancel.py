@@ -14,9 +14,9 @@ from redrive.cli.subjects import verb_context
 from redrive.domain.text import plural
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.verbs.cancellation import CancelTarget, find_target
-from redrive.verbs.selection import filter_fields
-lazy from redrive.recovery.preview import Selection
+from redrive.operations.cancel.cancellation import CancelTarget, find_target
+from redrive.operations.selection import filter_fields
+lazy from redrive.operations.replays.preview import Selection
 
 Subjects = Annotated[
     list[str] | None,

@@ -27,7 +27,7 @@ from redrive.domain.delivery import DeadLetterCause, DeadLetterState
 from redrive.domain.error_text import missing_message_hint
 from redrive.domain.outcome import Category
 from redrive.domain.selectors import without_none
-from redrive.insight.explanation import last_result
+from redrive.health.explanation import last_result
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import DeadLetterView, ErrorGroup
 

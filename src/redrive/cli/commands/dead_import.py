@@ -12,10 +12,10 @@ from redrive.cli.commands import dead_export
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.domain.actor import Role, require_permission
-lazy from redrive.bridge.letters.peek import peek_dead_letters
-lazy from redrive.bridge.letters.report_importer import open_importer
-lazy from redrive.bridge.letters.source import DeadLetterSource
-lazy from redrive.bridge.letters.store import COUNTS
+lazy from redrive.brokers.dead_letters.peek import peek_dead_letters
+lazy from redrive.brokers.dead_letters.report_importer import open_importer
+lazy from redrive.brokers.dead_letters.source import DeadLetterSource
+lazy from redrive.brokers.dead_letters.store import COUNTS
 
 Queue = Annotated[str, typer.Argument(help="Name of a queue in redrive.toml", metavar="NAME")]
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Count the dead letters in the broker, without reading them")]

@@ -26,8 +26,8 @@ from redrive.ledger.queries.timeline import result_text
 from redrive.ledger.records import DeliveryView
 from redrive.process.dry_run import describe_change
 lazy from redrive.ledger.lifecycle.expected_causes import ExpectedCause
-lazy from redrive.recovery.dead_letters import DiscardPreview
-lazy from redrive.recovery.preview import Selection
+lazy from redrive.operations.dead_letters.service import DiscardPreview
+lazy from redrive.operations.replays.preview import Selection
 
 Id = Annotated[str, typer.Argument(help="Delivery ID (dlv_...)", metavar="ID")]
 _IDS_PER_QUERY: Final = 100

@@ -33,7 +33,7 @@ from redrive.cli.values import read_seconds
 from redrive.domain.effect import Ambiguity
 from redrive.domain.error_text import missing_message_hint
 from redrive.errors import InvalidInput, ResultUnavailable
-from redrive.insight.explanation import last_result, request_count
+from redrive.health.explanation import last_result, request_count
 from redrive.ledger.limits.pauses import ActivePauses
 from redrive.ledger.records import DeliveryView, PauseView
 

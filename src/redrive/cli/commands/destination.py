@@ -21,9 +21,9 @@ from redrive.cli.output import Cell, format_time, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination
 from redrive.config.settings import ENDPOINT_ADDRESS_SETTINGS
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.internal import destination_arguments
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.services import WRONG_SUCCESS_ADVICE, is_wrong_success
 from redrive.domain.units import duration_text
 from redrive.domain.values import duration_us

@@ -11,10 +11,10 @@ from redrive.cli.output import format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_file
 from redrive.errors import InvalidInput
-lazy from redrive.doctor.diagnosis import Diagnosis, ProblemGroup, examine
-lazy from redrive.doctor.queues import LogFormat, LogReader
-lazy from redrive.doctor.rows import MAX_BYTES
-lazy from redrive.doctor.timeline import timeline
+lazy from redrive.tuning.doctor.diagnosis import Diagnosis, ProblemGroup, examine
+lazy from redrive.tuning.doctor.queues import LogFormat, LogReader
+lazy from redrive.tuning.doctor.rows import MAX_BYTES
+lazy from redrive.tuning.doctor.timeline import timeline
 
 _MAX_SHOWN: Final = 20
 """Maximum number of findings in text output. JSON output has all of them."""

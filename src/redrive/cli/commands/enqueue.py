@@ -28,9 +28,9 @@ from redrive.domain.policy import JOBS, Policy
 from redrive.domain.text import strip_bom
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, PayloadInvalid, RedriveError, UnknownHandler
+from redrive.jobs.producer.producer import Producer
+from redrive.jobs.producer.results import Job
 from redrive.process.dry_run import stop_if_dry_run
-from redrive.producer.producer import Producer
-from redrive.producer.results import Job
 lazy from redrive.webhooks.publish import is_json_type
 
 Scope = Annotated[

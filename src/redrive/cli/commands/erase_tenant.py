@@ -8,7 +8,7 @@ from redrive.cli.command import WhyNot, Yes, check_reason
 from redrive.cli.output import Output, format_utc
 from redrive.cli.session import CliSession
 from redrive.process.dry_run import describe_change
-lazy from redrive.erasure.records import TenantErasure
+lazy from redrive.operations.erasure.records import TenantErasure
 
 EXIT_UNFINISHED = 5
 

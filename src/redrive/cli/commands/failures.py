@@ -12,7 +12,7 @@ from redrive.cli.health_output import blocker_rows, read_health
 from redrive.cli.output import OutputMode, format_ago, format_time
 from redrive.cli.session import CliSession
 from redrive.domain.error_text import missing_message_hint
-from redrive.insight.failures.records import FailureGroup, FailureReport, FailureState, trend_label
+from redrive.health.failures.records import FailureGroup, FailureReport, FailureState, trend_label
 
 FailureId = Annotated[str | None, typer.Argument(help="Show this failure group (flr_...) in detail", metavar="[ID]")]
 Tenant = Annotated[str | None, typer.Option("--tenant", help="Count only this tenant's deliveries", metavar="NAME")]

@@ -19,9 +19,9 @@ from redrive.cli.output import Cell, format_utc
 from redrive.cli.session import CliSession
 from redrive.config.limits import LIMIT_OPTIONS
 from redrive.config.settings import flag_name
-from redrive.domain.gates import EACH, Gate, Rate
+from redrive.domain.limits import EACH, Gate, Rate
 from redrive.errors import InvalidInput
-from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits.limit_scopes import GateView
 
 group = typer.Typer(help="Manage rate, concurrency and queue depth limits.", no_args_is_help=True)
 

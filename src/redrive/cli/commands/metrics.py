@@ -9,8 +9,8 @@ import typer
 from redrive.cli.command import command
 from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput
-lazy from redrive.insight.exporter import PATH, Exporter
-lazy from redrive.insight.metrics import parse_metrics
+lazy from redrive.health.exporter import PATH, Exporter
+lazy from redrive.health.metrics import parse_metrics
 
 Listen = Annotated[
     str | None,

@@ -14,15 +14,15 @@ from redrive.cli.gates import GATE_OPTIONS, apply_to_gate, gate_json, gate_optio
 from redrive.cli.output import NotConfirmed, plural, verbatim
 from redrive.cli.session import CliSession
 from redrive.cli.subjects import refuse_options, verb_context
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import SWEEPS
 from redrive.domain.identity import is_id
+from redrive.domain.limits import Gate, GateKind
 from redrive.errors import Forbidden, InvalidInput, NotFound
-from redrive.insight.health.records import BlockerCode, WorkBlocker
+from redrive.health.blockers.records import BlockerCode, WorkBlocker
 from redrive.ledger.records import Count
-from redrive.verbs import pauses
+from redrive.operations.pause import pauses
 lazy from redrive.cli.commands import delivery, destination, limit, release
-lazy from redrive.insight.health.survey import MAX_BLOCKERS
+lazy from redrive.health.blockers.survey import MAX_BLOCKERS
 
 Subject = Annotated[
     str | None, typer.Argument(help="Delivery (dlv_...) or replay (rdr_...); omit to select a scope", metavar="[ID]")

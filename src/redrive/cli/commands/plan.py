@@ -34,9 +34,9 @@ from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.release import ReplayState
 from redrive.domain.values import utc_us
 from redrive.ledger.records import format_span
+from redrive.operations.selection import select_pacing
 from redrive.process.dry_run import describe_change
-from redrive.verbs.selection import select_pacing
-lazy from redrive.recovery.rules import is_stored
+lazy from redrive.operations.replays.rules import is_stored
 
 Digest = Annotated[
     str | None,

@@ -8,7 +8,7 @@ from redrive.cli.command import WhyNot, command
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput
-from redrive.ledger.limits import gate_names
+from redrive.ledger.limits import scope_names
 from redrive.ledger.maintenance.shared_retention import check_periods, read_periods
 from redrive.ledger.tables.retention import FINAL_STATES, PurgeCounts, RetentionRules, longest_periods
 lazy from redrive.runtime.deployment import describe_deployment
@@ -48,7 +48,7 @@ def purge(session: CliSession, dry_run: DryRun = False, limit: Limit = None, rea
             hint='for example, in redrive.toml: [retention] with delivered = "90d"',
         )
     if not dry_run:
-        session.refuse_other_tenants("purge", lambda: session.app().ledger.read_sync(gate_names.list_tenants))
+        session.refuse_other_tenants("purge", lambda: session.app().ledger.read_sync(scope_names.list_tenants))
     if session.settings.origin("retention") != "flag --retention":
         rules = _with_other_applications(session, rules)
     result = session.app().operations.purge(rules, actor=session.actor, limit=limit, dry_run=dry_run, reason=reason)

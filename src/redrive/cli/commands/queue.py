@@ -6,10 +6,10 @@ from typing import Annotated
 
 import typer
 
-from redrive.bridge.adapters import open_broker
-from redrive.bridge.definitions import available_url, definitions, iam_policy
-from redrive.bridge.settings import QueueSettings
-from redrive.bridge.stream_groups import set_up
+from redrive.brokers.adapters import open_broker
+from redrive.brokers.definitions import available_url, definitions, iam_policy
+from redrive.brokers.settings import QueueSettings
+from redrive.brokers.stream_groups import set_up
 from redrive.cli.command import command
 from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput, NotFound

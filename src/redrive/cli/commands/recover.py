@@ -22,15 +22,15 @@ from redrive.cli.filters import SCOPE_HINT
 from redrive.cli.operation_options import operation_options
 from redrive.cli.output import format_time, plural, verbatim
 from redrive.cli.session import CliSession
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 from redrive.domain.recovery import ExclusionReason
 from redrive.domain.release import ReplayState
 from redrive.domain.selectors import OMITTED
 from redrive.errors import RedriveError
-from redrive.ledger.tables.redrives import RedriveView
-from redrive.verbs.recover import RecoveryOptions
-lazy from redrive.recovery.plans import Pacing
-lazy from redrive.recovery.recovery_report import RecoveryPreview, RecoveryReport
+from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.operations.recover.entry import RecoveryOptions
+lazy from redrive.operations.recover.report import RecoveryPreview, RecoveryReport
+lazy from redrive.operations.replays.plans import Pacing
 
 Subjects = Annotated[
     list[str] | None,

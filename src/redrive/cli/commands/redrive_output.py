@@ -15,7 +15,7 @@ from redrive.cli.output import format_time, format_utc, plural, verbatim
 from redrive.cli.session import CliSession
 from redrive.domain.delivery import DeadLetterCause
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, EffectVerdict
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 from redrive.domain.plan_wording import plan_wording, resend_wording
 from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, MAX_GENERATIONS, ExclusionReason, RecoveryOption
 from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT, ReplayState
@@ -24,11 +24,11 @@ from redrive.domain.text import tenants_text
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import ErrorGroup, format_span
-from redrive.ledger.tables.redrives import RedriveView, build_failed_command
-from redrive.recovery.evidence import CELERY_SENDER, ORIGIN_DEPTH
-from redrive.recovery.preview_text import checkpoint_text, chord_text, last_replay_text, retryable_text
-lazy from redrive.recovery.plans import Pacing
-lazy from redrive.recovery.preview import PlanPreview, Selection
+from redrive.ledger.tables.replay_plans import RedriveView, build_failed_command
+from redrive.operations.replays.evidence import CELERY_SENDER, ORIGIN_DEPTH
+from redrive.operations.replays.preview_text import checkpoint_text, chord_text, last_replay_text, retryable_text
+lazy from redrive.operations.replays.plans import Pacing
+lazy from redrive.operations.replays.preview import PlanPreview, Selection
 
 EXCLUSION_LABELS: Final[Mapping[str, str]] = {
     ExclusionReason.APPLIED: "took effect",

@@ -14,9 +14,9 @@ from redrive.cli.output import Output
 from redrive.cli.session import CliSession
 from redrive.domain.rehearsal import REHEARSAL_TENANTS
 from redrive.errors import InvalidInput
-from redrive.queues.url import redacted
 from redrive.rehearsal.report import RehearsalReport, RehearsalResult, RehearsalStatus
 from redrive.webhooks.url import parse_url
+from redrive.worker.queues.url import redacted
 lazy from redrive.rehearsal import checklist
 lazy from redrive.rehearsal.deduplication import send_twice
 

@@ -24,9 +24,9 @@ from redrive.cli.commands.redrive_output import (
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_seconds
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 from redrive.errors import InvalidInput
-from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tables.replay_plans import RedriveView
 from redrive.process.dry_run import current_dry_run, describe_change, stop_if_dry_run
 
 _CHECK_S: Final = 2.0

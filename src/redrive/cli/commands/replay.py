@@ -22,9 +22,9 @@ from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_seconds
 from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter
+from redrive.operations.selection import select_pacing
 from redrive.process.dry_run import current_dry_run, describe_change
-from redrive.verbs.selection import select_pacing
-lazy from redrive.recovery.bulk_selection import to_waiting_filter
+lazy from redrive.operations.bulk.candidates import to_waiting_filter
 
 
 def register(app: typer.Typer) -> None:

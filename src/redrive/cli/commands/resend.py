@@ -15,8 +15,8 @@ from redrive.cli.subjects import verb_context
 from redrive.cli.values import complete_destination, read_seconds
 from redrive.domain.plan_wording import resend_wording
 from redrive.domain.recovery import ExclusionReason
+from redrive.operations.selection import select_pacing, select_resend
 from redrive.process.dry_run import describe_change
-from redrive.verbs.selection import select_pacing, select_resend
 
 _OPTIONS: Final = {
     "destination": filter_option(

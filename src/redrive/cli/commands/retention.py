@@ -11,7 +11,7 @@ from redrive.cli.session import CliSession
 from redrive.domain.selectors import without_none
 from redrive.errors import Conflict, RedriveError
 from redrive.process.dry_run import current_dry_run, describe_change
-lazy from redrive.cleanup.checks.check import by_severity
+lazy from redrive.sweeps.checks.check import by_severity
 
 EXIT_BLOCKED = 5
 NO_POLICY = "there is no policy yet: draft one with redrive sweep suggest TABLE"

@@ -16,9 +16,9 @@ from redrive.cli.values import read_instant
 from redrive.domain.timing import Cron
 from redrive.domain.values import utc_us
 from redrive.errors import Conflict, Forbidden, NotFound
+from redrive.jobs.schedules.service import MAX_DUE_TIMES, OccurrenceView, ScheduleView, backfill_times
+from redrive.jobs.schedules.tenant_schedules import TenantSchedules, TenantScheduleView
 from redrive.ledger.tables.schedule_timing import read_timing
-from redrive.scheduling.schedules import MAX_DUE_TIMES, OccurrenceView, ScheduleView, backfill_times
-from redrive.scheduling.tenant_schedules import TenantSchedules, TenantScheduleView
 lazy from redrive.client.protocols import SchedulesProtocol
 lazy from redrive.client.tenant_schedules import RemoteTenantSchedules
 

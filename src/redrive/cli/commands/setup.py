@@ -23,19 +23,19 @@ from redrive.ledger.checks import CheckResult, check_retention, ok, warning
 from redrive.ledger.migrate import SchemaMigration
 from redrive.ledger.tables.retention import history_start, store_default_rules
 from redrive.process.dry_run import current_dry_run, describe_change, stop_if_dry_run
-from redrive.queues import broker
-from redrive.queues.url import DATABASE
+from redrive.worker.queues import broker
+from redrive.worker.queues.url import DATABASE
 lazy from redrive.app import Redrive
-lazy from redrive.bridge import health
+lazy from redrive.brokers import health
 lazy from redrive.cli.alert_checks import check_alerts, send_test_alert
 lazy from redrive.cli.destination_setup import load_proxy
 lazy from redrive.cli.init_options import InitOptions
 lazy from redrive.cli.limit_checks import check_limits, check_overrides, check_templates
 lazy from redrive.cli.production_checks import CHECKLIST, NOT_PRODUCTION, check_production
 lazy from redrive.config.starter import STARTER_RETENTION, has_config_file, write_starter
-lazy from redrive.insight.missing_handlers import check_handlers
-lazy from redrive.insight.pools import check_pools
-lazy from redrive.insight.storage import check_storage, read_retention
+lazy from redrive.health.missing_handlers import check_handlers
+lazy from redrive.health.pools import check_pools
+lazy from redrive.health.storage import check_storage, read_retention
 lazy from redrive.ledger.maintenance.shared_retention import check_periods, read_periods
 lazy from redrive.ledger.sqlite.connect import wal_defect
 lazy from redrive.runtime.deployment import declare_catalog

@@ -14,7 +14,7 @@ from redrive.cli.session import CliSession
 from redrive.cli.subjects import verb_context
 from redrive.cli.values import complete_destination
 from redrive.errors import InvalidInput
-from redrive.verbs.subjects import find_token, identify
+from redrive.operations.show.subjects import find_token, identify
 
 Subject = Annotated[
     str,

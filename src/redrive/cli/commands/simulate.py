@@ -10,9 +10,9 @@ from redrive.cli.command import command
 from redrive.cli.output import Output
 from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput
-lazy from redrive.simulation import charts, engine, report, summary
-lazy from redrive.simulation.fleet import Scaling
-lazy from redrive.simulation.scenario import MAX_SEED, built_in, load, parse
+lazy from redrive.tuning.simulation import charts, engine, report, summary
+lazy from redrive.tuning.simulation.fleet import Scaling
+lazy from redrive.tuning.simulation.scenario import MAX_SEED, built_in, load, parse
 
 Name = Annotated[
     str | None, typer.Argument(help="Name of a built-in scenario, or path of a TOML file", metavar="[SCENARIO]")

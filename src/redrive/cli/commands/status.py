@@ -19,10 +19,10 @@ from redrive.cli.session import CliSession
 from redrive.domain.handlers import CLEANUP
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.units import DAY
-from redrive.insight.failures.records import FailureGroup, FailureReport, FailureState
-from redrive.insight.health.records import BlockerCode, BlockerSeverity, HealthReport
-from redrive.insight.status_report import read_status
-from redrive.insight.storage import read_retention
+from redrive.health.blockers.records import BlockerCode, BlockerSeverity, HealthReport
+from redrive.health.failures.records import FailureGroup, FailureReport, FailureState
+from redrive.health.status_report import read_status
+from redrive.health.storage import read_retention
 from redrive.ledger import opening
 from redrive.ledger.limits.admission import OVER_CEILING
 from redrive.ledger.records import StatusView, format_span

@@ -14,10 +14,10 @@ from redrive.domain.selectors import without_none
 from redrive.errors import InvalidInput, NotFound, RedriveError
 from redrive.ledger.times import format_span
 from redrive.process.dry_run import current_dry_run, describe_change
-lazy from redrive.cleanup.archives.archive_report import ArchiveView
-lazy from redrive.cleanup.catalog.triggers import CHOICE_HINT, require_choice
-lazy from redrive.cleanup.restores.restore import RestoreReport
-lazy from redrive.cleanup.selection.impact import Impact
+lazy from redrive.sweeps.archives.archive_report import ArchiveView
+lazy from redrive.sweeps.catalog.triggers import CHOICE_HINT, require_choice
+lazy from redrive.sweeps.restores.restore import RestoreReport
+lazy from redrive.sweeps.selection.impact import Impact
 
 Sweep = Annotated[str, typer.Argument(help="Sweep ID, such as notes:2026-08-21T02:00Z", metavar="SWEEP")]
 Tenant = Annotated[str | None, typer.Option("--tenant", help="Include only this tenant's rows", metavar="TENANT")]

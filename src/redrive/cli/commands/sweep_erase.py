@@ -10,8 +10,8 @@ from redrive.cli.session import CliSession
 from redrive.domain.selectors import without_none
 from redrive.errors import InvalidInput
 from redrive.process.dry_run import current_dry_run, describe_change
-lazy from redrive.cleanup.archives.requested_erasure import ArchiveErasureReport
-lazy from redrive.cleanup.policies.scope import PERMANENT_TENANTS_HINT
+lazy from redrive.sweeps.archives.requested_erasure import ArchiveErasureReport
+lazy from redrive.sweeps.policies.scope import PERMANENT_TENANTS_HINT
 
 EXIT_REMAINING = 5
 

@@ -4,11 +4,11 @@ from collections.abc import Sequence
 
 from redrive.cli.output import Output, format_utc, plural
 from redrive.ledger.times import format_span
-lazy from redrive.cleanup.catalog.periods import describe_invalid_periods, name_tenants
-lazy from redrive.cleanup.checks.check import PolicyFinding
-lazy from redrive.cleanup.policies.scope import NO_TENANT_HINT
-lazy from redrive.cleanup.selection.impact import Impact, format_percent
-lazy from redrive.cleanup.setup.rehearsal import PolicyRehearsal
+lazy from redrive.sweeps.catalog.periods import describe_invalid_periods, name_tenants
+lazy from redrive.sweeps.checks.check import PolicyFinding
+lazy from redrive.sweeps.policies.scope import NO_TENANT_HINT
+lazy from redrive.sweeps.selection.impact import Impact, format_percent
+lazy from redrive.sweeps.setup.rehearsal import PolicyRehearsal
 
 
 def print_findings(out: Output, findings: Sequence[PolicyFinding], *, with_notes: bool) -> None:

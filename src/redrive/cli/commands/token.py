@@ -13,7 +13,7 @@ from redrive.domain.selectors import without_none
 from redrive.domain.text import plural
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
-lazy from redrive.auth.tokens import TokenView
+lazy from redrive.access.tokens import TokenView
 
 group = typer.Typer(help="Manage access tokens for the console and the API.", no_args_is_help=True)
 

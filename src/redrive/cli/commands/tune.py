@@ -12,23 +12,23 @@ from redrive.cli.filters import destination_id
 from redrive.cli.output import Output, escape_controls
 from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination, complete_handler
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import has_registered_destinations, work_type_of
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.rehearsal import REHEARSAL_TENANTS
 from redrive.domain.services import type_policy
 from redrive.domain.values import long_duration_us
 from redrive.errors import InvalidInput, NotFound
-from redrive.insight.tuning.advice import advise
-from redrive.insight.tuning.history import RetryHistory, read_histories
-from redrive.insight.tuning.recovery import RecoveryEstimate
-from redrive.ledger.limits import gates
+from redrive.ledger.limits import limit_scopes
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.stats.attempt_history import HistoryFilter
 from redrive.ledger.times import read_past
-from redrive.simulation import report
-from redrive.simulation.tuning import change, page
-from redrive.simulation.tuning.export import scenario_text
-from redrive.simulation.tuning.finding import ReportTable, TuningFinding, outage_warning, overview
+from redrive.tuning.estimates.advice import advise
+from redrive.tuning.estimates.history import RetryHistory, read_histories
+from redrive.tuning.estimates.recovery import RecoveryEstimate
+from redrive.tuning.output import change, page
+from redrive.tuning.output.export import scenario_text
+from redrive.tuning.output.finding import ReportTable, TuningFinding, outage_warning, overview
+from redrive.tuning.simulation import report
 
 DestinationName = Annotated[
     str | None,
@@ -200,7 +200,7 @@ def _save_scenario(session: CliSession, findings: list[TuningFinding], path: Pat
     scopes = [Gate(GateKind.HANDLER, history.handler)]
     if len(history.timelines) == 1:
         scopes.insert(0, Gate(GateKind.DESTINATION, next(iter(history.timelines))))
-    views = app.ledger.read_sync(lambda tx: gates.find_many(tx, app.ledger.estimate(), scopes))
+    views = app.ledger.read_sync(lambda tx: limit_scopes.find_many(tx, app.ledger.estimate(), scopes))
     limits = next((view for view in views if view.rate or view.concurrency), None)
     text = scenario_text(findings[0], app.worker_settings.breaker, limits)
     try:

@@ -11,14 +11,14 @@ from redrive.cli.health_output import describe_blocker
 from redrive.cli.output import format_ago, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination, complete_handler
-from redrive.domain.gates import EACH
+from redrive.domain.limits import EACH
 from redrive.domain.values import duration_us
-from redrive.insight import capacity
-from redrive.insight.health.records import BlockerCode, BlockerSeverity
+from redrive.health import capacity
+from redrive.health.blockers.records import BlockerCode, BlockerSeverity
 from redrive.ledger.records import format_span
 from redrive.ledger.stats.fairness import FleetStatistics, LimitStatistics
-lazy from redrive.bridge.why import why_with_queues
-lazy from redrive.insight.why import StatusExplanation
+lazy from redrive.brokers.why import why_with_queues
+lazy from redrive.health.why import StatusExplanation
 
 _MAX_SHOWN = 20
 Target = Annotated[

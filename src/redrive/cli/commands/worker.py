@@ -18,13 +18,12 @@ from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, NotFound
 from redrive.ledger import opening
 from redrive.ledger.statements import sql
-from redrive.queues.url import DATABASE, redacted
+from redrive.worker.queues.url import DATABASE, redacted
 lazy from redrive.app import Redrive
 lazy from redrive.cli.app_logs import application_logs
 lazy from redrive.cli.binding_check import check_binding, warn_if_unbound
 lazy from redrive.cli.console import serve_sites
 lazy from redrive.cli.launcher import loaded_apps
-lazy from redrive.queues.broker import TicketBroker
 lazy from redrive.runtime.backlog import BurstResult, due_elsewhere, is_idle
 lazy from redrive.runtime.backlog import next_due as query_next_due
 lazy from redrive.runtime.dedicated_relay import run
@@ -37,6 +36,7 @@ lazy from redrive.runtime.selection import select_handlers, unknown_pool_warning
 lazy from redrive.runtime.supervisor import Supervisor, stop_with_parent
 lazy from redrive.webhooks.model import count_destinations
 lazy from redrive.worker.error_details import package_of
+lazy from redrive.worker.queues.broker import TicketBroker
 
 _HANDLER_SETTINGS: Final = ("handler", "exclude_handler", "pool")
 _WORKER_SETTINGS: Final = (

@@ -6,6 +6,8 @@ from typing import Final
 
 from starlette.responses import Response, StreamingResponse
 
+from redrive.access.audit import csv_lines
+from redrive.access.audit_descriptions import REFUSED, AuditChange
 from redrive.console import filters
 from redrive.console.request_context import UserContext
 from redrive.console.search import Search
@@ -13,8 +15,6 @@ from redrive.console.search_syntax import SearchKey
 from redrive.domain.actor import Role, require_permission
 from redrive.domain.units import DAY
 from redrive.ledger.queries.criteria import AuditFilter
-from redrive.operations.audit import csv_lines
-from redrive.operations.audit_descriptions import REFUSED, AuditChange
 
 ACTIONS: Final = {
     "gate": "pauses",

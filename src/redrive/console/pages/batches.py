@@ -9,8 +9,8 @@ from redrive.console.pages.home import Headline
 from redrive.console.request_context import UserContext
 from redrive.console.search import Search
 from redrive.console.search_syntax import SearchKey
+from redrive.jobs.batches import MEMBER_STATES
 from redrive.ledger.tables.batches import STATES, BatchView
-from redrive.operations.batches import MEMBER_STATES
 
 _BADGES: Final = {
     "running": Badge("run", "run", "running"),

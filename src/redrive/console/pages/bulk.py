@@ -19,13 +19,13 @@ from redrive.domain.quantities import per_second_by_default
 from redrive.domain.recovery_rules import is_same_person
 from redrive.domain.selectors import without_none
 from redrive.errors import Conflict, InvalidInput
-from redrive.insight.bounded_queries import BoundedQueries
+from redrive.health.bounded_queries import BoundedQueries
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.times import format_iso
-from redrive.recovery.bulk_report import BulkReport
-from redrive.recovery.bulk_selection import Deliveries
-from redrive.recovery.dead_letters import DiscardPreview
-from redrive.recovery.preview import Selection
+from redrive.operations.bulk.candidates import Deliveries
+from redrive.operations.bulk.report import BulkReport
+from redrive.operations.dead_letters.service import DiscardPreview
+from redrive.operations.replays.preview import Selection
 
 _PREVIEW_PATHS: Final = {
     "recover": "/recover",

@@ -4,14 +4,14 @@ from urllib.parse import quote_plus
 
 from starlette.responses import Response
 
-from redrive.auth.browser import MAX_FORM_BYTES
+from redrive.access.browser import MAX_FORM_BYTES
 from redrive.console.request_context import UserContext
 from redrive.domain.message import CONTENT_TYPE, decode
 from redrive.domain.payload import parse_json_bytes
 from redrive.domain.recovery import CHECKPOINT_DROPPED
 from redrive.errors import Forbidden, InvalidInput, NotFound
 from redrive.ledger.records import DeliveryView
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 
 
 def _get_delivery(visit: UserContext) -> DeliveryView:

@@ -24,8 +24,8 @@ from redrive.domain.internal import NO_OWNER
 from redrive.domain.units import DAY
 from redrive.domain.values import check_reason
 from redrive.errors import Conflict, InvalidInput, LedgerReadOnly, RedriveError
-from redrive.insight.bounded_queries import BoundedQueries
-from redrive.insight.explanation import last_result, request_count
+from redrive.health.bounded_queries import BoundedQueries
+from redrive.health.explanation import last_result, request_count
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.queries.filters import intersect_ranges
 from redrive.ledger.records import NONE, Count, DeadLetterView, DeliveryView, SearchPage

@@ -31,13 +31,13 @@ from redrive.domain.policy import OnUnknown, ResolvedPolicy
 from redrive.domain.recovery import ExclusionReason, ReplayEligibility, exclusion_reason
 from redrive.domain.stack import Stack, StackFrame
 from redrive.domain.values import check_reason
-from redrive.insight.blockers import describe_ordering
-from redrive.insight.explanation import Explanation, describe, describe_failure, load, request_count
-from redrive.insight.repeated_attempts import RepeatedAttempts, attempt_numbers, attempt_result, collapse_attempts
+from redrive.health.explanation import Explanation, describe, describe_failure, load, request_count
+from redrive.health.ordering import describe_ordering
+from redrive.health.repeated_attempts import RepeatedAttempts, attempt_numbers, attempt_result, collapse_attempts
 from redrive.ledger.queries.ambiguity import IMPORTED, attempt_evidence, effect_of
 from redrive.ledger.queries.timeline import quoted_text, resolve_seq, result_text
 from redrive.ledger.records import ABSENT, AttemptView, DeliveryView, TimelineEntry
-from redrive.recovery.preview import Selection
+from redrive.operations.replays.preview import Selection
 
 _MIN_GAP_US: Final = 60_000_000
 """Minimum time spent as a dead letter that the timeline shows as a gap."""

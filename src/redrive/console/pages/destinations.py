@@ -31,24 +31,24 @@ from redrive.console.pages.home import (
 from redrive.console.request_context import UserContext
 from redrive.console.search import Search
 from redrive.console.search_syntax import SearchKey
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.internal import NO_OWNER
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.values import check_reason, duration_us
 from redrive.errors import InvalidInput, NotFound
-from redrive.insight.destination_state import DestinationStatus
-from redrive.insight.failures.records import FailureState
-from redrive.insight.overview import Overview
-from redrive.insight.situation import DestinationSummary, HealthLevel
-from redrive.insight.tuning.advice import Advice, advise
-from redrive.insight.tuning.history import read_histories
-from redrive.insight.tuning.recovery import RecoveryEstimate
-from redrive.ledger.limits import gates
-from redrive.ledger.limits.gates import ADAPTIVE, OPERATOR, GateView
+from redrive.health.destination_state import DestinationStatus
+from redrive.health.failures.records import FailureState
+from redrive.health.overview import Overview
+from redrive.health.situation import DestinationSummary, HealthLevel
+from redrive.ledger.limits import limit_scopes
+from redrive.ledger.limits.limit_scopes import ADAPTIVE, OPERATOR, GateView
 from redrive.ledger.records import TimelineEntry
 from redrive.ledger.stats.attempt_history import HistoryFilter
 from redrive.ledger.tables.destinations import REMOVED_SUFFIX
-from redrive.operations.history import History
+from redrive.operations.show.history import History
+from redrive.tuning.estimates.advice import Advice, advise
+from redrive.tuning.estimates.history import read_histories
+from redrive.tuning.estimates.recovery import RecoveryEstimate
 from redrive.webhooks.privileged_settings import may_set_all
 from redrive.webhooks.url import parse_url
 
@@ -260,7 +260,7 @@ def _recovery_panel(visit: UserContext, policy: ResolvedPolicy | None) -> Recove
 
 def load_gate(visit: UserContext, gate: Gate) -> GateView | None:
     """Return the current limits and state of a limit scope."""
-    view = visit.app.ledger.read_sync(lambda tx: gates.find(tx, visit.now, gate))
+    view = visit.app.ledger.read_sync(lambda tx: limit_scopes.find(tx, visit.now, gate))
     return view if view is not None and view.in_force else None
 
 

@@ -8,7 +8,7 @@ from redrive.console import filters
 from redrive.console.request_context import UserContext
 from redrive.console.search import DEAD_LETTER_KEYS, Search
 from redrive.domain.error_text import missing_message_hint
-from redrive.insight.bounded_queries import BoundedQueries
+from redrive.health.bounded_queries import BoundedQueries
 
 SEARCH: Final = Search(
     "Dead letters by error", "deliveries", DEAD_LETTER_KEYS, example="handler:mail since:3h", infers_keys=True

@@ -12,8 +12,8 @@ from redrive.console.request_context import UserContext
 from redrive.console.search import Search
 from redrive.console.search_syntax import SearchKey
 from redrive.errors import InvalidInput
-from redrive.insight.failures.records import FailureGroup, FailureKind, FailureState
-from redrive.insight.failures.survey import MAX_GROUPS
+from redrive.health.failures.records import FailureGroup, FailureKind, FailureState
+from redrive.health.failures.survey import MAX_GROUPS
 from redrive.worker.error_details import without_code
 
 SEARCH: Final = Search(

@@ -10,10 +10,10 @@ from redrive.console.formatting import Badge
 from redrive.console.pages.workers import status_badge
 from redrive.console.request_context import UserContext
 from redrive.domain.actor import Role, require_permission
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.values import check_label, duration_us
 from redrive.errors import InvalidInput
-from redrive.insight.handlers import HandlerDetail, HandlerStatistics, HandlerSummary
+from redrive.health.handlers import HandlerDetail, HandlerStatistics, HandlerSummary
 from redrive.ledger.records import PauseView
 
 RANGES: Final = {"1h": "last hour", "3h": "last 3 h", "24h": "last 24 h", "7d": "last 7 days"}

@@ -23,18 +23,18 @@ from redrive.console.formatting import (
     plural,
 )
 from redrive.console.pages.limits import tenant_limits
-from redrive.console.pages.redrives import count_unapproved
+from redrive.console.pages.replays import count_unapproved
 from redrive.console.request_context import UserContext
 from redrive.console.time_charts import overall_throughput
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.instants import is_age
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.outcome import Category
-from redrive.insight.failures.records import FailureGroup, FailureKind, FailureReport, FailureState
-from redrive.insight.health.dead_work import find_unacknowledged
-from redrive.insight.health.records import BlockerCode, BlockerSeverity, BlockerTotal, WorkBlocker
-from redrive.insight.overview import Overview
-from redrive.insight.situation import DestinationSummary, HealthLevel, OverallStatus, SystemSummary
+from redrive.health.blockers.dead_work import find_unacknowledged
+from redrive.health.blockers.records import BlockerCode, BlockerSeverity, BlockerTotal, WorkBlocker
+from redrive.health.failures.records import FailureGroup, FailureKind, FailureReport, FailureState
+from redrive.health.overview import Overview
+from redrive.health.situation import DestinationSummary, HealthLevel, OverallStatus, SystemSummary
 from redrive.ledger.queries.criteria import NO_DESTINATION_LABEL
 from redrive.ledger.records import PauseView
 from redrive.ledger.times import read_past

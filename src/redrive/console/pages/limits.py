@@ -10,12 +10,12 @@ from redrive.console.paging import paginate
 from redrive.console.request_context import UserContext
 from redrive.console.search_syntax import parse_whole_number
 from redrive.domain.actor import Role, require_permission
-from redrive.domain.gates import EACH, Gate, GateKind, Limit
+from redrive.domain.limits import EACH, Gate, GateKind, Limit
 from redrive.domain.quantities import per_second_by_default
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, InvalidInput
-from redrive.ledger.limits import gates, inheritance
-from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits import inheritance, limit_scopes
+from redrive.ledger.limits.limit_scopes import GateView
 from redrive.ledger.limits.pauses import gate_of
 from redrive.ledger.records import Count
 from redrive.ledger.statements import sql
@@ -34,7 +34,7 @@ def tenant_limits(visit: UserContext, tenant: str) -> list[GateView]:
         rows = tx.rows(sql("gates_of_handlers"), (tenant,))
         overrides = [inheritance.scope_of(Gate(GateKind.TENANT, name)) for (name,) in rows]
         handlers = sorted({gate.handler for gate in (*overrides, *inheritance.list_templates(tx)) if gate.handler})
-        return gates.find_many(
+        return limit_scopes.find_many(
             tx, visit.now, [Gate.for_tenant(tenant), *(Gate.for_tenant(tenant, handler=name) for name in handlers)]
         )
 
@@ -59,7 +59,7 @@ def _selected_scope(visit: UserContext) -> Gate:
 
 def _load(visit: UserContext, scope: Gate) -> tuple[GateView | None, Limit]:
     """Return a scope's state, and the limit that it sets itself."""
-    view = visit.app.ledger.read_sync(lambda tx: gates.find(tx, visit.now, scope))
+    view = visit.app.ledger.read_sync(lambda tx: limit_scopes.find(tx, visit.now, scope))
     return view, Limit() if view is None else view.limit
 
 
@@ -96,7 +96,9 @@ def show(visit: UserContext) -> Response:
         "Limits",
         page=paginate(visit, "/limits", query, rows),
         backlogs=backlogs,
-        waiting=visit.app.ledger.read_sync(lambda tx: gates.find_many(tx, visit.now, list(backlogs)[:_MAX_WAITING])),
+        waiting=visit.app.ledger.read_sync(
+            lambda tx: limit_scopes.find_many(tx, visit.now, list(backlogs)[:_MAX_WAITING])
+        ),
         proposed={name: text for name in ("rate", "concurrency") if (text := visit.param(name))},
         scope=scope,
         query=query,

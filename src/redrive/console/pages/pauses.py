@@ -8,7 +8,7 @@ from redrive.console.paging import paginate
 from redrive.console.request_context import UserContext
 from redrive.console.search import Search
 from redrive.console.search_syntax import SearchKey
-from redrive.domain.gates import GateKind, LiteralGate
+from redrive.domain.limits import GateKind, LiteralGate
 from redrive.errors import InvalidInput
 from redrive.ledger.records import PauseView
 

@@ -8,27 +8,27 @@ from typing import Any, Final, NamedTuple
 
 from starlette.responses import Response
 
-from redrive.bridge.letters.source import describe_queues
+from redrive.brokers.dead_letters.source import describe_queues
 from redrive.console import background_queries, filters
 from redrive.console.formatting import EXCLUSION_LABELS, shorten_timestamps
 from redrive.console.pages.destinations import last_test_result
-from redrive.console.pages.redrives import check_duplicate_risk, preflight_checks, replay_notes
+from redrive.console.pages.replays import check_duplicate_risk, preflight_checks, replay_notes
 from redrive.console.request_context import UserContext
 from redrive.console.search import DEAD_LETTER_KEYS, Search
-from redrive.domain.gates import Rate
+from redrive.domain.limits import Rate
 from redrive.domain.message_copy import move_problem
 from redrive.domain.quantities import per_second_by_default
 from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, ExclusionReason
 from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT
 from redrive.domain.values import check_reason
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, RedriveError
-from redrive.insight.bounded_queries import BoundedQueries
+from redrive.health.bounded_queries import BoundedQueries
 from redrive.ledger.records import DeadLetterCount
-from redrive.operations.history import History
-from redrive.recovery.bulk_selection import to_waiting_filter
-from redrive.recovery.evidence import ORIGIN_DEPTH
-from redrive.recovery.plans import DEFAULT_RATE, Pacing
-from redrive.recovery.preview import PlanPreview, Selection
+from redrive.operations.bulk.candidates import to_waiting_filter
+from redrive.operations.replays.evidence import ORIGIN_DEPTH
+from redrive.operations.replays.plans import DEFAULT_RATE, Pacing
+from redrive.operations.replays.preview import PlanPreview, Selection
+from redrive.operations.show.history import History
 
 _RESUBMIT_S: Final = 60
 """Seconds during which resubmitting the same form returns the existing plan."""
@@ -219,7 +219,7 @@ def preview_plan(visit: UserContext) -> Response:
         matches[group.destination, group.category] += group.count
     total = sum(matches.values())
     return visit.page(
-        "redrive-many.html",
+        "replay-many.html",
         "redrives",
         "New replay",
         state="lost" if ledger_error else "looking",
@@ -260,7 +260,7 @@ def _render_preview(
     rules = visit.app.plans.rules()
     needs_approval = rules.needs_approval(shown_preview.selected, len(shown_preview.tenants), visit.actor.role)
     return visit.page(
-        "redrive-new.html",
+        "replay-new.html",
         "redrives",
         "New replay",
         found=shown_preview,
@@ -467,7 +467,7 @@ def show_progress(visit: UserContext) -> Response:
     visit.form, total, _ = task.about
     if not task.done:
         return visit.page(
-            "redrive-many.html",
+            "replay-many.html",
             "redrives",
             "New replay",
             state="making",

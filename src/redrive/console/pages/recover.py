@@ -12,7 +12,7 @@ from redrive.console import filters
 from redrive.console.background_queries import RESULT_TTL_S
 from redrive.console.formatting import EXCLUSION_LABELS
 from redrive.console.pages.plan import counts_only, options
-from redrive.console.pages.redrives import check_duplicate_risk, preflight_checks, replay_notes
+from redrive.console.pages.replays import check_duplicate_risk, preflight_checks, replay_notes
 from redrive.console.request_context import UserContext
 from redrive.domain.actor import Role, require_permission
 from redrive.domain.quantities import per_second_by_default
@@ -20,12 +20,12 @@ from redrive.domain.recovery import ExclusionReason
 from redrive.domain.selectors import OMITTED, without_none
 from redrive.domain.values import check_reason
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, RedriveError
-from redrive.insight.bounded_queries import BoundedQueries
+from redrive.health.bounded_queries import BoundedQueries
 from redrive.ledger.records import ABSENT
-from redrive.recovery.bulk_selection import has_more_unfinished, to_waiting_filter
-from redrive.recovery.preview import Selection
-from redrive.recovery.recovery_report import RecoveryPreview, RecoveryReport, SeenRecovery
-from redrive.verbs.filtering import to_filter_options
+from redrive.operations.bulk.candidates import has_more_unfinished, to_waiting_filter
+from redrive.operations.filtering import to_filter_options
+from redrive.operations.recover.report import RecoveryPreview, RecoveryReport, SeenRecovery
+from redrive.operations.replays.preview import Selection
 
 _MAX_INLINE: Final = 300
 """Maximum number of waiting deliveries, and of dead letters, inspected during a request."""

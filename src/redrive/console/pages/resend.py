@@ -16,8 +16,8 @@ from redrive.domain.selectors import without_none
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.times import format_iso
-from redrive.recovery.plans import DEFAULT_RATE
-from redrive.recovery.resend import Resend
+from redrive.operations.replays.plans import DEFAULT_RATE
+from redrive.operations.replays.resend import Resend
 
 SEARCH: Final = Search(
     "Resend events",

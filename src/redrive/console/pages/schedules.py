@@ -11,10 +11,10 @@ from redrive.console.paging import PAGE_SIZE, paginate
 from redrive.console.request_context import UserContext
 from redrive.console.search import Search
 from redrive.console.search_syntax import SearchKey
-from redrive.insight.health.records import BlockerCode, BlockerSeverity, WorkBlocker
-from redrive.insight.health.survey import MAX_BLOCKERS
-from redrive.scheduling.schedules import ScheduleView
-from redrive.scheduling.tenant_schedules import TenantScheduleView
+from redrive.health.blockers.records import BlockerCode, BlockerSeverity, WorkBlocker
+from redrive.health.blockers.survey import MAX_BLOCKERS
+from redrive.jobs.schedules.service import ScheduleView
+from redrive.jobs.schedules.tenant_schedules import TenantScheduleView
 
 _PATH: Final = "/schedules"
 _MAX_LISTED_BLOCKERS: Final = 5

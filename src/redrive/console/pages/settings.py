@@ -7,11 +7,11 @@ from starlette.responses import Response
 
 from redrive.console.pages.destinations import load_gate
 from redrive.console.request_context import UserContext
-from redrive.domain.gates import Gate, GateKind, Limit
+from redrive.domain.limits import Gate, GateKind, Limit
 from redrive.domain.policy import OnUnknown, ResolvedPolicy
 from redrive.domain.values import check_reason, duration_us
 from redrive.errors import ConfigError, Conflict, InvalidInput
-from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits.limit_scopes import GateView
 from redrive.ledger.times import format_span
 from redrive.webhooks.model import Destination
 from redrive.webhooks.privileged_settings import may_set_all

@@ -5,7 +5,6 @@ from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
-from redrive.cleanup.reports.report import SweepView, TenantView
 from redrive.console.formatting import Badge, capitalize_first, clock, format_duration, format_relative_time, plural
 from redrive.console.pages.home import Headline
 from redrive.console.paging import paginate
@@ -16,7 +15,8 @@ from redrive.domain.actor import Role, require_permission
 from redrive.domain.handlers import SWEEP
 from redrive.domain.schedule import CatchUp, Schedule, format_due_time
 from redrive.errors import InvalidInput, RedriveError
-from redrive.scheduling.schedules import OccurrenceView, ScheduleView
+from redrive.jobs.schedules.service import OccurrenceView, ScheduleView
+from redrive.sweeps.reports.report import SweepView, TenantView
 
 _RECENT_RUNS: Final = 14
 _DEFAULT_RUNS: Final = 30

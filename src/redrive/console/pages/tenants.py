@@ -8,12 +8,12 @@ from redrive.console.failure_table import build_row
 from redrive.console.pages.destinations import load_gate
 from redrive.console.request_context import UserContext
 from redrive.console.search_syntax import parse_whole_number
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.quantities import per_second_by_default
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import InvalidInput
-from redrive.insight.failures.records import FailureState
-from redrive.insight.failures.survey import MAX_GROUPS
+from redrive.health.failures.records import FailureState
+from redrive.health.failures.survey import MAX_GROUPS
 from redrive.ledger.limits.pauses import gate_of
 
 _MAX_CONCURRENCY: Final = 1_000_000

@@ -6,9 +6,9 @@ from redrive.console.formatting import Badge, format_relative_time, plural
 from redrive.console.pages.home import Headline
 from redrive.console.request_context import UserContext
 from redrive.domain.actor import Role, require_permission
-from redrive.insight.overview import Overview
-from redrive.insight.storage import read_storage, size_text
-from redrive.insight.why import Insight
+from redrive.health.overview import Overview
+from redrive.health.storage import read_storage, size_text
+from redrive.health.why import Insight
 from redrive.ledger.stats.fleet import ListedWorker
 
 RUNNING, SILENT, GONE = (

@@ -11,9 +11,9 @@ from amqp.exceptions import MessageNacked, NotFound
 from kombu.common import maybe_declare
 from kombu.exceptions import ChannelError, EncodeError, SerializerNotInstalled
 
-from redrive.bridge.adapters.failures import INVALID, BrokerErrorFactory
-from redrive.bridge.broker import BrokerError, Hazard, OutgoingMessage, QueueDepth, ReceivedMessage
-from redrive.bridge.settings import QueueSettings
+from redrive.brokers.adapters.failures import INVALID, BrokerErrorFactory
+from redrive.brokers.broker import BrokerError, Hazard, OutgoingMessage, QueueDepth, ReceivedMessage
+from redrive.brokers.settings import QueueSettings
 from redrive.contrib.celery.messages import from_stored, route_of
 from redrive.contrib.celery.reports import TaskRoute
 from redrive.domain.message import QueueMessage
@@ -45,7 +45,7 @@ def _publish(channel: Any, message: QueueMessage, route: TaskRoute) -> bool:
 
 
 class CeleryAdapter:
-    """Implements :class:`~redrive.bridge.broker.Broker`. It only publishes: Celery's workers report failures."""
+    """Implements :class:`~redrive.brokers.broker.Broker`. It only publishes: Celery's workers report failures."""
 
     def __init__(self, celery_app: Any, settings: QueueSettings) -> None:
         self._celery_app = celery_app

@@ -9,9 +9,9 @@ from dataclasses import asdict, fields
 from typing import Any, Final
 
 from redrive.app import Redrive
-from redrive.bridge.broker import ClaimRefused
-from redrive.bridge.letters.evidence import ConsumerFailure
-from redrive.bridge.letters.formats import BrokerDeadLetter
+from redrive.brokers.broker import ClaimRefused
+from redrive.brokers.dead_letters.evidence import ConsumerFailure
+from redrive.brokers.dead_letters.formats import BrokerDeadLetter
 from redrive.contrib.celery import transports
 from redrive.contrib.celery.reports import TaskSuccess
 from redrive.domain.outcome import Category

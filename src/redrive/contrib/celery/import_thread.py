@@ -10,11 +10,11 @@ from importlib import import_module
 from typing import Final, cast
 
 from redrive.app import Redrive
-from redrive.bridge.broker import ClaimRefused
-from redrive.bridge.claims import CLAIM_TIMEOUT_S, claim_queues
-from redrive.bridge.letters.readers import ReportReader, open_reader
-from redrive.bridge.letters.report_importer import ReportImporter
-from redrive.bridge.settings import QueueSettings
+from redrive.brokers.broker import ClaimRefused
+from redrive.brokers.claims import CLAIM_TIMEOUT_S, claim_queues
+from redrive.brokers.dead_letters.readers import ReportReader, open_reader
+from redrive.brokers.dead_letters.report_importer import ReportImporter
+from redrive.brokers.settings import QueueSettings
 from redrive.errors import LedgerError
 from redrive.ledger import opening
 from redrive.ledger.base import Ledger

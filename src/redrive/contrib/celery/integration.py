@@ -9,8 +9,8 @@ from typing import Any, Final
 from celery import Celery, signals
 
 from redrive.app import Redrive
-from redrive.bridge.letters.formats import MAX_BODY
-from redrive.bridge.settings import QueueSettings
+from redrive.brokers.dead_letters.formats import MAX_BODY
+from redrive.brokers.settings import QueueSettings
 from redrive.contrib.celery.adapter import CeleryAdapter
 from redrive.contrib.celery.backup import BrokerBackup
 from redrive.contrib.celery.import_thread import refuse_collision

@@ -12,11 +12,11 @@ from functools import lru_cache, partial
 from pathlib import PurePath
 from typing import Final
 
-from redrive.bridge.letters.evidence import ConsumerFailure, parse_timestamp_us, to_label
-from redrive.bridge.letters.formats import BrokerDeadLetter, parse_delivery_id
-from redrive.bridge.letters.results import TaskCompletion
-from redrive.bridge.letters.results import store_results as store_task_results
-from redrive.bridge.settings import QueueSettings
+from redrive.brokers.dead_letters.evidence import ConsumerFailure, parse_timestamp_us, to_label
+from redrive.brokers.dead_letters.formats import BrokerDeadLetter, parse_delivery_id
+from redrive.brokers.dead_letters.results import TaskCompletion
+from redrive.brokers.dead_letters.results import store_results as store_task_results
+from redrive.brokers.settings import QueueSettings
 from redrive.contrib.celery.messages import decode_json, decode_payload, headers_of, split_body, to_stored
 from redrive.contrib.celery.reports import FailedTask, TaskFailure, TaskMessage, TaskReport, TaskSuccess
 from redrive.domain.message import ID_HEADER, QueueMessage, encode
@@ -86,7 +86,7 @@ def store_results(
     queue: QueueSettings,
     results: Sequence[BrokerDeadLetter | TaskSuccess | TaskCompletion],
 ) -> Counter[str]:
-    """Store reports with :func:`redrive.bridge.letters.results.store_results`."""
+    """Store reports with :func:`redrive.brokers.dead_letters.results.store_results`."""
     converted = [
         TaskCompletion(
             task_id=result.id,

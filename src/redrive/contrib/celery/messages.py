@@ -7,7 +7,7 @@ from typing import Any, Final
 from kombu import serialization
 from kombu.utils import json as kombu_json
 
-from redrive.bridge.letters.formats import MAX_BODY
+from redrive.brokers.dead_letters.formats import MAX_BODY
 from redrive.contrib.celery.reports import TaskMessage, TaskRoute
 from redrive.domain.celery_message import CONVERTED_KEY, JSON, ORIGINAL_KEY, may_be_encrypted
 from redrive.domain.message import ID_HEADER, QueueMessage, encode

@@ -9,8 +9,8 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final
 
-from redrive.bridge.broker import BrokerError, ClaimRefused, QueueDepth, ReceivedMessage
-from redrive.bridge.settings import QueueSettings
+from redrive.brokers.broker import BrokerError, ClaimRefused, QueueDepth, ReceivedMessage
+from redrive.brokers.settings import QueueSettings
 from redrive.contrib.celery.adapter import CeleryAdapter
 from redrive.contrib.celery.backup import SHARED, BrokerBackup, decode_result
 from redrive.contrib.celery.letters import store_results
@@ -30,7 +30,7 @@ _TIMEOUT_S: Final = 30.0
 
 
 class CeleryReportReader(CeleryAdapter):
-    """Implements :class:`~redrive.bridge.letters.readers.ReportReader`."""
+    """Implements :class:`~redrive.brokers.dead_letters.readers.ReportReader`."""
 
     def __init__(self, celery_app: Any, settings: QueueSettings, backup: BrokerBackup) -> None:
         super().__init__(celery_app, settings)

@@ -15,7 +15,7 @@ from typing import Any, ClassVar
 from celery import bootsteps, signals
 from celery.exceptions import MaxRetriesExceededError, NotRegistered
 
-from redrive.bridge.letters.formats import parse_delivery_id
+from redrive.brokers.dead_letters.formats import parse_delivery_id
 from redrive.contrib.celery.arrivals import RecordingChannel, describe_message
 from redrive.contrib.celery.replacements import follow_replacements
 from redrive.contrib.celery.reports import TaskFailure, TaskReport, TaskSuccess

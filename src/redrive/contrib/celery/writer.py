@@ -12,8 +12,8 @@ from functools import partial
 from typing import Final
 
 from redrive.app import Redrive
-from redrive.bridge.letters.readers import has_reports_queue
-from redrive.bridge.settings import QueueSettings
+from redrive.brokers.dead_letters.readers import has_reports_queue
+from redrive.brokers.settings import QueueSettings
 from redrive.contrib.celery.backup import BrokerBackup, TaskResult
 from redrive.contrib.celery.import_thread import ImportThread, open_own_ledger
 from redrive.contrib.celery.letters import TenantFunction, store_results, to_result

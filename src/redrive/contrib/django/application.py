@@ -29,13 +29,13 @@ from redrive.contrib.django.failure_reports import FailureReports
 from redrive.contrib.django.immediate import ImmediateJobs
 from redrive.contrib.django.worker_connections import fit_to_pools, prepare_connections
 from redrive.errors import ADD_LEDGER_HINT, CREATE_LEDGER_HINT, RUN_INIT_HINT, ConfigError, RedriveError
+from redrive.jobs.producer.job_spec import JobSpec
+from redrive.jobs.producer.results import Job
+from redrive.jobs.results import Results
 from redrive.ledger import opening
 from redrive.ledger.base import Ledger, WriteRequest
 from redrive.ledger.times import time_zone
-from redrive.operations.results import Results
 from redrive.process.argument_types import parameter_names
-from redrive.producer.job_spec import JobSpec
-from redrive.producer.results import Job
 from redrive.worker.settings import WorkerSettings
 lazy from redrive.contrib.django.test_transaction import SavepointMirror
 

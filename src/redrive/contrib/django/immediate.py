@@ -24,15 +24,15 @@ from redrive.domain.identity import from_text
 from redrive.domain.ports import LeaseGuard
 from redrive.domain.signals import NoOp, NoOpInCalledTask
 from redrive.errors import JobFailed, ResultUnavailable
+from redrive.jobs.producer.results import Job
+from redrive.jobs.results import Results
 from redrive.ledger.base import Ledger
 from redrive.ledger.queries import timeline
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.pools import stored_options
 from redrive.ledger.tx import Tx
-from redrive.operations.results import Results
 from redrive.process.ownership import WorkOwner, adopt_task, marking_subprocesses, track_threads_and_processes
 from redrive.process.running_job import RUNNING_JOB
-from redrive.producer.results import Job
 from redrive.worker import scopes
 from redrive.worker.awaitables import JOB_LOOP, await_nested
 from redrive.worker.context import HANDLER, Context

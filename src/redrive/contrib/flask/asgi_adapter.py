@@ -12,7 +12,7 @@ from flask import Response, request
 from starlette.types import ASGIApp, Receive, Scope, Send
 from werkzeug.wsgi import FileWrapper
 
-from redrive.auth.browser import MAX_FORM_BYTES
+from redrive.access.browser import MAX_FORM_BYTES
 from redrive.process.event_loops import isolate_event_loops
 
 MAX_IN_MEMORY: Final = 1024 * 1024

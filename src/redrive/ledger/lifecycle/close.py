@@ -25,8 +25,8 @@ from redrive.domain.delivery import (
     lease_key,
 )
 from redrive.domain.effect import stopped_at_checkpoint
-from redrive.domain.gates import DEFAULT_BLOCK_US, blocked_until, blocks_destination
 from redrive.domain.handlers import is_http_job
+from redrive.domain.limits import DEFAULT_BLOCK_US, blocked_until, blocks_destination
 from redrive.domain.metrics import WorkerCounter
 from redrive.domain.outcome import (
     DRAIN_EXCEEDED,
@@ -46,7 +46,7 @@ from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, notify_subs
 from redrive.ledger.lifecycle.dead_letter_log import DEAD_LETTER_LOGGER
 from redrive.ledger.lifecycle.reschedule import restore_place
 from redrive.ledger.lifecycle.transitions import record_transition
-from redrive.ledger.limits import adaptive_rate, gates
+from redrive.ledger.limits import adaptive_rate, limit_scopes
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tables.policies import load_policy
@@ -249,7 +249,7 @@ def lock_blocked_gates(tx: Tx, closings: Sequence[AttemptCompletion], states: Ma
         and row.destination
         and is_current_lease(completion, row)
     }
-    gates.lock_rows(tx, made={gates.throttling_scope(tx, *target) for target in throttled_targets})
+    limit_scopes.lock_rows(tx, made={limit_scopes.throttling_scope(tx, *target) for target in throttled_targets})
 
 
 def _block_destination(tx: Tx, now: int, completion: AttemptCompletion, row: StateRow, policy: ResolvedPolicy) -> None:
@@ -264,10 +264,10 @@ def _block_destination(tx: Tx, now: int, completion: AttemptCompletion, row: Sta
         if not tx.rows(sql("breaker_overloaded"), (row.destination, now)):
             return
         wait_us = min(wait_us, MAX_BLOCK_US)
-    scope = gates.throttling_scope(tx, row.handler, row.destination)
+    scope = limit_scopes.throttling_scope(tx, row.handler, row.destination)
     if not completion.outcome.retry_after_us and adaptive_rate.is_adaptive(tx, scope):
         return
-    gates.block(tx, now, scope, blocked_until(now, wait_us, completion.u), completion.outcome.category)
+    limit_scopes.block(tx, now, scope, blocked_until(now, wait_us, completion.u), completion.outcome.category)
 
 
 def _apply_decision(

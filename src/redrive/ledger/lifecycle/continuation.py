@@ -15,7 +15,7 @@ from redrive.ledger.lifecycle.dead_letters import discard
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.audit_tenants import tenant_of_deliveries
-from redrive.ledger.tables.redrives import DeadLetterStatus, dead_letter_states
+from redrive.ledger.tables.replay_plans import DeadLetterStatus, dead_letter_states
 from redrive.ledger.tx import Tx, int_array
 
 

@@ -10,7 +10,7 @@ from redrive.domain.recovery import replay_budget
 from redrive.ledger.lifecycle.reservations import reserve
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.policies import load_policy
-from redrive.ledger.tables.redrives import DeadLetterStatus, lock_dead_letters
+from redrive.ledger.tables.replay_plans import DeadLetterStatus, lock_dead_letters
 from redrive.ledger.tx import Params, Tx, int_array
 
 

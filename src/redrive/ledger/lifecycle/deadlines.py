@@ -9,7 +9,7 @@ from typing import Any
 
 from redrive.domain.delivery import Disposition
 from redrive.domain.ordering import BLOCKED_OFFSET_US
-from redrive.ledger.limits import gates, pauses
+from redrive.ledger.limits import limit_scopes, pauses
 from redrive.ledger.limits.pauses import DeadlineExtension, DeadlineRow, age_stopping_pauses, uncredited_pause_us
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Row, Tx
@@ -83,7 +83,7 @@ def run_maintenance(tx: Tx, now: int) -> bool:
     if pause.ended_at is None:
         assert pause.until_at is not None  # only a timed pause can expire
         pauses.end_pause(tx, now, pause, pause.until_at, pauses.SYSTEM_ACTOR, pauses.EXPIRED_REASON)
-        gates.delete_unused(tx, now)
+        limit_scopes.delete_unused(tx, now)
         return True
     return _extend_deadlines(tx, now, rows[0]).moved
 

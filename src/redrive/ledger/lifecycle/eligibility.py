@@ -14,9 +14,9 @@ from redrive.domain.identity import to_text
 from redrive.domain.recovery import ExclusionReason
 from redrive.domain.release import ReplayState
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import message_copies, redrives
+from redrive.ledger.tables import message_copies, replay_plans
 from redrive.ledger.tables.destinations import REMOVED_SUFFIX
-from redrive.ledger.tables.redrives import DeadLetterStatus
+from redrive.ledger.tables.replay_plans import DeadLetterStatus
 from redrive.ledger.tables.subscriptions import catalog_allows, read_catalog
 from redrive.ledger.tx import Tx, int_array
 
@@ -82,10 +82,12 @@ def _claimed_elsewhere(
     tx: Tx, now: int, dead_letters: Sequence[DeadLetterStatus], replay_number: int | None
 ) -> set[int]:
     """Return the seqs that another replay will send. A halted one keeps its claim, and the older running one wins."""
-    own_number = replay_number or redrives.MAX_NUMBER
+    own_number = replay_number or replay_plans.MAX_NUMBER
     claimed = {
         seq
-        for seq, number, state in redrives.other_replays(tx, now, own_number, [status.seq for status in dead_letters])
+        for seq, number, state in replay_plans.other_replays(
+            tx, now, own_number, [status.seq for status in dead_letters]
+        )
         if state == ReplayState.HALTED or (state == ReplayState.RELEASING and number < own_number)
     }
     if any(status.handler.startswith(QUEUE_PREFIX) for status in dead_letters):

@@ -17,7 +17,7 @@ from redrive.ledger.lifecycle.successor import Predecessor, Succession, create_s
 from redrive.ledger.lifecycle.transitions import record_resent, record_transition
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.destinations import DestinationRow
-from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tables.replay_plans import RedriveView
 from redrive.ledger.tables.resends import COPY_OF, RESEND, ResendCause, StoredEvent
 from redrive.ledger.tx import Tx
 

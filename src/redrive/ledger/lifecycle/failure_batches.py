@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from redrive.domain.decide import decide
 from redrive.domain.delivery import AttemptCompletion, DeadLetterCause, DeliverySnapshot, Disposition
-from redrive.domain.gates import blocks_destination
+from redrive.domain.limits import blocks_destination
 from redrive.domain.outcome import Flag, OutcomeKind
 from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, announce_all
 from redrive.ledger.lifecycle.dead_letter_log import DEAD_LETTER_LOGGER

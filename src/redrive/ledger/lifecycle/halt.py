@@ -12,9 +12,9 @@ from redrive.domain.release import ReplayState
 from redrive.ledger.lifecycle.cancel import LockedDelivery, cancel
 from redrive.ledger.lifecycle.transitions import record_transition, record_transitions
 from redrive.ledger.statements import prefer_index_scans, sql
-from redrive.ledger.tables import counters, message_copies, redrives
+from redrive.ledger.tables import counters, message_copies, replay_plans
 from redrive.ledger.tables.history import BY_OPERATOR
-from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tables.replay_plans import RedriveView
 from redrive.ledger.tx import Params, Tx, int_array
 
 WITHDRAWN: Final = "withdrawn"
@@ -77,7 +77,7 @@ def withdraw(tx: Tx, now: int, redrive: RedriveView, state: ReplayState, actor: 
     prefer_index_scans(tx)  # allow sorting, because an index in delivery order would scan every replay's items
     locked_seqs = {row[0] for row in tx.rows(sql("redrive_unbegun_lock"), (redrive.number,))}
     prefer_index_scans(tx, sort=False)
-    unstarted = redrives.unstarted_deliveries(tx, redrive.number, resend=redrive.creates_deliveries)
+    unstarted = replay_plans.unstarted_deliveries(tx, redrive.number, resend=redrive.creates_deliveries)
     withdrawn = [item for item in unstarted if item.seq in locked_seqs and item.disposition == Disposition.WAITING]
     contended_seqs = {item.seq for item in unstarted if item.seq not in locked_seqs}
     if not withdrawn:
@@ -104,7 +104,7 @@ def withdraw(tx: Tx, now: int, redrive: RedriveView, state: ReplayState, actor: 
     _set_item_states(tx, now, redrive, held_ids, "skipped", HELD)
     tx.run(
         sql("redrive_withdrawn"),
-        (redrive.number, len(pending_ids), len(held_ids), min(pending_ids, default=redrives.MAX_NUMBER) - 1),
+        (redrive.number, len(pending_ids), len(held_ids), min(pending_ids, default=replay_plans.MAX_NUMBER) - 1),
     )
     counters.add_replay_outcomes(tx, now, {"skipped": len(held_ids)}, shard=1)  # an enclosing step uses shard 0
     return contended_seqs

@@ -20,9 +20,9 @@ from redrive.domain.delivery import (
     NewDelivery,
     ReasonCode,
 )
-from redrive.domain.gates import paused_us
 from redrive.domain.identity import to_text
 from redrive.domain.job_options import NO_OPTIONS, options_of
+from redrive.domain.limits import paused_us
 from redrive.domain.ordering import Ordering
 from redrive.domain.pending import REPLACES, Merge, MergeMode, PendingTiming, changed_payload_error
 from redrive.ledger.base import EnqueueRequest, MergingEnqueueRequest

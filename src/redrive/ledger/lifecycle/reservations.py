@@ -12,7 +12,7 @@ from redrive.domain.release import ReplayState
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import turns
 from redrive.ledger.statements import prefer_index_scans, sql
-from redrive.ledger.tables.redrives import MAX_NUMBER, RedriveView, lock_replay
+from redrive.ledger.tables.replay_plans import MAX_NUMBER, RedriveView, lock_replay
 from redrive.ledger.tx import Tx, int_array
 
 CHUNK_SIZE: Final = 2000

@@ -14,12 +14,12 @@ from redrive.domain.breaker import (
     evaluate_breaker,
 )
 from redrive.domain.breaker_evidence import EXCUSE_US, BreakerEvidence
-from redrive.domain.gates import FOREVER, Breaker, Gate, GateKind
 from redrive.domain.handlers import is_http_job, is_reported_error, work_type_of
+from redrive.domain.limits import FOREVER, Breaker, Gate, GateKind
 from redrive.domain.units import MINUTE
 from redrive.domain.worker_report import DestinationTally, JobAttempts, WorkerReport, tally_by_tenant
 from redrive.ledger.lifecycle import slowing
-from redrive.ledger.limits import adaptive_rate, gates
+from redrive.ledger.limits import adaptive_rate, limit_scopes
 from redrive.ledger.limits.credentials import describe_rejected_credential
 from redrive.ledger.limits.probe_search import search_probe
 from redrive.ledger.statements import sql
@@ -98,7 +98,7 @@ def _update_destinations(tx: Tx, now: int, report: WorkerReport, rules: BreakerR
         [results[tally.destination].tally if tally.destination in results else tally for tally in report.destinations],
         internal={name for name, groups in jobs.items() if is_http_job(groups[0].handler)},
     )
-    gates.lock_rows(tx, [_gate(name) for name in results], [*map(_gate, names_to_open), *rate_changes])
+    limit_scopes.lock_rows(tx, [_gate(name) for name in results], [*map(_gate, names_to_open), *rate_changes])
     adaptive_rate.apply(tx, now, rate_changes)
     return frozenset(
         name
@@ -202,7 +202,7 @@ def _update_breaker(tx: Tx, now: int, results: _Results, rules: BreakerRules, *,
         if tally.refused and transition.breaker is Breaker.OPEN
         else transition.why
     )
-    gates.record_event(tx, now, _gate(tally.destination), transition.what, reason, transition.until or None)
+    limit_scopes.record_event(tx, now, _gate(tally.destination), transition.what, reason, transition.until or None)
     if transition.breaker is Breaker.CLOSED:
-        gates.delete_unused(tx, now)
+        limit_scopes.delete_unused(tx, now)
     return transition.breaker

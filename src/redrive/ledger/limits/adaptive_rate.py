@@ -8,11 +8,11 @@ in the caller's transaction.
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from redrive.domain.gates import Gate, GateKind, Limit, Rate, next_adaptive_rate
 from redrive.domain.handlers import WEBHOOK
+from redrive.domain.limits import Gate, GateKind, Limit, Rate, next_adaptive_rate
 from redrive.domain.worker_report import DestinationTally
-from redrive.ledger.limits import gates
-from redrive.ledger.limits.stored_gates import limit_params
+from redrive.ledger.limits import limit_scopes
+from redrive.ledger.limits.stored_scopes import limit_params
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
@@ -32,8 +32,8 @@ class RateChange(NamedTuple):
 
 def is_adaptive(tx: Tx, gate: Gate) -> bool:
     """Return whether the scope has an adaptive rate limit."""
-    row = gates.load_row(tx, gate)
-    return row is not None and row.origin == gates.ADAPTIVE
+    row = limit_scopes.load_row(tx, gate)
+    return row is not None and row.origin == limit_scopes.ADAPTIVE
 
 
 def compute_changes(
@@ -59,7 +59,7 @@ def compute_changes(
         }
     for tally in tallies:
         if tally.throttled or tally.destination in rate_limited_names:
-            limit_scope = gates.throttling_scope(tx, WEBHOOK, tally.destination)
+            limit_scope = limit_scopes.throttling_scope(tx, WEBHOOK, tally.destination)
             if tally.destination in internal:
                 internal_scopes.add(limit_scope)
             counts = counts_by_scope.setdefault(limit_scope, [0, 0])
@@ -74,7 +74,7 @@ def compute_changes(
                 if new_rate and limit_scope in internal_scopes:
                     new_rate = max(new_rate, _MIN_INTERNAL_RATE, key=lambda other: other.per_second)
                 rate_changes[limit_scope] = RateChange(new_rate, is_new=False)
-        elif throttled and ((row := gates.load_row(tx, limit_scope)) is None or row.origin is None):
+        elif throttled and ((row := limit_scopes.load_row(tx, limit_scope)) is None or row.origin is None):
             rate_changes[limit_scope] = RateChange(next_adaptive_rate(None, succeeded, throttled), is_new=True)
     return rate_changes | {
         limit_scope: RateChange(None, is_new=False)
@@ -86,7 +86,7 @@ def compute_changes(
 def apply(tx: Tx, now: int, changed: Mapping[Gate, RateChange]) -> None:
     """Store new adaptive rate limits. If there are several, the caller must have locked their limit scopes' rows."""
     for gate, (rate, is_new) in changed.items():
-        origin, changed_at = (None, None) if rate is None else (gates.ADAPTIVE, now)
+        origin, changed_at = (None, None) if rate is None else (limit_scopes.ADAPTIVE, now)
         tx.rows(sql("gate_limit_set"), limit_params(gate, Limit(rate), origin, None, changed_at))
         if is_new and rate is not None:
-            gates.record_event(tx, now, gate, "slowed", f"rate limited (429): {rate}")
+            limit_scopes.record_event(tx, now, gate, "slowed", f"rate limited (429): {rate}")

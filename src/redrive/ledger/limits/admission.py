@@ -16,7 +16,7 @@ import math
 from typing import Final
 
 from redrive.domain.delivery import DepthLimitRejection
-from redrive.domain.gates import FOREVER, Gate, GateKind
+from redrive.domain.limits import FOREVER, Gate, GateKind
 from redrive.errors import TooMuchWaiting
 from redrive.ledger.times import format_iso
 

@@ -3,7 +3,7 @@
 import json
 from typing import Final
 
-from redrive.ledger.limits.stored_gates import names_json
+from redrive.ledger.limits.stored_scopes import names_json
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx

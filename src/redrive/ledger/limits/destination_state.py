@@ -7,8 +7,8 @@ from typing import Final
 
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.delivery import ReasonCode
-from redrive.domain.gates import Breaker, Gate, GateKind
-from redrive.ledger.limits import gates
+from redrive.domain.limits import Breaker, Gate, GateKind
+from redrive.ledger.limits import limit_scopes
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import failure_streaks
 from redrive.ledger.tx import Tx
@@ -28,7 +28,7 @@ def record_disabled(tx: Tx, now: int, destination_id: str, why: str, probe_us: i
     # This waits for any claim that is probing the destination, so that its history entry precedes the one below.
     close_breaker(tx, now, destination_id)
     failure_streaks.record_disabled(tx, now, destination_id)
-    gates.record_event(tx, now, Gate(GateKind.DESTINATION, destination_id), "disabled", why)
+    limit_scopes.record_event(tx, now, Gate(GateKind.DESTINATION, destination_id), "disabled", why)
 
 
 def close_breaker(tx: Tx, now: int, destination_id: str) -> bool:
@@ -41,7 +41,7 @@ def close_breaker(tx: Tx, now: int, destination_id: str) -> bool:
     if not rows or rows[0][0] == Breaker.CLOSED:
         return False
     tx.rows(sql("breaker_set"), (destination_id, int(Breaker.CLOSED), None, 0, 0))
-    gates.delete_unused(tx, now)
+    limit_scopes.delete_unused(tx, now)
     return True
 
 
@@ -53,7 +53,7 @@ def taken_over(tx: Tx, now: int, destination_id: str, why: str, code: ReasonCode
     """
     if not tx.run(sql("destination_taken_over"), (destination_id, why, now, code.value)):
         return False
-    gates.record_event(tx, now, Gate(GateKind.DESTINATION, destination_id), "disabled", why)
+    limit_scopes.record_event(tx, now, Gate(GateKind.DESTINATION, destination_id), "disabled", why)
     return True
 
 
@@ -62,4 +62,4 @@ def record_enabled(tx: Tx, now: int, destination_id: str, why: str) -> None:
     tx.run(sql("destination_probe"), (destination_id, None, None))
     close_breaker(tx, now, destination_id)
     failure_streaks.restart(tx, destination_id)
-    gates.record_event(tx, now, Gate(GateKind.DESTINATION, destination_id), "enabled", why)
+    limit_scopes.record_event(tx, now, Gate(GateKind.DESTINATION, destination_id), "enabled", why)

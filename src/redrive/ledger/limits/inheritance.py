@@ -16,8 +16,8 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
-from redrive.domain.gates import Gate, GateKind, Limit, inheriting_scopes
-from redrive.ledger.limits.stored_gates import ADAPTIVE, INHERITED, StoredGate, list_rows, load_rows, pace_params
+from redrive.domain.limits import Gate, GateKind, Limit, inheriting_scopes
+from redrive.ledger.limits.stored_scopes import ADAPTIVE, INHERITED, StoredGate, list_rows, load_rows, pace_params
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 

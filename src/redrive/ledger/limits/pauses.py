@@ -17,12 +17,12 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Final, NamedTuple
 
-from redrive.domain.gates import FOREVER, Gate, GateKind, paused_us
 from redrive.domain.handlers import has_registered_destinations
+from redrive.domain.limits import FOREVER, Gate, GateKind, paused_us
 from redrive.domain.pools import handler_names
 from redrive.errors import Conflict, InvalidInput, NotFound
-from redrive.ledger.limits import gate_names, gates
-from redrive.ledger.limits.stored_gates import names_json
+from redrive.ledger.limits import limit_scopes, scope_names
+from redrive.ledger.limits.stored_scopes import names_json
 from redrive.ledger.records import PauseView, format_iso
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import pools
@@ -163,7 +163,7 @@ def create_pause(
         if not replace:
             until = "resumed" if existing.until_at is None else format_iso(existing.until_at)
             raise Conflict(
-                f"{gate_names.display_name(tx, gate)} is already paused by "
+                f"{scope_names.display_name(tx, gate)} is already paused by "
                 f"{existing.actor} since {format_iso(existing.paused_at)} "
                 f"until {until}: {existing.reason}",
                 param="gate",
@@ -197,7 +197,7 @@ def resume(tx: Tx, now: int, gate: Gate, *, actor: str, reason: str) -> PauseVie
         raise Conflict(f"tenant {gate.name} is being erased", param="gate", hint=hint)
     end_pause(tx, now, pause, now, actor, reason)
     append_audit(tx, now, actor, "gate.resumed", str(gate), reason, _pause_json(pause, placed_by=pause.actor))
-    gates.delete_unused(tx, now)
+    limit_scopes.delete_unused(tx, now)
     row = (pause.number, pause.kind, pause.name, pause.actor, pause.reason, pause.age)
     return PauseView(*row, pause.paused_at, pause.until_at, now, actor, reason)
 
@@ -217,7 +217,7 @@ def find(tx: Tx, now: int, gate: Gate) -> PauseView:
     """Return a scope's active pause. Raises :class:`NotFound` if there is none."""
     pause = _pause_of_scope(tx, gate)
     if pause is None or not pause.in_force(now):
-        scope = "the ledger as a whole" if gate.kind is GateKind.ALL else gate_names.display_name(tx, gate)
+        scope = "the ledger as a whole" if gate.kind is GateKind.ALL else scope_names.display_name(tx, gate)
         raise NotFound(f"{scope} is not paused", param="gate", hint="to see the active pauses, run: redrive status")
     return pause
 
@@ -240,7 +240,7 @@ def end_pause(tx: Tx, now: int, pause: PauseView, ended_at: int, actor: str, rea
     gate = gate_of(pause)
     tx.run(sql("pause_gate_open"), (int(gate.kind), gate.name, pause.number))
     if actor == SYSTEM_ACTOR:
-        gates.record_event(tx, now, gate, "resumed", reason)
+        limit_scopes.record_event(tx, now, gate, "resumed", reason)
 
 
 # --- readers -----------------------------------------------------------------------------------------
@@ -271,7 +271,7 @@ def pauses_for_delivery(
 ) -> list[PauseView]:
     """Return the past and active pauses of a delivery's scopes, oldest first, up to 100 per scope."""
     pauses: list[PauseView] = []
-    for gate in gates.delivery_scopes(tx, handler, destination, tenant, pool):
+    for gate in limit_scopes.delivery_scopes(tx, handler, destination, tenant, pool):
         pauses += [build_view(row) for row in tx.rows(sql("pause_of"), (int(gate.kind), gate.name, _MAX_HISTORY))]
     return sorted(pauses, key=lambda pause: pause.number)
 

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from redrive.domain.blame import Streaks
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.breaker_evidence import BreakerEvidence, ProbeCandidate
-from redrive.domain.gates import FOREVER, Breaker
+from redrive.domain.limits import FOREVER, Breaker
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import destinations, failing_work
 from redrive.ledger.tx import Tx

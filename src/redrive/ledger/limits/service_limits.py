@@ -4,11 +4,11 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from redrive.domain.event_filter import filter_matches
-from redrive.domain.gates import Gate, GateKind, Limit
 from redrive.domain.internal import DEFAULT_CONCURRENCY, NO_OWNER, delivery_handler
+from redrive.domain.limits import Gate, GateKind, Limit
 from redrive.domain.services import ServiceRules, with_service
 from redrive.ledger.base import Ledger
-from redrive.ledger.limits import gates
+from redrive.ledger.limits import limit_scopes
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations, event_type_uses
 from redrive.ledger.tx import Tx
@@ -38,9 +38,11 @@ def update_limits(tx: Tx, now: int, previous: Mapping[Gate, int]) -> None:
         tx.rows(sql("destination_lock"), (destination_id,))
     tx.many(sql("destination_settings_set"), list(_recounted_settings(tx).items()))
     changes = _changes(tx, previous)
-    gates.lock_rows(tx, changes.keys())
+    limit_scopes.lock_rows(tx, changes.keys())
     for gate, limit in changes.items():
-        gates.set_limit(tx, now, gate, limit, actor=gates.CONFIGURATION, origin=gates.CONFIGURATION)
+        limit_scopes.set_limit(
+            tx, now, gate, limit, actor=limit_scopes.CONFIGURATION, origin=limit_scopes.CONFIGURATION
+        )
 
 
 def limit_new_types(ledger: Ledger) -> None:
@@ -88,11 +90,11 @@ def _recounted_settings(tx: Tx) -> dict[str, str]:
 def _changes(tx: Tx, previous: Mapping[Gate, int]) -> dict[Gate, Limit]:
     wanted = read_concurrency(tx)
     scopes = {*previous, *wanted}
-    stored = {view.gate: view for view in gates.find_many(tx, 0, scopes)}
+    stored = {view.gate: view for view in limit_scopes.find_many(tx, 0, scopes)}
     changes = {}
     for gate in sorted(scopes):
         limit, origin = (stored[gate].limit, stored[gate].origin) if gate in stored else (Limit(), None)
-        is_overridden = origin == gates.OPERATOR or limit.concurrency not in (None, previous.get(gate))
+        is_overridden = origin == limit_scopes.OPERATOR or limit.concurrency not in (None, previous.get(gate))
         if not is_overridden and limit.concurrency != wanted.get(gate):
             changes[gate] = replace(limit, concurrency=wanted.get(gate))
     return changes

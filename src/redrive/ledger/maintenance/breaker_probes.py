@@ -6,8 +6,8 @@ from typing import Final
 
 from redrive.domain.blame import FORGET_US
 from redrive.domain.breaker import INTERNAL_PROBE_US, BreakerRules
-from redrive.domain.gates import Breaker
 from redrive.domain.handlers import work_type_of
+from redrive.domain.limits import Breaker
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.slowing import forget_old_streaks
 from redrive.ledger.limits.probe_search import search_probe

@@ -1,8 +1,8 @@
 """Deletion of destinations and limit scopes with their history. All functions run in the caller's purge transaction."""
 
-from redrive.domain.gates import Gate, GateKind, Limit
+from redrive.domain.limits import Gate, GateKind, Limit
 from redrive.ledger.limits.inheritance import inherited_gate
-from redrive.ledger.limits.stored_gates import INHERITED, load_rows, pace_params
+from redrive.ledger.limits.stored_scopes import INHERITED, load_rows, pace_params
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.destinations import bump_revision
 from redrive.ledger.tx import Tx

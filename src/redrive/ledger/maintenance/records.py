@@ -12,7 +12,7 @@ from redrive.domain.units import DAY, SECOND
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.destinations import delete_destination
 from redrive.ledger.maintenance.election import try_acquire_turn
-from redrive.ledger.maintenance.gate_cleaner import HISTORY_US
+from redrive.ledger.maintenance.limit_cleaner import HISTORY_US
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.tx import Row, Tx, int_array

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final, NamedTuple
 
 from redrive.ledger.base import Ledger
-from redrive.ledger.limits.gate_names import register_policy
+from redrive.ledger.limits.scope_names import register_policy
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 

@@ -11,8 +11,8 @@ from typing import Any, Final
 import sqlalchemy as sa
 
 from redrive.domain.delivery import DeadLetterState
-from redrive.domain.gates import GateKind
 from redrive.domain.identity import from_text, is_id, to_text
+from redrive.domain.limits import GateKind
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.ambiguity import with_effects
 from redrive.ledger.queries.builder import (

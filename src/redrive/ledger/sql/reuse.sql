@@ -1,4 +1,4 @@
--- The repeated reuse check of after_delete jobs. See cleanup/runs/late_jobs.py.
+-- The repeated reuse check of after_delete jobs. See sweeps/runs/late_jobs.py.
 
 -- name: reuse_runnable_jobs
 -- A handler's jobs that are unfinished or can be replayed. $1 handler $2 first seq $3 end of the range

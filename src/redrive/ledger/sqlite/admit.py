@@ -7,8 +7,8 @@ from typing import NamedTuple
 from redrive.domain import identity
 from redrive.domain.delivery import DepthLimitRejection, HoldReason, NewDelivery
 from redrive.domain.envelope import CURRENT_VERSION
-from redrive.domain.gates import Gate, GateKind, WhenFull
 from redrive.domain.handlers import WEBHOOK
+from redrive.domain.limits import Gate, GateKind, WhenFull
 from redrive.domain.pools import handler_names
 from redrive.errors import TooMuchWaiting
 from redrive.ledger.lifecycle.transitions import record_transition

@@ -14,8 +14,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from redrive.domain import gates
-from redrive.domain.gates import GateKind
+from redrive.domain import limits
+from redrive.domain.limits import GateKind
 from redrive.domain.ports import LaneDemand
 from redrive.domain.round_robin import allocate_leases
 from redrive.ledger.lifecycle.round_robin import RoundRobin
@@ -406,7 +406,7 @@ class FairSelection:
         multi_flow = [(i, share[0]) for i, (share, ids) in enumerate(zip(shares, flow_ids, strict=True)) if not ids]
         if multi_flow:
             cursors = [
-                (i, share, self._rotation.flows.get((*line, share), -1), gates.FOREVER) for i, share in multi_flow
+                (i, share, self._rotation.flows.get((*line, share), -1), limits.FOREVER) for i, share in multi_flow
             ]
             for i, flow in sorted(self._query_json("fair_flows", (*line, json.dumps(cursors), limit))):
                 flow_ids[i].append(flow)

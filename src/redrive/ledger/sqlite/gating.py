@@ -11,8 +11,8 @@ from functools import cached_property
 from itertools import chain
 from typing import Final
 
-from redrive.domain import gates
-from redrive.domain.gates import Breaker, Gate, GateKind, inheriting_scopes
+from redrive.domain import limits
+from redrive.domain.limits import Breaker, Gate, GateKind, inheriting_scopes
 from redrive.ledger.limits import inheritance
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx
@@ -132,7 +132,7 @@ class ClaimLimits:
 
     def record_opening(self, at: int | None) -> None:
         """Record that work may become available at ledger time ``at``."""
-        if at is not None and at < gates.FOREVER:
+        if at is not None and at < limits.FOREVER:
             self.next_check_at = at if self.next_check_at is None else min(self.next_check_at, at)
 
     def allowed_count(self, limiting: Sequence[GateRow], wanted: int) -> int:
@@ -194,7 +194,7 @@ class ClaimLimits:
         for gate in self._gate_rows.values():
             if gate.used and gate.interval_ns is not None:
                 tx.run(
-                    sql("gate_spend"), (gate.gate, gates.spend_tokens(gate.tat_ns, gate.interval_ns, now, gate.used))
+                    sql("gate_spend"), (gate.gate, limits.spend_tokens(gate.tat_ns, gate.interval_ns, now, gate.used))
                 )
         for seq, limiting in self._selected:
             for gate in limiting:
@@ -215,7 +215,9 @@ class ClaimLimits:
         for gate in limiting:
             gate.room = 1 if gate.breaker != Breaker.CLOSED else self._batch_size
             if gate.interval_ns is not None:
-                gate.room = min(gate.room, gates.available_tokens(gate.tat_ns, gate.interval_ns, gate.burst, self._now))
+                gate.room = min(
+                    gate.room, limits.available_tokens(gate.tat_ns, gate.interval_ns, gate.burst, self._now)
+                )
             if gate.concurrency is not None:
                 gate.permit_count = max(0, gate.concurrency - permits_in_use[gate.gate])
                 if gate.permit_count and gate.waiters_json:
@@ -254,10 +256,10 @@ class ClaimLimits:
         self.closed = True
         retry_at = self._now + PLACE_US  # poll for a concurrency permit, unless rate tokens have run out
         if gate.interval_ns is not None:
-            bucket_full_ns = gates.spend_tokens(gate.tat_ns, gate.interval_ns, self._now, gate.used + extra_used)
-            if not gates.available_tokens(bucket_full_ns, gate.interval_ns, gate.burst, self._now):
-                token_count = gates.token_batch_size(gate.interval_ns, gate.burst)
-                retry_at = gates.refilled_at(bucket_full_ns, gate.interval_ns, gate.burst, token_count)
+            bucket_full_ns = limits.spend_tokens(gate.tat_ns, gate.interval_ns, self._now, gate.used + extra_used)
+            if not limits.available_tokens(bucket_full_ns, gate.interval_ns, gate.burst, self._now):
+                token_count = limits.token_batch_size(gate.interval_ns, gate.burst)
+                retry_at = limits.refilled_at(bucket_full_ns, gate.interval_ns, gate.burst, token_count)
         self.record_opening(retry_at)
         self.full = self.full or gate.concurrency is not None
         self._mark_route_blocked(gate)

@@ -10,9 +10,9 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Final, NamedTuple
 
 from redrive.domain.delivery import ReasonCode
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import compute_flow_id, compute_route_id, compute_share_id, to_text
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.pools import handler_names
 from redrive.domain.recovery import RecoveryOption
 from redrive.domain.release import ReplayState
@@ -26,7 +26,7 @@ from redrive.ledger.stats import load
 from redrive.ledger.stats.failures import dead_seqs, share_range
 from redrive.ledger.stats.load import WaitCondition
 from redrive.ledger.tables.destinations import REMOVED_SUFFIX
-from redrive.ledger.tables.redrives import RedriveView, reserving_replays
+from redrive.ledger.tables.replay_plans import RedriveView, reserving_replays
 from redrive.ledger.tables.secret_expiry import settings_expired_at
 from redrive.ledger.tx import Tx, int_array
 

@@ -7,13 +7,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from redrive.domain import fairness
-from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.identity import compute_share_id
+from redrive.domain.limits import Gate, GateKind, Rate
 from redrive.domain.ports import LIVE_US
 from redrive.domain.units import MINUTE
-from redrive.ledger.limits import gates
-from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits import limit_scopes
 from redrive.ledger.limits.inheritance import scope_of
+from redrive.ledger.limits.limit_scopes import GateView
 from redrive.ledger.records import Record
 from redrive.ledger.statements import ALL_ROWS, prefer_index_scans, sql
 from redrive.ledger.stats import backlog
@@ -106,7 +106,7 @@ def read_statistics(tx: Tx, now: int, window_us: int = WINDOW_US) -> FleetStatis
     since = now - window_us
     since -= since % MINUTE
     elapsed_us = now - since
-    gate_views = gates.list_gates(tx, now)
+    gate_views = limit_scopes.list_gates(tx, now)
     weights = {view.name: view.weight for view in gate_views if view.weight != 1}
     tenants = [
         TenantStatistics(

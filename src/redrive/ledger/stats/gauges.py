@@ -4,7 +4,7 @@ from collections.abc import Collection
 from typing import Final, NamedTuple
 
 from redrive.domain import fairness
-from redrive.domain.gates import Gate, GateKind
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.metrics import DUPLICATE_PREFIX
 from redrive.domain.pools import handler_names
 from redrive.domain.ports import LIVE_US

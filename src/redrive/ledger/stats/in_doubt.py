@@ -6,8 +6,8 @@ from typing import Final, NamedTuple
 from redrive.domain import identity
 from redrive.domain.delivery import HoldReason
 from redrive.domain.envelope import CURRENT_VERSION
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
+from redrive.domain.limits import Gate, GateKind
 from redrive.ledger.limits.admission import versions_of
 from redrive.ledger.limits.credentials import destinations_sharing
 from redrive.ledger.queries.ambiguity import assess_effects

@@ -14,16 +14,16 @@ from typing import Final
 
 from redrive.domain import fairness
 from redrive.domain.fairness import Bottleneck
-from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.handlers import CLEANUP, WEBHOOK
 from redrive.domain.identity import compute_flow_id, compute_share_id
+from redrive.domain.limits import Gate, GateKind, Rate
 from redrive.domain.ports import LIVE_US
 from redrive.domain.units import MINUTE
 from redrive.ledger.base import Ledger
-from redrive.ledger.limits import gates
-from redrive.ledger.limits.gate_names import ScopeFormatter
-from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits import limit_scopes
 from redrive.ledger.limits.inheritance import scope_of
+from redrive.ledger.limits.limit_scopes import GateView
+from redrive.ledger.limits.scope_names import ScopeFormatter
 from redrive.ledger.records import Count, Record
 from redrive.ledger.statements import ALL_ROWS, prefer_index_scans, sql
 from redrive.ledger.stats.cached_reads import shared_result, with_cached_reads
@@ -251,7 +251,9 @@ class LoadMeter:
     def limits(self, scopes: Sequence[Gate]) -> list[GateView]:
         """Return the state of those scopes that have restrictions, and read the new ones in one query."""
         unread = [scope for scope in scopes if scope not in self._limits]
-        self._limits |= dict.fromkeys(unread) | {view.gate: view for view in gates.find_many(self.tx, self.now, unread)}
+        self._limits |= dict.fromkeys(unread) | {
+            view.gate: view for view in limit_scopes.find_many(self.tx, self.now, unread)
+        }
         return [view for scope in scopes if (view := self._limits[scope])]
 
     def load_arrivals(self, scopes: Sequence[Gate], window_us: int) -> None:

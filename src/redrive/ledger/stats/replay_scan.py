@@ -11,11 +11,11 @@ from functools import cached_property, partial
 from itertools import islice
 from typing import Final, NamedTuple
 
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import from_text
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.ordering import sequence_id
 from redrive.ledger.statements import prefer_index_scans, sql
-from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tables.replay_plans import RedriveView
 from redrive.ledger.tx import Tx, int_array
 
 _PAGE: Final = 200
@@ -87,7 +87,7 @@ class _ScanState:
     """The sorted ranks of the blocked items up to there. The line that was checked longest ago comes first."""
 
 
-def limit_scopes(handler: str, tenant: str, destination: str) -> tuple[Gate, ...]:
+def delivery_scopes(handler: str, tenant: str, destination: str) -> tuple[Gate, ...]:
     """Return the scopes whose limits can block some work, widest first."""
     tenant_scopes = Gate.for_tenant(tenant), Gate.for_tenant(tenant, handler=handler)
     return Gate(GateKind.HANDLER, handler), *tenant_scopes, Gate(GateKind.DESTINATION, destination)
@@ -212,7 +212,7 @@ class _ItemPicker:
         return len(self.items) == self.limit
 
     def _avoids(self, line: _Line) -> bool:
-        if self.avoid and not self.avoid.isdisjoint(limit_scopes(line.handler, line.tenant, line.destination)):
+        if self.avoid and not self.avoid.isdisjoint(delivery_scopes(line.handler, line.tenant, line.destination)):
             return True
         return any(handler == line.handler and line.route in (None, route) for handler, route in self.unserved)
 

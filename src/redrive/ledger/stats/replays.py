@@ -4,17 +4,17 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
 from typing import Final, NamedTuple
 
-from redrive.domain.gates import Breaker, Gate, GateKind, refilled_at, token_batch_size
+from redrive.domain.limits import Breaker, Gate, GateKind, refilled_at, token_batch_size
 from redrive.domain.release import MAX_QUEUED_S, ReplayProgress, ReplayState, releasable_count
 from redrive.domain.units import DAY
-from redrive.ledger.limits import gates
-from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits import limit_scopes
+from redrive.ledger.limits.limit_scopes import GateView
 from redrive.ledger.limits.pauses import SYSTEM_ACTOR
 from redrive.ledger.statements import sql
-from redrive.ledger.stats.replay_scan import ReleaseBatch, Scanner, limit_scopes
-from redrive.ledger.tables import redrives
+from redrive.ledger.stats.replay_scan import ReleaseBatch, Scanner, delivery_scopes
+from redrive.ledger.tables import replay_plans
 from redrive.ledger.tables.pools import Coverage
-from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tables.replay_plans import RedriveView
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
 
@@ -62,16 +62,17 @@ def blocked_groups(tx: Tx, now: int, view: RedriveView) -> Iterator[BlockedGroup
 
 
 def _find_blocked(tx: Tx, now: int, view: RedriveView, groups: Sequence[QueuedGroup]) -> Iterator[BlockedGroup]:
-    limits = {view.gate: view for view in (gates.list_gates(tx, now, GateKind.CREDENTIAL) if groups else ())}
+    limits = {view.gate: view for view in (limit_scopes.list_gates(tx, now, GateKind.CREDENTIAL) if groups else ())}
     has_credentials = bool(limits)
     scopes_of = {
-        group: (Gate(GateKind.ALL), *limit_scopes(group.handler, group.tenant, group.destination)) for group in groups
+        group: (Gate(GateKind.ALL), *delivery_scopes(group.handler, group.tenant, group.destination))
+        for group in groups
     }
-    limits |= {view.gate: view for view in gates.find_many(tx, now, set().union(*scopes_of.values()))}
+    limits |= {view.gate: view for view in limit_scopes.find_many(tx, now, set().union(*scopes_of.values()))}
     for group in groups:
         destination_gate, scopes = Gate(GateKind.DESTINATION, group.destination), scopes_of[group]
         scope_limits = [(gate, limits.get(gate)) for gate in scopes]
-        if has_credentials and (credential := gates.credential_of(tx, group.handler, group.destination)):
+        if has_credentials and (credential := limit_scopes.credential_of(tx, group.handler, group.destination)):
             scope_limits.append((destination_gate, limits.get(Gate(GateKind.CREDENTIAL, credential))))
         # A group has a backlog once it fills half of its even share of the replay's allowance of unattempted work.
         has_backlog = group.unstarted >= view.pace.per_second * MAX_QUEUED_S / 2 / len(groups)
@@ -180,7 +181,7 @@ def next_step(tx: Tx, now: int, view: RedriveView) -> tuple[int, int] | None:
     """
     progress = view.progress
     remaining = progress.remaining if view.state is ReplayState.RELEASING else 0
-    if not (progress.in_flight or remaining) or redrives.finished_items(tx, view, 1):
+    if not (progress.in_flight or remaining) or replay_plans.finished_items(tx, view, 1):
         return now, min(remaining, 1)
     if not remaining:
         return None
@@ -194,13 +195,13 @@ def next_step(tx: Tx, now: int, view: RedriveView) -> tuple[int, int] | None:
 
 def list_steppable(tx: Tx, now: int) -> list[RedriveView]:
     """List the replays that are running, have deliveries in flight, or must take or release reservations."""
-    return [redrives.get_replay(tx, replay_id) for replay_id, _ in tx.rows(sql("redrive_steppable"), (now,))]
+    return [replay_plans.get_replay(tx, replay_id) for replay_id, _ in tx.rows(sql("redrive_steppable"), (now,))]
 
 
 def list_running(tx: Tx, tenant: str | None) -> list[RedriveView]:
     """List the running replays. With a tenant, list only those that are limited to it."""
     running = [
-        redrives.get_replay(tx, replay_id)
+        replay_plans.get_replay(tx, replay_id)
         for replay_id, state in tx.rows(sql("redrive_live"))
         if state == ReplayState.RELEASING
     ]
@@ -210,7 +211,7 @@ def list_running(tx: Tx, tenant: str | None) -> list[RedriveView]:
 def list_self_halted(tx: Tx, now: int, tenant: str | None) -> list[RedriveView]:
     """List the replays that have recently halted themselves, and still have deliveries to send."""
     rows = tx.rows(sql("redrive_halted"), (SYSTEM_ACTOR, now - _HALT_REPORTED_US))
-    halted = (redrives.get_replay(tx, replay_id) for (replay_id,) in rows)
+    halted = (replay_plans.get_replay(tx, replay_id) for (replay_id,) in rows)
     return _limited_to(tenant, (view for view in halted if view.progress.remaining))
 
 

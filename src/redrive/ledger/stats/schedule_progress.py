@@ -3,8 +3,8 @@
 from collections.abc import Collection
 from typing import NamedTuple
 
-from redrive.domain.gates import GateKind
 from redrive.domain.identity import to_text
+from redrive.domain.limits import GateKind
 from redrive.domain.schedule import MAX_START_DELAY
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx, int_array

@@ -3,10 +3,10 @@
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import compute_route_id
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.pools import handler_names
-from redrive.ledger.limits import gates
+from redrive.ledger.limits import limit_scopes
 from redrive.ledger.records import Count
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats.cached_reads import with_cached_reads
@@ -51,7 +51,7 @@ def is_isolated_work_paused(tx: Tx, now: int, handlers: Collection[str]) -> bool
     ]
     if not flows or len(rows) == _MAX_ISOLATED:
         return False
-    paused = {view.gate for view in gates.find_many(tx, now, set().union(*flows)) if view.paused}
+    paused = {view.gate for view in limit_scopes.find_many(tx, now, set().union(*flows)) if view.paused}
     return all(scopes & paused for scopes in flows)
 
 

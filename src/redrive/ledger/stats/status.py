@@ -10,7 +10,7 @@ from redrive.domain.envelope import CURRENT_VERSION
 from redrive.domain.handlers import ALERT, executor_of
 from redrive.domain.metrics import DUPLICATE_PREFIX
 from redrive.domain.ports import LIVE_US
-from redrive.ledger.limits import gates, pauses
+from redrive.ledger.limits import limit_scopes, pauses
 from redrive.ledger.records import Count, DisabledDestination, StatusView, UnclaimedWork, WorkerView
 from redrive.ledger.statements import ALL_ROWS, prefer_index_scans, sql
 from redrive.ledger.stats.cached_reads import with_cached_reads
@@ -43,7 +43,7 @@ def status(tx: Tx, now: int, host_now: int | None = None) -> StatusView:
     workers = _live_workers(tx, now)
     due, oldest_due, unclaimed = _summarize_waiting(tx, now, workers)
     dispositions, held, held_by_operator, blocked = _count_by_state(tx, leases)
-    blocked_scopes = gates.list_blocked(tx, now)
+    blocked_scopes = limit_scopes.list_blocked(tx, now)
     duplicates, conflicts, repeat_rows = tx.rows(sql("repeats_total"), (COUNT_CAP + 1,))[0]
     return StatusView(
         environment=environment,

@@ -12,7 +12,8 @@ from itertools import chain
 from typing import Final, NamedTuple
 
 from redrive.domain.actor import DEFAULT_TENANT
-from redrive.domain.gates import (
+from redrive.domain.identity import compute_share_id
+from redrive.domain.limits import (
     EACH,
     FOREVER,
     Breaker,
@@ -22,11 +23,10 @@ from redrive.domain.gates import (
     inheriting_scopes,
     refilled_at,
 )
-from redrive.domain.identity import compute_share_id
 from redrive.domain.pools import handler_names
-from redrive.ledger.limits import gates
-from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits import limit_scopes
 from redrive.ledger.limits.inheritance import inherited_gate, scope_of
+from redrive.ledger.limits.limit_scopes import GateView
 from redrive.ledger.records import Count
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.stats.cached_reads import shared_result
@@ -105,7 +105,7 @@ class Restrictions:
                 self.capacities[gate], self.reopen_times[gate] = max(0, capacity), closed_until
             if name.endswith(EACH) and gate.is_template and (burst or permits):
                 self.templates[gate] = burst, permits
-            elif origin != gates.ADAPTIVE:
+            elif origin != limit_scopes.ADAPTIVE:
                 self._overrides[gate] = bool(exempt or burst), bool(exempt) or permits is not None
 
     def idle_capacity(self, scope: Gate, template: Gate) -> int | None:
@@ -133,7 +133,7 @@ def closed_gates(tx: Tx, now: int, scopes: Collection[Gate] | None = None) -> di
     if scopes is None:
         reopen_times = read_restrictions(tx, now).reopen_times
     else:
-        reopen_times = {view.gate: reopens_at(view) for view in gates.find_many(tx, now, scopes)}
+        reopen_times = {view.gate: reopens_at(view) for view in limit_scopes.find_many(tx, now, scopes)}
     return {gate: until for gate, until in reopen_times.items() if until > now + REOPEN_GRACE_US}
 
 

@@ -1,4 +1,4 @@
-"""Dead letters imported from brokers, and the queues that they came from. ``redrive.bridge.letters`` imports them."""
+"""Dead letters imported from brokers, and their queues. ``redrive.brokers.dead_letters`` imports them."""
 
 import json
 from collections.abc import Collection, Iterator, Mapping

@@ -5,10 +5,10 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from redrive.domain.delivery import NewDelivery
-from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import ALERT, executor_of
 from redrive.domain.identity import compute_route_id
 from redrive.domain.job_options import encode_options
+from redrive.domain.limits import Gate, GateKind
 from redrive.domain.pools import (
     DEFAULT_POOL,
     Route,

@@ -5,7 +5,7 @@ from typing import Final, NamedTuple
 
 from redrive.domain.identity import from_text
 from redrive.ledger.statements import sql
-from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tables.replay_plans import RedriveView
 from redrive.ledger.tx import Tx, int_array
 
 RESEND: Final = "resend"

@@ -19,7 +19,7 @@ from redrive.contrib.django import app
 from redrive.contrib.django.backend import RedriveBackend
 from redrive.contrib.django.discovery import discover_tasks
 from redrive.contrib.django.testing import DjangoSandbox
-from redrive.domain.gates import Gate, GateKind, Rate
+from redrive.domain.limits import Gate, GateKind, Rate
 from redrive.errors import ConfigError, PayloadInvalid, TooMuchWaiting
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.worker import pool_routes

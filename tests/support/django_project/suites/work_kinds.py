@@ -20,8 +20,8 @@ from vendored import outages, purge
 from redrive import AddressPolicy, DestinationSettings, Policy
 from redrive.contrib.django import app
 from redrive.contrib.django.testing import DjangoSandbox
-from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.handlers import executor_of
+from redrive.domain.limits import Gate, GateKind, Rate
 from redrive.domain.ports import LaneDemand
 from redrive.domain.units import HOUR
 from redrive.runtime.backlog import pool_routes, worker_routes

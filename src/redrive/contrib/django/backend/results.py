@@ -20,11 +20,11 @@ from redrive.domain.job_options import enqueued_at_of
 from redrive.domain.outcome import Category
 from redrive.domain.pools import time_in_django_key
 from redrive.errors import JobCancelled, JobFailed, ResultUnavailable
+from redrive.jobs.results import read_result
 from redrive.ledger.queries import timeline
 from redrive.ledger.records import AttemptView, DeliveryView
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
-from redrive.operations.results import read_result
 from redrive.worker.error_details import without_code
 
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)

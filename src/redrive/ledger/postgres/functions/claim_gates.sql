@@ -20,7 +20,7 @@ RETURNS SETOF {schema}.gate LANGUAGE sql STABLE AS $$
   WHERE v.kind >= (SELECT min(x.kind) FROM {schema}.gate x)   -- evaluated once, like the maximum
 $$;
 
--- Return whether a tenant inherits limits from the scopes named *. See Gate.template in domain/gates.py.
+-- Return whether a tenant inherits limits from the scopes named *. See Gate.template in domain/limits.py.
 CREATE OR REPLACE FUNCTION {schema}.inherits_limits(of_tenant text) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
   SELECT of_tenant NOT IN ('default', 'redrive.alerts', '*')
 $$;

@@ -3,7 +3,7 @@
 -- A job that may be merged goes through merge_job, as a job from Python does. Its event gets a random ID, and the ID
 -- that its key derives names the pending key instead.
 
--- Validate a job's options as producer/job_spec.py does, and add them to a head from with_event_options.
+-- Validate a job's options as jobs/producer/job_spec.py does, and add them to a head from with_event_options.
 CREATE OR REPLACE FUNCTION {schema}.with_job_options(head text, priority json, if_pending text, debounce interval,
                                                      max_wait interval, has_timing boolean, place text)
 RETURNS text LANGUAGE plpgsql AS $$

@@ -1,5 +1,5 @@
 -- Merging a job into the pending job of its key. lifecycle/merge.py and domain/pending.py explain the rules, and apply
--- them on SQLite with the same statements. tests/producer/test_backend_parity.py compares the two.
+-- them on SQLite with the same statements. tests/jobs/producer/test_backend_parity.py compares the two.
 
 -- Merge or store the single job of a part (see submit.sql), whose merge is a domain.pending.Merge with is_for_batch.
 -- unenrolled has, by seq, the orderings that the call has not stored yet.

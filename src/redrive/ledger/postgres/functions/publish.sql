@@ -322,7 +322,7 @@ BEGIN
 END
 $$;
 
--- Explain why an event got no delivery, as producer/results.py does. Null if it merely has no subscriber.
+-- Explain why an event got no delivery, as jobs/producer/results.py does. Null if it merely has no subscriber.
 CREATE OR REPLACE FUNCTION {schema}.explain_unsent(type_name text, target text, OUT message text, OUT hint text)
 LANGUAGE plpgsql STABLE AS $$
 BEGIN

@@ -1,6 +1,6 @@
 -- Creating or extending a batch in one statement. submit.sql describes the parts and the outcome.
 --
--- Rare cases are rejected as needs_steps, so that their rules exist only in producer/batch_draft.py and
+-- Rare cases are rejected as needs_steps, so that their rules exist only in jobs/producer/batch_draft.py and
 -- lifecycle/batches.py.
 
 -- header has the batch's id, env and the handler of each job. For a new batch it also has tenant, key, digest, legacy_ids,

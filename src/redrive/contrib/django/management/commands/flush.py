@@ -15,12 +15,12 @@ from redrive.contrib.django.databases import is_testing
 from redrive.contrib.django.discovery import discover_tasks
 from redrive.domain.handlers import is_http_job, is_tenant_job
 from redrive.domain.values import DEFAULT_APPLICATION
-from redrive.erasure.flush import flush_ledger
 from redrive.errors import Conflict, NotALedger, NotFound, RedriveError
 from redrive.ledger import opening
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.deployments import binding, list_deployments
 from redrive.ledger.tx import Tx
+from redrive.operations.erasure.flush import flush_ledger
 from redrive.runtime.deployment import describe_deployment
 
 

@@ -1,0 +1,363 @@
+"""Queries behind the overview page: the main problem, destination health and dead-letter counts.
+
+All queries are bounded and use one snapshot. If a tenant is given, other tenants' work is neither read nor counted.
+"""
+
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+from functools import cached_property
+from typing import Final, NamedTuple
+
+from redrive.domain.limits import GateKind
+from redrive.health import destination_health
+from redrive.health.blockers.records import BlockerCode, BlockerSeverity, BlockerTotal, HealthReport
+from redrive.health.blockers.survey import survey_health
+from redrive.health.destination_health import ResponseSummary, TimeBucket
+from redrive.health.destination_state import DestinationStatus, classify_status, read_destinations
+from redrive.health.destination_survey import MAX_SAMPLED, DestinationSurvey
+from redrive.health.failures.snapshot import CurrentFailures
+from redrive.health.situation import (
+    DestinationSummary,
+    FailingDestination,
+    HealthLevel,
+    OverallStatus,
+    SystemSummary,
+    is_incident,
+)
+from redrive.health.stuck import handlers_without_worker, stuck_delivery_of
+from redrive.ledger.base import Ledger
+from redrive.ledger.limits import pauses
+from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.ledger.queries.own_reasons import without_reasons
+from redrive.ledger.records import NONE, Count, PauseView
+from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
+from redrive.ledger.stats import fleet, load, replays
+from redrive.ledger.stats.cached_reads import with_cached_reads
+from redrive.ledger.stats.failures import latest_success_at
+from redrive.ledger.stats.load import WaitCondition
+from redrive.ledger.tx import Tx
+lazy from redrive.ledger.queries import search
+
+_HISTORY: Final = 3_000
+"""Number of deliveries sampled for a history chart."""
+_MAX_FAILURES: Final = 50
+"""Number of failure groups in a summary."""
+_MAX_COUNT: Final = 10_000
+"""Cap on the count of dead letters older than the time window."""
+_MAX_DEAD: Final = 10_000_000
+_ALL_TIME: Final = 0
+_MAX_BLOCKERS: Final = 12
+_STATUSES: Final = {
+    BlockerCode.NO_WORKER: OverallStatus.NO_WORKER,
+    BlockerCode.UNSERVED: OverallStatus.UNSERVED,
+    BlockerCode.FAILING: OverallStatus.FAILING,
+    BlockerCode.SLOWED: OverallStatus.FAILING,
+    BlockerCode.BREAKER_OPEN: OverallStatus.FAILING,
+    BlockerCode.SECRETS_EXPIRED: OverallStatus.FAILING,
+    BlockerCode.DEAD_LETTERS: OverallStatus.FINE,  # only those of the time window count
+}
+_KEPT_BACK_CODES: Final = (BlockerCode.PAUSED, BlockerCode.DISABLED, BlockerCode.THROTTLED)
+_QUEUE_CODES: Final = (BlockerCode.NOT_STARTING, BlockerCode.RATE, BlockerCode.CONCURRENCY)
+
+
+class DestinationPage(NamedTuple):
+    """One page of a search for destinations."""
+
+    rows: Sequence[DestinationSummary]
+    total: int
+    """Number of matches on all pages."""
+    all_counts: Counter[DestinationStatus]
+    """Number of destinations with each status, whether or not they match."""
+    match_counts: Counter[DestinationStatus]
+    """The same for the destinations that match the words."""
+
+
+class _Workload(NamedTuple):
+    """The unfinished deliveries of all tenants, or of one."""
+
+    due: Count
+    oldest_due_us: int | None
+    running: Count
+    has_deliveries: bool
+    """Whether any delivery was ever accepted."""
+    startable: Count | None = None
+    """Not set for one tenant."""
+
+
+class Overview:
+    """System and destination health. Methods block; from a coroutine, use ``asyncio.to_thread``."""
+
+    def __init__(self, ledger: Ledger) -> None:
+        self._ledger = ledger
+
+    def system_summary(
+        self, window_us: int | None, *, tenant: str | None = None, limit: int | None = None
+    ) -> SystemSummary:
+        """Return the status of all work or of one tenant, with dead letters of the last ``window_us`` microseconds.
+
+        If ``window_us`` is None, all open dead letters are counted, which is faster. ``limit`` is the maximum number of
+        destinations in ``standings``.
+        """
+        estimate = self._ledger.estimate()
+
+        def query(tx: Tx) -> SystemSummary:
+            now = ledger_now(tx, estimate)
+            since = _ALL_TIME if window_us is None else now - window_us
+            return _Snapshot(with_cached_reads(tx), now, tenant, since).with_destinations(limit)
+
+        return self._ledger.read_sync(query)
+
+    def brief_summary(self, *, tenant: str | None = None) -> SystemSummary:
+        """Return :meth:`system_summary` for all open dead letters, without the destinations."""
+        estimate = self._ledger.estimate()
+
+        def query(tx: Tx) -> SystemSummary:
+            return _Snapshot(tx, ledger_now(tx, estimate), tenant, _ALL_TIME).brief()
+
+        return self._ledger.read_sync(lambda tx: query(with_cached_reads(tx)))
+
+    def failing(self, window_us: int, *, tenant: str | None = None) -> list[FailingDestination]:
+        """Return the failing destinations of :meth:`system_summary` that have affected deliveries, worst first."""
+        estimate = self._ledger.estimate()
+
+        def query(tx: Tx) -> list[FailingDestination]:
+            now = ledger_now(tx, estimate)
+            snapshot = DestinationSurvey(tx, now, tenant, now - window_us)
+            return [
+                FailingDestination(health.destination, health.name, health.since_at)
+                for health in snapshot.summarize([row for row in snapshot.rank(snapshot.known) if row.has_problem])
+                if is_incident(health.destination, health.does, health.waits + health.total)
+            ]
+
+        return self._ledger.read_sync(query)
+
+    def destinations(self, *, tenant: str | None = None, only: str | None = None) -> tuple[DestinationSummary, ...]:
+        """Return the health and open dead-letter counts of every destination (or of ``only``), worst first."""
+        estimate = self._ledger.estimate()
+
+        def query(tx: Tx) -> tuple[DestinationSummary, ...]:
+            snapshot = DestinationSurvey(tx, ledger_now(tx, estimate), tenant, _ALL_TIME, only)
+            destination_ids = snapshot.known if only is None else [only]
+            return tuple(snapshot.summarize(snapshot.rank(destination_ids)))
+
+        return self._ledger.read_sync(query)
+
+    def search_destinations(
+        self,
+        registered: Mapping[str, tuple[str, str]],
+        *,
+        tenant: str | None,
+        words: Sequence[str],
+        statuses: Collection[DestinationStatus],
+        page: int,
+        page_size: int,
+    ) -> DestinationPage:
+        """Return one page of the named destinations, worst first.
+
+        Args:
+            registered: The (tenant, name) of each registered destination by ID, which the caller has cached.
+            tenant: Search only this tenant's destinations.
+            words: Case-folded words that the name or tenant must contain.
+            statuses: Statuses to list.
+            page: Page number, from 1. A number beyond the end selects the last page.
+            page_size: Number of destinations on a page.
+        """
+        estimate = self._ledger.estimate()
+
+        def query(tx: Tx) -> DestinationPage:
+            survey = DestinationSurvey(tx, ledger_now(tx, estimate), tenant, _ALL_TIME, skips_idle=True)
+            ranked = [(standing, survey.status(standing)) for standing in survey.rank(survey.known - {""})]
+            idle = [key for key in registered if key not in survey.rows] if survey.skips_idle else []
+            idle_status = classify_status(HealthLevel.WORKS, 0, assessed=survey.is_assessed)
+            all_counts = Counter(status for _, status in ranked) + Counter({idle_status: len(idle)})
+            if words:
+                ranked = [pair for pair in ranked if has_words(pair[0].order[2:])]
+                idle = [key for key in idle if has_words(registered[key])]
+            match_counts = Counter(status for _, status in ranked) + Counter({idle_status: len(idle)})
+            listed = [standing for standing, status in ranked if status in statuses]
+            idle = sorted(idle, key=lambda key: registered[key][1]) if idle_status in statuses else []
+            total = len(listed) + len(idle)
+            start = max(0, min(page - 1, (total - 1) // page_size)) * page_size
+            end = start + page_size
+            idle_rows = survey.rank_skipped(idle[max(0, start - len(listed)) : max(0, end - len(listed))])
+            return DestinationPage(survey.summarize(listed[start:end] + idle_rows), total, all_counts, match_counts)
+
+        def has_words(names: Sequence[str]) -> bool:
+            text = " ".join(names).casefold()
+            return all(word in text for word in words)
+
+        return self._ledger.read_sync(query)
+
+    def handlers_without_worker(self) -> tuple[str, ...]:
+        """Return the handlers that have waiting deliveries but no running worker."""
+        estimate = self._ledger.estimate()
+        return self._ledger.read_sync(lambda tx: handlers_without_worker(tx, ledger_now(tx, estimate)))
+
+    def history(
+        self, destination: str, window_us: int, count: int = 36, *, failing_since_at: int | None = None
+    ) -> tuple[ResponseSummary, tuple[TimeBucket, ...]]:
+        """Summarize a destination's attempts in the last ``window_us`` microseconds.
+
+        Also returns ``count`` chart buckets, which cover the most recent, relevant part of the window.
+        """
+        estimate = self._ledger.estimate()
+
+        def query(tx: Tx) -> tuple[ResponseSummary, tuple[TimeBucket, ...]]:
+            now = ledger_now(tx, estimate)
+            prefer_index_scans(tx)
+            attempts = destination_health.recent_attempts(tx, destination, _HISTORY, now - window_us)
+            range_us = destination_health.choose_chart_range(attempts, now, failing_since_at, window_us)
+            return destination_health.summarize_attempts(attempts), destination_health.bucket_attempts(
+                attempts, now - range_us, now, count
+            )
+
+        return self._ledger.read_sync(query)
+
+    def replay_history(self, redrive: int, reached: int) -> tuple[int, list[tuple[int, bool]]]:
+        """Return the recent sending history of a replay.
+
+        Args:
+            redrive: The replay's sequence number.
+            reached: The last dead letter that the replay has processed.
+
+        Returns:
+            The time from which the history is complete, and ``(sent at, failed again)`` pairs, oldest first.
+        """
+
+        def query(tx: Tx) -> tuple[int, list[tuple[int, bool]]]:
+            prefer_index_scans(tx)
+            rows = tx.rows(sql("overview_went_out"), (redrive, reached, _HISTORY))
+            attempts = sorted((at, state == "failed") for at, state in rows)
+            return attempts[0][0] if len(attempts) == _HISTORY else 0, attempts
+
+        return self._ledger.read_sync(query)
+
+
+class _Snapshot:
+    """The backlog, workers, pauses and blockers of one tenant or of all, as one transaction sees them."""
+
+    def __init__(self, tx: Tx, now: int, tenant: str | None, since: int) -> None:
+        self.tx, self.now, self.tenant, self.since = tx, now, tenant, since
+        self._workload = self._global_workload() if tenant is None else self._tenant_workload()
+
+    def brief(self) -> SystemSummary:
+        """Build the summary that the overview page shows."""
+        dead = search.count_bounded(self.tx, DeadLetterFilter(tenant=self.tenant), _MAX_DEAD).count
+        summary = self._summarize(CurrentFailures(self.tx, self.now, self.tenant), dead)
+        is_fine = summary.cause is OverallStatus.FINE
+        return replace(summary, delivered_at=latest_success_at(self.tx, self.tenant)) if is_fine else summary
+
+    def with_destinations(self, limit: int | None) -> SystemSummary:
+        """Build the summary with up to ``limit`` unhealthy destinations."""
+        survey = DestinationSurvey(self.tx, self.now, self.tenant, self.since, skips_idle=limit is not None)
+        ranked = survey.rank(survey.known)
+        listed = [standing for standing in ranked if standing.has_problem][:limit]
+        others = [standing for standing in ranked if not standing.has_problem]
+        # Healthy destinations fill the rest of the sample, which gives the time of the last success.
+        sample_size = min(limit or MAX_SAMPLED, MAX_SAMPLED)
+        summaries = survey.summarize(listed + others[: max(0, sample_size - len(listed))])
+        skipped, all_dead = survey.count_skipped(), DeadLetterFilter(tenant=self.tenant)
+        return replace(
+            self._summarize(survey.failures, survey.dead_count),
+            standings=tuple(summaries[: len(listed)]),
+            unlisted=len(ranked) - len(others) - len(listed),
+            unlisted_dead=survey.dead_count - sum(health.total for health in summaries),
+            others=skipped + sum(bool(standing.destination) for standing in others),
+            delivered_at=self._latest_success_time(summaries, is_sample=skipped > 0 or len(ranked) > sample_size),
+            dead_before=NONE if survey.dead else search.count_bounded(self.tx, all_dead, _MAX_COUNT),
+        )
+
+    def _summarize(self, failures: CurrentFailures, dead: int) -> SystemSummary:
+        health = survey_health(self.tx, self.now, tenant=self.tenant, limit=_MAX_BLOCKERS, failures=failures)
+        workers = fleet.list_workers(self.tx, self.now)
+        active_pauses, workload = pauses.list_active(self.tx, self.now), self._workload
+        global_pause = next((pause for pause in active_pauses if pause.kind == GateKind.ALL.label), None)
+        return SystemSummary(
+            now_at=self.now,
+            since_at=self.since,
+            cause=_main_cause(health, dead) if workload.has_deliveries else OverallStatus.EMPTY,
+            due=workload.due,
+            oldest_due_us=workload.oldest_due_us,
+            startable=workload.startable,
+            running=workload.running,
+            workers=len(workers),
+            slots=sum(worker.slots for worker in workers),
+            seen_at=min((worker.seen_at for worker in workers), default=None),
+            pause=global_pause if global_pause is None or self.tenant is None else without_reasons(global_pause),
+            unserved=tuple(blocker.name for blocker in health.blockers if blocker.code is BlockerCode.UNSERVED),
+            stuck=stuck_delivery_of(health),
+            standings=(),
+            unlisted_dead=dead,
+            others=0,
+            pauses=tuple(filter(self._is_relevant, active_pauses)),
+            health=health,
+            failures=failures.report(_MAX_FAILURES),
+            accepted_at=self._latest_enqueue_time(),
+            unreleased=not workers and bool(replays.list_running(self.tx, self.tenant)),
+        )
+
+    def _latest_success_time(self, summaries: Sequence[DestinationSummary], *, is_sample: bool) -> int | None:
+        """Return the time of the last success. The ledger is queried if ``summaries`` omit some destinations."""
+        times = [summary.answers.succeeded_at for summary in summaries if summary.answers]
+        if is_sample:
+            times.append(latest_success_at(self.tx, self.tenant))
+        return max(filter(None, times), default=None)
+
+    def _latest_enqueue_time(self) -> int | None:
+        if self.tenant is None:
+            newest = self.tx.rows(sql("overview_accepted"))
+        else:
+            newest = self.tx.rows(sql("overview_accepted_tenant"), (self.tenant,))
+        return newest[0][0] if newest else None
+
+    def _is_relevant(self, pause: PauseView) -> bool:
+        """Return whether a non-global pause affects the work being viewed."""
+        if pause.kind == GateKind.ALL.label:
+            return False
+        if self.tenant is None or (pause.kind, pause.name) == (GateKind.TENANT.label, self.tenant):
+            return True
+        return pause.kind == GateKind.DESTINATION.label and pause.name in self._own_destinations
+
+    @cached_property
+    def _own_destinations(self) -> Collection[str]:
+        return read_destinations(self.tx, self.tenant, None).keys()
+
+    def _global_workload(self) -> _Workload:
+        backlog = fleet.count_due(self.tx, self.now, recurring=False)
+        return _Workload(
+            due=Count(backlog.due.count + backlog.kept_back.count, backlog.due.more or backlog.kept_back.more),
+            oldest_due_us=backlog.oldest_due_us,
+            running=Count(backlog.leased),
+            has_deliveries=self.tx.rows(sql("figures_span"))[0][0] is not None,
+            startable=backlog.startable,
+        )
+
+    def _tenant_workload(self) -> _Workload:
+        groups = load.group_unfinished(self.tx, self.now, tenant=self.tenant)
+        waits_us = [self.now - groups[kind].at for kind in (WaitCondition.DUE, WaitCondition.SOLO) if kind in groups]
+        return _Workload(
+            due=load.total_due(groups),
+            oldest_due_us=max(waits_us, default=None),
+            running=groups[WaitCondition.RUNNING].count if WaitCondition.RUNNING in groups else NONE,
+            has_deliveries=bool(self.tx.rows(sql("why_known"), (self.tenant,))[0][1]),
+        )
+
+
+def _main_cause(health: HealthReport, dead: int) -> OverallStatus:
+    """Return the most serious overall status that any blocker stands for."""
+    statuses = {_overall_status(total) for total in health.totals} | {OverallStatus.FINE}
+    if dead:
+        statuses.add(OverallStatus.DYING)
+    return next(status for status in OverallStatus if status in statuses)
+
+
+def _overall_status(total: BlockerTotal) -> OverallStatus:
+    if total.severity is BlockerSeverity.INFO and total.code not in _QUEUE_CODES:
+        return OverallStatus.FINE
+    if total.code is BlockerCode.PAUSED and total.scope == "all":
+        return OverallStatus.PAUSED
+    is_set_aside = total.code is BlockerCode.FAILING and total.severity is BlockerSeverity.WARNING
+    if total.scope == "destination" and total.waiting.count and (total.code in _KEPT_BACK_CODES or is_set_aside):
+        return OverallStatus.KEPT_BACK
+    return _STATUSES.get(total.code, OverallStatus.WAITS)

@@ -1,0 +1,164 @@
+"""Status records for the whole system, one tenant or one destination."""
+
+import enum
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from redrive.health.blockers.records import HealthReport
+from redrive.health.destination_health import ResponseSummary
+from redrive.health.failures.records import FailureReport, FailureState
+from redrive.health.stuck import StuckDelivery
+from redrive.ledger.records import NONE, Count, PauseView, Record
+
+
+class HealthLevel(enum.IntEnum):
+    """A destination's health, ordered from best to worst."""
+
+    WORKS = 0
+    BLOCKED = 1
+    """The receiver is rate limiting us."""
+    PAUSED = 2
+    DISABLED = 3
+    BREAKER = 4
+    """The circuit breaker is not closed: only occasional trial deliveries are sent."""
+    FAILS = 5
+    """The destination has a failure group that is failing."""
+
+    @property
+    def label(self) -> str:
+        """The lowercase name shown in all interfaces."""
+        return self.name.lower()
+
+
+class FailingDestination(NamedTuple):
+    """A destination whose deliveries keep failing, or whose circuit breaker has tripped."""
+
+    destination: str
+    name: str
+    since_at: int | None
+
+
+def is_incident(destination: str, does: HealthLevel, affected: int) -> bool:
+    """Return whether a named destination is failing and has ``affected`` (waiting or recently dead) deliveries."""
+    return bool(destination and affected) and does >= HealthLevel.BREAKER
+
+
+class OverallStatus(enum.StrEnum):
+    """The overall status: the most serious condition that applies."""
+
+    EMPTY = "empty"
+    """No delivery has been accepted yet."""
+    NO_WORKER = "no_worker"
+    PAUSED = "paused"
+    """A global pause is active."""
+    UNSERVED = "unserved"
+    """Deliveries are waiting for a handler that no running worker has."""
+    FAILING = "failing"
+    """A destination is failing."""
+    KEPT_BACK = "kept_back"
+    """A paused, disabled or rate-limiting destination has waiting or dead deliveries."""
+    WAITS = "waits"
+    """A delivery is long overdue, or some of the work has another blocker."""
+    DYING = "dying"
+    """Nothing is blocked, but there are recent dead letters."""
+    FINE = "fine"
+
+
+@dataclass(frozen=True, slots=True)
+class DestinationSummary(Record):
+    """A destination's health, backlog and dead-letter counts."""
+
+    destination: str
+    """A registered destination's ID, or the destination name given to jobs. Empty for jobs without one."""
+    name: str
+    tenant: str | None
+    """None if the destination is not registered."""
+    does: HealthLevel
+    since_at: int | None
+    until_at: int | None
+    why: str | None
+    """The reason that an operator or the engine recorded for the current state."""
+    changed_at: int | None
+    """Time of the last configuration change."""
+    answers: ResponseSummary | None
+    waits: int
+    running: int
+    more: bool
+    """Whether the scan was truncated, so that ``waits`` and ``running`` are lower bounds."""
+    dead: Mapping[str, int]
+    """Dead-letter counts by last failure category."""
+    newest_dead_at: int | None = None
+    tested_at: int | None = None
+    """Time of the successful test that showed recovery from failures."""
+    in_doubt: int | None = None
+    """Number of dead letters that may have taken effect. None if there are too many to inspect."""
+    applied: int = 0
+    """Number of dead letters whose success was reported late. Also 0 if there are too many to inspect."""
+    error_responses: int = 0
+    """Number of those in ``in_doubt`` that received an error response and never lost a response."""
+    failure_state: FailureState | None = None
+    """The state of the destination's most urgent failure group, if it has any."""
+    backoff: int = 0
+    """Number of deliveries that are waiting or being retried after a failure."""
+    partial: bool = False
+    """Whether other deliveries succeeded while those of the most urgent group failed."""
+    assessed: bool = True
+    """False if only part of the backlog was examined, so that the destination may have failures that were not found."""
+
+    @property
+    def total(self) -> int:
+        """Total number of dead letters."""
+        return sum(self.dead.values())
+
+
+@dataclass(frozen=True, slots=True)
+class SystemSummary(Record):
+    """The status of the whole system or of one tenant."""
+
+    now_at: int
+    since_at: int
+    cause: OverallStatus
+    due: Count
+    oldest_due_us: int | None
+    """Longest wait of a due delivery. The all-tenants view excludes deliveries in blocked limit scopes."""
+    running: Count
+    workers: int
+    slots: int
+    seen_at: int | None
+    """The least recent heartbeat among running workers."""
+    pause: PauseView | None
+    """The global pause, if one is active."""
+    unserved: tuple[str, ...]
+    """The handlers and pools of the ``unserved`` blockers in ``health``."""
+    standings: tuple[DestinationSummary, ...]
+    """Destinations that are unhealthy or have a failed backlog, worst first."""
+    others: int
+    """Number of destinations that have no problem."""
+    pauses: tuple[PauseView, ...] = ()
+    """Active pauses of destinations, tenants, handlers and credential scopes."""
+    stuck: StuckDelivery | None = None
+    """The example of the first blocker in ``health`` that keeps deliveries waiting."""
+    accepted_at: int | None = None
+    """When the last delivery was accepted."""
+    delivered_at: int | None = None
+    """Time of the last success among the sampled destinations."""
+    dead_before: Count = NONE
+    """Open dead letters older than the time window. Counted only if the window has none."""
+    unreleased: bool = False
+    """Whether a replay has been started but no worker is running to process it."""
+    startable: Count | None = None
+    """Due deliveries that limits allow to start now. None in the view of one tenant."""
+    failures: FailureReport | None = None
+    """The most urgent current failures. ``Overview.system_summary`` always sets this."""
+    unlisted: int = 0
+    """Number of destinations with a problem that a limit kept out of ``standings``."""
+    unlisted_dead: int = 0
+    """Number of their dead letters in the time window."""
+    health: HealthReport | None = None
+    """The blockers, from which ``cause`` is derived. ``Overview.system_summary`` always sets this."""
+
+    @property
+    def dead(self) -> int:
+        """Number of dead letters in the time window."""
+        return sum(health.total for health in self.standings) + self.unlisted_dead

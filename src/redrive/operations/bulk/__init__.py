@@ -1,0 +1,1 @@
+"""Retrying or cancelling many unfinished deliveries."""

@@ -1,0 +1,1 @@
+"""Cancelling unfinished deliveries, dead letters and replays."""

@@ -1,0 +1,1 @@
+"""Replacing a dead letter with a corrected copy."""

@@ -1,0 +1,1 @@
+"""Listing, acknowledging, discarding and exporting dead letters."""

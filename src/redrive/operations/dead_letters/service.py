@@ -1,0 +1,552 @@
+"""Handling dead letters without a replay: acknowledging, discarding, correcting and exporting them."""
+
+import json
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from itertools import batched, zip_longest
+from typing import Any, Final
+
+from redrive.access import lookup
+from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, Operation, get, operation, post
+from redrive.access.messages import require_message_permission
+from redrive.domain.actor import Role, require_work_permission
+from redrive.domain.delivery import AcceptResult, DeadLetterState, EnqueueResult, EventToInsert, NewDelivery
+from redrive.domain.effect import Ambiguity, EffectVerdict
+from redrive.domain.handlers import QUEUE_PREFIX
+from redrive.domain.identity import to_text
+from redrive.domain.message import decode
+from redrive.domain.policy import ResolvedPolicy
+from redrive.domain.recovery import CHECKPOINT_DROPPED, ExclusionReason
+from redrive.domain.recovery_rules import RecoveryRules, is_same_person
+from redrive.domain.text import plural
+from redrive.domain.values import check_label, check_reason
+from redrive.errors import Conflict, NotFound
+from redrive.ledger.base import EnqueueRequest, Ledger, PublishRequest
+from redrive.ledger.lifecycle.dead_letters import acknowledge, discard
+from redrive.ledger.lifecycle.eligibility import find_held, find_withdrawn
+from redrive.ledger.lifecycle.expected_causes import ExpectedCause, list_marks, mark_causes, remove_mark
+from redrive.ledger.lifecycle.successor import Succession, create_successor, load_predecessor, precede_newer
+from redrive.ledger.lifecycle.task_letters import close_duplicates, lock_queues
+from redrive.ledger.queries import timeline
+from redrive.ledger.queries.ambiguity import CONFIRMED
+from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.ledger.records import DeadLetterView, DeliveryView
+from redrive.ledger.statements import ledger_now, sql
+from redrive.ledger.tables import message_copies
+from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.audit_tenants import tenant_of_deliveries
+from redrive.ledger.tables.policies import load_policy
+from redrive.ledger.tables.replay_plans import lock_dead_letters
+from redrive.ledger.tx import Tx, int_array
+from redrive.operations.correct.messages import enqueue_corrected_message
+from redrive.operations.dead_letters import export
+from redrive.operations.dead_letters.export import ExportPage
+from redrive.operations.replays.copy_plans import FindQueues
+from redrive.operations.replays.preview import (
+    Selection,
+    check_names,
+    non_dead_deliveries,
+    restrict_selection,
+    selected_pages,
+    selection_digest,
+)
+from redrive.operations.replays.renewals import automatic_caller, count_correction
+lazy from redrive.ledger.queries import search
+
+DISCARDED: Final = "discarded"
+CORRECTED: Final = "corrected"
+_APPROVED: Final = "dead.discard_approved"
+"""Action of the audit entry that stores an approval. Its target is the selection's digest."""
+_MARKING: Final = Operation(Role.OPERATOR, "mark causes as expected", BY_TENANT)
+"""A mark covers every event type."""
+_BATCH_SIZE: Final = 500
+"""Number of dead letters changed per transaction."""
+WorkOf = Callable[[DeliveryView, Any, ResolvedPolicy], EnqueueRequest | PublishRequest]
+"""Function that builds a request to enqueue a delivery again with a new payload, for the same destination only."""
+
+
+@dataclass(frozen=True, slots=True)
+class DiscardPreview:
+    """A preview of the dead letters that a discard would close."""
+
+    count: int
+    digest: str
+    """Hash of the selected dead letters, used to detect a change in the selection."""
+    numbers: tuple[int, ...] = ()
+    """Internal dead letter numbers, newest first. The REST API does not return them."""
+    needs_approval: bool = False
+    """Whether ``count`` exceeds the ``approve_discard_over`` rule."""
+    approver: str | None = None
+    """The user whose approval of exactly these dead letters is still valid."""
+    tenants: Mapping[str, int] = field(default_factory=dict, hash=False)
+    """``count`` by tenant."""
+    deliveries: tuple[str, ...] = field(default=(), repr=False)
+    """The delivery ID for each of ``numbers``. The REST API does not return them."""
+    event_types: Mapping[str, int] = field(default_factory=dict, hash=False)
+    """``count`` by event type, without the jobs that have none."""
+    checkpoints: int = 0
+    """Number of the jobs that have saved a checkpoint."""
+
+
+class DeadLetters:
+    """List, acknowledge, discard, correct or export dead letters. Available as ``app.dead_letters``.
+
+    Methods block. In a coroutine, call them with ``asyncio.to_thread``.
+    """
+
+    def __init__(
+        self, ledger: Ledger, work_of: WorkOf, rules: RecoveryRules | None = None, *, queues: FindQueues = dict
+    ) -> None:
+        self._queues = queues
+        self._rules = rules or RecoveryRules()
+        self._ledger = ledger
+        self._build_correction = work_of
+
+    @operation(Role.VIEWER, "view dead letters", BY_EVENT_TYPE)
+    def list(
+        self,
+        *,
+        handler: str | None = None,
+        destination: str | None = None,
+        tenant: str | None = None,
+        limit: int = 50,
+        actor: str = "library",
+    ) -> Sequence[DeadLetterView]:
+        """Return the newest open dead letters. For more filters and for paging, use ``app.operations.dead_letters``.
+
+        Args:
+            handler: Only the dead letters of this handler or task name.
+            destination: Only the dead letters of the destination with this name or ID.
+            tenant: Only the dead letters of this tenant.
+            limit: Maximum number to return, from 1 to 1,000.
+            actor: User whose permissions apply.
+        """
+
+        def query(tx: Tx) -> Sequence[DeadLetterView]:
+            key = destination and lookup.destination_key(tx, actor, destination, tenant, handler)
+            filters = DeadLetterFilter(handler=handler, destination=key, tenant=tenant)
+            return search.search_dead(tx, lookup.search_filters(tx, actor, filters), None, limit).items
+
+        return self._ledger.read_sync(query)
+
+    @operation(Role.OPERATOR, "close dead letters", BY_EVENT_TYPE, changes=False)
+    def preview(self, selection: Selection, *, actor: str = "library") -> DiscardPreview:
+        """Preview a discard without changing anything.
+
+        Args:
+            selection: Dead letters to match.
+            actor: User whose permissions apply. Requires the operator role.
+
+        Raises:
+            NotFound: None of the listed deliveries is a dead letter, or a filter contains an unknown name.
+        """
+        return self._ledger.read_sync(lambda tx: self._with_approval(tx, _preview(tx, selection, actor)))
+
+    def _with_approval(self, tx: Tx, preview: DiscardPreview) -> DiscardPreview:
+        """Mark a discard preview as needing approval if it exceeds the threshold, and add any recent approver."""
+        if not self._rules.discard_needs_approval(preview.count):
+            return preview
+        since = ledger_now(tx, self._ledger.estimate()) - self._rules.good_for
+        entries = tx.rows(sql("audit_newest"), (preview.digest, _APPROVED, since))
+        return replace(
+            preview, needs_approval=True, approver=json.loads(entries[0][1])["approver"] if entries else None
+        )
+
+    @operation(Role.APPROVER, "approve a discard", BY_EVENT_TYPE)
+    def approve_discard(
+        self, selection: Selection, *, reason: str, actor: str, seen: DiscardPreview | None = None
+    ) -> DiscardPreview:
+        """Allow a different user to discard exactly these dead letters, for as long as a replay plan is valid.
+
+        Args:
+            selection: Dead letters to approve.
+            reason: Explanation for the audit log.
+            actor: The approver. Requires the approver role.
+            seen: Result of :meth:`preview`.
+
+        Raises:
+            Conflict: The selection has changed since ``seen``.
+        """
+        check_reason(reason)
+        preview = self.preview(selection, actor=actor)
+        if seen is not None and seen.digest != preview.digest:
+            raise Conflict("the selection has changed since the preview", param="digest", hint="review it again")
+        after = json.dumps({"dead_letters": preview.count, "approver": actor, "asked": selection.as_dict()})
+        self._ledger.transact_sync(
+            lambda tx, now: append_audit(tx, now, actor, _APPROVED, preview.digest, reason, None, after)
+        )
+        return replace(preview, approver=str(actor))
+
+    def _check_approval(self, preview: DiscardPreview, actor: str) -> None:
+        preview = self._ledger.read_sync(lambda tx: self._with_approval(tx, preview))
+        if preview.needs_approval and (preview.approver is None or is_same_person(actor, preview.approver)):
+            raise Conflict(
+                f"discarding {preview.count:,} dead letters needs a second person's approval",
+                param="approval",
+                hint="ask an approver to run redrive dead approve-discard with the same IDs or filters; "
+                "if new dead letters keep arriving, both of you must pass the same --until timestamp",
+            )
+
+    @operation(Role.OPERATOR, "close dead letters", BY_EVENT_TYPE)
+    def discard(
+        self,
+        selection: Selection,
+        *,
+        reason: str,
+        actor: str = "library",
+        applied: bool = False,
+        seen: DiscardPreview | None = None,
+    ) -> int:
+        """Close dead letters permanently, so that they cannot be replayed.
+
+        Dead letters are closed in batches. If the call is interrupted, repeat it to close the rest.
+
+        Args:
+            selection: Dead letters to close.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+            applied: Record that the receiver confirmed that the deliveries took effect.
+            seen: Result of :meth:`preview`. Dead letters created after that preview stay open.
+
+        Returns:
+            The number of dead letters closed.
+
+        Raises:
+            Conflict: The discard needs approval, and no other user has called :meth:`approve_discard`. With
+                ``applied``, also raised after closing the dead letters if a listed delivery is still pending.
+        """
+        check_reason(reason)
+        check_label(actor, "actor")
+        kind = CONFIRMED if applied else DISCARDED
+        current = self.preview(selection, actor=actor)
+        self._check_approval(seen or current, actor)
+
+        def close(tx: Tx, now: int, numbers: Sequence[int]) -> int:
+            return close_dead_letters(tx, numbers, (kind, now, None, str(actor), reason))
+
+        count = self._change_audited(f"dead.{kind}", close, selection, current, seen, actor=actor, reason=reason)
+        if applied and self._ledger.read_sync(
+            lambda tx: ExclusionReason.UNDER_WAY in dict(non_dead_deliveries(tx, selection, ()))
+        ):
+            raise Conflict(
+                f"resolving closed {plural(count, 'dead letter')}, but other listed deliveries are still pending",
+                param="deliveries",
+                hint="to stop them, cancel the same IDs without --resolved",
+            )
+        return count
+
+    @operation(Role.OPERATOR, "acknowledge dead letters", BY_EVENT_TYPE)
+    def acknowledge(
+        self,
+        selection: Selection,
+        *,
+        reason: str,
+        actor: str = "library",
+        seen: DiscardPreview | None = None,
+        expected: bool = False,
+    ) -> int:
+        """Mark dead letters as known, so that their alert resolves. They stay open, and can still be replayed.
+
+        Args:
+            selection: Dead letters to acknowledge.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+            seen: Result of :meth:`preview`. Dead letters created after that preview stay unacknowledged.
+            expected: Also mark their causes as expected, so that further dead letters raise no alert unless they surge.
+                The marks cover all tenants, unless the selection names a tenant or the actor is limited to some.
+
+        Returns:
+            The number of dead letters that were not acknowledged before.
+
+        Raises:
+            Forbidden: ``expected`` is set, and the actor is limited to some event types.
+        """
+        check_reason(reason)
+        check_label(actor, "actor")
+        if expected:
+            _MARKING.authorize(actor)
+        current = self.preview(selection, actor=actor)
+        all_tenants = lookup.resolve_tenants(actor, selection.filter.tenant) is None
+
+        def change(tx: Tx, now: int, numbers: Sequence[int]) -> int:
+            count = acknowledge(tx, now, numbers)
+            if expected:
+                mark_causes(tx, now, numbers, all_tenants=all_tenants, actor=actor, reason=reason)
+            return count
+
+        return self._change_audited("dead.acknowledged", change, selection, current, seen, actor=actor, reason=reason)
+
+    @operation(Role.VIEWER, "view expected causes", BY_TENANT, get("/expected-causes", "list_expected_causes"))
+    def list_expected(self, *, tenant: str | None = None, actor: str = "library") -> Sequence[ExpectedCause]:
+        """List the causes that are marked as expected, newest first.
+
+        Args:
+            tenant: List only the marks that were made for this tenant.
+            actor: User whose permissions apply. Marks for all tenants are listed only with access to all tenants.
+        """
+        tenants = lookup.resolve_tenants(actor, tenant and check_label(tenant, "tenant"))
+        marks = self._ledger.read_sync(lambda tx: list_marks(tx, None))
+        return [mark for mark in marks if tenants is None or mark.tenant in tenants]
+
+    @operation(
+        Role.OPERATOR, "unmark expected causes", BY_TENANT, post("/expected-causes/{cause}/unmark", "unmark_cause")
+    )
+    def unmark(self, cause_id: str, *, reason: str, actor: str = "library") -> ExpectedCause:
+        """Stop expecting a cause, so that its next dead letter raises an alert. Earlier ones stay acknowledged.
+
+        Args:
+            cause_id: ID of the expected cause (``exp_...``).
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+
+        Returns:
+            The mark as it was before its removal.
+
+        Raises:
+            NotFound: There is no such mark, or it covers a tenant to which the actor has no access.
+        """
+        check_reason(reason)
+        check_label(actor, "actor")
+        mark = next((mark for mark in self.list_expected(actor=actor) if mark.id == cause_id), None)
+        if mark is None:
+            hint = "to list them, run: redrive dead expected"
+            if lookup.resolve_tenants(actor) is not None:
+                hint = f"removing a mark for all tenants requires access to all tenants; {hint}"
+            raise NotFound(f"there is no expected cause {cause_id!r}", param="id", hint=hint)
+        while self._ledger.transact_sync(partial(remove_mark, mark=mark, actor=actor, reason=reason), "operator"):
+            pass
+        return mark
+
+    def _change_audited(
+        self,
+        action: str,
+        change: Callable[[Tx, int, Sequence[int]], int],
+        selection: Selection,
+        current: DiscardPreview,
+        seen: DiscardPreview | None,
+        *,
+        actor: str,
+        reason: str,
+    ) -> int:
+        """Apply ``change(tx, now, numbers)`` to the dead letters of both previews, in audited batches."""
+        listed_ids = selection.deliveries or ()
+        target = listed_ids[0] if len(listed_ids) == 1 else "dead letters"
+        # A failover can give a number to another dead letter, so each number is paired with its delivery ID.
+        dead_letters = set(zip(current.numbers, current.deliveries, strict=True))
+        if seen is not None:
+            # Keep only the previewed dead letters. If the preview has no delivery IDs (None), the number must suffice.
+            previewed = dict(zip_longest(seen.numbers, seen.deliveries))
+            dead_letters = {
+                (number, delivery_id)
+                for number, delivery_id in dead_letters
+                if previewed.get(number, "") in (delivery_id, None)
+            }
+        sorted_numbers = sorted(number for number, _ in dead_letters)
+
+        def change_batch(tx: Tx, now: int, part: Sequence[int]) -> int:
+            unchanged = [
+                row
+                for row in lock_dead_letters(tx, part)
+                if (row.letter, to_text("dlv", bytes(row.delivery_id))) in dead_letters
+                and row.letter_state == DeadLetterState.OPEN
+            ]
+            count = change(tx, now, [row.letter for row in unchanged])
+            if count:
+                ids = [to_text("dlv", bytes(row.delivery_id)) for row in unchanged]
+                closed = {} if action == "dead.acknowledged" else {"deliveries": ids}
+                after = json.dumps({"dead_letters": count, "asked": selection.as_dict(), **closed})
+                tenant = tenant_of_deliveries(tx, (row.seq for row in unchanged))
+                append_audit(tx, now, actor, action, target, reason, None, after, tenant=tenant)
+            return count
+
+        batches = batched(sorted_numbers, _BATCH_SIZE)
+        return sum(self._ledger.transact_sync(partial(change_batch, part=part), "operator") for part in batches)
+
+    @operation(Role.OPERATOR, "close dead letters", BY_EVENT_TYPE)
+    def correct(
+        self, delivery_id: str, payload: Any, *, reason: str, actor: str = "library", doubts_settled: bool = False
+    ) -> str:
+        """Close a dead letter and enqueue a new delivery with a corrected payload.
+
+        The new delivery has a new ID, so the receiver cannot deduplicate it. A corrected event is sent only to the
+        original delivery's destination. The new delivery inherits the original's options, lock, position in its
+        sequence and role in a batch. A correction with an unchanged payload counts as a replay. A job starts from the
+        beginning, without its checkpoint.
+
+        Args:
+            delivery_id: ID of the dead-lettered delivery.
+            payload: Corrected payload. For an imported message, the new body: bytes and strings are sent unchanged, and
+                other values as JSON.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+            doubts_settled: Proceed even if an attempt may have taken effect. Check with the receiver first.
+
+        Returns:
+            The new delivery's ID.
+
+        Raises:
+            Conflict: An attempt took effect, or may have and ``doubts_settled`` is false. Also raised in a job or hook
+                if the unchanged payload has failed in three replays, and there is no evidence of a fix, or if the
+                delivery was on hold when it died.
+            NotFound: The delivery is not an open dead letter.
+            PayloadInvalid: The delivery is a job of one of the application's tasks, and these are not its arguments.
+        """
+        check_reason(reason)
+        check_label(actor, "actor")
+        selection, caller = Selection(deliveries=(delivery_id,)), automatic_caller()
+
+        def write(tx: Tx, now: int) -> str:
+            (number,) = _preview(tx, selection, actor).numbers
+            seq = timeline.resolve_seq(tx, delivery_id)
+            view = timeline.load_delivery(tx, seq)
+            require_work_permission(actor, view.handler)  # a new payload needs the same permission as a new job
+            for withdrawal in find_withdrawn(tx, [seq], lock=True).values():
+                raise Conflict(
+                    f"delivery {view.id} was withdrawn ({withdrawal.replace('_', ' ')}), and cannot be corrected",
+                    param="id",
+                    hint=f"close it: redrive cancel {view.id} --reason ...",
+                )
+            if caller is not None and find_held(tx, [seq]):
+                hint = f"a person must decide; to see the hold, run: redrive show {view.id}"
+                raise Conflict(f"{caller} cannot correct {view.id}, which died on hold", param="id", hint=hint)
+            applied = view.effect == EffectVerdict.APPLIED
+            if applied or (view.effect == EffectVerdict.IN_DOUBT and not doubts_settled):
+                allow_hint = "check with the receiver first, then pass --allow-in-doubt (Python: allow_in_doubt=True)"
+                close_hint = f"close it: redrive cancel {view.id} --resolved applied --reason ..."
+                risk = "a corrected delivery gets a new ID, so the receiver cannot deduplicate it"
+                if view.ambiguity == Ambiguity.CHECKPOINT:
+                    risk = CHECKPOINT_DROPPED
+                raise Conflict(
+                    f"delivery {view.id} {'took effect' if applied else 'may have taken effect'}",
+                    param="id",
+                    hint=f"{risk}; {close_hint if applied else allow_hint}",
+                )
+            new_delivery_id = self._enqueue_correction(tx, now, view, payload, actor)
+            new_seq = timeline.resolve_seq(tx, new_delivery_id)
+            count_correction(tx, now, seq, view.id, new_seq, caller)
+            if not close_dead_letters(tx, [number], (CORRECTED, now, new_delivery_id, str(actor), reason)):
+                raise Conflict(f"delivery {view.id} was replayed or closed by another request", param="id")
+            precede_newer(tx, now, [new_seq])
+            append_audit(
+                tx, now, actor, "dead.corrected", view.id, reason, None, json.dumps({"delivery": new_delivery_id})
+            )
+            return new_delivery_id
+
+        return self._ledger.transact_sync(write, "enqueue")
+
+    @operation(Role.OPERATOR, "view payloads", BY_EVENT_TYPE, changes=False)
+    def export(self, filters: DeadLetterFilter | None = None, *, actor: str = "library") -> Iterator[dict[str, Any]]:
+        """Yield dead letters with their payloads as JSON objects, newest first, holding one page in memory.
+
+        Args:
+            filters: Conditions to match. None matches all open dead letters.
+            actor: User to authorize and record in the audit log. Requires the operator role.
+        """
+        return export.iter_export(lambda after: self.export_page(filters, after=after, actor=actor))
+
+    @operation(Role.OPERATOR, "view payloads", BY_EVENT_TYPE, changes=False)
+    def export_page(
+        self, filters: DeadLetterFilter | None = None, *, after: str | None = None, actor: str = "library"
+    ) -> ExportPage:
+        """Return one page of :meth:`export`, after recording it in the audit log.
+
+        Args:
+            filters: Conditions to match. None matches all open dead letters.
+            after: ``next`` of the previous page.
+            actor: User to authorize and record in the audit log. Requires the operator role.
+        """
+        check_label(actor, "actor")
+        filters = filters or DeadLetterFilter()
+        page = self._ledger.read_sync(lambda tx: export.read_page(tx, filters, after, actor))
+        if page.items:
+            facts = json.dumps(export.audit_facts(filters, page))
+            self._ledger.transact_sync(
+                lambda tx, now: append_audit(tx, now, actor, "dead.exported", "dead letters", None, None, facts)
+            )
+        return page
+
+    def _enqueue_correction(self, tx: Tx, now: int, view: DeliveryView, payload: Any, actor: str) -> str:
+        if original := message_copies.find_original(tx, view.id):
+            lock_queues(tx, [original.destination])
+            if close_duplicates(tx, now, [original.seq]):
+                raise Conflict(
+                    f"the task of {view.id} was already replayed through another delivery",
+                    param="id",
+                    hint=f"close it: redrive cancel {view.id} --reason duplicate",
+                )
+            return enqueue_corrected_message(tx, now, self._ledger, original, payload, self._queues(), actor)
+        request = self._build_correction(view, payload, load_policy(tx, int(view.policy_version)))
+        predecessor = load_predecessor(tx, timeline.resolve_seq(tx, view.id))
+        if isinstance(request, EnqueueRequest):
+            (item,), name, queues = request.items, view.handler.removeprefix(QUEUE_PREFIX), self._queues()
+            if name != view.handler and (name in queues or name == view.destination):
+                require_message_permission(actor, queues.get(name), decode(item.payload or b"", item.content_type))
+
+            def enqueue(job: NewDelivery) -> EnqueueResult:
+                corrected = replace(request, items=[job], is_ordered=job.ordering is not None)
+                return _require_created(view, self._ledger.submit_own(tx, now, corrected))
+
+            result = create_successor(tx, Succession.CORRECTION, predecessor, item, enqueue)
+        else:
+
+            def publish(event: EventToInsert) -> EnqueueResult:
+                corrected = replace(request, events=[event], is_ordered=event.ordering is not None)
+                return _require_created(view, self._ledger.submit_own(tx, now, corrected)[0].deliveries)
+
+            result = create_successor(tx, Succession.CORRECTION, predecessor, request.events[0], publish)
+        return to_text("dlv", result.delivery_id)
+
+
+def _require_created(view: DeliveryView, results: Sequence[EnqueueResult]) -> EnqueueResult:
+    """Return the one delivery that correcting ``view`` created, or raise :class:`Conflict`."""
+    if len(results) != 1 or results[0].decided is not AcceptResult.CREATED:
+        raise Conflict(
+            f"the destination no longer accepts {view.event_type or view.handler}",
+            param="id",
+            hint=f"nothing was changed; see: redrive show {view.destination}",
+        )
+    return results[0]
+
+
+def _preview(tx: Tx, selection: Selection, actor: str) -> DiscardPreview:
+    selection, tenants, event_types = restrict_selection(tx, selection, actor), Counter[str](), Counter[str]()
+    numbers_by_seq: dict[int, int] = {}
+    digest_entries: list[tuple[str, int, bool]] = []
+    checkpoints = 0
+    for page in selected_pages(tx, selection, actor):
+        if job_seqs := [seq for seq, dead_letter in page if not dead_letter.event_type]:
+            checkpoints += tx.rows(sql("checkpoint_count"), (int_array(tx, job_seqs),))[0][0]
+        event_types.update(dead_letter.event_type for _, dead_letter in page if dead_letter.event_type)
+        for seq, dead_letter in page:
+            tenants[dead_letter.tenant] += 1
+            numbers_by_seq[seq] = dead_letter.number
+            digest_entries.append((dead_letter.delivery, dead_letter.generation, dead_letter.ambiguous))
+    if selection.deliveries and not numbers_by_seq:
+        reason_counts = Counter(
+            reason.value.replace("_", " ") for reason, _ in non_dead_deliveries(tx, selection, numbers_by_seq)
+        )
+        raise NotFound(
+            "no listed delivery is a dead letter: "
+            f"{', '.join(f'{count:,} {label}' for label, count in reason_counts.items())}",
+            param="id",
+            hint="to see a delivery's history, run: redrive show ID",
+        )
+    if not numbers_by_seq:
+        check_names(tx, selection, actor)
+    delivery_ids = tuple(delivery_id for delivery_id, _, _ in digest_entries)
+    return DiscardPreview(
+        len(numbers_by_seq),
+        selection_digest(digest_entries),
+        tuple(numbers_by_seq.values()),
+        tenants=dict(tenants.most_common()),
+        deliveries=delivery_ids,
+        event_types=dict(event_types.most_common()),
+        checkpoints=checkpoints,
+    )
+
+
+def close_dead_letters(tx: Tx, letters: Sequence[int], entry: tuple[object, ...]) -> int:
+    """Close the dead letters that are still open, add ``entry`` to their timelines, and return the count."""
+    return discard(tx, dict.fromkeys(letters, entry))

@@ -1,0 +1,1 @@
+"""Searching deliveries, reading their details, and interrupting their attempts."""

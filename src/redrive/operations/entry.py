@@ -1,0 +1,340 @@
+"""The verbs as methods, which the application and the API client share."""
+
+from collections.abc import Iterable
+from datetime import datetime, timedelta
+from typing import Any, Literal, Unpack, overload
+
+from redrive.domain.filters import DeliveryFilterOptions, NamedTask
+from redrive.domain.limits import Rate
+from redrive.domain.selectors import OMITTED, refuse_missing
+from redrive.domain.units import SECOND
+from redrive.domain.values import duration_us
+from redrive.errors import InvalidInput
+from redrive.operations.context import VerbContext, create_context
+from redrive.process.argument_types import ReportsWrongTypes
+lazy from redrive.ledger.records import DeliveryView, PauseView
+lazy from redrive.ledger.tables.replay_plans import RedriveView
+lazy from redrive.operations import selection
+lazy from redrive.operations.cancel import cancellation
+lazy from redrive.operations.cancel.cancellation import CancelReport
+lazy from redrive.operations.pause import pauses
+lazy from redrive.operations.pause.pauses import ResumeReport
+lazy from redrive.operations.show import subjects
+
+
+class VerbsMixin(ReportsWrongTypes):
+    """Adds the CLI's verbs to a class that has the management APIs."""
+
+    def resend(
+        self,
+        ids: str | Iterable[str] = OMITTED,
+        /,
+        *,
+        reason: str,
+        destination: str = OMITTED,
+        tenant: str | int = OMITTED,
+        event_type: str = OMITTED,
+        event_id: str = OMITTED,
+        since: datetime | timedelta | str = OMITTED,
+        until: datetime | timedelta | str = OMITTED,
+        backfill: bool = False,
+        include_received: bool = False,
+        allow_in_doubt: bool = False,
+        rate: Rate | str | None = None,
+        canary: int | None = None,
+        halt_at: int | None = None,
+        attempts: int | None = None,
+        actor: str = "library",
+    ) -> RedriveView | None:
+        """Send delivered events again, or backfill a new destination, as ``redrive resend`` does.
+
+        Each event gets a new delivery with a new ``webhook-id``, so receivers process it again. Pass IDs or at least
+        one filter. Workers do the work after the call returns. For a preview, use ``plans``.
+
+        Args:
+            ids: IDs of delivered webhooks, or of messages imported from a broker.
+            reason: Explanation for the audit log.
+            destination: Only the events of the destination with this name or ID.
+            tenant: Only the events of this tenant. Another tenant's ID is not found.
+            event_type: Only the events of this type.
+            event_id: Only the event with this ID: the one that the publisher supplied, or ``evt_...``.
+            since: Only the events delivered (in a backfill, accepted) since this time, or an age such as ``"3h"``.
+            until: Only the events accepted before this time.
+            backfill: Send the events that ``destination`` has not received, instead of the delivered ones.
+            include_received: In a backfill, also send the events that the URL received through another destination.
+            allow_in_doubt: In a backfill, also send the events that the URL may have received through another one.
+            rate: Maximum rate of deliveries. Defaults to ``10/s``.
+            canary: Number of deliveries to send first as a trial. See :class:`Pacing` for this and the next defaults.
+            halt_at: Halt when more than this percentage of deliveries fail.
+            attempts: Maximum attempts per delivery.
+            actor: User to authorize and record in the audit log.
+
+        Returns:
+            The replay that sends the events, which is running or awaits approval. None if no event can be sent.
+
+        Raises:
+            InvalidInput: There are both IDs and filters, or neither, or a filter is None.
+            Forbidden: The resend exceeds the limits of the actor's role.
+        """
+        keywords = _selectors(
+            destination=destination, tenant=tenant, event_type=event_type, event_id=event_id, since=since, until=until
+        )
+        context, listed_ids = self._select(ids, keywords, actor)
+        options = selection.check_filters("resend", keywords)
+        options.update(backfill=backfill, include_received=include_received, doubts_settled=allow_in_doubt)
+        selected, plans = selection.select_resend(context, listed_ids, options), context.backend.plans
+        pacing = selection.select_pacing(
+            {"rate": rate, "canary": canary, "halt_percent": halt_at, "attempts": attempts}
+        )
+        preview = plans.preview(selected, actor=context.actor)
+        if not preview.selected:
+            return None
+        return plans.create(selected, reason=reason, actor=context.actor, pacing=pacing, seen=preview, start=True)
+
+    def correct(
+        self,
+        delivery_id: str,
+        payload: Any,
+        *,
+        reason: str,
+        allow_in_doubt: bool = False,
+        tenant: str | int = OMITTED,
+        actor: str = "library",
+    ) -> DeliveryView:
+        """Close a dead letter and resubmit it with a corrected payload, as ``redrive correct`` does.
+
+        Args:
+            delivery_id: ID of the dead-lettered delivery.
+            payload: Corrected payload. For a task, a dictionary of its arguments in their JSON form.
+            reason: Explanation for the audit log.
+            allow_in_doubt: Proceed although the original delivery may have taken effect. Check with the receiver first.
+            tenant: Tenant that must own the delivery.
+            actor: User to authorize and record in the audit log.
+
+        Returns:
+            The new delivery. It has a new ID, so the receiver cannot deduplicate it.
+
+        Raises:
+            PayloadInvalid: The payload does not match the task's parameters. The dead letter stays open.
+            Conflict: An attempt took effect, or may have and ``allow_in_doubt`` is false. Also raised in a job or hook
+                if the unchanged payload has failed in three replays, and there is no evidence of a fix.
+            NotFound: The delivery is not an open dead letter.
+        """
+        context = create_context(self, actor, **_selectors(tenant=tenant))
+        new_id = context.backend.dead_letters.correct(
+            delivery_id, payload, reason=reason, actor=context.actor, doubts_settled=allow_in_doubt
+        )
+        return context.backend.operations.show(new_id, actor=context.actor)
+
+    @overload
+    def pause(
+        self,
+        /,
+        *,
+        reason: str,
+        handler: str | NamedTask = OMITTED,
+        destination: str = OMITTED,
+        tenant: str | int = OMITTED,
+        credential: str = OMITTED,
+        everything: bool = False,
+        as_is: bool = False,
+        duration: float | timedelta | str | None = None,
+        age: Literal["run", "stop"] = "stop",
+        replace: bool = False,
+        actor: str = "library",
+    ) -> PauseView: ...
+    @overload
+    def pause(
+        self,
+        subject: str,
+        /,
+        *,
+        reason: str,
+        tenant: str | int = OMITTED,
+        wait: float | timedelta | str | None = None,
+        actor: str = "library",
+    ) -> DeliveryView | RedriveView: ...
+    def pause(
+        self,
+        subject: str = OMITTED,
+        /,
+        *,
+        reason: str,
+        handler: str | NamedTask = OMITTED,
+        destination: str = OMITTED,
+        tenant: str | int = OMITTED,
+        credential: str = OMITTED,
+        everything: bool = False,
+        as_is: bool = False,
+        duration: float | timedelta | str | None = None,
+        age: Literal["run", "stop"] = "stop",
+        replace: bool = False,
+        wait: float | timedelta | str | None = None,
+        actor: str = "library",
+    ) -> PauseView | DeliveryView | RedriveView:
+        """Pause a handler, destination, tenant, delivery or replay, or everything, as ``redrive pause`` does.
+
+        Pass an ID or one scope. Once the call returns, no worker starts an attempt in it. Running attempts finish.
+
+        Args:
+            subject: ID of a delivery to hold (``dlv_...``), or of a replay to halt (``rdr_...``).
+            reason: Explanation for the audit log.
+            handler: Task, or name of the handler or task, to pause.
+            destination: Name or ID of the destination to pause.
+            tenant: Tenant to pause. With ``destination`` or an ID, the tenant that must own it.
+            credential: Pause all destinations with this credential scope.
+            everything: Pause all deliveries.
+            as_is: Accept a name that has not been used yet. With ``destination``, select a job destination instead of
+                a webhook destination.
+            duration: Length of the pause: seconds, a timedelta or a string such as ``"30m"``. Defaults to indefinite.
+            age: ``run`` counts paused time towards ``max_age``, for work that is useless after its deadline.
+            replace: Replace the scope's existing pause.
+            wait: With a delivery ID, how long to wait for its running attempt to end. Defaults to no time.
+            actor: User to authorize and record in the audit log.
+
+        Returns:
+            The pause, the held delivery or the halted replay.
+
+        Raises:
+            NotFound: The name or ID is unknown.
+            Conflict: The scope is already paused, or the delivery is running, held or finished.
+        """
+        if age not in ("run", "stop"):
+            raise InvalidInput('age must be "run" or "stop"', param="age")
+        names = _selectors(handler=handler, destination=destination, tenant=tenant, credential=credential)
+        scope = {**names, "everything": everything, "as_is": as_is}
+        context, _ = self._select(subject, names, actor)
+        backend, actor = context.backend, context.actor
+        if subject is OMITTED:
+            context.refuse_options("a scope", {"wait": wait})
+            return pauses.pause_scope(
+                context, scope, reason, duration=duration, stop_age=age == "stop", replace=replace
+            )
+        if pauses.is_delivery(
+            context, subject, {**scope, "duration": duration, "age": age == "run", "replace": replace}
+        ):
+            wait_s = duration_us(wait or 0, "wait") / SECOND
+            backend.operations.pausing.hold(subject, reason=reason, actor=actor, wait_s=wait_s)
+            return backend.operations.show(subject, actor=actor)
+        context.refuse_options("a replay ID", {"wait": wait})
+        return backend.releases.halt(subject, reason=reason, actor=actor)
+
+    def resume(
+        self,
+        subject: str = OMITTED,
+        /,
+        *,
+        reason: str,
+        handler: str | NamedTask = OMITTED,
+        destination: str = OMITTED,
+        tenant: str | int = OMITTED,
+        credential: str = OMITTED,
+        everything: bool = False,
+        as_is: bool = False,
+        force: bool = False,
+        actor: str = "library",
+    ) -> ResumeReport:
+        """Resume paused deliveries, a disabled destination or a halted replay, as ``redrive resume`` does.
+
+        Pass an ID or one scope. Other pauses that cover the same deliveries still apply.
+
+        Args:
+            subject: ID of a held delivery (``dlv_...``) or a halted replay (``rdr_...``).
+            reason: Explanation for the audit log.
+            handler: Task, or name of the handler or task, to resume.
+            destination: Name or ID of the destination to resume.
+            tenant: Tenant to resume. With ``destination`` or an ID, the tenant that must own it.
+            credential: Credential scope to resume.
+            everything: End the pause of all deliveries.
+            as_is: With ``destination``, select a job destination instead of a webhook destination.
+            force: If the scope is not paused, enable its disabled destination, or else lift its 429 block and close its
+                circuit breaker. This also enables an endpoint that its customer has disabled.
+            actor: User to authorize and record in the audit log.
+
+        Raises:
+            NotFound: The scope is not paused, or the ID is unknown.
+            Conflict: The delivery is not held, or the replay is not halted.
+        """
+        names = _selectors(handler=handler, destination=destination, tenant=tenant, credential=credential)
+        scope = {**names, "everything": everything, "as_is": as_is}
+        context, _ = self._select(subject, names, actor)
+        if subject is OMITTED:
+            return pauses.resume_scope(context, scope, reason, force=force)
+        if pauses.is_delivery(context, subject, scope):
+            can_start = context.backend.operations.pausing.release(subject, reason=reason, actor=context.actor)
+            return pauses.ResumeReport("hold", still_disabled=not can_start)
+        context.backend.releases.resume(subject, reason=reason, actor=context.actor)
+        return pauses.ResumeReport("halt")
+
+    def cancel(
+        self,
+        ids: str | Iterable[str] = OMITTED,
+        /,
+        *,
+        reason: str,
+        dead: bool = False,
+        resolved: Literal["applied"] | None = None,
+        actor: str = "library",
+        **filters: Unpack[DeliveryFilterOptions],
+    ) -> CancelReport:
+        """Cancel deliveries, dead letters or a replay permanently, as ``redrive cancel`` does, without confirmation.
+
+        IDs, ``key`` and ``event_id`` select work in any state, including its dead letters and corrections. Other
+        filters select unfinished deliveries, and the dead letters that a running or halted replay has yet to send. The
+        other matching dead letters are counted in ``skipped``. For a preview, use ``bulk`` or ``dead_letters``.
+
+        Args:
+            ids: One replay ID (``rdr_...``), or delivery IDs.
+            reason: Explanation for the audit log.
+            dead: Select only dead letters.
+            resolved: ``applied`` records that the receiver confirmed that the dead letters took effect.
+            actor: User to authorize and record in the audit log.
+            **filters: Other filters, such as ``event_type="order.paid"`` or ``until="1d"``.
+
+        Raises:
+            InvalidInput: There are both IDs and filters, or neither, or a filter is None.
+            Conflict: The single delivery has succeeded or been cancelled, or closing the dead letters needs approval.
+        """
+        keywords = _selectors(**filters)
+        context, listed_ids = self._select(ids, keywords, actor)
+        options = selection.check_filters("cancel", keywords, selection.STATE_FILTERS)
+        options.update(dead=dead, resolved=resolved)
+        return cancellation.cancel(context, listed_ids, options, reason, is_single=isinstance(ids, str))
+
+    def show(self, subject: str, /, *, tenant: str | int = OMITTED, actor: str = "library") -> Any:
+        """Return the delivery, batch, replay, destination, failure group, sweep or token that an ID refers to.
+
+        An event's ID returns its history. The ID of an attempt or a generation returns its delivery, if that is among
+        the newest 10,000. A client cannot show a token.
+
+        The result's class depends on the ID's value, so it is annotated ``Any``. ``operations.show`` takes only
+        delivery IDs, and is annotated ``DeliveryView``.
+
+        Args:
+            subject: Any ID that ``redrive show`` takes, or the name of a webhook destination.
+            tenant: Tenant that must own the subject. Without it, a name belongs to the tenant ``default``.
+            actor: User whose permissions apply.
+
+        Raises:
+            NotFound: The subject does not exist, or the actor may not access it.
+        """
+        return subjects.load(create_context(self, actor, **_selectors(tenant=tenant)), subject)
+
+    def _select(
+        self, ids: str | Iterable[str], selectors: dict[str, Any], actor: str
+    ) -> tuple[VerbContext, tuple[str, ...]]:
+        """Return a call's context and IDs. Beside IDs, the tenant moves from ``selectors`` to the context."""
+        if ids is OMITTED:
+            return create_context(self, actor), ()
+        return create_context(self, actor, selectors.pop("tenant", None)), selection.check_ids(ids)
+
+
+def _selectors(**arguments: Any) -> dict[str, Any]:
+    """Check a verb's selectors. Return them with None for an omitted one, and with its name for a task."""
+    refuse_missing(arguments)
+    selectors = {}
+    for name, value in arguments.items():
+        if value in ([], (), set()):
+            raise InvalidInput(f"{name} must not be empty", param=name, hint="omit the argument to select any")
+        selectors[name] = None if value is OMITTED else value.name if isinstance(value, NamedTask) else value
+    return selectors

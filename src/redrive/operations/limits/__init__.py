@@ -1,0 +1,1 @@
+"""Changing limits, and finding a limit scope by its name."""

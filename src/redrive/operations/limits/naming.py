@@ -1,0 +1,117 @@
+"""Conversion between the names that operators type and limit scopes."""
+
+from dataclasses import dataclass
+from typing import Final
+from weakref import WeakKeyDictionary
+
+from redrive.access import lookup
+from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation
+from redrive.access.destination_scopes import candidate_gates, named_webhooks
+from redrive.domain.actor import Role, has_limited_scope, is_unrestricted_actor, tenants_of
+from redrive.domain.limits import Gate, GateKind, LiteralGate
+from redrive.errors import NotFound
+from redrive.ledger.base import Ledger
+from redrive.ledger.limits import scope_names
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
+from redrive.ledger.statements import sql
+from redrive.ledger.tables import destinations as destinations_table
+from redrive.ledger.tx import Tx
+
+_DESTINATION_CACHE: Final = WeakKeyDictionary[Ledger, tuple[int, dict[str, tuple[str, str]]]]()
+"""Each ledger's registry revision, and its destinations at that revision."""
+
+
+@dataclass(frozen=True, slots=True)
+class ResolvedScopes:
+    """The scopes that a name resolves to."""
+
+    gates: tuple[Gate, ...]
+    """The best match, optionally followed by a scope stored under the literal name."""
+    seen: tuple[bool, ...]
+    """For each scope, whether the ledger has any record of it. The name ``*`` needs none."""
+    near: str | None
+    """A similar known name to suggest if no scope is known."""
+    other: bool
+    """Whether a webhook destination and a job destination share this name."""
+
+
+class Naming:
+    """Resolve and display scope names. Methods block; in a coroutine, call them with ``asyncio.to_thread``."""
+
+    def __init__(self, ledger: Ledger) -> None:
+        self._ledger = ledger
+
+    def _all_destinations(self, tx: Tx) -> dict[str, tuple[str, str]]:
+        """Map every destination's ID to (tenant, name). Most console pages need this, so it is cached by revision."""
+        revision, cached = destinations_table.revision(tx), _DESTINATION_CACHE.get(self._ledger)
+        if cached is None or cached[0] != revision:
+            rows = tx.rows(sql("destination_names"))
+            cached = _DESTINATION_CACHE[self._ledger] = revision, {row[0]: (row[1], row[2]) for row in rows}
+        return cached[1]
+
+    @operation(Role.VIEWER, "resolve limit scopes", BY_TENANT)
+    def resolve(
+        self, gate: Gate, *, tenant: str | None = None, as_is: bool = False, actor: str = "library"
+    ) -> ResolvedScopes:
+        """Resolve a scope name entered by a user.
+
+        Args:
+            gate: Scope with the name as entered.
+            tenant: Tenant that owns the destination.
+            as_is: Treat the name as a job destination, without looking up webhook destinations.
+            actor: User whose permissions apply.
+
+        Raises:
+            InvalidInput: Several tenants have a destination with this name.
+            NotFound: ``tenant`` has no destination with this name.
+        """
+
+        def query(tx: Tx) -> ResolvedScopes:
+            is_destination = gate.kind is GateKind.DESTINATION
+            if not is_destination:
+                gates = [lookup.resolve_gate(tx, actor, gate)]
+            elif as_is or isinstance(gate, LiteralGate):
+                gates = [lookup.resolve_gate(tx, actor, LiteralGate(*gate))]
+            else:
+                gates = candidate_gates(tx, actor, gate, tenant)
+            is_job_destination = is_destination and destinations_table.find(tx, gates[0].name) is None
+            is_ambiguous = is_job_destination and not gate.is_template and bool(named_webhooks(tx, actor, gate.name))
+            in_use = tuple(
+                scope.is_template or scope_names.is_known_name(tx, Gate(scope.kind, scope.subject)) for scope in gates
+            )
+            suggestion = None if any(in_use) or not is_unrestricted_actor(actor) else scope_names.suggest_name(tx, gate)
+            return ResolvedScopes(tuple(gates), in_use, suggestion, is_ambiguous or any(in_use[1:]))
+
+        return self._ledger.read_sync(query)
+
+    @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
+    def unknown(self, filters: DeadLetterFilter | DeliveryFilter, *, actor: str = "library") -> NotFound | None:
+        """Return an error, with a suggestion, if the filters contain an unknown name. Use after an empty search."""
+        if not is_unrestricted_actor(actor):  # the answer would reveal names outside the actor's scope
+            return None
+        filter_names = {name: getattr(filters, name) for name in ("destination", "handler", "tenant")}
+        return self._ledger.read_sync(lambda tx: scope_names.unknown_name_error(tx, **filter_names))
+
+    @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
+    def labels(self, *, actor: str = "library") -> dict[str, str]:
+        """Map destination IDs to unique display names, such as ``acme`` or ``acme of tenant one``."""
+        return self._ledger.read_sync(lambda tx: scope_names.destination_labels(tx, tenants_of(actor)))
+
+    @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
+    def destinations(self, actor: str = "library") -> dict[str, tuple[str, str]]:
+        """Map destination IDs to (tenant, name) for destinations within the actor's tenants and event types."""
+        if not has_limited_scope(actor):
+            return dict(self._ledger.read_sync(self._all_destinations))
+        rows = self._ledger.read_sync(lambda tx: lookup.visible_destinations(tx, actor))
+        return {row.destination_id: (row.tenant, row.name) for row in rows}
+
+    @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
+    def destination_key(
+        self, name: str, *, tenant: str | None = None, handler: str | None = None, actor: str = "library"
+    ) -> str:
+        """Convert a destination that a user entered to a filter value: a webhook destination's ID, or else the name.
+
+        Raises:
+            InvalidInput: Several destinations have this name, and ``tenant`` and ``handler`` do not select one.
+        """
+        return self._ledger.read_sync(lambda tx: lookup.destination_key(tx, actor, name, tenant, handler))

@@ -1,0 +1,240 @@
+"""Changing rate, concurrency and queue depth limits while workers run."""
+
+from __future__ import annotations  # otherwise a method named list hides the builtin in annotations
+
+import logging
+from collections.abc import Mapping, Sequence, Set
+from dataclasses import replace
+from typing import Any
+
+from redrive.access.declaration import operation
+from redrive.access.destination_scopes import effective_gate
+from redrive.domain.actor import Role
+from redrive.domain.identity import is_id
+from redrive.domain.limits import EACH, Breaker, Gate, GateKind, Limit, Rate, WhenFull
+from redrive.domain.values import check_label, check_reason
+from redrive.errors import Conflict, InvalidInput
+from redrive.ledger.base import Ledger
+from redrive.ledger.limits import destination_state, limit_scopes, scope_names, service_limits
+from redrive.ledger.limits.limit_scopes import GateView
+from redrive.ledger.limits.stored_scopes import list_rows, load_rows
+from redrive.ledger.statements import sql
+from redrive.ledger.tables import destinations
+from redrive.ledger.tx import Tx
+
+_log = logging.getLogger("redrive")
+
+
+class Limits:
+    """Manage limits at runtime. Available as ``app.limits``.
+
+    Each change is recorded in the audit log and applies to all workers once the call returns. Methods block.
+
+    ``configured`` holds the application's limits, which apply unless an operator overrides them. It identifies
+    destinations by ID or name. A name applies separately to each webhook destination with that name in any tenant. It
+    also applies to the job destination with that name, if jobs have used it or no webhook destination has the name.
+    """
+
+    def __init__(self, ledger: Ledger, configured: Mapping[Gate, Limit] | None = None) -> None:
+        self._ledger = ledger
+        self._configured = dict(configured or {})
+
+    @operation(Role.VIEWER, "view limits")
+    def list(self, *, actor: str = "library") -> list[GateView]:
+        """List the scopes that have a limit, a block, a pause, or a circuit breaker that is not closed.
+
+        The list has the scopes named ``*``, but not the tenants and destinations that only inherit from them.
+        """
+        views = self._ledger.read_sync(lambda tx: limit_scopes.list_gates(tx, self._ledger.estimate()))
+        return sorted((view for view in views if view.in_force), key=lambda view: (view.gate.kind, view.handler or ""))
+
+    @operation(Role.OPERATOR, "set limits")
+    def set(
+        self,
+        gate: Gate,
+        *,
+        reason: str | None = None,
+        actor: str = "library",
+        seen: Limit | None = None,
+        **changes: Any,
+    ) -> GateView:
+        """Update a scope's limit and return the scope's new state.
+
+        Changing the rate or burst refills the token bucket. A rate given without a burst uses its default burst.
+
+        Args:
+            gate: Scope to limit, such as a destination or tenant. ``Gate.for_tenant("*")`` limits each tenant.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+            seen: Expected current limit, to detect a concurrent change.
+            **changes: Fields of :class:`~redrive.domain.limits.Limit` to change. ``rate`` may be a string such as
+                ``10/s``. None removes a field, which the scope then inherits from ``*`` unless ``exempt`` is true.
+                Removing the last field is the same as :meth:`clear`.
+
+        Raises:
+            Conflict: The current limit differs from ``seen``.
+            InvalidInput: No field was given, the limit is not valid for this scope, or the name is a pattern.
+            NotFound: ``gate`` names a customer's webhook destination. Use the destination's ID.
+        """
+        self._check_scope(gate, actor)
+        if reason is not None:
+            check_reason(reason)
+        if not changes:
+            hint = "specify a rate, concurrency, weight, max_waiting or exempt"
+            raise InvalidInput("nothing to set", param="limit", hint=hint)
+        if changes.get("exempt", False) is None:
+            changes["exempt"] = False
+        if isinstance(changes.get("rate"), str):
+            changes["rate"] = Rate.parse(changes["rate"])
+
+        def write(tx: Tx, now: int) -> GateView:
+            tx.rows(sql("gates_lock"))  # lock before reading, so that a concurrent change is not lost
+            only_removes = all(value is None for value in changes.values())
+            scope = effective_gate(tx, actor, gate, is_stored=only_removes and _has_limit(tx, gate))
+            before = current = limit_scopes.get_limit(tx, scope)
+            _check_unchanged(scope, seen, before)
+            if "rate" in changes:
+                current = replace(current, burst=None, rate=None)
+            if "max_waiting" in changes and changes["max_waiting"] is None:
+                current = replace(current, when_full=WhenFull.REFUSE)
+            new_limit = replace(current, **changes)
+            if new_limit.empty and not before.empty:
+                return limit_scopes.clear_limit(
+                    tx, now, scope, actor=actor, reason=reason, configured=self._configured_by_id(tx)
+                )
+            if error := scope_names.pattern_error(tx, scope):
+                raise error
+            return limit_scopes.set_limit(tx, now, scope, new_limit, actor=actor, reason=reason)
+
+        return self._ledger.transact_sync(write)
+
+    @operation(Role.OPERATOR, "set limits")
+    def clear(
+        self, gate: Gate, *, reason: str | None = None, actor: str = "library", seen: Limit | None = None
+    ) -> None:
+        """Remove a limit set by an operator and restore the configured limit, if any.
+
+        Args:
+            gate: Scope whose limit to remove.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+            seen: Expected current limit, to detect a concurrent change.
+
+        Raises:
+            NotFound: The scope has no limit.
+            Conflict: The limit comes from the configuration or differs from ``seen``.
+        """
+        self._check_scope(gate, actor)
+        if reason is not None:
+            check_reason(reason)
+
+        def write(tx: Tx, now: int) -> None:
+            scope = effective_gate(tx, actor, gate, is_stored=_has_limit(tx, gate))
+            if seen is not None:
+                tx.rows(sql("gates_lock"))
+                _check_unchanged(scope, seen, limit_scopes.get_limit(tx, scope))
+            limit_scopes.clear_limit(tx, now, scope, actor=actor, reason=reason, configured=self._configured_by_id(tx))
+
+        self._ledger.transact_sync(write)
+
+    @operation(Role.OPERATOR, "set limits")
+    def unblock(self, gate: Gate, *, reason: str, actor: str = "library") -> None:
+        """Lift a block caused by a destination's responses, and close its circuit breaker.
+
+        Args:
+            gate: Scope to unblock.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+
+        Raises:
+            NotFound: The scope is not blocked and has no open circuit breaker.
+        """
+        self._check_scope(gate, actor)
+        check_reason(reason)
+
+        def write(tx: Tx, now: int) -> None:
+            row = limit_scopes.load_row(tx, gate)
+            is_blocked = row is not None and (row.blocked_until > now or row.breaker != Breaker.CLOSED)
+            scope = effective_gate(tx, actor, gate, is_stored=is_blocked)
+            if not is_blocked:
+                scope_names.refuse_limit_only_scope(tx, scope)
+            breaker_closed = scope.kind is GateKind.DESTINATION and destination_state.close_breaker(tx, now, scope.name)
+            limit_scopes.unblock(tx, now, scope, actor=actor, reason=reason, closed=breaker_closed)
+
+        self._ledger.transact_sync(write)
+
+    @operation(Role.OPERATOR, "set limits")
+    def apply(self, *, actor: str = "configuration") -> None:
+        """Apply the configured limits, keeping operator overrides. Workers call this at startup."""
+
+        def write(tx: Tx, now: int) -> Sequence[InvalidInput]:
+            limits = self._configured_by_id(tx)
+            limit_scopes.apply_configured(tx, now, limits, actor=actor)
+            return [error for gate in limits if (error := scope_names.pattern_error(tx, gate))]
+
+        for error in self._ledger.transact_sync(write):
+            _log.warning("%s; in the configuration, %s", error.message, error.hint)
+
+    def _check_scope(self, gate: Gate, actor: str) -> None:
+        """Raise an error unless ``gate`` is a valid limit scope, such as a tenant, and the actor's name is valid."""
+        limit_scopes.validate_limit(gate, Limit())
+        check_label(actor, "actor")
+
+    def _configured_by_id(self, tx: Tx) -> dict[Gate, Limit]:
+        """Return the configured limits, with the concurrency of internal destinations and job types as defaults."""
+        limits = dict(self._resolve_names(tx))
+        for gate, concurrency in service_limits.read_concurrency(tx).items():
+            limit = limits.get(gate, Limit())
+            if limit.concurrency is None:
+                limits[gate] = replace(limit, concurrency=concurrency)
+        return limits
+
+    def _resolve_names(self, tx: Tx) -> dict[Gate, Limit]:
+        """Resolve destination names in the configured limits to IDs. A limit set by ID overrides one set by name."""
+        if not any(gate.kind is GateKind.DESTINATION for gate in self._configured):
+            return self._configured
+        ids_by_name: dict[str, list[str]] = {}
+        for row in destinations.list_destinations(tx, None):
+            if not is_id(row.name) and row.name != EACH:  # another destination's ID keeps its own limit
+                ids_by_name.setdefault(row.name, []).append(row.destination_id)
+        resolved_limits: dict[Gate, Limit] = {}
+        for gate, limit in self._configured.items():
+            if gate.kind is GateKind.DESTINATION and gate.name in ids_by_name:
+                resolved_limits |= {Gate(gate.kind, destination_id): limit for destination_id in ids_by_name[gate.name]}
+        return resolved_limits | {
+            gate: limit
+            for gate, limit in self._configured.items()
+            if gate.kind is not GateKind.DESTINATION
+            or gate.name not in ids_by_name
+            or scope_names.is_job_destination(tx, gate.name)
+        }
+
+
+def list_overridden(tx: Tx, limits: Limits) -> list[Gate]:
+    """Return the scopes whose configured limit an operator has overridden."""
+    rows = load_rows(tx, limits._resolve_names(tx))
+    return sorted(gate for gate, row in rows.items() if row.origin == limit_scopes.OPERATOR)
+
+
+def read_limits(tx: Tx, limits: Limits) -> tuple[dict[Gate, Limit], Set[Gate]]:
+    """Return the stored limits with the configured ones applied, and the scopes whose limit is the configured one."""
+    rows = [row for row in list_rows(tx) if not row.limit.empty]
+    stored = {row.gate: row.limit for row in rows}
+    overrides = {row.gate: row.limit for row in rows if row.origin == limit_scopes.OPERATOR}
+    configured = limits._resolve_names(tx)
+    return stored | configured | overrides, configured.keys() - overrides.keys()
+
+
+def _has_limit(tx: Tx, gate: Gate) -> bool:
+    row = limit_scopes.load_row(tx, gate)
+    return row is not None and row.origin is not None
+
+
+def _check_unchanged(gate: Gate, expected: Limit | None, current: Limit) -> None:
+    """Raise :class:`Conflict` if a scope's limit has changed since the caller read it as ``expected``."""
+    if expected not in (None, current):
+        raise Conflict(
+            f"the limit on {gate} was changed by another request",
+            param="gate",
+            hint="review the current limit and try again",
+        )

@@ -1,0 +1,340 @@
+"""Pausing all work or one handler, destination, tenant or credential scope, and holding individual deliveries."""
+
+import time
+from collections.abc import Callable
+from typing import Final
+
+from redrive.access import lookup
+from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation
+from redrive.access.destination_scopes import effective_gate
+from redrive.domain.actor import Role, event_types_of, is_unrestricted_actor
+from redrive.domain.delivery import Disposition, HoldReason
+from redrive.domain.handlers import has_registered_destinations
+from redrive.domain.identity import from_text, to_text
+from redrive.domain.internal import destination_arguments
+from redrive.domain.limits import Gate, GateKind
+from redrive.domain.recovery import RecoveryOption
+from redrive.domain.values import check_label, check_reason
+from redrive.errors import Conflict, Forbidden, NotFound
+from redrive.ledger.base import Ledger
+from redrive.ledger.lifecycle import deadlines
+from redrive.ledger.lifecycle.close import StateRow, lock_state
+from redrive.ledger.lifecycle.continuation import find_continuations, find_open_dead_letters
+from redrive.ledger.lifecycle.holds import hold_waiting, set_hold
+from redrive.ledger.lifecycle.transitions import record_transition
+from redrive.ledger.limits import pauses
+from redrive.ledger.limits.pauses import ActivePauses
+from redrive.ledger.limits.scope_names import refuse_limit_only_scope
+from redrive.ledger.queries import timeline as timelines
+from redrive.ledger.queries.ambiguity import find_recovery_options
+from redrive.ledger.queries.own_reasons import without_reasons
+from redrive.ledger.records import Count, PauseView
+from redrive.ledger.statements import ledger_now, sql
+from redrive.ledger.stats import in_doubt as doubts
+from redrive.ledger.stats.failures import destination_names
+from redrive.ledger.tables import destinations
+from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.history import BY_OPERATOR
+from redrive.ledger.tx import Tx
+
+_POLL_S: Final = 0.05
+
+
+class Pausing:
+    """Pause and resume scopes, and hold individual deliveries.
+
+    Methods block. In a coroutine, call them with ``asyncio.to_thread``.
+    """
+
+    def __init__(self, ledger: Ledger) -> None:
+        self._ledger = ledger
+
+    @operation(Role.OPERATOR, "pause work", BY_TENANT)
+    def pause(
+        self,
+        gate: Gate,
+        *,
+        reason: str,
+        actor: str = "library",
+        for_us: int | None = None,
+        stop_age: bool = True,
+        replace: bool = False,
+    ) -> PauseView:
+        """Pause a scope, so that no worker starts an attempt in it after this call returns.
+
+        Running attempts finish. Paused deliveries do not use up attempts.
+
+        Args:
+            gate: Scope to pause.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+            for_us: Duration in microseconds. None pauses until :meth:`resume` is called.
+            stop_age: Exclude the paused time from ``max_age``. Pass False for work that is useless after its deadline.
+            replace: Replace an existing pause on this scope.
+
+        Raises:
+            Conflict: The scope is already paused and ``replace`` is false.
+            InvalidInput: ``gate`` can only have limits: it is named ``*``, or combines a handler with a tenant.
+            NotFound: ``gate`` names a customer's webhook destination. Use the destination's ID.
+        """
+        check_reason(reason)
+        check_label(actor, "actor")
+
+        def write(tx: Tx, now: int) -> PauseView:
+            scope = effective_gate(tx, actor, gate)
+            refuse_limit_only_scope(tx, scope)
+            return pauses.create_pause(
+                tx, now, scope, actor=actor, reason=reason, for_us=for_us, stop_age=stop_age, replace=replace
+            )
+
+        return self._ledger.transact_sync(write, "operator")
+
+    @operation(Role.OPERATOR, "resume work", BY_TENANT)
+    def resume(
+        self, gate: Gate, *, reason: str, actor: str = "library", progress: Callable[[int], None] | None = None
+    ) -> PauseView:
+        """End a pause, so that the scope's deliveries can start immediately.
+
+        After a pause with ``stop_age``, deadlines are extended in batches. Workers handle running deliveries, and
+        finish the batches if this process crashes.
+
+        Args:
+            gate: Scope to resume.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+            progress: Called with the number of batches completed.
+
+        Raises:
+            NotFound: The scope is not paused.
+        """
+        check_reason(reason)
+        check_label(actor, "actor")
+
+        def write(tx: Tx, now: int) -> PauseView:
+            scope = effective_gate(tx, actor, gate, is_stored=pauses.is_paused(tx, now, gate))
+            return pauses.resume(tx, now, scope, actor=actor, reason=reason)
+
+        ended_pause = self._ledger.transact_sync(write, "operator")
+        chunks = 0
+        while ended_pause.age == "stop":
+            extension = self._ledger.transact_sync(
+                lambda tx, now: deadlines.credit_ended_pause(tx, now, ended_pause.number), "reap"
+            )
+            chunks += 1
+            if progress is not None:
+                progress(chunks)
+            if extension.done or not extension.moved:
+                break
+        return ended_pause
+
+    @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE)
+    def in_doubt(self, gate: Gate, *, actor: str = "library", paused: bool = False) -> Count | None:
+        """Count a scope's waiting deliveries that may already have taken effect and will be retried.
+
+        Deliveries held by an operator, and those that only got plain 503 responses, are not counted.
+
+        Args:
+            gate: Scope to check.
+            actor: User whose permissions apply.
+            paused: Raise :class:`NotFound` unless the scope is paused.
+
+        Returns:
+            The count, or None if it is unknown or the actor may not access the whole scope.
+        """
+        if event_types_of(actor) is not None:
+            return None
+
+        def query(tx: Tx) -> Count | None:
+            try:
+                scope = lookup.resolve_gate(tx, actor, gate)
+            except Forbidden, NotFound:
+                return None
+            if scope.handler is not None:
+                refuse_limit_only_scope(tx, scope)
+            now = self._ledger.estimate()
+            scope = effective_gate(tx, actor, scope, is_stored=pauses.is_paused(tx, now, scope))
+            if paused:
+                pauses.find(tx, now, scope)
+            return doubts.count_in_scope(tx, scope)
+
+        return self._ledger.read_sync(query)
+
+    @operation(Role.VIEWER, "view pauses", BY_EVENT_TYPE)
+    def active_pauses(self, *, tenant: str | None = None, actor: str = "library") -> ActivePauses:
+        """Return the active pauses.
+
+        Args:
+            tenant: Return only the pauses of everything, of this tenant and of its webhook destinations.
+            actor: User whose permissions apply.
+        """
+        now = self._ledger.estimate()
+        return self._ledger.read_sync(lambda tx: _filter_visible(tx, pauses.load_active(tx, now), actor, tenant))
+
+    @operation(Role.OPERATOR, "hold deliveries", BY_EVENT_TYPE)
+    def hold(self, delivery_id: str, *, reason: str, actor: str = "library", wait_s: float = 0.0) -> None:
+        """Hold a waiting delivery until :meth:`release` is called. Time on hold does not count toward ``max_age``.
+
+        Args:
+            delivery_id: Delivery ID.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+            wait_s: Seconds to wait for a running attempt to end.
+
+        Raises:
+            Conflict: The delivery is still running after ``wait_s``, is already held, or has ended.
+            NotFound: The delivery does not exist.
+        """
+        check_reason(reason)
+        check_label(actor, "actor")
+        target = to_text("dlv", from_text("dlv", delivery_id))
+
+        def write(tx: Tx, now: int) -> bool:
+            seq, row = _lock_delivery(tx, actor, delivery_id)
+            if row.disposition == Disposition.LEASED:
+                return False
+            if row.disposition != Disposition.WAITING:
+                raise _already_ended_error(tx, delivery_id, seq, row)
+            if row.hold == HoldReason.OPERATOR:
+                hint = f"to see who held it and why, run: redrive show {target}"
+                raise Conflict(f"delivery {delivery_id} is already held", param="id", hint=hint)
+            set_hold(tx, now, (seq, row.generation, row.fence), HoldReason.OPERATOR, BY_OPERATOR, actor, reason)
+            append_audit(tx, now, actor, "delivery.held", target, reason, "waiting", "held")
+            return True
+
+        deadline = time.monotonic() + wait_s
+        while not self._ledger.transact_sync(write, "operator"):
+            if time.monotonic() >= deadline:
+                raise Conflict(
+                    f"delivery {delivery_id} is being attempted",
+                    param="id",
+                    hint="pass --wait 1m to hold the delivery when the attempt ends, or cancel the delivery",
+                )
+            time.sleep(_POLL_S)
+
+    @operation(Role.OPERATOR, "release deliveries", BY_EVENT_TYPE)
+    def release(self, delivery_id: str, *, reason: str, actor: str = "library") -> bool:
+        """Remove an operator's hold from a delivery.
+
+        Args:
+            delivery_id: Delivery ID.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+
+        Returns:
+            True if the delivery can start, or False if it stays held because its destination is disabled.
+
+        Raises:
+            Conflict: The delivery is not held by an operator.
+            NotFound: The delivery does not exist.
+        """
+        check_reason(reason)
+        check_label(actor, "actor")
+        target = to_text("dlv", from_text("dlv", delivery_id))
+
+        def write(tx: Tx, now: int) -> tuple[int, StateRow, bool]:
+            seq, row = _lock_delivery(tx, actor, delivery_id)
+            if row.disposition > Disposition.LEASED:
+                raise _already_ended_error(tx, delivery_id, seq, row)
+            if row.hold == HoldReason.DESTINATION_DISABLED:
+                destination = destinations.find(tx, row.destination)
+                cli_args = (
+                    row.destination
+                    if destination is None
+                    else destination_arguments(destination.name, destination.tenant)
+                )
+                raise Conflict(
+                    f"delivery {delivery_id} is held because its destination is disabled",
+                    param="id",
+                    hint=f"resume the destination: redrive resume --destination {cli_args} --reason fixed",
+                )
+            if row.hold != HoldReason.OPERATOR:
+                raise Conflict(f"delivery {delivery_id} is not held", param="id")
+            deadlines.credit_held_time(tx, now, seq)
+            delivery = (seq, row.generation, row.fence)
+            if disabled := _is_destination_disabled(tx, row):
+                record_transition(tx, now, seq, "released", row.generation, row.fence, BY_OPERATOR, actor, reason)
+                hold = HoldReason.DESTINATION_DISABLED
+                set_hold(tx, now, delivery, hold, None, "redrive", "its destination is disabled")
+            else:
+                set_hold(tx, now, delivery, HoldReason.NONE, BY_OPERATOR, actor, reason)
+            after = "held: its destination is disabled" if disabled else "waiting"
+            append_audit(tx, now, actor, "delivery.released", target, reason, "held", after)
+            return seq, row, disabled
+
+        seq, row, disabled = self._ledger.transact_sync(write, "operator")
+        if not disabled:
+            return True
+
+        def release_if_enabled(tx: Tx, now: int) -> bool:
+            """Release the delivery if its destination has just been enabled, since enabling may have missed it."""
+            if _is_destination_disabled(tx, row):
+                return False
+            hold_waiting(
+                tx, now, row.destination, seq - 1, 1, hold=False, actor="redrive", reason="destination enabled"
+            )
+            return True
+
+        return self._ledger.transact_sync(release_if_enabled, "operator")
+
+
+def _filter_visible(tx: Tx, active: ActivePauses, actor: str, tenant: str | None) -> ActivePauses:
+    """Remove the pauses that belong to other tenants. Only unrestricted actors see those of shared scopes."""
+    allowed_tenants = lookup.resolve_tenants(actor, tenant)
+    if not active.pauses or (allowed_tenants is None and is_unrestricted_actor(actor)):
+        return active
+    owners = {row.destination_id: row.tenant for row in lookup.visible_destinations(tx, actor, tenant)}
+    tenants = set(owners.values()) if allowed_tenants is None else allowed_tenants
+    shows_shared = tenant is None and is_unrestricted_actor(actor)
+    registered = destination_names(tx, [pause.name for pause in active.pauses if pause.kind == "destination"])
+
+    def is_visible(gate: Gate) -> bool:
+        if gate.kind is GateKind.TENANT:
+            return gate.name in tenants
+        if gate.kind is GateKind.DESTINATION and gate.name in registered:
+            return gate.name in owners
+        return gate.kind is GateKind.ALL or shows_shared
+
+    credentials = {key: scope for key, scope in active.credentials.items() if shows_shared and key in owners}
+    visible = tuple(
+        without_reasons(pause) if pause.kind == GateKind.ALL.label and not is_unrestricted_actor(actor) else pause
+        for pause in active.pauses
+        if is_visible(pauses.gate_of(pause))
+    )
+    return ActivePauses(visible, credentials, active.django_queues if shows_shared else {})
+
+
+def _lock_delivery(tx: Tx, actor: str, delivery_id: str) -> tuple[int, StateRow]:
+    seq = lookup.resolve_delivery(tx, actor, delivery_id)
+    row = lock_state(tx, seq)
+    if row is None:
+        timelines.load_delivery(tx, seq)  # raises NotFound
+        raise AssertionError("a delivery without a state")
+    return seq, row
+
+
+def _is_destination_disabled(tx: Tx, row: StateRow) -> bool:
+    destination = destinations.find(tx, row.destination) if has_registered_destinations(row.handler) else None
+    return destination is not None and not destination.enabled
+
+
+def _already_ended_error(tx: Tx, delivery_id: str, seq: int, row: StateRow) -> Conflict:
+    next_step = ""
+    if replays := tx.rows(sql("redrive_has"), (seq, ledger_now(tx, 0))) if find_open_dead_letters(tx, [seq]) else []:
+        replay_id, state, _ = replays[0]
+        pause_hint = f"to pause the replay, run: redrive pause {replay_id} --reason ...; " * (state == "releasing")
+        return Conflict(
+            f"delivery {delivery_id} is a dead letter that replay {replay_id} has yet to send",
+            param="id",
+            hint=f"{pause_hint}to withdraw the delivery permanently, run: redrive cancel {delivery_id} --reason ...",
+        )
+    if successors := find_continuations(tx, [seq]).get(seq):
+        next_step = f"; its work continues as {timelines.load_delivery(tx, successors[-1]).id}"
+    elif find_open_dead_letters(tx, [seq]):
+        option = find_recovery_options(tx, [seq])[seq]
+        check = "check that a second run is safe, then " if option is RecoveryOption.ALLOW_IN_DOUBT else ""
+        next_step = f"; to send it again, {check}run: redrive recover {delivery_id}{option}"
+    return Conflict(
+        f"delivery {delivery_id} has already ended as {Disposition(row.disposition).label}",
+        param="id",
+        hint=f"nothing was changed{next_step}",
+    )

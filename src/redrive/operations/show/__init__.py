@@ -1,0 +1,1 @@
+"""Describing the object that an ID or a name refers to, and its history."""

@@ -1,0 +1,163 @@
+"""Find legal holds that a policy would overlook: undeclared sources, and time columns that are read as expired."""
+
+import json
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+
+import sqlalchemy as sa
+
+from redrive.domain.units import DAY
+from redrive.sweeps.catalog.graph import Graph, Node, Owner, TableLink
+from redrive.sweeps.catalog.links import nullable_columns
+from redrive.sweeps.catalog.proposals import ReferenceProposals, tenant_tables
+from redrive.sweeps.catalog.references import SchemaCatalog
+from redrive.sweeps.catalog.schema import applicable_holds, applicable_peers
+from redrive.sweeps.checks.hold_check import Problem, consequence
+from redrive.sweeps.database.columns import NUMBERS, split_name
+from redrive.sweeps.database.tables import own_time
+from redrive.sweeps.database.times import has_passed, is_at_or_after
+from redrive.sweeps.policies.naming import HOLD, HOLD_DETAIL, HOLD_END, matching_names
+from redrive.sweeps.policies.policy import Child, Holds, RetentionPolicy, RowHold
+from redrive.sweeps.selection.rows import Rows
+
+_Source = tuple[str, Holds | RowHold]
+
+
+def ancestors(catalog: SchemaCatalog, tables: Iterable[str]) -> list[str]:
+    """Return the tables, followed by those that they refer to directly or indirectly."""
+    reached = list(dict.fromkeys(map(catalog.canonical_name, tables)))
+    for table in reached:
+        reached += dict.fromkeys(key.to for key in catalog.of(table) if key.to not in reached)
+    return reached
+
+
+def declared_sources(owners: Iterable[RetentionPolicy | Child]) -> Iterator[_Source]:
+    """Yield each hold source of some policies and their children, with the table that it protects."""
+    for owner in owners:
+        yield from ((owner.table, holds) for holds in (owner.holds if isinstance(owner, Child) else owner.all_holds))
+        yield from declared_sources(owner.children)
+
+
+def undeclared_columns(catalog: SchemaCatalog, table: str, policies: Sequence[RetentionPolicy]) -> list[str]:
+    """Return the columns of a table that are named like a hold, and that no policy declares or dismisses."""
+    columns = catalog.columns(table)
+    # A foreign key counts only if the table that it refers to is also named like a hold.
+    references = {name for key in catalog.of(table) for name in key.columns if not matching_names([key.to], HOLD)}
+    names = [name for name in matching_names(columns, HOLD) if name not in references]
+    for protected, holds in declared_sources(policies) if names else ():
+        if isinstance(holds, Holds) and catalog.overlap(holds.table, table):
+            return []
+        if isinstance(holds, RowHold) and catalog.overlap(protected, table):
+            declared = re.findall(r"\w+", str(holds).lower())
+            names = [name for name in names if name.lower() not in declared and not matching_names([name], HOLD_DETAIL)]
+    return [name for name in names if not _is_dismissed(catalog, policies, table, name)]
+
+
+def _is_dismissed(
+    catalog: SchemaCatalog, policies: Sequence[RetentionPolicy], table: str, column: str | None = None
+) -> bool:
+    """Return whether any policy's ``not_holds`` lists a table, or one of its columns."""
+    names = [name for policy in policies for name in policy.not_holds]
+    if column is not None:
+        names = [name.rpartition(".")[0] for name in names if name.endswith(f".{column}")]
+    return any(catalog.has_table(name) and catalog.overlap(name, table) for name in names)
+
+
+def unreached_holds(catalog: SchemaCatalog, graph: Graph, policies: Sequence[RetentionPolicy]) -> Iterator[_Source]:
+    """Yield the sources of ``policies`` that can hold a swept row's tenant or parent without protecting the row."""
+
+    def identity(table: str, holds: Holds | RowHold) -> object:
+        by_tenant = isinstance(holds, Holds) and holds.tenant and replace(holds, object=None, names=None)
+        return by_tenant or (catalog.whole_table(table), holds)
+
+    def is_optional(link: TableLink) -> bool:
+        """Return whether a row that has a tenant can lack this link, and so miss its tenant's holds."""
+        is_below_tenant = graph.tenant and link.columns != (graph.tenant.column,) and link.table not in tenant_owners
+        return bool(is_below_tenant and (link.where or nullable_columns(catalog, link.table, link.columns)))
+
+    catalog.declare(graph.policy)
+    root, proposals, tenants = graph.root, ReferenceProposals(catalog), tenant_tables(catalog, policies)
+    parents, tenant_owners = set(ancestors(catalog, [root.table])), ancestors(catalog, tenants)
+    sure_owners = [owner for owner in root.owners if not any(is_optional(step.links[0]) for step in owner.path)]
+    for source in applicable_holds(catalog, graph.policy, policies):
+        table, key = catalog.canonical_name(source.table), identity(source.table, source.holds)
+        covers_tenant = (graph.tenant or parents & set(tenants)) and (isinstance(key, Holds) or table in tenant_owners)
+        if covers_tenant or parents & {*catalog.parts(table), *(link.table for link in proposals.to(table))}:
+            holders: list[Node | Owner] = [root, *(sure_owners if covers_tenant else root.owners)]
+            if all(key != identity(rows.table, other.holds) for rows in holders for other in rows.protections):
+                yield table, source.holds
+
+
+def ignored_holds(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
+    """Name the declared holds that miss a policy's rows, and refuse a policy that would delete open holds."""
+    policy = rows.policy
+    policies = (policy, *policy.peers)
+    for table, holds in dict.fromkeys(unreached_holds(catalog, rows.graph, policies)):
+        yield consequence(f"{policy.name} can delete rows despite the holds on {table} ({holds})")
+    for holds in dict.fromkeys(holds for _, holds in declared_sources(policies) if isinstance(holds, Holds)):
+        if catalog.overlap(holds.table, policy.table) and policy.where is None and policy.age != holds.released:
+            message = f"the rows of {holds.table} are legal holds, and {policy.name} does not spare the open ones"
+            yield True, message, "select only released holds with where"
+
+
+def undeclared_holds(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
+    """Refuse apparent hold sources that no policy declares, on the deleted rows or on rows that they refer to."""
+    return undeclared_holds_on(catalog, rows, [node.table for node in rows.graph.nodes])
+
+
+def undeclared_holds_on(catalog: SchemaCatalog, rows: Rows, tables: Iterable[str]) -> Iterator[Problem]:
+    """Refuse the apparent hold sources of some tables and their ancestors, unless they are declared or dismissed."""
+    policies, proposals = (rows.policy, *applicable_peers(catalog, rows.policy)), ReferenceProposals(catalog)
+    hold_tables = [holds.table for _, holds in declared_sources(policies) if isinstance(holds, Holds)]
+    for table in ancestors(catalog, tables):
+        sources = [f"{table}.{name}" for name in undeclared_columns(catalog, table, policies)]
+        referrers = [*(key.table for key in catalog.to(table)), *(link.table for link in proposals.to(table))]
+        sources += [
+            name
+            for name in referrers
+            if matching_names([split_name(name)[1]], HOLD)
+            and not any(catalog.overlap(name, declared) for declared in hold_tables)
+            and not _is_dismissed(catalog, policies, name)
+        ]
+        for source in dict.fromkeys(sources):
+            message = f"{source} looks like a legal hold, but no policy declares it"
+            hint = f'add it to holds in {_where_to_declare(rows, table)}; if it is no hold, add "{source}" to not_holds'
+            yield True, message, hint
+
+
+def _where_to_declare(rows: Rows, table: str) -> str:
+    for node in rows.graph.nodes if rows.policy.enabled else ():  # a disabled policy may stand in for a removed one
+        if node.table == table and node.declared:
+            return f"the children entry for {table}" if node.path else "this policy"
+    return f"a policy for {table}, which may have enabled = false"
+
+
+def past_hold_times(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
+    """Refuse a time column that is read as the end of a hold, unless its name or its values show that it is one."""
+    db, graph = catalog.db, rows.graph
+    sources = ((node.table, protection.holds, protection.unit) for node, protection, _ in rows.conditions.by_source)
+    for name, holds, unit in dict.fromkeys(sources):
+        if (
+            not isinstance(holds, RowHold)
+            or holds.column is None
+            or holds.where
+            or matching_names([holds.column], HOLD_END)
+        ):
+            continue
+        table, column_type = graph.table(name), graph.types[name][holds.column]
+        if isinstance(column_type, sa.Boolean) or (isinstance(column_type, sa.Integer) and unit is None):
+            continue
+        column, is_time = table.c[holds.column], isinstance(column_type, sa.DateTime | sa.Date)
+        if not (is_time or db.scalar(sa.select(sa.exists().where(has_passed(column, unit))))):
+            continue
+        # A hold that has just begun can seem to lie in the future, in another time zone or as a date.
+        later = sa.literal(own_time(db) + 2 * DAY, sa.BigInteger())
+        is_end = is_at_or_after(column, unit if isinstance(column_type, NUMBERS) else None, later)
+        if not db.scalar(sa.select(sa.exists().where(is_end))):
+            condition = f"{db.dialect.identifier_preparer.quote(holds.column)} IS NOT NULL"
+            hint = (
+                f"if it records when a hold began, replace it with {{ where = {json.dumps(condition)} }}; "
+                f'if it records when a hold ends, add where = "true" to the source'
+            )
+            yield True, f"{name}.{holds.column} may be the start of a hold, but would hold no row once it is past", hint

@@ -1,0 +1,1 @@
+"""Tools that improve retry policies: estimates from history, simulation, and the detection of retry loops."""
