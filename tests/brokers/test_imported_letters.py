@@ -24,7 +24,7 @@ from redrive.ledger.integrity.verify import verify
 from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.statements import sql
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.operations.replays.plans import Pacing
 from redrive.operations.replays.preview import Selection
@@ -68,7 +68,7 @@ class Imports:
         pacing = Pacing(Rate.parse(rate), canary)
         return self.app.plans.create(ORDERS, reason="fixed", pacing=pacing, start=True, attended=True).id
 
-    def advance(self, replay: str, outcome: Outcome = OK) -> RedriveView:
+    def advance(self, replay: str, outcome: Outcome = OK) -> ReplayView:
         """Release what the replay allows, publish it, and let the replay see the results."""
         self.desk.pass_time(SECOND)
         self.app.releases.step(replay)
@@ -105,7 +105,7 @@ def test_imported_dead_letters_are_excluded_from_replay_by_default_unless_the_co
         ("shop.charge", "consumer_rejected", "in_doubt"),
     ]
     assert app.plans.preview(ORDERS).left_out == {"in_doubt": 2}
-    assert app.plans.preview(Selection(DeadLetterFilter(scope="shop.charge"), doubts_settled=True)).selected == 1
+    assert app.plans.preview(Selection(DeadLetterFilter(scope="shop.charge"), allow_in_doubt=True)).selected == 1
     imports.register("orders")
     assert app.plans.preview(ORDERS).selected == 2
     assert imports.desk.ask("SELECT actor, action FROM @audit") == [("ops", "queue.imported")]
@@ -301,7 +301,7 @@ def test_halted_replay_recommends_recovering_its_failed_messages_and_then_resumi
     imports.store(message(0), message(1))
     imports.advance(replay)
     assert command()[:4] == ["recover", "--redrive", replay, "--allow-in-doubt"]
-    failed = Selection(DeadLetterFilter(redrive=replay), doubts_settled=True)
+    failed = Selection(DeadLetterFilter(redrive=replay), allow_in_doubt=True)
     retry = imports.app.plans.create(failed, reason="fixed", start=True, attended=True)
     imports.advance(retry.id)
     assert (imports.advance(retry.id).released, command()[:2]) == (2, ["resume", replay])

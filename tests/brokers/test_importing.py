@@ -37,7 +37,7 @@ from redrive.domain.actor import Role
 from redrive.errors import LedgerUnavailable
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.tables import foreign_letters
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.operations.replays.preview import Selection
 
 pytestmark = pytest.mark.slow
@@ -59,11 +59,11 @@ def rabbit(rabbitmq_url: str) -> Iterator[Rabbit]:
 
 def start_replay(app: Redrive, **filters: Any) -> str:
     """Start a replay as a person at a terminal would."""
-    selection = Selection(DeadLetterFilter(destination="orders", **filters), doubts_settled=True)
+    selection = Selection(DeadLetterFilter(destination="orders", **filters), allow_in_doubt=True)
     return app.plans.create(selection, reason="fixed", start=True, attended=True).id
 
 
-def replay_all(app: Redrive) -> RedriveView:
+def replay_all(app: Redrive) -> ReplayView:
     replay = start_replay(app)
     until(lambda: app.plans.show(replay).state == "done", TIMEOUT_S)
     return app.plans.show(replay)
@@ -95,7 +95,7 @@ def test_rabbitmq_dead_letters_appear_in_the_console_and_return_to_their_origin(
 
     assert run(*REPLAY).json["left_out"] == {"in_doubt": 3}
     with worker(), consuming(lambda: rabbit.consume(rabbit.orders), 3) as returned:
-        report = ok(*REPLAY, "--doubts-settled", "--wait", f"{TIMEOUT_S}s").json
+        report = ok(*REPLAY, "--allow-in-doubt", "--wait", f"{TIMEOUT_S}s").json
     assert "not seen again" in browser.get(f"/redrives/{report['id']}").text
     assert sorted(message.body for message in returned) == sorted(bodies)
     assert {message.headers.pop("redrive-id") for message in returned} == {
@@ -141,7 +141,7 @@ def test_dead_letter_from_an_unconfigured_queue_is_replayable_once_the_queue_is_
     until(lambda: rabbit.depth(rabbit.dead))
     configure(orders=rabbit.table())
     assert import_letters()["unknown_origin"] == 1
-    assert run(*REPLAY, "--doubts-settled").json["left_out"] == {"unknown_origin": 1}
+    assert run(*REPLAY, "--allow-in-doubt").json["left_out"] == {"unknown_origin": 1}
     configure(orders=rabbit.table(watch="1s"), invoices=rabbit.table(queue=rabbit.sibling))
     import_letters()
     with worker(), consuming(lambda: rabbit.consume(rabbit.sibling), 1) as returned:

@@ -23,7 +23,7 @@ from redrive.domain.message import QueueMessage
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.operations.replays.preview import Selection
 
-EVERYTHING = Selection(DeadLetterFilter(cause="imported"), doubts_settled=True)
+EVERYTHING = Selection(DeadLetterFilter(cause="imported"), allow_in_doubt=True)
 
 
 @pytest.fixture(autouse=True)
@@ -84,7 +84,7 @@ def test_messages_in_a_shared_error_queue_are_replayed_to_the_source_queue_in_th
     republish(rabbit, rabbit.dead, "no evidence", {})
     counts = import_from(app, billing=rabbit.table(), shipping=rabbit.table(queue=shipping))
     assert (counts["imported"], counts["unknown_origin"]) == (8, 2)
-    assert app.plans.preview(Selection(DeadLetterFilter(destination="shipping"), doubts_settled=True)).selected == 3
+    assert app.plans.preview(Selection(DeadLetterFilter(destination="shipping"), allow_in_doubt=True)).selected == 3
     assert replay(app) == {"unknown_origin": 2}
     for queue in (billing, shipping):
         assert bodies(rabbit, queue) == [f"{number} {queue}" for number in (1, 2, 3)]

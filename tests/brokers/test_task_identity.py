@@ -334,7 +334,7 @@ def test_cli_and_console_name_the_task_warn_about_chords_and_show_no_retry_budge
 
 def preview_without_idempotence(rig: TaskRig, *deliveries: str) -> tuple[int, dict[str, int]]:
     rig.harness.change("UPDATE @foreign_queue SET idempotent = 0")
-    preview = rig.app.plans.preview(Selection(**without_none(deliveries=deliveries or None), doubts_settled=True))
+    preview = rig.app.plans.preview(Selection(**without_none(deliveries=deliveries or None), allow_in_doubt=True))
     return preview.selected, preview.left_out
 
 

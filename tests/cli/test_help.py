@@ -72,8 +72,6 @@ def test_every_example_parses() -> None:
 @pytest.mark.parametrize(
     ("path", "required", "flag", "alias"),
     [
-        ("redrive replay", "", "--doubts-settled", "--allow-in-doubt"),
-        ("redrive correct", "dlv_1 {} --reason x", "--doubts-settled", "--allow-in-doubt"),
         ("redrive pause", "--reason x", "--as-is", "--literal-name"),
         ("redrive token create", "--role viewer", "--only acme", "--only-tenant acme"),
     ],

@@ -80,7 +80,7 @@ def test_destination_page_advises_pausing_only_the_failing_type(saas, jobs):
 def test_previews_and_approvals_name_the_event_types(saas, jobs):
     saas.publish("jobs.later", delay="1d")
     until(lambda: time.time_ns() // 1000 > saas.clock())  # commands use the real clock, and ignore later deliveries
-    browser, dead = browser_of(saas), Selection(DeadLetterFilter(destination=jobs), doubts_settled=True)
+    browser, dead = browser_of(saas), Selection(DeadLetterFilter(destination=jobs), allow_in_doubt=True)
     for text, event_type in {
         "recover --destination jobs --dry-run": "jobs.order",
         "cancel --dead --destination jobs --dry-run --reason old": "jobs.order",

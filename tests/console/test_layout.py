@@ -29,7 +29,7 @@ from redrive.domain.actor import Role
 from redrive.domain.limits import Gate, GateKind
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.results import EncodedResult
-from redrive.ledger.maintenance.election import set_turn_time
+from redrive.ledger.maintenance.election import set_election_time
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.stats.duties import ALERT_SURVEY
 from redrive.operations.replays.preview import Selection
@@ -273,7 +273,7 @@ def test_alerts_layout(chromium: Browser, tmp_path: Path) -> None:
         rig.app.limits.set(Gate.for_tenant("*"), concurrency=2)
         for _ in range(3):
             record_survey(rig.app.ledger, survey_for_alerts)
-            set_turn_time(rig.app.ledger, ALERT_SURVEY, rig.desk.now)
+            set_election_time(rig.app.ledger, ALERT_SURVEY, rig.desk.now)
             rig.desk.pass_time(40 * SECOND)
         with signed_in_page(chromium, rig, address, "ada", Role.ADMIN, still=True) as page:
             page.goto(address)

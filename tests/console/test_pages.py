@@ -271,7 +271,7 @@ def test_replay_page_links_to_a_new_plan_only_if_its_filter_fits_in_a_url(testbe
     settled, by_ids, narrow = (
         testbed.app.plans.create(selection, reason="mended")
         for selection in (
-            Selection(deliveries=(first,), doubts_settled=True),
+            Selection(deliveries=(first,), allow_in_doubt=True),
             Selection(deliveries=(second, third)),
             Selection(DeadLetterFilter(status=422)),
         )
@@ -721,7 +721,7 @@ def test_delivery_page_shows_what_happens_next_and_whether_a_replay_could_duplic
     assert "Check with bank" in visible(page)
     left_out = page_text(ops, f"/redrives/new?delivery={bank}")
     assert "Nothing to replay" in left_out
-    settled = ops.get(f"/redrives/new?delivery={bank}&settled=1&reason=Ann+says+no").text
+    settled = ops.get(f"/redrives/new?delivery={bank}&allow_in_doubt=1&reason=Ann+says+no").text
     press(ops, settled, "Replay 1")
     testbed.release()
     page = page_text(ops, f"/deliveries/{bank}")

@@ -159,7 +159,7 @@ def test_resend_cannot_override_staff_or_a_disabled_endpoint(saas):
 def test_dead_letter_in_an_operators_replay_is_sent_once(saas, stage):
     _, delivery_ids = dead(saas, 2)
     releases = saas.app.releases
-    selection = Selection(deliveries=tuple(delivery_ids), doubts_settled=True)
+    selection = Selection(deliveries=tuple(delivery_ids), allow_in_doubt=True)
     replay = saas.app.plans.create(selection, reason="fixed", start=True, attended=True)
     if stage != "started":
         releases.step(replay.id)
@@ -182,7 +182,7 @@ def test_dead_letter_in_an_operators_replay_is_sent_once(saas, stage):
 @on_sqlite_by_default
 def test_dead_letter_can_be_resent_once_its_halted_replay_is_cancelled(saas):
     _, (delivery_id,) = dead(saas)
-    selection = Selection(deliveries=(delivery_id,), doubts_settled=True)
+    selection = Selection(deliveries=(delivery_id,), allow_in_doubt=True)
     replay = saas.app.plans.create(selection, reason="fixed", start=True, attended=True)
     saas.app.pause(replay.id, reason="check")
     with pytest.raises(Conflict):

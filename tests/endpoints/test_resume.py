@@ -130,7 +130,7 @@ def test_resume_cannot_override_staff(saas):
     endpoint, (discarded, in_replay, missed) = outage(saas, 3, 500, sequence=None)
     saas.app.operations.pausing.hold(*publish(saas, 1), reason="review")
     saas.app.dead_letters.discard(Selection(deliveries=(discarded,)), reason="mistake")
-    replay = saas.app.plans.create(Selection(deliveries=(in_replay,), doubts_settled=True), reason="x", start=True)
+    replay = saas.app.plans.create(Selection(deliveries=(in_replay,), allow_in_doubt=True), reason="x", start=True)
     saas.app.releases.halt(replay.id, reason="check")
     saas.app.destinations.disable(endpoint.id, reason="abuse")
     with pytest.raises(Conflict):

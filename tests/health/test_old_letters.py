@@ -21,7 +21,7 @@ from redrive.errors import InvalidInput, NotFound
 from redrive.health.blockers import dead_groups
 from redrive.health.failures import snapshot
 from redrive.health.failures.old_letters import count_backlog
-from redrive.ledger.maintenance.election import set_turn_time
+from redrive.ledger.maintenance.election import set_election_time
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.statements import ALL_ROWS
 from redrive.ledger.stats import failures
@@ -47,7 +47,7 @@ def rig(request, tmp_path, monkeypatch):
 
 def refresh(rig, after_us=MINUTE):
     wait(rig, after_us)
-    set_turn_time(rig.app.ledger, ALERT_SURVEY, rig.desk.now)
+    set_election_time(rig.app.ledger, ALERT_SURVEY, rig.desk.now)
     snapshot.refresh_snapshot(rig.app.ledger, threading.Event())
 
 
@@ -61,7 +61,7 @@ def assert_exact(rig):
 
 
 def replay(rig, selection, *, halt):
-    plan = rig.app.plans.create(replace(selection, doubts_settled=True), reason="fixed", start=True, attended=True)
+    plan = rig.app.plans.create(replace(selection, allow_in_doubt=True), reason="fixed", start=True, attended=True)
     rig.app.releases.step(plan.id)
     if halt:
         rig.app.releases.halt(plan.id, reason="not yet")

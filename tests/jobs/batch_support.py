@@ -41,7 +41,7 @@ def enqueued_callbacks(rig: ConsoleRig) -> list[str]:
 
 def replay(rig: ConsoleRig, *deliveries: str) -> None:
     """Make dead letters wait again."""
-    selection = Selection(deliveries=deliveries, doubts_settled=True)
+    selection = Selection(deliveries=deliveries, allow_in_doubt=True)
     plan = rig.app.plans.create(selection, reason="fixed", pacing=Pacing(canary=0))
     rig.app.releases.start(plan.id, attended=True)
     for _ in deliveries:

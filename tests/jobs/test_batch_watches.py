@@ -112,7 +112,7 @@ def test_dead_member_signals_its_failed_batch(rig, change):
     elif change == "late-success":
         rig.desk.end(lease, OK)
     else:
-        rig.app.dead_letters.discard(Selection(deliveries=(delivery_id,), doubts_settled=True), reason="obsolete")
+        rig.app.dead_letters.discard(Selection(deliveries=(delivery_id,), allow_in_doubt=True), reason="obsolete")
     assert enqueued_callbacks(rig) == (["complete"] if change == "discard" else BOTH)
     assert batch.status().closed_at == rig.desk.now
 
@@ -165,7 +165,7 @@ def test_verify_reports_an_armed_watch_that_nothing_will_signal(rig):
 
 
 def test_worker_enqueues_the_callback_without_waiting_for_a_periodic_check(tmp_path, monkeypatch):
-    monkeypatch.setattr(batch_watcher, "TURN_S", 3600)
+    monkeypatch.setattr(batch_watcher, "ELECTION_S", 3600)
     monkeypatch.setattr("redrive.worker.maintenance.START_DELAY_S", 3600)
     with Redrive(f"sqlite:///{tmp_path}/ledger.db") as app:
         app.init()

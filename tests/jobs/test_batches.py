@@ -402,7 +402,7 @@ def test_sandbox_runs_a_chord_whose_retried_member_adds_members():
 
 @pytest.mark.parametrize("mode", ["until_idle", "burst", "service"])
 def test_worker_runs_the_callback_before_it_exits(tmp_path, monkeypatch, mode):
-    monkeypatch.setattr(batch_watcher, "TURN_S", 0.05)
+    monkeypatch.setattr(batch_watcher, "ELECTION_S", 0.05)
     app, stop = Redrive(f"sqlite:///{tmp_path}/ledger.db"), asyncio.Event()
     app.handler("job")(lambda context, payload: None)
 

@@ -41,7 +41,7 @@ def run_healthy_jobs(traffic, seconds, job_type="a", step_s=1):
     return jobs
 
 
-def gate_events(traffic):
+def limit_scope_events(traffic):
     return {what for (what,) in execute(traffic.app.url, "SELECT what FROM {s}gate_event")}
 
 
@@ -54,7 +54,7 @@ def test_two_broken_tenants_are_slowed_and_do_not_delay_another(traffic, way, fa
     break_tenants(traffic, TENANTS[:2], "ab", 80)
     traffic.run(5)
     assert traffic.longest_wait_s(run_healthy_jobs(traffic, 40)) <= 2
-    assert not gate_events(traffic)
+    assert not limit_scope_events(traffic)
     assert 0 < len(traffic.failures(since_s=16)) <= 4 * 7
 
 
@@ -193,7 +193,7 @@ def test_service_that_refuses_part_of_everybodys_jobs_is_throttled(traffic, tena
     traffic.fault, traffic.is_broken = "429", lambda tenant, job_type: len(traffic.requests) % 2
     traffic.add(TENANTS[:tenants], count=300 // tenants)
     traffic.run(50, step_s=5)
-    assert "blocked" in gate_events(traffic)
+    assert "blocked" in limit_scope_events(traffic)
 
 
 @pytest.mark.full_except("sqlite")

@@ -139,7 +139,7 @@ def test_jobs_that_raised_are_not_replayed_until_an_operator_confirms_checking_f
     assert verify(harness.ledger).ok
     plans = Plans(harness.ledger)
     assert plans.preview(Selection()).left_out == {"in_doubt": 2}, "nobody can tell a job's repeat"
-    plan = plans.create(Selection(doubts_settled=True), reason="mended", start=True)
+    plan = plans.create(Selection(allow_in_doubt=True), reason="mended", start=True)
     assert plan.selected == 2
     Releases(harness.ledger).step(plan.id)
     harness.pass_time(SECOND)

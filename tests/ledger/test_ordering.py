@@ -55,7 +55,7 @@ class Rig:
         return [name for names in iter(self.run, []) for name in names]
 
     def replay(self, *delivery_ids: str, **options: Any) -> str:
-        selection = Selection(deliveries=delivery_ids, doubts_settled=True)
+        selection = Selection(deliveries=delivery_ids, allow_in_doubt=True)
         plan = self.app.plans.create(selection, reason="fixed", start=True, attended=True, **options)
         self.app.releases.step(plan.id)
         return plan.id

@@ -44,7 +44,7 @@ from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.integrity.clock_repair import repair_clock
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.maintenance import purge as purging
-from redrive.ledger.maintenance.election import try_acquire_turn
+from redrive.ledger.maintenance.election import try_win_election
 from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.opening import create, open_ledger
 from redrive.ledger.postgres.tx import PsycopgTx
@@ -842,7 +842,7 @@ def test_retention_works_on_a_ledger_from_release_0_1_0(tmp_path: Path) -> None:
 @pytest.mark.promise("retention-in-chunks")
 def test_only_one_worker_runs_retention_per_hour(ledger_harness: LedgerHarness) -> None:
     def turn(ledger: Any, job: str = "retention") -> bool:
-        return try_acquire_turn(ledger, job, 3600)
+        return try_win_election(ledger, job, 3600)
 
     other_ledger = open_ledger(ledger_harness.url, "test", ledger_harness.clock)
     try:

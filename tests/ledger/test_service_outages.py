@@ -33,7 +33,7 @@ def respond(traffic, status, body=b"", to=lambda tenant, job_type: True):
     traffic.fault, traffic.is_broken = classify_job(OutcomeTable(), Response(status, (), body, False), 0), to
 
 
-def gate_events(traffic):
+def limit_scope_events(traffic):
     return {what for (what,) in execute(traffic.app.url, "SELECT what FROM {s}gate_event")}
 
 
@@ -101,15 +101,15 @@ def test_report_never_opens_the_breaker_and_closes_it_after_an_outage(traffic, b
     respond(traffic, 429, body)
     traffic.add(TENANTS[:100])
     traffic.run(5)
-    assert gate_events(traffic) == set()
+    assert limit_scope_events(traffic) == set()
     respond(traffic, 404)
     traffic.clock.advance(60)
     traffic.add(TENANTS[100:300])
     traffic.run(4)
-    assert "opened" in gate_events(traffic)
+    assert "opened" in limit_scope_events(traffic)
     respond(traffic, 429, body)
     traffic.run(7)
-    assert "closed" in gate_events(traffic)
+    assert "closed" in limit_scope_events(traffic)
 
 
 @pytest.mark.full_except("sqlite")

@@ -41,7 +41,7 @@ from redrive.ledger.integrity import verify as verify_module
 from redrive.ledger.integrity.clock_repair import repair_clock
 from redrive.ledger.integrity.verify import IntegrityReport, verify
 from redrive.ledger.limits import limit_scopes
-from redrive.ledger.maintenance.election import try_acquire_turn
+from redrive.ledger.maintenance.election import try_win_election
 from redrive.ledger.opening import open_ledger
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import GENESIS, append_audit, audit_digest
@@ -596,11 +596,11 @@ def test_verify_accepts_history_after_a_clock_repair(harness: LedgerHarness) -> 
 def test_periodic_jobs_and_worker_liveness_recover_after_a_clock_repair(harness: LedgerHarness) -> None:
     harness.pass_time(9 * HOUR)
     harness.register("lost")
-    assert try_acquire_turn(harness.ledger, "retention", 3600)
+    assert try_win_election(harness.ledger, "retention", 3600)
     harness.now -= 9 * HOUR
     assert repair_clock(harness.ledger, "ada").repaired
     harness.pass_time(HOUR)
-    assert try_acquire_turn(harness.ledger, "retention", 3600)
+    assert try_win_election(harness.ledger, "retention", 3600)
     assert harness.ask("SELECT name FROM worker WHERE seen_at >= ?", harness.now - MINUTE) == []
 
 

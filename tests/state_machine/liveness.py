@@ -19,7 +19,7 @@ from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.pools import PRIORITIES
 from redrive.domain.ports import LaneDemand
 from redrive.domain.units import SECOND
-from redrive.ledger.limits.limit_scopes import CONFIGURATION, GateView
+from redrive.ledger.limits.limit_scopes import CONFIGURATION, LimitView
 from redrive.ledger.statements import ALL_ROWS
 from redrive.ledger.stats.duties import DutyKind
 from redrive.ledger.tables.failing_work import list_slowed
@@ -37,7 +37,7 @@ MAX_IDLE_S = 20
 """Longer than any wait, and shorter than a lease or the minute after which claims check a draining flow anyway."""
 
 
-def _is_blocked(view: GateView) -> bool:
+def _is_blocked(view: LimitView) -> bool:
     return view.blocked_until_at is not None or view.breaker != "closed"
 
 

@@ -334,7 +334,7 @@ class Machine:
     def correct(self) -> None:
         job = self._pick(job for job in self.model.jobs if job.is_dead_letter)
         payload = {"corrects": job.number}
-        call = partial(self.app.dead_letters.correct, self.ids[job], payload, reason=REASON, doubts_settled=True)
+        call = partial(self.app.dead_letters.correct, self.ids[job], payload, reason=REASON, allow_in_doubt=True)
         if not job.may_run_again:
             self._expect_conflict(call)
             return
@@ -371,7 +371,7 @@ class Machine:
         pacing = Pacing(Rate.parse(self._pick(["1/s", "10/s", "100/s"])), canary=self.random.choice([0, 0, 1, 2]))
         replay = self.model.start_replay(jobs, has_canary=pacing.canary > 0)
         self._log(f"canary={pacing.canary}", jobs, "->", replay, replay and replay.jobs)
-        selection = Selection(deliveries=tuple(self.ids[job] for job in jobs), doubts_settled=True)
+        selection = Selection(deliveries=tuple(self.ids[job] for job in jobs), allow_in_doubt=True)
         try:
             replay_id = self.app.plans.create(selection, reason=REASON, pacing=pacing, start=True, attended=True).id
         except InvalidInput:  # nothing can be replayed

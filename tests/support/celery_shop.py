@@ -19,7 +19,7 @@ from redrive import Redrive
 from redrive.domain.limits import Rate
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import DeadLetterView
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.operations.replays.plans import Pacing
 from redrive.operations.replays.preview import Selection
 
@@ -87,9 +87,9 @@ class Shop:
 
         return list(until(find, TIMEOUT_S))
 
-    def replay(self, **filters: Any) -> RedriveView:
+    def replay(self, **filters: Any) -> ReplayView:
         """Replay dead letters, and wait until the replay is done or halted."""
-        selection = Selection(DeadLetterFilter(**filters), doubts_settled=True)
+        selection = Selection(DeadLetterFilter(**filters), allow_in_doubt=True)
         pacing = Pacing(Rate.parse("200/s"))
         replay = self.app.plans.create(selection, reason="fixed", pacing=pacing, start=True, attended=True).id
 

@@ -34,7 +34,7 @@ class ReplayRig:
         return delivery_ids
 
     def replay(self, *delivery_ids, start=True, **pacing):
-        selection = Selection(**without_none(deliveries=delivery_ids or None), doubts_settled=True)
+        selection = Selection(**without_none(deliveries=delivery_ids or None), allow_in_doubt=True)
         return self.app.plans.create(selection, reason="fixed", pacing=Pacing(**pacing), start=start, attended=True).id
 
     def step(self):

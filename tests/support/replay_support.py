@@ -7,7 +7,7 @@ from tests.support.reads_support import OK, REFUSED, LedgerHarness
 from redrive.domain.identity import to_text
 from redrive.domain.limits import Rate
 from redrive.ledger.integrity.verify import verify
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.operations.replays.plans import Pacing, Plans
 from redrive.operations.replays.preview import Selection
 from redrive.operations.replays.releases import Releases
@@ -42,13 +42,13 @@ def selection_of(*deliveries: str, **options: Any) -> Selection:
     return Selection(deliveries=deliveries, **options)
 
 
-def start_replay(harness: LedgerHarness, selection: Selection | None = None, pacing: Pacing = FAST) -> RedriveView:
+def start_replay(harness: LedgerHarness, selection: Selection | None = None, pacing: Pacing = FAST) -> ReplayView:
     """A plan of what is dead, of which everything that may go out has."""
     plan = Plans(harness.ledger).create(selection or Selection(), reason="mended", pacing=pacing)
     Releases(harness.ledger).start(plan.id, attended=True)
     return step_replay(harness, plan)
 
 
-def step_replay(harness: LedgerHarness, plan: RedriveView) -> RedriveView:
+def step_replay(harness: LedgerHarness, plan: ReplayView) -> ReplayView:
     Releases(harness.ledger).step(plan.id)
     return Plans(harness.ledger).show(plan.id)

@@ -40,7 +40,7 @@ def cases(world, tenant):
         return calls_with("delivery_id", *(ids or (tenant.dead, tenant.delivered)), **extra)
 
     def replay(**extra):
-        return calls_with("redrive_id", tenant.planned, tenant.running, **extra)
+        return calls_with("replay_id", tenant.planned, tenant.running, **extra)
 
     def destination(**extra):
         names = (tenant.destination, tenant.destination_name)
@@ -171,7 +171,7 @@ def cases(world, tenant):
         "releases.obstacles": replay(),
         "releases.canary": replay(),
         "releases.watch": calls_with(
-            "redrive_id", tenant.planned, stop=threading.Event(), wait_s=0, seen=lambda view: None
+            "replay_id", tenant.planned, stop=threading.Event(), wait_s=0, seen=lambda view: None
         ),
         "dead_letters.list": [
             {},
@@ -218,8 +218,8 @@ def cases(world, tenant):
         "releases.halt": replay(**REASON),
         "releases.resume": replay(attended=True, **REASON),
         "releases.halt_all": [REASON],
-        "releases.end": calls_with("redrive_id", tenant.running, **REASON),
-        "releases.start": calls_with("redrive_id", tenant.running),
+        "releases.end": calls_with("replay_id", tenant.running, **REASON),
+        "releases.start": calls_with("replay_id", tenant.running),
         "plans.reject": replay(**REASON),
         "dead_letters.acknowledge": [
             *calls_with("selection", *selections, **REASON),
@@ -227,7 +227,7 @@ def cases(world, tenant):
         ],
         "dead_letters.unmark": [{"cause_id": tenant.mark, **REASON}],
         "dead_letters.approve_discard": calls_with("selection", *selections, **REASON),
-        "dead_letters.correct": delivery(tenant.dead, payload={"fixed": True}, doubts_settled=True, **REASON),
+        "dead_letters.correct": delivery(tenant.dead, payload={"fixed": True}, allow_in_doubt=True, **REASON),
         "dead_letters.discard": calls_with("selection", *selections, **REASON),
         "recover": [{**call, **REASON} for call in recoveries],
         "bulk.retry": calls_with("deliveries", *unfinished, **REASON),

@@ -226,6 +226,6 @@ def test_only_a_preview_of_a_recovery_is_conditional(app):
     app.handler("charge", policy=ONCE)(charge)
     app.enqueue("charge", key=1)
     drain(app)
-    recover = ("recover", "--ledger", app.url, "--handler", "charge", "--doubts-settled", "--reason", "fixed")
+    recover = ("recover", "--ledger", app.url, "--handler", "charge", "--allow-in-doubt", "--reason", "fixed")
     assert "would" in ok(*recover, "--dry-run").out
     assert "would" not in ok(*recover, "--yes").out

@@ -17,32 +17,32 @@ from redrive.ledger.tx import Tx
 _log = logging.getLogger("redrive")
 
 
-def candidate_gates(tx: Tx, actor: str, gate: Gate, tenant: str | None = None) -> list[Gate]:
+def candidate_scopes(tx: Tx, actor: str, scope: Gate, tenant: str | None = None) -> list[Gate]:
     """Return the scopes that a destination which a user entered can refer to, best match first.
 
     A name that means nothing else selects the endpoint of the only customer who uses it.
     """
     # Tenants share job destinations.
-    if tenant is not None or gate.name.startswith("dst_") or not is_unrestricted_actor(actor):
-        return [Gate(gate.kind, lookup.resolve_destination(tx, actor, gate.name, tenant).destination_id)]
-    if gate.is_template:
-        return [gate]
-    webhook = _own_webhook(tx, actor, gate.name)
-    if webhook is None and not scope_names.is_known_name(tx, gate):
-        webhook = lookup.find_destination(tx, actor, gate.name)
-    return [gate] if webhook is None else [Gate(gate.kind, webhook.destination_id), LiteralGate(*gate)]
+    if tenant is not None or scope.name.startswith("dst_") or not is_unrestricted_actor(actor):
+        return [Gate(scope.kind, lookup.resolve_destination(tx, actor, scope.name, tenant).destination_id)]
+    if scope.is_template:
+        return [scope]
+    webhook = _own_webhook(tx, actor, scope.name)
+    if webhook is None and not scope_names.is_known_name(tx, scope):
+        webhook = lookup.find_destination(tx, actor, scope.name)
+    return [scope] if webhook is None else [Gate(scope.kind, webhook.destination_id), LiteralGate(*scope)]
 
 
-def effective_gate(tx: Tx, actor: str, gate: Gate, *, is_stored: bool = False) -> Gate:
-    """Return the scope on which a pause or limit of ``gate`` takes effect. Every such operation calls this.
+def effective_scope(tx: Tx, actor: str, limit_scope: Gate, *, is_stored: bool = False) -> Gate:
+    """Return the scope on which a pause or limit of ``limit_scope`` takes effect. Every such operation calls this.
 
     ``is_stored`` means that the caller lifts a pause or limit that is stored under exactly this name.
 
     Raises :class:`NotFound` if only customers' endpoints have the name. Choosing one could stop that customer's
     webhooks instead of jobs that are yet to be enqueued.
     """
-    scope = Gate(*lookup.resolve_gate(tx, actor, gate))
-    is_exact = scope.kind is not GateKind.DESTINATION or isinstance(gate, LiteralGate) or is_stored
+    scope = Gate(*lookup.resolve_limit_scope(tx, actor, limit_scope))
+    is_exact = scope.kind is not GateKind.DESTINATION or isinstance(limit_scope, LiteralGate) or is_stored
     if is_exact or scope.is_template or destinations.find(tx, scope.name) is not None:
         return scope
     own_webhook = _own_webhook(tx, actor, scope.name)

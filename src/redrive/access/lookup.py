@@ -31,7 +31,7 @@ from redrive.ledger.queries.criteria import NO_DESTINATION, NO_DESTINATION_LABEL
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import destinations, replay_plans
 from redrive.ledger.tables.destinations import DestinationRow
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tx import Tx, int_array
 lazy from redrive.ledger.queries import search
 
@@ -289,7 +289,7 @@ def _filter_subscribers(tx: Tx, actor: str, rows: list[DestinationRow]) -> list[
 # Limit scopes
 
 
-def resolve_gate(tx: Tx, actor: str, scope: Gate) -> Gate:
+def resolve_limit_scope(tx: Tx, actor: str, scope: Gate) -> Gate:
     """Return a limit scope that the actor may control. Restricted actors control only their tenants' own scopes."""
     if scope.kind is GateKind.DESTINATION and has_limited_scope(actor):
         is_job_destination = is_unrestricted_actor(actor) and destinations.find(tx, scope.name) is None
@@ -306,15 +306,15 @@ def resolve_gate(tx: Tx, actor: str, scope: Gate) -> Gate:
 # Replays
 
 
-def resolve_replay(tx: Tx, actor: str, redrive_id: str, *, lock: bool = False) -> RedriveView:
+def resolve_replay(tx: Tx, actor: str, replay_id: str, *, lock: bool = False) -> ReplayView:
     """Return a replay whose deliveries are all in scope. With ``lock``, lock it until the transaction ends."""
-    view = replay_plans.lock_replay(tx, redrive_id) if lock else replay_plans.get_replay(tx, redrive_id)
+    view = replay_plans.lock_replay(tx, replay_id) if lock else replay_plans.get_replay(tx, replay_id)
     if not can_view_replay(actor, view):
-        raise replay_plans.not_found_error(redrive_id)
+        raise replay_plans.not_found_error(replay_id)
     return view
 
 
-def can_view_replay(actor: str, view: RedriveView) -> bool:
+def can_view_replay(actor: str, view: ReplayView) -> bool:
     """Return whether every delivery of a replay is in the actor's scope."""
     return is_in_scope(actor, view.shown.get("tenants", ()), view.shown.get("event_types", ()))
 
@@ -331,7 +331,7 @@ def is_in_scope(actor: str, owners: Sequence[str], types: Sequence[str]) -> bool
     return all(can_access(actor, tenant, name or None) for tenant in owners for name in types or [""])
 
 
-def shares_replay(actor: str, view: RedriveView) -> bool:
+def shares_replay(actor: str, view: ReplayView) -> bool:
     """Return whether a replay may include deliveries in the actor's scope, even if it includes others too."""
     owners, types = view.shown.get("tenants", ()), view.shown.get("event_types", [""])
     tenant_scope = tenants_of(actor)

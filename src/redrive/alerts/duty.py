@@ -14,7 +14,7 @@ from redrive.domain.units import SECOND
 from redrive.health.blockers.records import HealthReport
 from redrive.health.blockers.survey import survey_health
 from redrive.ledger.base import Ledger
-from redrive.ledger.maintenance.election import set_turn_time, try_acquire_turn
+from redrive.ledger.maintenance.election import set_election_time, try_win_election
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.duties import ALERT_REVIEW, ALERT_SURVEY, DutyKind
 from redrive.ledger.tx import Tx
@@ -23,7 +23,7 @@ from redrive.worker.failures import FailureStreak
 from redrive.worker.jobs import JobHandler
 from redrive.worker.maintenance import DutyResult, in_thread
 
-_TURN: Final = "alert survey 2"
+_ELECTION: Final = "alert survey 2"
 _OVERDUE_AFTER_US: Final = 60 * SECOND
 _POLL_S: Final = 2.5
 _SURVEY_INTERVAL_S: Final = 5
@@ -50,14 +50,14 @@ class AlertDuty(Duty):
         self._sender = NoticeSender(ledger, target, random, settings)
         self._has_new_outcomes = False
         self._failures = FailureStreak("looking for incidents", random)
-        """Counts surveys. The loop's own count would take a poll without the turn for a recovery."""
+        """Counts surveys. The loop's own count would take a lost election for a recovery."""
 
     def on_outcomes(self) -> None:
         """Remember that the last survey is out of date."""
         self._has_new_outcomes = True
 
     async def _run(self, final: bool) -> DutyResult:
-        if not await in_thread(lambda stop: self._acquire_turn(final))():
+        if not await in_thread(lambda stop: self._win_election(final))():
             return IDLE
         try:
             await in_thread(lambda stop: self._survey())()
@@ -67,12 +67,12 @@ class AlertDuty(Duty):
         await in_thread(lambda stop: store.schedule_review(self._ledger))()
         return DutyResult(worked=has_sent)
 
-    def _acquire_turn(self, final: bool) -> bool:
-        if try_acquire_turn(self._ledger, _TURN, _TAKEOVER_S + (0 if final else _SURVEY_INTERVAL_S)):
+    def _win_election(self, final: bool) -> bool:
+        if try_win_election(self._ledger, _ELECTION, _TAKEOVER_S + (0 if final else _SURVEY_INTERVAL_S)):
             return True
         if final and self._has_new_outcomes:  # this may be the last worker
             self._has_new_outcomes = False
-            set_turn_time(self._ledger, ALERT_REVIEW, self._ledger.estimate() + _SURVEY_INTERVAL_S * SECOND)
+            set_election_time(self._ledger, ALERT_REVIEW, self._ledger.estimate() + _SURVEY_INTERVAL_S * SECOND)
         return False
 
     def _survey(self) -> None:
@@ -80,7 +80,7 @@ class AlertDuty(Duty):
         try:
             self._record_survey()
         except Exception:
-            set_turn_time(self._ledger, store.FAILED_SURVEY, self._ledger.estimate())
+            set_election_time(self._ledger, store.FAILED_SURVEY, self._ledger.estimate())
             self._record_survey()  # now without the search for surges, which must not stop other notices
             raise
 
@@ -90,8 +90,8 @@ class AlertDuty(Duty):
             self._failures.record_success()
         now = self._ledger.estimate()
         rest_us = _REST_FACTOR * min(now - started_at, _TAKEOVER_S * SECOND)  # the process may have been suspended
-        turns = [(ALERT_SURVEY, now + rest_us + _OVERDUE_AFTER_US), (_TURN, now + rest_us - _TAKEOVER_S * SECOND)]
-        self._ledger.transact_sync(lambda tx, _: tx.many(sql("maintenance_set"), turns), "maintenance")
+        times = [(ALERT_SURVEY, now + rest_us + _OVERDUE_AFTER_US), (_ELECTION, now + rest_us - _TAKEOVER_S * SECOND)]
+        self._ledger.transact_sync(lambda tx, _: tx.many(sql("maintenance_set"), times), "maintenance")
 
     async def _send(self) -> bool:
         """Send the due notices. At shutdown, wait briefly for their outcomes, so that they are not sent again."""

@@ -26,7 +26,7 @@ from redrive.health.blockers.records import BlockerCode, HealthReport
 from redrive.jobs.producer.notices import enqueue_notice
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import alert_leases
-from redrive.ledger.maintenance.election import release_turn, set_turn_time
+from redrive.ledger.maintenance.election import reopen_election, set_election_time
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats.duties import ALERT_REVIEW
 from redrive.ledger.tables.location import check_location
@@ -103,7 +103,7 @@ class _StoredAlerts:
         if searched_at != self.searched_at:
             tx.run(sql("maintenance_set"), (_SURGE_JOB, searched_at))
             tx.run(sql("maintenance_forget"), (FAILED_SURVEY,))
-        if digest is not None and tx.run(sql("maintenance_turn"), (_DIGEST_JOB, now, now - DAY)):
+        if digest is not None and tx.run(sql("maintenance_elect"), (_DIGEST_JOB, now, now - DAY)):
             notices = [*notices, digest]
         for notice in notices:
             payload = {"alert": notice["id"], "status": notice["status"]}
@@ -199,6 +199,6 @@ def schedule_review(ledger: Ledger) -> None:
     if alerts.last_died_at > alerts.searched_at and not alerts.tracker.has_unreported_surge:
         times.append(max(alerts.searched_at, alerts.failed_at) + _SURGE_INTERVAL_US)
     if times and stored != [(min(times),)]:
-        set_turn_time(ledger, ALERT_REVIEW, min(times))
+        set_election_time(ledger, ALERT_REVIEW, min(times))
     elif stored and not times:
-        release_turn(ledger, ALERT_REVIEW)
+        reopen_election(ledger, ALERT_REVIEW)

@@ -120,7 +120,7 @@ def _id_parser(prefix: str) -> FieldFormat:
 
 
 DeliveryId = Annotated[str, _id_parser("dlv"), field_doc("Delivery ID.")]
-RedriveId = Annotated[str, _id_parser("rdr"), field_doc("Replay ID.")]
+ReplayId = Annotated[str, _id_parser("rdr"), field_doc("Replay ID.")]
 _DESTINATION_ID: Final = _id_parser("dst")
 
 
@@ -138,11 +138,11 @@ DestinationName = Annotated[
 
 # Pause and limit scopes
 
-_GATE_KINDS: Final = {kind.label: kind for kind in GateKind}
-_GATE_SCHEMA: Final[Mapping[str, Any]] = {
+_SCOPE_KINDS: Final = {kind.label: kind for kind in GateKind}
+_SCOPE_SCHEMA: Final[Mapping[str, Any]] = {
     "type": "object",
     "properties": {
-        "kind": {"type": "string", "enum": list(_GATE_KINDS)},
+        "kind": {"type": "string", "enum": list(_SCOPE_KINDS)},
         "name": {"type": "string", "maxLength": 200},
         "handler": {
             "type": "string",
@@ -159,20 +159,20 @@ _GATE_SCHEMA: Final[Mapping[str, Any]] = {
 }
 
 
-def _parse_gate(value: Any, param: str, caller: Caller) -> Gate:
+def _parse_limit_scope(value: Any, param: str, caller: Caller) -> Gate:
     """Parse the scope of a limit or pause, such as one tenant or one destination."""
-    if not isinstance(value, dict) or value.get("kind") not in _GATE_KINDS:
+    if not isinstance(value, dict) or value.get("kind") not in _SCOPE_KINDS:
         raise InvalidInput(
             f"{param} must be an object with a kind and a name",
             param=param,
             hint='for example: {"kind": "tenant", "name": "acme"}',
         )
-    if unknown := sorted(value.keys() - _GATE_SCHEMA["properties"]):
-        hint = f"valid fields: {', '.join(_GATE_SCHEMA['properties'])}"
+    if unknown := sorted(value.keys() - _SCOPE_SCHEMA["properties"]):
+        hint = f"valid fields: {', '.join(_SCOPE_SCHEMA['properties'])}"
         if "tenant" in unknown:
             hint = 'to limit a handler for each tenant, use {"kind": "tenant", "name": "*", "handler": "export"}'
         raise InvalidInput(f"{param} has an unknown field {unknown[0][:50]!r}", param=param, hint=hint)
-    kind, name = _GATE_KINDS[value["kind"]], value.get("name", "")
+    kind, name = _SCOPE_KINDS[value["kind"]], value.get("name", "")
     if "handler" in value:
         if kind is not GateKind.TENANT:
             hint = 'to limit a handler for all tenants together, use {"kind": "handler", "name": ...}'
@@ -188,5 +188,5 @@ def _parse_gate(value: Any, param: str, caller: Caller) -> Gate:
     return (LiteralGate if as_is else Gate)(kind, check_label(name, f"{param}.name"))
 
 
-AnyGate = Annotated[Gate, FieldFormat(_GATE_SCHEMA, _parse_gate), field_doc("Scope of the limit.")]
-OwnGate = Annotated[Gate, FieldFormat(_GATE_SCHEMA, _parse_gate), field_doc("Scope of the pause.")]
+AnyScope = Annotated[Gate, FieldFormat(_SCOPE_SCHEMA, _parse_limit_scope), field_doc("Scope of the limit.")]
+OwnScope = Annotated[Gate, FieldFormat(_SCOPE_SCHEMA, _parse_limit_scope), field_doc("Scope of the pause.")]

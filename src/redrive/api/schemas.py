@@ -7,7 +7,7 @@ from redrive.access.audit_descriptions import AuditChange
 from redrive.api.settings import setting_parsers
 from redrive.ledger.records import DeadLetterView, PauseView
 from redrive.ledger.tables.audit import AuditEntry
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.operations.replays.preview import PlanPreview
 from redrive.tuning.doctor.diagnosis import Diagnosis
 from redrive.webhooks.model import Destination
@@ -25,7 +25,7 @@ DIGEST: Final = {"type": "string", "description": "Hash of the selected deliveri
 HIDDEN_FIELDS: Final[Mapping[type, str]] = {DeadLetterView: "number", PauseView: "number"}
 """Ledger-wide sequence numbers, which responses omit."""
 PROPERTY_OVERRIDES: Final[Mapping[type, Mapping[str, Any]]] = {
-    RedriveView: {
+    ReplayView: {
         **dict.fromkeys(("number", "full_ns", "reached", "resumed_from")),
         "digest": DIGEST,
         "awaits_approval": BOOLEAN,

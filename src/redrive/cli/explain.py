@@ -5,7 +5,7 @@ from typing import Final
 
 from rich.text import Text
 
-from redrive.cli.gates import gate_text
+from redrive.cli.limit_scopes import limit_scope_text
 from redrive.cli.output import escape_controls, format_ago, format_utc
 from redrive.domain.outcome import OutcomeKind
 from redrive.health.failures.records import FailureGroup, FailureReport
@@ -31,7 +31,7 @@ _STYLES: Final = {
 
 def pause_text(pause: PauseView, names: Mapping[str, str], now: int) -> str:
     """Format a pause: ``destination orders is paused by ada since ... until ...: reason``."""
-    subject = gate_text(pause.kind, pause.name, names)
+    subject = limit_scope_text(pause.kind, pause.name, names)
     until = "resumed" if pause.until_at is None else f"{format_utc(pause.until_at)} ({format_ago(pause.until_at, now)})"
     since = f"{format_utc(pause.paused_at)} ({format_ago(pause.paused_at, now)})"
     age = "; expiry is suspended" if pause.age == "stop" else ""

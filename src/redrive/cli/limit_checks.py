@@ -26,7 +26,7 @@ def check_templates(session: CliSession) -> Iterator[CheckResult]:
     """Warn if a limit named ``*`` covers hardly any work."""
     app = session.app()
     rows = app.ledger.read_sync(lambda tx: load_rows(tx, list_templates(tx)))
-    templates = sorted(gate for gate, row in rows.items() if not row.limit.empty)
+    templates = sorted(scope for scope, row in rows.items() if not row.limit.empty)
     if Gate.for_tenant(EACH) in (*templates, *(app.configured_limits or session.settings.limits or ())):
         yield from check_tenant_use(session)
 
@@ -41,10 +41,10 @@ def check_overrides(session: CliSession) -> Iterator[CheckResult]:
         return [
             warning(
                 "overridden limit",
-                f"an operator's limit on {names.gate(gate)} overrides the configured one",
-                f"to restore the configured limit, run: redrive limit clear {names.exact_options(gate)}",
+                f"an operator's limit on {names.gate(scope)} overrides the configured one",
+                f"to restore the configured limit, run: redrive limit clear {names.exact_options(scope)}",
             )
-            for gate in list_overridden(tx, limits)
+            for scope in list_overridden(tx, limits)
         ]
 
     yield from app.ledger.read_sync(query)
@@ -56,13 +56,16 @@ def check_limits(session: CliSession) -> Iterator[CheckResult]:
 
     def query(tx: Tx) -> list[CheckResult]:
         limits, configured = read_limits(tx, Limits(app.ledger, app.configured_limits or session.settings.limits))
-        errors = {gate: error for gate in limits if (error := pattern_error(tx, gate))}
+        errors = {scope: error for scope in limits if (error := pattern_error(tx, scope))}
         findings = []
-        for gate, error in errors.items():
-            command = f"redrive limit clear {ScopeFormatter(tx).exact_options(gate)}"
-            removal = "remove it from the configuration" if gate in configured else f"run: {command}"
+        for scope, error in errors.items():
+            command = f"redrive limit clear {ScopeFormatter(tx).exact_options(scope)}"
+            removal = "remove it from the configuration" if scope in configured else f"run: {command}"
             findings.append(warning("limit pattern", error.message, f"{error.hint}. To delete this limit, {removal}"))
-        return [*findings, *_check_webhook_concurrency({gate: limits[gate] for gate in limits.keys() - errors.keys()})]
+        return [
+            *findings,
+            *_check_webhook_concurrency({scope: limits[scope] for scope in limits.keys() - errors.keys()}),
+        ]
 
     yield from app.ledger.read_sync(query)
 
@@ -70,14 +73,14 @@ def check_limits(session: CliSession) -> Iterator[CheckResult]:
 def _check_webhook_concurrency(limits: Mapping[Gate, Limit]) -> Iterator[CheckResult]:
     """Warn if webhooks can fill a tenant's limit. Limits on destinations do not count: a tenant can add more."""
 
-    def concurrency(gate: Gate) -> int | None:
-        own = limits.get(gate, Limit())
-        template = limits.get(gate.template, Limit()) if gate.template else Limit()
+    def concurrency(scope: Gate) -> int | None:
+        own = limits.get(scope, Limit())
+        template = limits.get(scope.template, Limit()) if scope.template else Limit()
         return own.concurrency or own.inherited_from(template).concurrency
 
     all_webhooks = concurrency(Gate(GateKind.HANDLER, WEBHOOK)) or math.inf
     exposed = {}
-    for tenant in {gate.subject for gate in limits if gate.kind is GateKind.TENANT}:
+    for tenant in {scope.subject for scope in limits if scope.kind is GateKind.TENANT}:
         webhooks = min(concurrency(Gate.for_tenant(tenant, handler=WEBHOOK)) or math.inf, all_webhooks)
         if (total := concurrency(Gate.for_tenant(tenant))) and webhooks >= total:
             exposed[tenant] = total

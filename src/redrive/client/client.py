@@ -37,8 +37,8 @@ lazy from redrive.client.bulk import RemoteBulk
 lazy from redrive.client.destinations import RemoteDestinations
 lazy from redrive.client.endpoints import RemoteEndpoints
 lazy from redrive.client.erasures import RemoteErasures
-lazy from redrive.client.gates import RemoteLimits, RemoteSchedules
 lazy from redrive.client.insight import RemoteFailures, RemoteHistory, RemoteInsight, fetch_diagnosis
+lazy from redrive.client.limits import RemoteLimits, RemoteSchedules
 lazy from redrive.client.operations import RemoteOperations
 lazy from redrive.client.recovery import RemoteDeadLetters, RemotePlans, RemoteReleases
 lazy from redrive.client.sweeps import RemoteSweeps

@@ -11,7 +11,7 @@ from redrive.domain.values import utc_us
 from redrive.health.failures.service import Failures
 from redrive.health.situation import FailingDestination, HealthLevel, is_incident
 from redrive.health.why import Insight
-from redrive.ledger.limits.limit_scopes import GateView
+from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.records import TimelineEntry
 from redrive.tuning.doctor.diagnosis import Diagnosis, ProblemGroup
 from redrive.tuning.doctor.entry import LogEntry, LogStep
@@ -27,7 +27,7 @@ class RemoteInsight(RemoteService):
     explain = remote(Insight.explain)
     statistics = remote(Insight.statistics)
 
-    def describe_blocks(self, found: Sequence[GateView], now: int, *, actor: str = "") -> list[str]:
+    def describe_blocks(self, found: Sequence[LimitView], now: int, *, actor: str = "") -> list[str]:
         """Describe each scope's block or open circuit breaker. The text is empty if it has neither."""
         texts = {
             (item["kind"], item["name"]): item["text"]
@@ -66,9 +66,9 @@ class RemoteHistory(RemoteService):
         """Return no entries, because :meth:`destination` already includes dead letters."""
         return ()
 
-    def redrive(self, redrive_id: str, *, actor: str = "") -> Sequence[TimelineEntry]:
+    def redrive(self, replay_id: str, *, actor: str = "") -> Sequence[TimelineEntry]:
         """Return a replay's timeline: planning, approval, start, halts and delivery outcomes."""
-        return self._fetch_timeline(redrive_id, actor)
+        return self._fetch_timeline(replay_id, actor)
 
     def _fetch_timeline(self, subject: str, actor: str) -> Sequence[TimelineEntry]:
         return [

@@ -13,7 +13,7 @@ from redrive.domain.delivery import Disposition
 from redrive.domain.identity import Key
 from redrive.domain.limits import Gate, GateKind, LiteralGate
 from redrive.errors import InvalidInput, NotFound
-from redrive.ledger.limits.limit_scopes import GateView
+from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.limits.pauses import ActivePauses
 from redrive.ledger.queries.criteria import (
     NO_DESTINATION,
@@ -101,7 +101,7 @@ class RemoteOperations(RemoteService):
         status = decode_record(StatusView, self._http.acting_as(actor).get("/status"))
         overloads = tuple(decode_record(Load, load) for load in status.overloads)
         return replace(
-            status, overloads=overloads, closed=tuple(decode_record(GateView, view) for view in status.closed)
+            status, overloads=overloads, closed=tuple(decode_record(LimitView, view) for view in status.closed)
         )
 
     def search(
@@ -279,7 +279,7 @@ class RemotePausing(RemoteService):
     ) -> PauseView:
         """Pause a scope, so that no worker starts an attempt in it after this call returns."""
         options = {"lasts": None if for_us is None else f"{for_us}us", "age": "stop" if stop_age else "run"}
-        body = {"gate": gate_params(gate), "reason": reason, "replace": replace, **options}
+        body = {"gate": limit_scope_params(gate), "reason": reason, "replace": replace, **options}
         return decode_record(PauseView, self._http.acting_as(actor).post("/pauses", body))
 
     def resume(
@@ -287,7 +287,8 @@ class RemotePausing(RemoteService):
     ) -> PauseView:
         """End a scope's pause."""
         return decode_record(
-            PauseView, self._http.acting_as(actor).post("/pauses/resume", {"gate": gate_params(gate), "reason": reason})
+            PauseView,
+            self._http.acting_as(actor).post("/pauses/resume", {"gate": limit_scope_params(gate), "reason": reason}),
         )
 
     def in_doubt(self, gate: Gate, *, actor: str = "", paused: bool = False) -> Count | None:
@@ -296,7 +297,7 @@ class RemotePausing(RemoteService):
         With ``paused``, raise :class:`~redrive.errors.NotFound` unless the scope is paused.
         """
         document = self._http.acting_as(actor).post(
-            "/pauses/in-doubt", {"gate": gate_params(gate), "paused": paused}, repeat=True
+            "/pauses/in-doubt", {"gate": limit_scope_params(gate), "paused": paused}, repeat=True
         )
         return None if document["count"] is None else Count(document["count"], document["more"])
 
@@ -316,9 +317,9 @@ class RemotePausing(RemoteService):
         return self._http.acting_as(actor).post(path, {"reason": reason})["hold"] is None
 
 
-def gate_params(gate: Gate) -> dict[str, Any]:
+def limit_scope_params(scope: Gate) -> dict[str, Any]:
     """Convert a scope to request format."""
-    params = {"kind": gate.kind.label, **({"name": gate.subject} if gate.name else {})}
-    if gate.handler is not None:
-        params["handler"] = gate.handler
-    return {**params, "as_is": True} if isinstance(gate, LiteralGate) else params
+    params = {"kind": scope.kind.label, **({"name": scope.subject} if scope.name else {})}
+    if scope.handler is not None:
+        params["handler"] = scope.handler
+    return {**params, "as_is": True} if isinstance(scope, LiteralGate) else params

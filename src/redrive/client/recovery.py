@@ -16,7 +16,7 @@ from redrive.domain.release import ReplayState
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import DeadLetterView
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.times import format_iso
 from redrive.operations.dead_letters.export import ExportPage, iter_export
 from redrive.operations.dead_letters.service import DeadLetters, DiscardPreview
@@ -40,14 +40,14 @@ def _path(selection: Selection | Resend) -> str:
 def _selection_params(selection: Selection | Resend) -> dict[str, Any]:
     """Encode a selection of dead letters to replay, or of events to resend, as request parameters.
 
-    ``doubts_settled`` includes deliveries that may have taken effect. ``generations`` caps the replays per delivery.
+    ``allow_in_doubt`` includes deliveries that may have taken effect. ``generations`` caps the replays per delivery.
     """
     if isinstance(selection, Resend):
         times = {name: format_iso(at) for name in ("since", "until") if (at := getattr(selection, name)) is not None}
         return {**asdict(selection), **times, "deliveries": list(selection.deliveries) or None}
     return {
         **_filter_params(selection),
-        "doubts_settled": selection.doubts_settled,
+        "allow_in_doubt": selection.allow_in_doubt,
         "include_retryable": selection.include_retryable,
         "generations": selection.generations,
         "to": selection.to,
@@ -82,7 +82,7 @@ class RemotePlans(RemoteService):
         seen: PlanPreview | None = None,
         start: bool = False,
         attended: bool = False,
-    ) -> RedriveView:
+    ) -> ReplayView:
         """Save a selection as a replay plan. With ``start``, also start it unless it needs approval.
 
         ``attended`` means that a person has confirmed the replay. Without it, deliveries that failed in an earlier
@@ -107,7 +107,7 @@ class RemotePlans(RemoteService):
         if isinstance(selection, Resend):
             del options["attended"]
         return decode_record(
-            RedriveView,
+            ReplayView,
             self._http.acting_as(actor).post(
                 _path(selection), {**_selection_params(selection), **pacing_fields, **options}
             ),
@@ -132,29 +132,29 @@ class RemotePlans(RemoteService):
 
     def list(
         self, *, before: int | None = None, after: str | None = None, limit: int = 50, actor: str = ""
-    ) -> Sequence[RedriveView]:
+    ) -> Sequence[ReplayView]:
         """List replays, newest first. The API omits ``number``, so paginate with ``after``."""
         if before == 0:
             raise InvalidInput("the API does not return replay numbers", param="before", hint="pass after=replay.id")
         page = self._http.acting_as(actor).get("/redrives", before=before, after=after, limit=limit)
-        return [decode_record(RedriveView, item) for item in page["items"]]
+        return [decode_record(ReplayView, item) for item in page["items"]]
 
     def items(
-        self, redrive_id: str, *, actor: str = "", after: str | None = None, limit: int = 50
+        self, replay_id: str, *, actor: str = "", after: str | None = None, limit: int = 50
     ) -> tuple[Sequence[ReplayItem], str | None]:
         """Return a page of a replay's deliveries, oldest first, and the next page's cursor."""
         page = self._http.acting_as(actor).get(
-            format_path("/redrives/{redrive}/items", redrive=redrive_id), after=after, limit=limit
+            format_path("/redrives/{redrive}/items", redrive=replay_id), after=after, limit=limit
         )
         return [decode_record(ReplayItem, item) for item in page["items"]], page["next"]
 
-    def approve(self, redrive_id: str, *, reason: str, actor: str = "", digest: str | None = None) -> RedriveView:
+    def approve(self, replay_id: str, *, reason: str, actor: str = "", digest: str | None = None) -> ReplayView:
         """Approve another user's plan."""
-        return self._approve(redrive_id, reason=reason, actor=actor, digest=digest)
+        return self._approve(replay_id, reason=reason, actor=actor, digest=digest)
 
-    def reject(self, redrive_id: str, *, reason: str, actor: str = "") -> RedriveView:
+    def reject(self, replay_id: str, *, reason: str, actor: str = "") -> ReplayView:
         """Reject a plan. Its dead letters stay open."""
-        return self._reject(redrive_id, reason=reason, actor=actor)
+        return self._reject(replay_id, reason=reason, actor=actor)
 
 
 class RemoteReleases(RemoteService):
@@ -172,18 +172,18 @@ class RemoteReleases(RemoteService):
 
     def watch(
         self,
-        redrive_id: str,
+        replay_id: str,
         *,
         stop: threading.Event,
         wait_s: float,
-        seen: Callable[[RedriveView], None],
+        seen: Callable[[ReplayView], None],
         actor: str = "",
-    ) -> RedriveView:
+    ) -> ReplayView:
         """Poll a replay until it finishes or halts, ``stop`` is set, or it stalls for ``wait_s`` seconds."""
         deadline, last_progress = time.monotonic() + wait_s, None
         while True:
             view = decode_record(
-                RedriveView, self._http.acting_as(actor).get(format_path("/redrives/{redrive}", redrive=redrive_id))
+                ReplayView, self._http.acting_as(actor).get(format_path("/redrives/{redrive}", redrive=replay_id))
             )
             seen(view)
             if view.progress != last_progress:
@@ -245,14 +245,14 @@ class RemoteDeadLetters(RemoteService):
         return decode_record(DiscardPreview, self._http.acting_as(actor).post("/dead-letters/discard/approve", body))
 
     def correct(
-        self, delivery_id: str, payload: Any, *, reason: str, actor: str = "", doubts_settled: bool = False
+        self, delivery_id: str, payload: Any, *, reason: str, actor: str = "", allow_in_doubt: bool = False
     ) -> str:
         """Close a dead letter, enqueue a delivery with a corrected payload, and return the new delivery's ID."""
         payload_field = {"payload": payload}
         if isinstance(payload, str | bytes):
             payload_bytes = payload.encode() if isinstance(payload, str) else payload
             payload_field = {"payload_base64": base64.b64encode(payload_bytes).decode()}
-        request_body = {**payload_field, "reason": reason, "doubts_settled": doubts_settled}
+        request_body = {**payload_field, "reason": reason, "allow_in_doubt": allow_in_doubt}
         return str(
             self._http.acting_as(actor).post(
                 format_path("/deliveries/{delivery}/correct", delivery=delivery_id), request_body

@@ -100,12 +100,12 @@ def parse_limits(table: Mapping[str, Any]) -> dict[Gate, Limit]:
                     param="limits",
                     hint=f"for example [limits.{kind}.acme]",
                 )
-            gate = Gate(_KINDS[kind], check_label(name, f"limits.{kind}"))
-            if gate.kind is GateKind.HANDLER and "tenant" in values:
+            scope = Gate(_KINDS[kind], check_label(name, f"limits.{kind}"))
+            if scope.kind is GateKind.HANDLER and "tenant" in values:
                 limits |= _parse_tenant_limits(f"{location}.tenant", name, values["tenant"])
                 if not (values := {key: value for key, value in values.items() if key != "tenant"}):
                     continue
-            limits[gate] = _parse_limit(location, gate, values)
+            limits[scope] = _parse_limit(location, scope, values)
     return limits
 
 
@@ -114,8 +114,8 @@ def _parse_tenant_limits(location: str, handler: str, table: object) -> dict[Gat
     if not isinstance(table, Mapping) or not all(isinstance(values, Mapping) for values in table.values()):
         hint = f'for example [{location}."*"]'
         raise InvalidInput(f"{location} must contain a table for each tenant", param="limits", hint=hint)
-    gates = {name: Gate.for_tenant(check_label(name, location), handler=handler) for name in table}
-    return {gate: _parse_limit(f"{location}.{name}", gate, table[name]) for name, gate in gates.items()}
+    scopes = {name: Gate.for_tenant(check_label(name, location), handler=handler) for name in table}
+    return {scope: _parse_limit(f"{location}.{name}", scope, table[name]) for name, scope in scopes.items()}
 
 
 def validate_limits(limits: Mapping[Gate, Limit] | Mapping[str, Any]) -> dict[Gate, Limit]:
@@ -127,32 +127,32 @@ def validate_limits(limits: Mapping[Gate, Limit] | Mapping[str, Any]) -> dict[Ga
             hint='for example {"all": {"rate": "10/s"}}',
         )
     validated_limits: dict[Gate, Limit] = {}
-    for gate, limit in limits.items():
-        if isinstance(gate, Gate) and isinstance(limit, Limit):
-            validate_limit(gate, limit)
-            validated_limits[gate] = limit
-        elif isinstance(gate, Gate):
-            raise InvalidInput(f"the limits of {gate} must be a Limit", param="limits")
+    for scope, limit in limits.items():
+        if isinstance(scope, Gate) and isinstance(limit, Limit):
+            validate_limit(scope, limit)
+            validated_limits[scope] = limit
+        elif isinstance(scope, Gate):
+            raise InvalidInput(f"the limits of {scope} must be a Limit", param="limits")
         else:
-            validated_limits.update(parse_limits({gate: limit}))
+            validated_limits.update(parse_limits({scope: limit}))
     return validated_limits
 
 
-def _parse_limit(location: str, gate: Gate, values: Mapping[str, Any]) -> Limit:
-    if gate.kind is not GateKind.ALL:
-        _refuse_unquoted_name(location.removesuffix(gate.subject), gate, values)
+def _parse_limit(location: str, scope: Gate, values: Mapping[str, Any]) -> Limit:
+    if scope.kind is not GateKind.ALL:
+        _refuse_unquoted_name(location.removesuffix(scope.subject), scope, values)
     with errors_at(location, param="limits"):
         limit = _read_limit(values)
-        validate_limit(gate, limit)
+        validate_limit(scope, limit)
     return limit
 
 
-def _refuse_unquoted_name(prefix: str, gate: Gate, values: Mapping[str, Any]) -> None:
+def _refuse_unquoted_name(prefix: str, scope: Gate, values: Mapping[str, Any]) -> None:
     """Raise :class:`InvalidInput` for the nested tables that TOML makes of a name with dots and without quotes."""
-    name, known_keys = gate.subject, {*LIMIT_OPTIONS, *(["tenant"] if gate.kind is GateKind.HANDLER else [])}
+    name, known_keys = scope.subject, {*LIMIT_OPTIONS, *(["tenant"] if scope.kind is GateKind.HANDLER else [])}
     while key := next((key for key in values if key not in known_keys and isinstance(values[key], Mapping)), None):
         name, values = f"{name}.{key}", values[key]
-    if name != gate.subject:
+    if name != scope.subject:
         tenants = values.get("tenant")
         suffix = f'.tenant."{next(iter(tenants))}"' if tenants and isinstance(tenants, Mapping) else ""
         hint = f'put a name with dots in quotes: [{prefix}"{name}"{suffix}]'
@@ -182,7 +182,7 @@ def format_table(value: Any) -> str:
         )
     if not isinstance(value, Mapping):
         return str(value)
-    return "; ".join(f"{gate}: {format_limit(limit)}" for gate, limit in value.items()) or "none"
+    return "; ".join(f"{scope}: {format_limit(limit)}" for scope, limit in value.items()) or "none"
 
 
 def format_limit(limit: Limit) -> str:

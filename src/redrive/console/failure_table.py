@@ -15,7 +15,7 @@ from redrive.domain.services import is_wrong_success
 from redrive.health.failures.records import FailureGroup, FailureKind, FailureReport, FailureState, trend_label
 from redrive.health.failures.survey import MAX_GROUPS
 from redrive.health.situation import DestinationSummary
-from redrive.ledger.limits.pauses import gate_of
+from redrive.ledger.limits.pauses import limit_scope_of
 
 _MAX_ROWS: Final = 10
 """Number of rows, and of folded rows, on a page that is not the list of failures."""
@@ -109,7 +109,7 @@ def build_row(visit: UserContext, group: FailureGroup) -> FailureRow:
 
 def _resume_url(visit: UserContext, group: FailureGroup) -> str:
     """Link to the subject's own pause, or to all pauses if a wider one applies."""
-    if any(gate_of(pause) == group.gate for pause in visit.pauses):
+    if any(limit_scope_of(pause) == group.gate for pause in visit.pauses):
         return visit.href("/pauses", scope=group.kind, name=group.gate.name)
     return visit.href("/pauses")
 

@@ -18,7 +18,7 @@ from redrive.ledger.queries.criteria import (
     DeliveryFilter,
     Parameter,
 )
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.times import format_iso, read_past
 
 WINDOWS: Final[Mapping[str, str]] = {"1h": "last hour", "3h": "last 3 h", "24h": "last 24 h", "7d": "last 7 days"}
@@ -128,9 +128,9 @@ def filter_params(visit: UserContext) -> dict[str, str]:
     return {name: text for name in _PARAMETERS if (text := visit.param(name)) is not None}
 
 
-def as_query(visit: UserContext, redrive: RedriveView) -> dict[str, str] | None:
+def as_query(visit: UserContext, replay: ReplayView) -> dict[str, str] | None:
     """Convert a replay's selection to query parameters. Return None if a URL cannot express it exactly."""
-    selection, sample = redrive.selection, redrive.shown.get("sample")
+    selection, sample = replay.selection, replay.shown.get("sample")
     if selection.get("deliveries") == 1 and sample:
         return {"delivery": sample[0]}
     implicit_filters = {"event_types": list(visit.event_types or ())}  # implicit in every request by a restricted user

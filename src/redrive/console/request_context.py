@@ -29,11 +29,11 @@ from redrive.errors import RedriveError
 from redrive.health.bounded_queries import BoundedQueries
 from redrive.hints import current_hints
 from redrive.ledger.records import Count, PauseView
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 lazy from redrive.app import Redrive
 
 _ALL_MEANS_UNSET: Final = frozenset(
-    {"state", "category", "cause", "status", "generation", "doubt", "response_lost", "settled", "redrive"}
+    {"state", "category", "cause", "status", "generation", "doubt", "response_lost", "allow_in_doubt", "redrive"}
     | {"since", "until", "last", "action", "source"}
 )
 """Parameters for which ``all`` cannot be a real value. A key, tenant or handler can be named ``all``."""
@@ -370,7 +370,7 @@ class UserContext(RequestContext):
         alerts = self.app.ledger.read_sync(lambda tx: read_open_alerts(tx, self.now))
         return [alert for alert in alerts if self.tenant in (None, *(entry["tenant"] for entry in alert["blockers"]))]
 
-    def describe_destinations(self, view: RedriveView) -> str:
+    def describe_destinations(self, view: ReplayView) -> str:
         """Describe a replay's destinations: ``accounting``, ``3 destinations``."""
         return self.name_or_count(plan_destinations(view))
 
@@ -385,7 +385,7 @@ class UserContext(RequestContext):
         return list(self.app.operations.pausing.active_pauses(actor=self.actor).pauses)
 
 
-def plan_destinations(view: RedriveView) -> set[str]:
+def plan_destinations(view: ReplayView) -> set[str]:
     """Return the destinations or queues to which a plan sends."""
     if view.copies_messages:
         return set(view.shown["destinations"])

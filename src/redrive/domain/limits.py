@@ -1,6 +1,6 @@
 """Limits on claiming due deliveries: rates, concurrency, blocks, pauses and circuit breakers.
 
-A *gate* is the scope of a limit. A scope named ``*`` is a *template*, whose limits each tenant or webhook destination
+A :class:`Gate` is a limit scope. A scope named ``*`` is a *template*, whose limits each tenant or webhook destination
 inherits separately.
 
 Rate limits use GCRA (the generic cell rate algorithm, ITU-T I.371), which stores only the time at which the bucket will

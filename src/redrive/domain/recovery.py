@@ -150,11 +150,11 @@ def recovery_option(facts: ReplayEligibility, policy: ResolvedPolicy) -> Recover
 
 
 def exclusion_reason(
-    facts: ReplayEligibility, policy: ResolvedPolicy, *, doubts_settled: bool = False, most: int = MAX_GENERATIONS
+    facts: ReplayEligibility, policy: ResolvedPolicy, *, allow_in_doubt: bool = False, most: int = MAX_GENERATIONS
 ) -> ExclusionReason | None:
     """Return the reason to exclude a dead letter from a replay plan, or None if it is eligible.
 
-    ``doubts_settled`` states that the user passed the :func:`recovery_option`. ``most`` is the maximum number of
+    ``allow_in_doubt`` states that the user passed the :func:`recovery_option`. ``most`` is the maximum number of
     replays per delivery.
     """
     if facts.effect == EffectVerdict.APPLIED:
@@ -165,7 +165,7 @@ def exclusion_reason(
         return facts.obstacle
     if facts.was_held:
         return ExclusionReason.WAS_HELD
-    if not doubts_settled and recovery_option(facts, policy) is not RecoveryOption.NONE:
+    if not allow_in_doubt and recovery_option(facts, policy) is not RecoveryOption.NONE:
         return ExclusionReason.IN_DOUBT
     if facts.disabled:
         return ExclusionReason.DESTINATION_DISABLED

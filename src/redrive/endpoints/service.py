@@ -201,7 +201,7 @@ class Endpoints(EndpointDeliveries):
                 bump_revision(tx)  # before the circuit breaker, the lock order of enabling and disabling
                 destination_state.close_breaker(tx, now, current.id)
             if settings.url != current.settings.url:  # the previous server's Retry-After no longer applies
-                tx.run(sql("gate_unblock"), (int(GateKind.DESTINATION), current.id, now))
+                tx.run(sql("limit_scope_unblock"), (int(GateKind.DESTINATION), current.id, now))
             return current._replace(
                 settings=settings,
                 description=current.description if note is None else note,

@@ -11,7 +11,7 @@ from redrive.endpoints import expiry, store
 from redrive.endpoints.notices import send_notices
 from redrive.errors import ConfigError
 from redrive.ledger.base import Ledger
-from redrive.ledger.maintenance.election import release_turn, try_acquire_turn
+from redrive.ledger.maintenance.election import reopen_election, try_win_election
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import deployments
 from redrive.ledger.tx import Tx
@@ -27,7 +27,7 @@ from redrive.webhooks.switching import SYSTEM_ACTOR
 from redrive.worker.jobs import JobHandler
 
 _BATCH_SIZE: Final = 200
-_EXPIRY_TURN_S: Final = 1800.0
+_EXPIRY_ELECTION_S: Final = 1800.0
 _HELD_EVENTS: Final = "endpoint held events"
 
 
@@ -80,10 +80,10 @@ def maintain(ledger: Ledger, handlers: Mapping[str, JobHandler], stop: threading
     has_notified = has_recipient and send_notices(ledger, template, handlers.get(template.notify or ""), stop)
     if stored is not None:
         _update_endpoints(ledger, stored, stop)
-    interval_s = min(_EXPIRY_TURN_S, template.policy.max_age / 1e6 / 10)
-    if try_acquire_turn(ledger, _HELD_EVENTS, interval_s) and expiry.expire_sequenced(ledger, stop):
-        release_turn(ledger, _HELD_EVENTS)
-    if template.recover_window is not None and try_acquire_turn(ledger, "endpoint dead letters", _EXPIRY_TURN_S):
+    interval_s = min(_EXPIRY_ELECTION_S, template.policy.max_age / 1e6 / 10)
+    if try_win_election(ledger, _HELD_EVENTS, interval_s) and expiry.expire_sequenced(ledger, stop):
+        reopen_election(ledger, _HELD_EVENTS)
+    if template.recover_window is not None and try_win_election(ledger, "endpoint dead letters", _EXPIRY_ELECTION_S):
         expiry.close_old_dead_letters(ledger, ledger.estimate() - duration_us(template.recover_window), stop)
     return has_notified
 

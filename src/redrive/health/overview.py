@@ -214,11 +214,11 @@ class Overview:
 
         return self._ledger.read_sync(query)
 
-    def replay_history(self, redrive: int, reached: int) -> tuple[int, list[tuple[int, bool]]]:
+    def replay_history(self, replay_number: int, reached: int) -> tuple[int, list[tuple[int, bool]]]:
         """Return the recent sending history of a replay.
 
         Args:
-            redrive: The replay's sequence number.
+            replay_number: The replay's sequence number.
             reached: The last dead letter that the replay has processed.
 
         Returns:
@@ -227,7 +227,7 @@ class Overview:
 
         def query(tx: Tx) -> tuple[int, list[tuple[int, bool]]]:
             prefer_index_scans(tx)
-            rows = tx.rows(sql("overview_went_out"), (redrive, reached, _HISTORY))
+            rows = tx.rows(sql("overview_went_out"), (replay_number, reached, _HISTORY))
             attempts = sorted((at, state == "failed") for at, state in rows)
             return attempts[0][0] if len(attempts) == _HISTORY else 0, attempts
 
@@ -329,7 +329,7 @@ class _Snapshot:
             due=Count(backlog.due.count + backlog.kept_back.count, backlog.due.more or backlog.kept_back.more),
             oldest_due_us=backlog.oldest_due_us,
             running=Count(backlog.leased),
-            has_deliveries=self.tx.rows(sql("figures_span"))[0][0] is not None,
+            has_deliveries=self.tx.rows(sql("stats_span"))[0][0] is not None,
             startable=backlog.startable,
         )
 

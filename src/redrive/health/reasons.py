@@ -12,14 +12,14 @@ from redrive.domain.outcome import Category
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.ports import LIVE_US
 from redrive.domain.release import ReplayState
-from redrive.health.blockers.causes import Cause, CauseFinder, gate_of
+from redrive.health.blockers.causes import Cause, CauseFinder, limit_scope_of
 from redrive.health.blockers.halted_replays import find_stall
 from redrive.health.blockers.records import BlockerCode, BlockerSeverity
 from redrive.health.blockers.wording import format_time
 from redrive.health.ordering import describe_blocker, find_blocker
 from redrive.ledger.limits.credentials import describe_rejected_credential
-from redrive.ledger.limits.inheritance import inherited_gate
-from redrive.ledger.limits.limit_scopes import GateView, gates_for_delivery
+from redrive.ledger.limits.inheritance import inherited_key
+from redrive.ledger.limits.limit_scopes import LimitView, scopes_for_delivery
 from redrive.ledger.limits.scope_names import ScopeFormatter
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.own_reasons import readable_reason
@@ -90,7 +90,7 @@ def explain_delivery(
     return view, []
 
 
-def explain_gate(tx: Tx, now: int, view: GateView) -> list[StateReason]:
+def explain_scope(tx: Tx, now: int, view: LimitView) -> list[StateReason]:
     """Return the reasons that a limit scope is blocked, or an empty list if attempts can start."""
     finder = CauseFinder(tx, now)
     finder.limits[view.gate] = view
@@ -99,20 +99,20 @@ def explain_gate(tx: Tx, now: int, view: GateView) -> list[StateReason]:
 
 def _rank_cause(finder: CauseFinder, cause: Cause, now: int, handler: str) -> _RankedReason:
     """Express one of the health model's causes as a reason of a delivery of ``handler``."""
-    gate = Gate(GateKind.HANDLER, handler) if cause.scope.kind == "pool" else gate_of(cause.scope)
-    gate = cause.limits.gate if cause.limits else gate
+    scope = Gate(GateKind.HANDLER, handler) if cause.scope.kind == "pool" else limit_scope_of(cause.scope)
+    scope = cause.limits.gate if cause.limits else scope
     code, words, until, age_stops = cause.code.reason_code, cause.describe(), FOREVER, cause.stops_age
-    if cause.code is BlockerCode.BREAKER_OPEN and finder.limits[gate].breaker != Breaker.OPEN.label:
+    if cause.code is BlockerCode.BREAKER_OPEN and finder.limits[scope].breaker != Breaker.OPEN.label:
         code = "breaker_half_open"
     if cause.code is BlockerCode.PAUSED:
-        until, age_stops = cause.until_at or FOREVER, gate in finder.pauses and finder.pauses[gate].age == "stop"
+        until, age_stops = cause.until_at or FOREVER, scope in finder.pauses and finder.pauses[scope].age == "stop"
     elif cause.code in _SELF_ENDING:
         until = max(cause.until_at or 0, now + _SOON_US)
     since_at = None if code in ("rate", "no_worker") else cause.since_at
     if cause.code is BlockerCode.CONCURRENCY:
-        since_at = finder.wording.oldest_start(inherited_gate(gate) if cause.is_inherited_limit else gate)
+        since_at = finder.wording.oldest_start(inherited_key(scope) if cause.is_inherited_limit else scope)
     text = words.summary if cause.code in _SELF_ENDING else str(words)
-    reason = StateReason(code, text, since_at, cause.until_at, None if cause.code in _DELAYS else str(gate))
+    reason = StateReason(code, text, since_at, cause.until_at, None if cause.code in _DELAYS else str(scope))
     return _RankedReason(until, _RANKS.get(cause.code, 2), reason, age_stops)
 
 
@@ -235,9 +235,7 @@ def _queued_reason(tx: Tx, now: int, seq: int, view: DeliveryView, names: ScopeF
     lane = Lane[view.lane.upper()]
     params = (handler_id, int(lane), tenant_id, queue_id, view.priority, view.available_at, seq, now, _MAX_AHEAD + 1)
     ahead_count = tx.rows(sql("why_ahead"), params)[0][0]
-    due_tenants = [
-        row for row in tx.rows(sql("figures_shares"), (handler_id, int(lane), _MAX_TENANTS)) if row[2] <= now
-    ]
+    due_tenants = [row for row in tx.rows(sql("stats_shares"), (handler_id, int(lane), _MAX_TENANTS)) if row[2] <= now]
     destination_text = f" for {names.destination(view.destination)}" if view.destination else ""
     if ahead_count:
         count_text = (
@@ -255,7 +253,7 @@ def _queued_reason(tx: Tx, now: int, seq: int, view: DeliveryView, names: ScopeF
         )
         text += f", sharing workers with {count_text}"
     running, *_ = tx.rows(sql("leases"), (now,))[0]
-    slots = sum(row[1] for row in tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS)))
+    slots = sum(row[1] for row in tx.rows(sql("stats_fleet"), (now - LIVE_US, MAX_WORKERS)))
     separate_slots = sum(webhook_slots(tx, now)) if view.handler == WEBHOOK else 0
     if separate_slots:
         if running >= separate_slots * 3 // 4:  # the rest is reserved for destinations with no request in flight
@@ -267,7 +265,7 @@ def _queued_reason(tx: Tx, now: int, seq: int, view: DeliveryView, names: ScopeF
 
 def _limit_texts(tx: Tx, now: int, seq: int, view: DeliveryView, names: ScopeFormatter) -> Iterator[str]:
     """Name the limits that pace a queue. With short attempts, even a busy limit often has a free token or place."""
-    for limits in gates_for_delivery(tx, now, view.handler, view.destination, view.tenant, pool_of(tx, seq)):
+    for limits in scopes_for_delivery(tx, now, view.handler, view.destination, view.tenant, pool_of(tx, seq)):
         amounts = {"rate": limits.rate, "concurrency": f"{limits.concurrency} at once" if limits.concurrency else None}
         for name, amount in amounts.items():
             if amount is not None:
@@ -311,7 +309,7 @@ def explain_stopped_sequence(tx: Tx, seq: int) -> list[StateReason]:
 
 def describe_planned_replay(tx: Tx, now: int, seq: int) -> str:
     """Describe the replay, if any, that includes a dead delivery."""
-    for replay_id, state, halt_reason in tx.rows(sql("redrive_has"), (seq, now)):
+    for replay_id, state, halt_reason in tx.rows(sql("replay_has"), (seq, now)):
         if state == ReplayState.HALTED:
             return f"replay {replay_id} is halted: {halt_reason}; resume the replay to send this delivery"
         if state != ReplayState.RELEASING:

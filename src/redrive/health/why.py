@@ -22,13 +22,13 @@ from redrive.health.blockers.survey import MAX_BLOCKERS, survey_health
 from redrive.health.blockers.wording import format_time
 from redrive.health.explanation import Explanation
 from redrive.health.overview import Overview
-from redrive.health.reasons import StateReason, describe_planned_replay, explain_delivery, explain_gate, parse
+from redrive.health.reasons import StateReason, describe_planned_replay, explain_delivery, explain_scope, parse
 from redrive.health.situation import FailingDestination
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import limit_scopes
 from redrive.ledger.limits.credentials import describe_rejected_credential, destinations_sharing
 from redrive.ledger.limits.inheritance import scope_of
-from redrive.ledger.limits.limit_scopes import GateView
+from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.limits.scope_names import ScopeFormatter, refuse_limit_only_scope, suggest_name
 from redrive.ledger.records import Count, Record
 from redrive.ledger.statements import ledger_now, sql
@@ -225,12 +225,12 @@ class Insight:
         return self._ledger.read_sync(query)
 
     @operation(Role.VIEWER, "view limits")
-    def describe_blocks(self, found: Sequence[GateView], now: int, *, actor: str = "library") -> list[str]:
+    def describe_blocks(self, found: Sequence[LimitView], now: int, *, actor: str = "library") -> list[str]:
         """Describe the receiver rate limiting and circuit breaker state of each limit scope, as read at ``now``."""
 
         def query(tx: Tx) -> list[str]:
             reason_texts = [
-                [reason.text for reason in explain_gate(tx, now, view) if reason.code in _BLOCKED_CODES]
+                [reason.text for reason in explain_scope(tx, now, view) if reason.code in _BLOCKED_CODES]
                 for view in found
             ]
             return ["; also: ".join(texts) for texts in reason_texts]
@@ -264,21 +264,21 @@ class Insight:
 # --- resolving the target ----------------------------------------------------------------------------
 
 
-def _require_known_scope(tx: Tx, now: int, gate: Gate) -> Gate:
+def _require_known_scope(tx: Tx, now: int, limit_scope: Gate) -> Gate:
     """Return a handler or credential scope if it exists. Otherwise raise :class:`NotFound` with suggestions."""
-    if gate.kind is GateKind.HANDLER:
+    if limit_scope.kind is GateKind.HANDLER:
         known_names = {row[0] for row in tx.rows(sql("why_handlers"), (load.MAX_WORKERS, MAX_SCANNED))}
     else:
         known_names = {scope for _, scope in tx.rows(sql("destination_credentials"))}
-        known_names |= {view.name for view in limit_scopes.list_gates(tx, now, gate.kind)}
-    if gate.name in known_names or _unfinished_groups(tx, now, gate):
-        return gate
-    suggestion = suggest_name(tx, gate)
+        known_names |= {view.name for view in limit_scopes.list_scopes(tx, now, limit_scope.kind)}
+    if limit_scope.name in known_names or _unfinished_groups(tx, now, limit_scope):
+        return limit_scope
+    suggestion = suggest_name(tx, limit_scope)
     names_hint = f"known names: {', '.join(sorted(known_names)[:10])}" if known_names else None
-    kind_label = "handler" if gate.kind is GateKind.HANDLER else "credential scope"
+    kind_label = "handler" if limit_scope.kind is GateKind.HANDLER else "credential scope"
     raise NotFound(
-        f"there is no {kind_label} {gate.name!r} in the ledger",
-        param=gate.kind.label,
+        f"there is no {kind_label} {limit_scope.name!r} in the ledger",
+        param=limit_scope.kind.label,
         hint=f"did you mean {suggestion}?" if suggestion else names_hint,
     )
 
@@ -364,37 +364,37 @@ def _explain_delivery(tx: Tx, now: int, seq: int) -> StatusExplanation:
     )
 
 
-def _explain_scope(tx: Tx, now: int, gate: Gate) -> StatusExplanation:
-    """Explain why the deliveries of a destination, tenant or other limit scope (``gate``) are waiting.
+def _explain_scope(tx: Tx, now: int, scope: Gate) -> StatusExplanation:
+    """Explain why the deliveries of a destination, tenant or other limit scope are waiting.
 
     One unfinished delivery serves as the example. Blocks and overloads of the whole scope are added.
     """
     tx = with_cached_reads(tx)
     meter = LoadMeter(tx, now)
-    backlog = _unfinished_groups(tx, now, gate)
+    backlog = _unfinished_groups(tx, now, scope)
     has_due = WaitCondition.DUE in backlog or WaitCondition.SOLO in backlog
-    scopes = meter.enclosing_scopes(gate)[0]
+    scopes = meter.enclosing_scopes(scope)[0]
     blockers = _scope_blockers(meter, scopes)
     if backlog:
-        example_id, reasons = _backlog_reasons(meter, gate, scopes, backlog, blockers)
+        example_id, reasons = _backlog_reasons(meter, scope, scopes, backlog, blockers)
     else:
-        example_id, reasons = None, [*_idle_reasons(tx, now, gate, meter.names), *blockers]
-    owner = meter.names.owner(gate)
-    within = Gate(GateKind.ALL) if gate.kind is GateKind.TENANT else gate
+        example_id, reasons = None, [*_idle_reasons(tx, now, scope, meter.names), *blockers]
+    owner = meter.names.owner(scope)
+    within = Gate(GateKind.ALL) if scope.kind is GateKind.TENANT else scope
     health = survey_health(tx, now, tenant=owner, within=within, limit=_MAX_BLOCKERS)
-    if gate.kind is GateKind.ALL:
+    if scope.kind is GateKind.ALL:
         reasons += [_blocker_reason(blocker) for blocker in health.problems if blocker.scope == "pool"]
     main_reason, *other_reasons = reasons
-    is_measured = has_due and gate.kind is not GateKind.CREDENTIAL
+    is_measured = has_due and scope.kind is not GateKind.CREDENTIAL
     scope_load = None
     if is_measured:
-        scope_load = meter.load(gate, load.total_due(backlog), running_us=_median_running_us(tx, now, gate))
-    overloads = [] if scope_load is None else _overload_reasons(meter, gate, scope_load)
+        scope_load = meter.load(scope, load.total_due(backlog), running_us=_median_running_us(tx, now, scope))
+    overloads = [] if scope_load is None else _overload_reasons(meter, scope, scope_load)
     stalls = [_blocker_reason(blocker) for blocker in health.problems if blocker.code in _STALL_CODES]
     return StatusExplanation(
-        kind=gate.kind.label,
-        target=gate.name,
-        name=meter.names.destination(gate.name) if gate.kind is GateKind.DESTINATION else gate.name,
+        kind=scope.kind.label,
+        target=scope.name,
+        name=meter.names.destination(scope.name) if scope.kind is GateKind.DESTINATION else scope.name,
         now_at=now,
         text=main_reason.text,
         code=main_reason.code,
@@ -404,42 +404,42 @@ def _explain_scope(tx: Tx, now: int, gate: Gate) -> StatusExplanation:
         delivery=example_id,
         live=tuple(StateCount(kind.name.lower(), group.count, group.at) for kind, group in sorted(backlog.items())),
         load=scope_load,
-        goes_on=has_due and not (overloads or stalls) and _drains_evenly(meter, gate, scopes, main_reason),
+        goes_on=has_due and not (overloads or stalls) and _drains_evenly(meter, scope, scopes, main_reason),
         remedies=capacity.remedies(scope_load) if scope_load is not None and scope_load.over else (),
         blockers=health.blockers,
     )
 
 
-def _median_running_us(tx: Tx, now: int, gate: Gate) -> float:
+def _median_running_us(tx: Tx, now: int, scope: Gate) -> float:
     """Return a lower bound for the median age of a scope's running attempts, or 0 if none is running."""
     groups = [group for group in running_groups(tx, now) if group.condition == WaitCondition.RUNNING]
-    ages_us = sorted(now - group.at for group in groups if gate in group.scopes for _ in range(group.size))
+    ages_us = sorted(now - group.at for group in groups if scope in group.scopes for _ in range(group.size))
     return ages_us[len(ages_us) // 2] if ages_us else 0
 
 
-def _scope_name(gate: Gate, names: ScopeFormatter) -> str:
-    return "all tenants and destinations" if gate.kind is GateKind.ALL else names.gate(gate)
+def _scope_name(scope: Gate, names: ScopeFormatter) -> str:
+    return "all tenants and destinations" if scope.kind is GateKind.ALL else names.gate(scope)
 
 
 def _scope_blockers(meter: LoadMeter, scopes: Sequence[Gate]) -> list[StateReason]:
     """List the pauses, receiver rate limiting and tripped circuit breakers of the limit scopes."""
     views = meter.limits(scopes)
-    reasons = [reason for view in views for reason in explain_gate(meter.tx, meter.now, view)]
+    reasons = [reason for view in views for reason in explain_scope(meter.tx, meter.now, view)]
     return [reason for reason in reasons if reason.code in _ALWAYS_REPORTED]
 
 
-def _idle_reasons(tx: Tx, now: int, gate: Gate, names: ScopeFormatter) -> list[StateReason]:
-    """Report that a limit scope (``gate``) has no unfinished deliveries, and summarize its dead letters."""
-    dead_reason = _dead_letter_reason(tx, now, gate, names)
-    truncation_note = f" among its newest {MAX_SCANNED:,} deliveries" if _is_truncated(tx, gate) else ""
-    idle_reason = StateReason("nothing", f"nothing is waiting for {_scope_name(gate, names)}{truncation_note}")
+def _idle_reasons(tx: Tx, now: int, scope: Gate, names: ScopeFormatter) -> list[StateReason]:
+    """Report that a limit scope has no unfinished deliveries, and summarize its dead letters."""
+    dead_reason = _dead_letter_reason(tx, now, scope, names)
+    truncation_note = f" among its newest {MAX_SCANNED:,} deliveries" if _is_truncated(tx, scope) else ""
+    idle_reason = StateReason("nothing", f"nothing is waiting for {_scope_name(scope, names)}{truncation_note}")
     return [idle_reason] if dead_reason is None else [idle_reason, dead_reason]
 
 
 def _backlog_reasons(
-    meter: LoadMeter, gate: Gate, scopes: Sequence[Gate], backlog: Live, blockers: Sequence[StateReason]
+    meter: LoadMeter, limit_scope: Gate, scopes: Sequence[Gate], backlog: Live, blockers: Sequence[StateReason]
 ) -> tuple[str, list[StateReason]]:
-    """Choose an example from the backlog of ``gate``. Return its ID and its reasons for waiting, the main one first."""
+    """Choose an example from the backlog of ``limit_scope``. Return its ID and reasons for waiting, main one first."""
     state = min(backlog, key=_EXPLAIN_ORDER.index)
     example, causes = explain_delivery(meter.tx, meter.now, backlog[state].seq, meter.names)
     causes = [cause for cause in causes if cause.code not in _STALL_CODES]  # the survey reports these
@@ -453,7 +453,7 @@ def _backlog_reasons(
     text = main_reason.text if scope_reasons else _group_text(causes[0], state, backlog, example.id, meter.now)
     if state in (WaitCondition.RUNNING, WaitCondition.LOST):
         other_reasons += blockers
-    text += f"; {_format_counts(backlog)} for {_scope_name(gate, meter.names)}"
+    text += f"; {_format_counts(backlog)} for {_scope_name(limit_scope, meter.names)}"
     return example.id, [replace(main_reason, text=text), *other_reasons]
 
 
@@ -461,14 +461,14 @@ def _blocker_reason(blocker: WorkBlocker) -> StateReason:
     return StateReason(blocker.code.reason_code, f"{blocker.summary}; {blocker.next_step}", blocker.since_at)
 
 
-def _dead_letter_reason(tx: Tx, now: int, gate: Gate, names: ScopeFormatter) -> StateReason | None:
+def _dead_letter_reason(tx: Tx, now: int, scope: Gate, names: ScopeFormatter) -> StateReason | None:
     """Summarize a target's dead letters: count, main cause and a command to list them. Return None if none exist."""
     dead_filter = {
         GateKind.ALL: DeadLetterFilter(),
-        GateKind.DESTINATION: DeadLetterFilter(destination=gate.name),
-        GateKind.TENANT: DeadLetterFilter(tenant=gate.name),
-        GateKind.HANDLER: DeadLetterFilter(handler=gate.name),
-    }.get(gate.kind)
+        GateKind.DESTINATION: DeadLetterFilter(destination=scope.name),
+        GateKind.TENANT: DeadLetterFilter(tenant=scope.name),
+        GateKind.HANDLER: DeadLetterFilter(handler=scope.name),
+    }.get(scope.kind)
     counts = [] if dead_filter is None else count_dead(tx, dead_filter)
     if not counts:
         return None
@@ -479,40 +479,40 @@ def _dead_letter_reason(tx: Tx, now: int, gate: Gate, names: ScopeFormatter) -> 
     cause_text = (
         f"with cause {cause_text}" if len(counts) == 1 else f"{top_group.count:,} of them with cause {cause_text}"
     )
-    options = "" if gate.kind is GateKind.ALL else f" {names.options(gate)}"
+    options = "" if scope.kind is GateKind.ALL else f" {names.options(scope)}"
     text = (
         f"{total:,} {subject} dead, {cause_text}, the newest {format_time(newest_at, now)}: redrive dead list{options}"
     )
     return StateReason("dead", text, since_at=min(group.oldest_at for group in counts))
 
 
-def _unfinished_groups(tx: Tx, now: int, gate: Gate) -> Live:
-    """Return the unfinished deliveries of a limit scope (``gate``), such as a tenant, grouped by state."""
-    if gate.kind is GateKind.ALL:
+def _unfinished_groups(tx: Tx, now: int, scope: Gate) -> Live:
+    """Return the unfinished deliveries of a limit scope, such as a tenant, grouped by state."""
+    if scope.kind is GateKind.ALL:
         return load.group_unfinished(tx, now)
-    if gate.kind is not GateKind.CREDENTIAL:
-        return load.group_unfinished(tx, now, **{gate.kind.label: gate.name})
+    if scope.kind is not GateKind.CREDENTIAL:
+        return load.group_unfinished(tx, now, **{scope.kind.label: scope.name})
     return load.merge_backlogs(
         load.group_unfinished(tx, now, destination=destination)
-        for destination in destinations_sharing(tx, gate.name)[0]
+        for destination in destinations_sharing(tx, scope.name)[0]
     )
 
 
-def _drains_evenly(meter: LoadMeter, gate: Gate, scopes: Sequence[Gate], main_reason: StateReason) -> bool:
-    """Return whether only queueing and the limits of its enclosing ``scopes`` delay the deliveries of ``gate``.
+def _drains_evenly(meter: LoadMeter, scope: Gate, scopes: Sequence[Gate], main_reason: StateReason) -> bool:
+    """Return whether only queueing and the limits of its enclosing ``scopes`` delay the deliveries of ``scope``.
 
     Another closed scope, such as one paused destination, may block some of them.
     """
     if main_reason.code not in _PROGRESSING_CODES or main_reason.over not in (None, *map(str, scopes)):
         return False
     return not any(
-        free_count == 0 and scope_of(other) not in scopes and other.kind is not gate.kind
+        free_count == 0 and scope_of(other) not in scopes and other.kind is not scope.kind
         for other, free_count in free_capacities(meter.tx, meter.now).items()
     )
 
 
-def _overload_reasons(meter: LoadMeter, gate: Gate, scope_load: Load) -> list[StateReason]:
-    """Describe the sustained overloads that delay a limit scope (``gate``), such as a tenant.
+def _overload_reasons(meter: LoadMeter, limit_scope: Gate, scope_load: Load) -> list[StateReason]:
+    """Describe the sustained overloads that delay a limit scope, such as a tenant.
 
     These are its own load (``scope_load``) if that exceeds its capacity, and overloaded scopes of other kinds that
     contain some of its due deliveries.
@@ -520,7 +520,9 @@ def _overload_reasons(meter: LoadMeter, gate: Gate, scope_load: Load) -> list[St
     overloads = [scope_load] if scope_load.over else []
     for overload in load.limited_overloads(meter):
         scope = Gate(GateKind[overload.kind.upper()], overload.name)
-        if scope.kind is not gate.kind and (gate.kind is GateKind.ALL or meter.count_due(gate, scope).count):
+        if scope.kind is not limit_scope.kind and (
+            limit_scope.kind is GateKind.ALL or meter.count_due(limit_scope, scope).count
+        ):
             overloads.append(overload)
     return [
         StateReason("overload", f"{capacity.describe_overload(overload)}: {capacity.format_remedies(overload)}")
@@ -558,9 +560,9 @@ def _format_counts(groups: Live) -> str:
     return parts[0] if len(parts) == 1 else f"{', '.join(parts[:-1])} and {parts[-1]}"
 
 
-def _is_truncated(tx: Tx, gate: Gate) -> bool:
+def _is_truncated(tx: Tx, scope: Gate) -> bool:
     """Return whether there are too many unfinished deliveries for a scan of this limit scope to see all."""
     return (
-        gate.kind not in (GateKind.ALL, GateKind.TENANT)
+        scope.kind not in (GateKind.ALL, GateKind.TENANT)
         and tx.rows(sql("count_live"), (MAX_SCANNED + 1,))[0][0] > MAX_SCANNED
     )

@@ -503,7 +503,7 @@ class StatusView(Record):
     closed: tuple[Any, ...] = ()
     """The first 20 limit scopes, by kind and name, that are blocked or whose circuit breaker has tripped.
 
-    Each is a :class:`~redrive.ledger.limits.limit_scopes.GateView`.
+    Each is a :class:`~redrive.ledger.limits.limit_scopes.LimitView`.
     """
     closed_total: int = 0
     """Total number of limit scopes that are blocked or whose circuit breaker has tripped."""

@@ -13,7 +13,7 @@ from redrive.errors import InvalidInput
 from redrive.operations.context import VerbContext, create_context
 from redrive.process.argument_types import ReportsWrongTypes
 lazy from redrive.ledger.records import DeliveryView, PauseView
-lazy from redrive.ledger.tables.replay_plans import RedriveView
+lazy from redrive.ledger.tables.replay_plans import ReplayView
 lazy from redrive.operations import selection
 lazy from redrive.operations.cancel import cancellation
 lazy from redrive.operations.cancel.cancellation import CancelReport
@@ -45,7 +45,7 @@ class VerbsMixin(ReportsWrongTypes):
         halt_at: int | None = None,
         attempts: int | None = None,
         actor: str = "library",
-    ) -> RedriveView | None:
+    ) -> ReplayView | None:
         """Send delivered events again, or backfill a new destination, as ``redrive resend`` does.
 
         Each event gets a new delivery with a new ``webhook-id``, so receivers process it again. Pass IDs or at least
@@ -81,7 +81,7 @@ class VerbsMixin(ReportsWrongTypes):
         )
         context, listed_ids = self._select(ids, keywords, actor)
         options = selection.check_filters("resend", keywords)
-        options.update(backfill=backfill, include_received=include_received, doubts_settled=allow_in_doubt)
+        options.update(backfill=backfill, include_received=include_received, allow_in_doubt=allow_in_doubt)
         selected, plans = selection.select_resend(context, listed_ids, options), context.backend.plans
         pacing = selection.select_pacing(
             {"rate": rate, "canary": canary, "halt_percent": halt_at, "attempts": attempts}
@@ -122,7 +122,7 @@ class VerbsMixin(ReportsWrongTypes):
         """
         context = create_context(self, actor, **_selectors(tenant=tenant))
         new_id = context.backend.dead_letters.correct(
-            delivery_id, payload, reason=reason, actor=context.actor, doubts_settled=allow_in_doubt
+            delivery_id, payload, reason=reason, actor=context.actor, allow_in_doubt=allow_in_doubt
         )
         return context.backend.operations.show(new_id, actor=context.actor)
 
@@ -153,7 +153,7 @@ class VerbsMixin(ReportsWrongTypes):
         tenant: str | int = OMITTED,
         wait: float | timedelta | str | None = None,
         actor: str = "library",
-    ) -> DeliveryView | RedriveView: ...
+    ) -> DeliveryView | ReplayView: ...
     def pause(
         self,
         subject: str = OMITTED,
@@ -171,7 +171,7 @@ class VerbsMixin(ReportsWrongTypes):
         replace: bool = False,
         wait: float | timedelta | str | None = None,
         actor: str = "library",
-    ) -> PauseView | DeliveryView | RedriveView:
+    ) -> PauseView | DeliveryView | ReplayView:
         """Pause a handler, destination, tenant, delivery or replay, or everything, as ``redrive pause`` does.
 
         Pass an ID or one scope. Once the call returns, no worker starts an attempt in it. Running attempts finish.

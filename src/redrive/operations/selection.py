@@ -81,7 +81,7 @@ def require_ids_or_filters(context: VerbContext, ids: Sequence[str] | None, opti
 
 
 def select_resend(context: VerbContext, ids: Sequence[str] | None, options: Mapping[str, Any]) -> Resend:
-    """Select the events to resend. ``options`` also has ``backfill``, ``include_received`` and ``doubts_settled``."""
+    """Select the events to resend. ``options`` also has ``backfill``, ``include_received`` and ``allow_in_doubt``."""
     now = context.backend.ledger.estimate()
     filters = without_none(
         tenant=options["tenant"],
@@ -96,7 +96,7 @@ def select_resend(context: VerbContext, ids: Sequence[str] | None, options: Mapp
         **filters,
         backfill=options["backfill"],
         include_received=options["include_received"],
-        doubts_settled=options["doubts_settled"],
+        allow_in_doubt=options["allow_in_doubt"],
     )
 
 

@@ -9,7 +9,7 @@ from typing import Final
 
 from redrive.errors import Conflict, RedriveError
 from redrive.ledger.base import Ledger
-from redrive.ledger.maintenance.election import release_turn, try_acquire_turn
+from redrive.ledger.maintenance.election import reopen_election, try_win_election
 
 EXPIRY_S: Final = 20.0
 """Seconds after which the lock of a killed rehearsal expires."""
@@ -20,11 +20,11 @@ _LOCK: Final = "rehearsal"
 @contextlib.contextmanager
 def locked(ledger: Ledger, sleep: Callable[[float], None], note: Callable[[str], None]) -> Iterator[None]:
     """Hold the ledger's rehearsal lock. Raise :class:`Conflict` if another process keeps renewing it."""
-    if not try_acquire_turn(ledger, _LOCK, EXPIRY_S):
+    if not try_win_election(ledger, _LOCK, EXPIRY_S):
         note(f"another rehearsal is running or was killed; waiting up to {EXPIRY_S:g} s")
         for _ in range(int(EXPIRY_S) + 1):
             sleep(1.0)
-            if try_acquire_turn(ledger, _LOCK, EXPIRY_S):
+            if try_win_election(ledger, _LOCK, EXPIRY_S):
                 break
         else:
             raise Conflict("another rehearsal is running on this ledger", hint="try again when it has finished")
@@ -33,7 +33,7 @@ def locked(ledger: Ledger, sleep: Callable[[float], None], note: Callable[[str],
     def renew() -> None:
         while not stop_renewing.wait(_RENEW_S):
             with contextlib.suppress(RedriveError):  # the checks report a ledger outage
-                try_acquire_turn(ledger, _LOCK, 0)
+                try_win_election(ledger, _LOCK, 0)
 
     renew_thread = threading.Thread(target=renew, daemon=True, name="rehearsal lock")
     renew_thread.start()
@@ -43,7 +43,7 @@ def locked(ledger: Ledger, sleep: Callable[[float], None], note: Callable[[str],
         stop_renewing.set()
         renew_thread.join()
         with contextlib.suppress(RedriveError):  # the lock expires
-            release_turn(ledger, _LOCK)
+            reopen_election(ledger, _LOCK)
 
 
 @contextlib.contextmanager

@@ -13,7 +13,7 @@ from redrive.ledger.lifecycle.reap import reap_lease
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.statements import sql
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tx import Tx
 from redrive.operations.deliveries.service import MAX_PAGE
 from redrive.operations.replays.preview import Selection
@@ -50,7 +50,7 @@ def clean_up(app: Redrive, reason: str) -> Iterator[str]:
     yield "the rehearsal's tenants have no open dead letter, pending delivery or active replay"
 
 
-def _open_replays(app: Redrive) -> list[RedriveView]:
+def _open_replays(app: Redrive) -> list[ReplayView]:
     """Return the unfinished replays that involve only the rehearsal's tenants."""
     now = app.ledger.estimate()
     return [

@@ -12,7 +12,7 @@ from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.release import ReplayState
 from redrive.errors import Conflict, Forbidden, RedriveError
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.operations.replays.plans import Pacing
 from redrive.operations.replays.preview import Selection
 from redrive.rehearsal.names import APPROVER, EVENT_TYPE, OPERATOR, OTHER_TENANT, TENANT, actor
@@ -115,7 +115,7 @@ class OutageDrill:
         if is_required:
             yield _require_refusal("starting without approval", Conflict, self._start)
 
-        def approve(name: str) -> RedriveView:
+        def approve(name: str) -> ReplayView:
             approver = actor(name, Role.APPROVER)
             return self._app.plans.approve(plan.id, reason=self._rig.reason, actor=approver, digest=plan.digest)
 
@@ -164,7 +164,7 @@ class OutageDrill:
             f"the replay exceeded its rate limit of {self._rate}",
         )
 
-    def _plan(self) -> RedriveView:
+    def _plan(self) -> ReplayView:
         pacing = Pacing(self._rate, canary=1)
         return self._app.plans.create(_SELECTION, reason=self._rig.reason, actor=self._actor, pacing=pacing)
 
@@ -174,10 +174,10 @@ class OutageDrill:
     def _replayed_requests(self) -> list[RehearsalRequest]:
         return self._rig.receiver.requests(*(sent.key for sent in self._events))
 
-    def _advance(self, goal: str, is_reached: Callable[[RedriveView], object]) -> RedriveView:
+    def _advance(self, goal: str, is_reached: Callable[[ReplayView], object]) -> ReplayView:
         """Step this replay, and no other, until the goal is reached."""
 
-        def probe() -> RedriveView | None:
+        def probe() -> ReplayView | None:
             self._app.releases.step(self._replay_id)
             replay = self._app.plans.show(self._replay_id)
             return replay if is_reached(replay) else None

@@ -14,14 +14,14 @@ from redrive.errors import LedgerBusy, LedgerVersion
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.batch_watches import UnarmedWatch, arm, list_unarmed, summarize_watches
 from redrive.ledger.lifecycle.batches import Awaits, advance
-from redrive.ledger.maintenance.election import try_acquire_turn
+from redrive.ledger.maintenance.election import try_win_election
 from redrive.ledger.maintenance.signals import WorkSignal
 from redrive.ledger.stats.duties import DutyKind
 from redrive.worker.duties import Duty
 from redrive.worker.maintenance import DutyResult, in_thread
 
-TURN_S: Final = 2.0
-"""Seconds between a worker's checks for unarmed watches, and the length of one worker's turn at polling them."""
+ELECTION_S: Final = 2.0
+"""Seconds between a worker's checks for unarmed watches, and the time for which one is elected to poll them."""
 _POLL_S: Final = 0.2
 _ARM_CHUNK: Final = 200
 _IDLE_FACTOR: Final = 10
@@ -30,13 +30,13 @@ _log = logging.getLogger("redrive.batches")
 
 
 class BatchWatcher(Duty):
-    """Enqueues callbacks. It polls for as long as watches are unarmed and it wins each turn. Turns only save work."""
+    """Enqueues callbacks. It polls while watches are unarmed and it wins each election. Elections only save work."""
 
     def __init__(self, ledger: Ledger) -> None:
         self._woken = asyncio.Event()
-        super().__init__(DutyKind.BATCHES, TURN_S, signal=WorkSignal.BATCHES, urgent=self._woken)
+        super().__init__(DutyKind.BATCHES, ELECTION_S, signal=WorkSignal.BATCHES, urgent=self._woken)
         self._ledger = ledger
-        self._turn_ends_at = self._checked_at = -math.inf
+        self._elected_until = self._checked_at = -math.inf
         self._has_running = False
 
     def on_new_work(self) -> None:
@@ -46,7 +46,7 @@ class BatchWatcher(Duty):
 
     def on_outcomes(self) -> None:
         """Check the ledger soon, unless a recent check found no running batch."""
-        if self._has_running or time.monotonic() >= self._checked_at + TURN_S:
+        if self._has_running or time.monotonic() >= self._checked_at + ELECTION_S:
             self._woken.set()
 
     async def _run(self, final: bool) -> DutyResult:
@@ -56,14 +56,14 @@ class BatchWatcher(Duty):
         ledger = self._ledger
         summary = ledger.peek_sync(summarize_watches)
         self._checked_at, self._has_running = time.monotonic(), summary.has_running
-        if self._checked_at >= self._turn_ends_at:
-            if not (summary.has_unarmed and try_acquire_turn(ledger, "batch watches", TURN_S)):
+        if self._checked_at >= self._elected_until:
+            if not (summary.has_unarmed and try_win_election(ledger, "batch watches", ELECTION_S)):
                 return DutyResult(rest_s=_POLL_S)
-            self._turn_ends_at = time.monotonic() + TURN_S
+            self._elected_until = time.monotonic() + ELECTION_S
         started_at = time.monotonic()
         watches = ledger.read_sync(list_unarmed) if summary.has_unarmed else []
-        rest_s = min(max(_POLL_S, _IDLE_FACTOR * (time.monotonic() - started_at)), TURN_S)
-        # Other workers rely on this one until its turn ends.
+        rest_s = min(max(_POLL_S, _IDLE_FACTOR * (time.monotonic() - started_at)), ELECTION_S)
+        # Other workers rely on this one until the next election.
         return DutyResult(bool(_review(ledger, watches, stop)), rest_s, again_s=0.0)
 
     def _settle(self, stop: threading.Event) -> DutyResult:

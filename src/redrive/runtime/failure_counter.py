@@ -6,7 +6,7 @@ from typing import Final
 
 from redrive.domain.units import SECOND
 from redrive.ledger.base import Ledger
-from redrive.ledger.maintenance.election import try_acquire_turn
+from redrive.ledger.maintenance.election import try_win_election
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.duties import DutyKind
 from redrive.worker.duties import IDLE, Duty
@@ -16,7 +16,7 @@ lazy from redrive.runtime.expected_causes import review_expected_causes
 
 IDLE_RECHECK_US: Final = 300 * SECOND
 """Time after which an idle worker measures a small backlog again, in case it has missed a change."""
-_EXPECTED_TURN_S: Final = 60.0
+_EXPECTED_ELECTION_S: Final = 60.0
 
 
 class FailureCounter(Duty):
@@ -53,5 +53,5 @@ class FailureCounter(Duty):
         """Review the expected causes in one worker at a time, and return whether no further review is needed."""
         if not self._ledger.peek_sync(lambda tx: tx.rows(sql("expected_in_use"))):
             return True
-        has_turn = final or try_acquire_turn(self._ledger, "expected causes", _EXPECTED_TURN_S)
-        return has_turn and not review_expected_causes(self._ledger, stop)
+        is_elected = final or try_win_election(self._ledger, "expected causes", _EXPECTED_ELECTION_S)
+        return is_elected and not review_expected_causes(self._ledger, stop)

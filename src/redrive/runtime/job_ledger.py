@@ -44,8 +44,8 @@ class JobLedger:
         """Return whether the lease's handler, destination or tenant is paused or blocked. Queries the ledger."""
         ledger = self._ledger()
         scope_names = (lease.handler, lease.destination, lease.tenant, options_of(lease.options).pool)
-        scopes = ledger.read_sync(lambda tx: limit_scopes.gates_for_delivery(tx, ledger.estimate(), *scope_names))
-        return any(gate.paused or gate.blocked_until_at is not None for gate in scopes)
+        scopes = ledger.read_sync(lambda tx: limit_scopes.scopes_for_delivery(tx, ledger.estimate(), *scope_names))
+        return any(scope.paused or scope.blocked_until_at is not None for scope in scopes)
 
     def _close_operation(self, lease: Lease, outcome: Outcome) -> Callable[[Tx, int], CompletionStatus]:
         """Return the transaction callback that records the outcome and duration of the leased attempt."""

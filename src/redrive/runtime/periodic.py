@@ -19,7 +19,7 @@ from redrive.jobs.schedules.scheduler import Scheduler
 from redrive.jobs.schedules.tenant_scheduler import TenantScheduler
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.breaker_probes import review_breakers
-from redrive.ledger.maintenance.election import try_acquire_turn
+from redrive.ledger.maintenance.election import try_win_election
 from redrive.ledger.maintenance.limit_cleaner import clean_up
 from redrive.ledger.maintenance.purge import purge_in_steps
 from redrive.ledger.maintenance.queue_stops import StopRecorder, read_stops
@@ -60,13 +60,13 @@ ARCHIVE_INTERVAL_S: Final = 10.0
 BREAKERS_INTERVAL_S: Final = 10.0
 CLEANUP_INTERVAL_S: Final = 10.0
 AUTO_DISABLE_INTERVAL_S: Final = 10.0
-ENDPOINTS_TURN_S: Final = 5.0
+ENDPOINTS_ELECTION_S: Final = 5.0
 ERASURES_INTERVAL_S: Final = 10.0
 RECONCILE_INTERVAL_S: Final = 60.0
 FAILURES_INTERVAL_S: Final = 5.0
 REPLAY_INTERVAL_S: Final = 3.0
 RETENTION_INTERVAL_S: Final = 300.0
-RETENTION_TURN_S: Final = 3600.0
+RETENTION_ELECTION_S: Final = 3600.0
 SCHEDULE_INTERVAL_S: Final = 1.0
 TENANT_SCHEDULES_INTERVAL_S: Final = 1.5
 _LATE_PUBLISH_US: Final = 7 * DAY
@@ -311,8 +311,8 @@ class _Endpoints(Duty):
     def _maintain(self, final: bool, stop: threading.Event) -> bool:
         if not self._ledger.peek_sync(lambda tx: tx.rows(sql("endpoint_any"))):
             return False
-        has_turn = final or try_acquire_turn(self._ledger, "endpoints", ENDPOINTS_TURN_S)
-        return has_turn and maintain(self._ledger, self._handlers, stop)
+        is_elected = final or try_win_election(self._ledger, "endpoints", ENDPOINTS_ELECTION_S)
+        return is_elected and maintain(self._ledger, self._handlers, stop)
 
 
 class _Replays(Duty):
@@ -328,7 +328,7 @@ class _Replays(Duty):
 
     def _step(self, final: bool) -> DutyResult:
         if self._driver is None:
-            if not self._ledger.peek_sync(lambda tx: tx.rows(sql("redrive_steppable"), (self._ledger.estimate(),))):
+            if not self._ledger.peek_sync(lambda tx: tx.rows(sql("replay_steppable"), (self._ledger.estimate(),))):
                 return IDLE
             self._driver = ReplayDriver(self._ledger)
         has_progressed, has_more, pause_s = self._driver.step_all(time.monotonic(), force=final)
@@ -363,8 +363,8 @@ class _Retention(Duty):
         self._app = app
         self._purge: Generator[None] | None = None
         """The remaining steps of the purge in progress."""
-        self._has_turn = False
-        """Whether this worker's turn is unfinished. After a failure, it tries again without waiting for another."""
+        self._is_elected = False
+        """Whether this worker was elected and has not finished. After a failure, it retries without an election."""
 
     async def _run(self, final: bool) -> DutyResult:
         return await in_thread(self._continue)()
@@ -374,21 +374,21 @@ class _Retention(Duty):
         if purge is None:
             rules = self._app.retention  # default rules may have been withdrawn since the worker started
             if rules is None or not (
-                self._has_turn or try_acquire_turn(self._app.ledger, "retention", RETENTION_TURN_S)
+                self._is_elected or try_win_election(self._app.ledger, "retention", RETENTION_ELECTION_S)
             ):
                 return IDLE
-            self._has_turn = True
+            self._is_elected = True
             purge = purge_in_steps(self._app.ledger, longest_periods(rules, read_periods(self._app.ledger)))
         started_at = time.monotonic()
         for _ in purge:
             if (elapsed_s := time.monotonic() - started_at) >= _PURGE_SLICE_S or stop.is_set():
                 self._purge = purge
                 return DutyResult(worked=True, rest_s=elapsed_s, again_s=0.0)
-        self._has_turn = False
+        self._is_elected = False
         return IDLE
 
     async def _close(self) -> None:
-        purge, self._purge, self._has_turn = self._purge, None, False
+        purge, self._purge, self._is_elected = self._purge, None, False
         if purge is not None:
             with contextlib.suppress(RedriveError):  # only the audit entry is lost
                 await to_daemon_thread(purge.close)

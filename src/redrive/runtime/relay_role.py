@@ -9,7 +9,7 @@ from functools import partial
 from typing import Final
 
 from redrive.errors import RedriveError
-from redrive.ledger.maintenance.election import release_turn, try_acquire_turn
+from redrive.ledger.maintenance.election import reopen_election, try_win_election
 from redrive.ledger.tables.schedules import definition_digest
 from redrive.process.threads import to_daemon_thread
 from redrive.runtime.backlog import pool_routes, worker_routes
@@ -55,7 +55,7 @@ class RelayRole:
 
     async def acquire(self, unless_renewed_s: float) -> bool:
         """Take or renew the role, unless it was renewed in the last ``unless_renewed_s`` seconds."""
-        self.is_held = await to_daemon_thread(try_acquire_turn, self._ledger, self._name, unless_renewed_s)
+        self.is_held = await to_daemon_thread(try_win_election, self._ledger, self._name, unless_renewed_s)
         return self.is_held
 
     async def serve(self, jobs: Sequence[MaintenanceTask], *, dedicated: bool = False) -> None:
@@ -87,6 +87,6 @@ class RelayRole:
         with contextlib.suppress(RedriveError, TimeoutError):
             async with asyncio.timeout(1.0):
                 if self.is_held:
-                    await to_daemon_thread(release_turn, self._ledger, self._name)
+                    await to_daemon_thread(reopen_election, self._ledger, self._name)
                 if self.is_held or not await self._broker.depth():
                     await self._broker.send(1)

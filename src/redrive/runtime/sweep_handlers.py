@@ -15,7 +15,7 @@ from redrive.domain.units import SECOND
 from redrive.domain.values import utc_us
 from redrive.errors import InvalidInput, NotFound
 from redrive.jobs.producer.job_spec import JobSpec, prepare_job
-from redrive.ledger.maintenance.election import try_acquire_turn
+from redrive.ledger.maintenance.election import try_win_election
 from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.maintenance.shared_retention import read_periods
 from redrive.ledger.tables.retention import longest_periods
@@ -198,7 +198,7 @@ class CleanupPolicies(ReportsWrongTypes):
             raise defer_to_other_worker(
                 self._app.ledger, context, RetentionNotSet(), "this worker has no ledger retention setting"
             )
-        try_acquire_turn(self._app.ledger, "retention", 0)  # records the time of this run
+        try_win_election(self._app.ledger, "retention", 0)  # records the time of this run
         purge(self._app.ledger, longest_periods(rules, read_periods(self._app.ledger)), between=sleep_between_batches)
 
     def _prepare(self, handler: str, payload: Any, key: str, tenant: str) -> NewDelivery:

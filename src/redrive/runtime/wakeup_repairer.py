@@ -8,7 +8,7 @@ from typing import Final
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.repair import repair_in_steps
 from redrive.ledger.lifecycle.unreachable import kinds_in_use
-from redrive.ledger.maintenance.election import try_acquire_turn
+from redrive.ledger.maintenance.election import try_win_election
 from redrive.ledger.stats.duties import DutyKind
 from redrive.worker.duties import IDLE, Duty
 from redrive.worker.maintenance import DutyResult, in_thread
@@ -17,7 +17,7 @@ _JOB: Final = "repairs"
 _POLL_S: Final = 20.0
 _UNUSED_POLL_S: Final = 60.0
 """Seconds between polls while no work waits for a wake-up."""
-_TURN_S: Final = 45.0
+_ELECTION_S: Final = 45.0
 _REST_FACTOR: Final = 10
 """After each page, the duty rests this many times as long as the page took."""
 
@@ -45,10 +45,10 @@ class WakeupRepairer(Duty):
     def _repair_page(self, stop: threading.Event) -> DutyResult:
         ledger = self._ledger
         if self._pages is not None:
-            try_acquire_turn(ledger, _JOB, _TURN_S / 2)  # renews the turn during a long search
+            try_win_election(ledger, _JOB, _ELECTION_S / 2)  # stays elected during a long search
         elif not ledger.peek_sync(kinds_in_use):
             return DutyResult(again_s=_UNUSED_POLL_S)
-        elif try_acquire_turn(ledger, _JOB, _TURN_S):
+        elif try_win_election(ledger, _JOB, _ELECTION_S):
             self._pages = repair_in_steps(ledger)
         else:
             return IDLE

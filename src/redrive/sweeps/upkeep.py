@@ -12,7 +12,7 @@ import sqlalchemy as sa
 
 from redrive.errors import ConfigError, RedriveError
 from redrive.ledger.base import Ledger
-from redrive.ledger.maintenance.election import try_acquire_turn
+from redrive.ledger.maintenance.election import try_win_election
 from redrive.ledger.maintenance.overdue_erasures import record_overdue
 from redrive.sweeps.archive_storage.archive_store import check_tables
 from redrive.sweeps.archives.archive_access import protect_archive
@@ -93,7 +93,7 @@ class SweepMaintenance:
         for policy in () if stop.is_set() else installed:
             self._try_step(policy, self._report_overdue)
         for policy in self._known.configured.values():
-            if policy.history_us and try_acquire_turn(self._ledger(), f"history of {policy.name}", HISTORY_INTERVAL_S):
+            if policy.history_us and try_win_election(self._ledger(), f"history of {policy.name}", HISTORY_INTERVAL_S):
                 while not stop.is_set() and self._try_step(policy, partial(delete_oldest_sweep, ledger=self._ledger())):
                     did_work = True
         return did_work

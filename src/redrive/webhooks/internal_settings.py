@@ -138,5 +138,5 @@ def release_type(tx: Tx, now: int, event_type: str, actor: str, reason: str) -> 
 
 def set_default_limit(tx: Tx, now: int, destination_id: str, actor: str) -> None:
     """Limit a new destination's concurrency, without waiting for a worker to apply the configuration."""
-    gate, limit = Gate(GateKind.DESTINATION, destination_id), Limit(concurrency=DEFAULT_CONCURRENCY)
-    limit_scopes.set_limit(tx, now, gate, limit, actor=actor, origin=limit_scopes.CONFIGURATION)
+    scope, limit = Gate(GateKind.DESTINATION, destination_id), Limit(concurrency=DEFAULT_CONCURRENCY)
+    limit_scopes.set_limit(tx, now, scope, limit, actor=actor, origin=limit_scopes.CONFIGURATION)

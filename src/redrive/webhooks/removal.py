@@ -78,9 +78,9 @@ def cancel_pending(
         last_seq, waiting, running = seqs[-1], waiting + cancelled, running + requested
         if stop is not None and stop.is_set():
             return waiting, running
-    gate = Gate(GateKind.DESTINATION, destination_id)
+    scope = Gate(GateKind.DESTINATION, destination_id)
     with contextlib.suppress(NotFound):
-        ledger.transact_sync(lambda tx, now: pauses.resume(tx, now, gate, actor=actor, reason=reason), "operator")
+        ledger.transact_sync(lambda tx, now: pauses.resume(tx, now, scope, actor=actor, reason=reason), "operator")
     return waiting, running
 
 

@@ -90,7 +90,7 @@ class DeclaredServices:
             return [check_from_error("services", exc)]
 
     def _save_changes(self, tx: Tx, now: int, actor: str, *, force: bool) -> list[str]:
-        tx.rows(sql("gates_lock"))  # serializes concurrent starts
+        tx.rows(sql("limit_scopes_lock"))  # serializes concurrent starts
         for row in _internal_rows(tx).values():
             tx.rows(sql("destination_lock"), (row.destination_id,))
         limits, changes = service_limits.read_concurrency(tx), list(self._changes(tx))
@@ -173,11 +173,11 @@ class DeclaredServices:
             if row.service is not None:
                 yield self._check_service(name, destinations.filters_of(tx, row.destination_id))
                 yield from _check_long_types(tx, row, row.service)
-        for gate, declared in service_limits.read_concurrency(tx).items():
-            actual = limit_scopes.get_limit(tx, gate).concurrency
+        for scope, declared in service_limits.read_concurrency(tx).items():
+            actual = limit_scopes.get_limit(tx, scope).concurrency
             if actual not in (None, declared):
                 yield ok(
-                    "services", f"a limit on {display_name(tx, gate)} replaces concurrency {declared} with {actual}"
+                    "services", f"a limit on {display_name(tx, scope)} replaces concurrency {declared} with {actual}"
                 )
 
     def _check_service(self, name: str, filters: list[str]) -> CheckResult:
@@ -214,7 +214,7 @@ def _record_use(tx: Tx, now: int, digest: str) -> None:
     """Report a table as in use, and delete the reports that have expired."""
     expired = [(name,) for name, at in _read_reports(tx).items() if now - at >= _IN_USE_US]
     if expired:
-        tx.rows(sql("gates_lock"))  # two workers could otherwise delete and report in opposite orders
+        tx.rows(sql("limit_scopes_lock"))  # two workers could otherwise delete and report in opposite orders
         tx.many(sql("maintenance_forget"), expired)
     tx.run(sql("maintenance_set"), (_IN_USE + digest, now))
 

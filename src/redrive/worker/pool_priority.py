@@ -197,7 +197,7 @@ class PoolPriority:
 
 def _outranking_tenants(tx: Tx, now: int, higher: Sequence[Route], lower: Sequence[Route]) -> set[str]:
     """Return the tenants with jobs on the ``higher`` routes, or none if no other tenant waits on the ``lower`` ones."""
-    blocked = throttled.closed_gates(tx, now, {Gate(GateKind.HANDLER, handler_of(route)) for route in higher})
+    blocked = throttled.reopening_times(tx, now, {Gate(GateKind.HANDLER, handler_of(route)) for route in higher})
     runnable = [route for route in higher if Gate(GateKind.HANDLER, handler_of(route)) not in blocked]
     tenants = pools.ready_tenants(tx, runnable, MAX_OUTRANKING_TENANTS + 1)
     if len(tenants) > MAX_OUTRANKING_TENANTS or pools.ready_tenants(tx, lower, len(tenants) + 1) <= tenants:

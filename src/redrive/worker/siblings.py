@@ -1,7 +1,7 @@
 """Spreading of long jobs over the processes of one supervisor.
 
 Each process publishes its number of running jobs in shared memory, and leaves new jobs to less busy siblings. The
-figures are only advice: a wrong one changes which process runs a job, and a stale one expires.
+statistics are only advice: a wrong one changes which process runs a job, and a stale one expires.
 """
 
 import mmap

@@ -87,7 +87,7 @@ def test_task_that_no_worker_reads_waits_until_it_succeeds(shop: Shop) -> None:
         shop.dead_letters(1)
     Path("fixed").touch()
     with shop.redrive_worker():
-        selection = Selection(doubts_settled=True)
+        selection = Selection(allow_in_doubt=True)
         replay = shop.app.plans.create(selection, reason="fixed", start=True, attended=True).id
         until(lambda: "not_consumed" in [entry.code for entry in shop.app.releases.obstacles(replay)], TIMEOUT_S)
         assert not shop.app.operations.dead_letters().items

@@ -134,7 +134,7 @@ def test_each_failed_task_has_one_dead_letter_and_one_effect_after_replay(
     plans = billing.app.plans
     billing.manage("redrive", "worker")
     replay = plans.create(
-        Selection(doubts_settled=True), reason="fixed", pacing=Pacing(Rate.parse("200/s")), start=True
+        Selection(allow_in_doubt=True), reason="fixed", pacing=Pacing(Rate.parse("200/s")), start=True
     )
     eventually_equal(lambda: plans.show(replay.id).state, "done")
     billing.wait_until_drained()

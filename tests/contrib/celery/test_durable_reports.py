@@ -617,5 +617,5 @@ def test_task_that_cannot_be_acknowledged_awaits_its_redelivery(site: Site) -> N
     reports = site.new_writer()
     reports.add(failure("early"))
     reports.add(replace(failure("late"), at=time.time_ns() // 1000, redelivery_us=3_600_000_000))
-    preview = site.app.plans.preview(Selection(doubts_settled=True))
+    preview = site.app.plans.preview(Selection(allow_in_doubt=True))
     assert (preview.selected, preview.left_out) == (1, {"may_be_queued": 1})

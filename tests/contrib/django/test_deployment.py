@@ -210,7 +210,7 @@ def test_nothing_is_lost_through_a_password_change_and_two_sigterms(
     (folder / "fixed").touch()
     deployment.start_workers(pool)
     until(lambda: len(app.operations.dead_letters(limit=1000).items) >= len(declined()), TIMEOUT_S)
-    selection = Selection(DeadLetterFilter(), doubts_settled=True)
+    selection = Selection(DeadLetterFilter(), allow_in_doubt=True)
     app.plans.create(selection, reason="fixed", pacing=Pacing(Rate.parse("200/s")), start=True)
 
     with server.connect("store") as connection:

@@ -42,7 +42,7 @@ class Work:
 
     @property
     def everything(self):
-        return Selection(DeadLetterFilter(tenant=self.tenant), doubts_settled=True)
+        return Selection(DeadLetterFilter(tenant=self.tenant), allow_in_doubt=True)
 
     @property
     def is_waiting(self):
@@ -74,7 +74,7 @@ class Work:
         self.app.releases.halt(self.replay_id, reason=REASON)
 
     def correct(self):
-        self.id = self.app.dead_letters.correct(self.id, NEW_PAYLOAD, reason=REASON, doubts_settled=True)
+        self.id = self.app.dead_letters.correct(self.id, NEW_PAYLOAD, reason=REASON, allow_in_doubt=True)
 
     def replace(self):
         self.id = self.scenario.submit(replace(self.scenario.spec, payload=NEW_PAYLOAD))

@@ -194,7 +194,7 @@ def test_statistics_count_parked_deliveries_once(queue: QueueHarness) -> None:
     throttle(queue, "throttled", 2)
     queue.add(tenant="t0")
     read, now = queue.desk.ledger.read_sync, queue.desk.now
-    due = read(lambda tx: throttled.due_work(tx, now, throttled.closed_gates(tx, now), 100))
+    due = read(lambda tx: throttled.due_work(tx, now, throttled.reopening_times(tx, now), 100))
     assert (due.free.count, due.gated.count, due.opens_at) == (0, 9, OPENS_AT)
     queue.open()
     assert read(lambda tx: startable.count_startable(tx, now, [JOB], 100)) == (9, START)

@@ -137,7 +137,7 @@ def test_commit_without_a_response_succeeds_only_if_the_new_primary_has_it(fate:
         primary.set("synchronous_standby_names", "absent")  # commits now hang without a response
         with primary.connect() as connection:
             connection.execute("CHECKPOINT")  # the checkpointer applies that setting
-        operation = lambda tx, now: tx.run(sql("maintenance_turn"), ("test", now, now))  # noqa: E731
+        operation = lambda tx, now: tx.run(sql("maintenance_elect"), ("test", now, now))  # noqa: E731
         with ThreadPoolExecutor(1) as thread:
             commit = thread.submit(app.ledger.transact_sync, operation, "maintenance")
             waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"

@@ -197,7 +197,7 @@ KEYED: dict[str, list[Any]] = {
     "overview_accepted_tenant": ["t1"],
     "payload": [5],
     "payload_size": [5],
-    "redrive_planned_items": [1, 0, 2000],
+    "replay_planned_items": [1, 0, 2000],
     "receiver_duplicate_add": [json.dumps({"5": 1, "6": 1})],
     "repeats": [5],
     "repeats_of": [5],
@@ -222,9 +222,9 @@ KEYED: dict[str, list[Any]] = {
     "verify_transition": [5, 2000],
     "verify_top": [],
     "verify_window": [5, 2000, 99999],
-    "figures_arrivals": [5, '["d1"]', '["t1"]', 100, START, START, START, START],
-    "figures_first_since": [5, 1, 1000],
-    "figures_span": [],
+    "stats_arrivals": [5, '["d1"]', '["t1"]', 100, START, START, START, START],
+    "stats_first_since": [5, 1, 1000],
+    "stats_span": [],
     "why_handlers": [100, 100],
     "why_known": ["t1"],
     "why_newest_destination": ["d1", NOW, 100],
@@ -235,8 +235,8 @@ ENDS, READY, HELD = "delivery_state_ends", "delivery_state_ready", "delivery_sta
 FAIR, ASLEEP, PARKED = "delivery_state_fair", "delivery_state_scheduled", "delivery_state_parked"
 LIVE: dict[str, tuple[list[Any], set[str]]] = {
     "count_live": ([100], {ENDS}),
-    "figures_ended": ([NOW, 100], {ENDS, "delivery_state_pkey"}),
-    "figures_shares": ([7, 0, 100], {FAIR, PARKED}),
+    "stats_ended": ([NOW, 100], {ENDS, "delivery_state_pkey"}),
+    "stats_shares": ([7, 0, 100], {FAIR, PARKED}),
     "why_ahead": ([7, 0, 0, 7, 2, NOW, 5, NOW, 100], {FAIR, PARKED}),
     "why_attempted": ([7, 0, 7, 0, 7, 2, 100], {FAIR, "delivery_state_aside"}),
     "why_marked": ([7, 0, 7, 0, 7, 2, 1000, 100], {FAIR, "delivery_state_aside"}),
@@ -364,7 +364,7 @@ STEADY |= {
     "due_scan",
     "due_isolated",
 }
-STEADY |= {name for name in (*KEYED, *LIVE) if name.startswith(("why_", "figures_", "doctor_", "metrics_"))}
+STEADY |= {name for name in (*KEYED, *LIVE) if name.startswith(("why_", "stats_", "doctor_", "metrics_"))}
 STEADY |= {"age_extend", "age_note", "age_rows", "age_seqs_all", "age_seqs_destination", "age_seqs_tenant"}
 """What only people's reads and decisions ask, and giving ages back, with steady plans."""
 BITMAPS = {"outstanding", "reap_ages", "reap_leases"}

@@ -149,7 +149,7 @@ def test_no_hot_path_query_scans_a_table_or_sorts(ledger_file: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.full_except("grown")
 def test_diagnostic_statements_use_indexes_and_bounded_sorts(ledger_file: Path) -> None:
-    names = [name for name in load_statements("sqlite") if name.startswith(("why_", "figures_", "doctor_", "metrics_"))]
+    names = [name for name in load_statements("sqlite") if name.startswith(("why_", "stats_", "doctor_", "metrics_"))]
     assert len(names) >= 15
     for name in sorted(names):
         for step in plan(ledger_file, name):

@@ -116,7 +116,7 @@ def test_correcting_a_dead_letter_that_may_have_taken_effect_requires_an_overrid
         dead_letter_api(harness).correct(delivery_id, 2, reason="the amount was text")
     assert "--allow-in-doubt" in str(raised.value.hint)
     assert len(Operations(harness.ledger).search().items) == 1
-    dead_letter_api(harness).correct(delivery_id, 2, reason="the amount was text", doubts_settled=True)
+    dead_letter_api(harness).correct(delivery_id, 2, reason="the amount was text", allow_in_doubt=True)
     assert len(Operations(harness.ledger).search().items) == 2
 
 

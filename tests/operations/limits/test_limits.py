@@ -32,7 +32,7 @@ from redrive.domain.units import MINUTE
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.limits import limit_scopes
-from redrive.ledger.limits.limit_scopes import GateView
+from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.opening import open_ledger
 from redrive.ledger.tables import destinations
 from redrive.operations.limits.service import Limits
@@ -66,12 +66,12 @@ def audit_entries(harness: LedgerHarness) -> list[tuple[Any, ...]]:
     return [row for row in entries if row[1].startswith(("limit.", "gate."))]
 
 
-def find_gate(harness: LedgerHarness, gate: Gate) -> GateView | None:
-    view: GateView | None = harness.ledger.read_sync(lambda tx: limit_scopes.find(tx, harness.now, gate))
+def find_gate(harness: LedgerHarness, gate: Gate) -> LimitView | None:
+    view: LimitView | None = harness.ledger.read_sync(lambda tx: limit_scopes.find(tx, harness.now, gate))
     return view
 
 
-def get_gate(harness: LedgerHarness, gate: Gate) -> GateView:
+def get_gate(harness: LedgerHarness, gate: Gate) -> LimitView:
     view = find_gate(harness, gate)
     assert view is not None
     return view
@@ -443,11 +443,11 @@ def test_credential_limit_counts_leases_of_all_its_destinations(harness: LedgerH
     shared = Gate(GateKind.CREDENTIAL, "shared")
     assert limits.set(shared, concurrency=2).in_use == 2
     matching_gates = harness.ledger.read_sync(
-        lambda tx: limit_scopes.gates_for_delivery(tx, harness.now, "webhook", "d1", "acme")
+        lambda tx: limit_scopes.scopes_for_delivery(tx, harness.now, "webhook", "d1", "acme")
     )
     assert [view.gate for view in matching_gates] == [shared]
     assert (
-        harness.ledger.read_sync(lambda tx: limit_scopes.gates_for_delivery(tx, harness.now, "webhook", "d2", "acme"))
+        harness.ledger.read_sync(lambda tx: limit_scopes.scopes_for_delivery(tx, harness.now, "webhook", "d2", "acme"))
         == []
     )
 
@@ -458,7 +458,7 @@ def test_limits_that_apply_to_a_delivery_are_listed_as_global_then_handler_desti
     for gate in (ACME, DEST, ALL, HANDLER, Gate(GateKind.TENANT, "other")):
         limits.set(gate, rate="5/s")
     matching_gates = harness.ledger.read_sync(
-        lambda tx: limit_scopes.gates_for_delivery(tx, harness.now, "job", "acme", "acme")
+        lambda tx: limit_scopes.scopes_for_delivery(tx, harness.now, "job", "acme", "acme")
     )
     assert [view.gate for view in matching_gates] == [ALL, HANDLER, DEST, ACME]
 

@@ -175,7 +175,7 @@ def test_halted_replay_shows_the_new_exception(testbed: ConsoleRig) -> None:
         jobs.enqueue(key, policy=ONCE)
     run_worker(testbed)
     jobs.error = ZeroDivisionError
-    selection = Selection(DeadLetterFilter(handler="job"), doubts_settled=True)
+    selection = Selection(DeadLetterFilter(handler="job"), allow_in_doubt=True)
     replay = testbed.app.plans.create(selection, reason="fixed", pacing=Pacing(canary=1), start=True)
     finish(testbed)
     testbed.app.releases.step(replay.id)

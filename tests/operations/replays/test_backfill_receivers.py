@@ -73,7 +73,7 @@ def test_backfill_to_a_recreated_destination_sends_only_the_missed_events(scenar
     assert preview(scenario) == (3, {"already_received": 3, "in_doubt": 2})
     for selection, sent in (
         (BACKFILL, 3),
-        (replace(BACKFILL, doubts_settled=True), 2),
+        (replace(BACKFILL, allow_in_doubt=True), 2),
         (replace(BACKFILL, include_received=True), 3),
     ):
         plan = scenario.app.plans.create(selection, reason="added again", start=True)
@@ -168,11 +168,18 @@ def test_backfill_skips_an_event_whose_delivery_was_purged_by_retention(scenario
     assert preview(scenario) == (0, {"already_received": 1})
 
 
-@pytest.mark.parametrize("option", ["include_received", "doubts_settled"])
+@pytest.mark.parametrize("option", ["include_received", "allow_in_doubt"])
 def test_backfill_only_options_are_rejected_on_a_plain_resend(option: str) -> None:
     with pytest.raises(InvalidInput) as raised:
         Resend(destination="billing", **{option: True})
     assert raised.value.param == option
+
+
+def test_stored_backfill_selection_keeps_its_keys() -> None:
+    stored = {"destination": "billing", "backfill": True, "doubts_settled": True, "resend": True}
+    selection = Resend(destination="billing", backfill=True, allow_in_doubt=True)
+    assert selection.as_dict() == stored
+    assert Resend.of(stored) == selection
 
 
 @pytest.mark.slow
@@ -186,7 +193,7 @@ def test_client_cli_and_console_can_backfill_events_that_were_already_received(s
     try:
         for fields, flags, include, selected in (
             ({}, (), "", 3),
-            ({"doubts_settled": True}, ("--allow-in-doubt",), "in_doubt", 5),
+            ({"allow_in_doubt": True}, ("--allow-in-doubt",), "in_doubt", 5),
             ({"include_received": True}, ("--include-received",), "received", 8),
         ):
             with Client(server.address, token) as client:

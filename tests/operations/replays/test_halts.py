@@ -48,7 +48,7 @@ from redrive.health.why import Insight
 from redrive.ledger.lifecycle.close import close_held
 from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.tx import Tx
 from redrive.operations.dead_letters.service import DeadLetters
@@ -70,7 +70,7 @@ UNATTEMPTED = """
       AND NOT EXISTS (SELECT 1 FROM @attempt a WHERE a.seq = s.seq AND a.generation = s.generation)
 """
 """What waits for its first attempt though its release is halted or over."""
-Stop = Callable[[Releases, RedriveView], RedriveView]
+Stop = Callable[[Releases, ReplayView], ReplayView]
 STOPS: dict[str, Stop] = {
     "halted": lambda releases, view: releases.halt(view.id, reason="wrong secret", actor="ann"),
     "ended": lambda releases, view: releases.end(view.id, reason="wrong secret", actor="ann"),
@@ -501,7 +501,7 @@ def test_random_operator_and_worker_actions_never_leave_a_stopped_replay_with_qu
         harness.attempt(REFUSED, harness.publish(f"e{n}", ["billing"])[0])
     plans, releases, pausing = Plans(harness.ledger), Releases(harness.ledger), Pausing(harness.ledger)
     leases: list[Lease] = []
-    views: list[RedriveView] = []
+    views: list[ReplayView] = []
 
     def plan() -> None:
         pacing = Pacing(rate=Rate(rng.choice((3, 50)), per_us=SECOND), canary=rng.choice((0, 2)), halt_percent=100)

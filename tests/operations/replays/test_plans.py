@@ -218,7 +218,7 @@ def test_partially_created_replay_plan_is_not_visible(harness: LedgerHarness) ->
     abandoned = to_text("rdr", bytes(16))
     partial_row = (abandoned, harness.now, harness.now + HOUR, "ann", "mended", "{}", 3, 0, 5, "10/s", 100_000_000, 0)
     harness.ledger.transact_sync(
-        lambda tx, now: tx.rows(sql("redrive_insert"), partial_row)
+        lambda tx, now: tx.rows(sql("replay_insert"), partial_row)
     )  # then its process was killed
     harness.pass_time(2 * HOUR)
     view = plans.create(Selection(), reason="mended")
@@ -243,8 +243,8 @@ def test_cancelled_delivery_is_excluded_from_a_replay_plan(harness: LedgerHarnes
 def test_empty_selection_is_refused_rather_than_selecting_everything() -> None:
     with pytest.raises(InvalidInput, match="empty"):
         Selection(deliveries=())
-    everything = Selection(doubts_settled=True)
-    assert replace(everything, generations=4) == Selection(doubts_settled=True, generations=4)
+    everything = Selection(allow_in_doubt=True)
+    assert replace(everything, generations=4) == Selection(allow_in_doubt=True, generations=4)
 
 
 def test_stored_plan_with_a_time_in_unix_seconds_can_be_started(harness: LedgerHarness) -> None:

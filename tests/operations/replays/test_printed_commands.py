@@ -198,7 +198,7 @@ def test_printed_commands_recover_a_job_that_failed_again_in_a_replay(
         f"recover --redrive {replay.id} {option} --reason fixed"
     }
     # A script cannot run the command without evidence of a fix, so preview its selection.
-    selection = Selection(DeadLetterFilter(redrive=replay.id), doubts_settled=option == ALLOW, include_retryable=True)
+    selection = Selection(DeadLetterFilter(redrive=replay.id), allow_in_doubt=option == ALLOW, include_retryable=True)
     assert app.plans.preview(selection).selected == 1
 
 

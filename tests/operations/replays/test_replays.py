@@ -131,7 +131,7 @@ def test_replay_report_reads_failed_and_skipped_items_by_index(fresh_harness: Le
             "SELECT 1, n, n, 0, CASE WHEN n <= 20 THEN 'failed' ELSE 'delivered' END FROM generate_series(1, 2000) n"
         )
         fresh_harness.change("ANALYZE @redrive_item")
-    statement = explain(fresh_harness, "redrive_reasons")
+    statement = explain(fresh_harness, "replay_reasons")
 
     def explained(tx: Tx) -> str:
         prefer_index_scans(tx)
@@ -142,7 +142,7 @@ def test_replay_report_reads_failed_and_skipped_items_by_index(fresh_harness: Le
 
 def test_lookup_of_deliveries_already_in_another_replay_uses_the_delivery_index(fresh_harness: LedgerHarness) -> None:
     """Each step asks that, and each part of a new plan; another may have 100,000 that nobody has counted yet."""
-    statement = explain(fresh_harness, "redrive_others")
+    statement = explain(fresh_harness, "replay_others")
 
     def explained(tx: Tx, now: int) -> str:
         return str(tx.rows(statement, (int_array(tx, range(200)), now, 1)))
@@ -205,7 +205,7 @@ def test_replay_excludes_unsafe_deliveries_and_gives_the_reason(harness: LedgerH
     assert (preview.selected, preview.applied) == (0, (late,))
     with pytest.raises(InvalidInput, match="excluded: 1 "):
         plans.create(Selection(), reason="mended")
-    assert plans.preview(Selection(doubts_settled=True)).sample == (held,)
+    assert plans.preview(Selection(allow_in_doubt=True)).sample == (held,)
 
 
 @pytest.mark.promise("replay-leaves-out")
@@ -498,8 +498,8 @@ def reserved_by_halted_replays(harness: LedgerHarness, now: int) -> list[Any]:
         seqs = (1, 2, 3)
         params = (int_array(tx, seqs), now, 0)
         return [
-            {seq for seq, _, _ in tx.rows(sql("redrive_others"), params)},
-            {seq for seq in seqs if tx.rows(sql("redrive_has"), (seq, now))},
+            {seq for seq, _, _ in tx.rows(sql("replay_others"), params)},
+            {seq for seq in seqs if tx.rows(sql("replay_has"), (seq, now))},
             sum(selected for _, selected, *_ in tx.rows(sql("metrics_releases"), (now, 10))),
         ]
 

@@ -20,7 +20,7 @@ from redrive.worker.context import HANDLER
 
 pytestmark = pytest.mark.promise("withdrawn-stays-withdrawn")
 WHY = {"reason": "test"}
-ACME = Selection(DeadLetterFilter(tenant="acme"), doubts_settled=True)
+ACME = Selection(DeadLetterFilter(tenant="acme"), allow_in_doubt=True)
 
 
 @pytest.fixture(params=LEDGERS)
@@ -116,7 +116,7 @@ RERUNS = {
     "retry": lambda work: work.app.bulk.retry([work.id], **WHY),
     "replay": lambda work: work.rig.replay(work.id),
     "recover": lambda work: work.app.recover(tenant="acme", allow_in_doubt=True, resume=True, attended=True, **WHY),
-    "correct": lambda work: work.app.dead_letters.correct(work.id, ["original", 2], doubts_settled=True, **WHY),
+    "correct": lambda work: work.app.dead_letters.correct(work.id, ["original", 2], allow_in_doubt=True, **WHY),
     "resend": lambda work: (work.plan_resend(), work.start()),
     "backfill": lambda work: work.app.plans.create(Resend(destination=work.endpoint, backfill=True), start=True, **WHY),
     "endpoint_resend": lambda work: work.customer.resend(work.id),

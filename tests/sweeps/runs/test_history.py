@@ -11,7 +11,7 @@ from tests.sweeps.archive_support import ARCHIVED, add_notes, end_undo_period, r
 from redrive import Redrive
 from redrive.domain.units import DAY
 from redrive.errors import InvalidInput, NotFound
-from redrive.ledger.maintenance.election import release_turn
+from redrive.ledger.maintenance.election import reopen_election
 from redrive.ledger.queries.criteria import AuditFilter
 from redrive.sweeps.policies.options import build
 
@@ -38,7 +38,7 @@ def age(swept: Swept, days: int) -> None:
 
 
 def remaining_sweeps(app: Redrive) -> set[str]:
-    release_turn(app.ledger, "history of notes")
+    reopen_election(app.ledger, "history of notes")
     upkeep(app)
     return {sweep.id for sweep in app.sweeps.latest("notes")}
 

@@ -21,7 +21,7 @@ from redrive import Permanent, Redrive, Retry
 from redrive.app import JobSpec
 from redrive.domain.limits import Gate, GateKind
 from redrive.ledger.limits import limit_scopes
-from redrive.ledger.limits.limit_scopes import GateView
+from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.records import AttemptView
 from redrive.worker.settings import WorkerSettings
 
@@ -212,7 +212,7 @@ def test_handler_can_suspend_its_whole_destination_for_a_delay_after_which_the_r
     count = 60
     fleet.refuse = {n: Retry(after=30, block=True) for n in range(count)}
     deliveries = fleet.enqueue(count)
-    blocked: list[GateView] = []
+    blocked: list[LimitView] = []
 
     async def watch() -> None:
         app = fleet.apps[0]

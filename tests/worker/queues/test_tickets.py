@@ -137,7 +137,7 @@ def test_no_scheduled_run_is_skipped_while_another_worker_takes_over_sending_job
     with contextlib.ExitStack() as first, contextlib.ExitStack() as standbys, pytest.MonkeyPatch.context() as patch:
         first.enter_context(fleet.running(worker()))
         until(fleet.has_relay)
-        patch.setattr(relay_role, "try_acquire_turn", lambda ledger, name, every_s: every_s < 10)  # renewals only
+        patch.setattr(relay_role, "try_win_election", lambda ledger, name, every_s: every_s < 10)  # renewals only
         for number in (2, 3):
             standbys.enter_context(fleet.running(worker()))
             until(lambda: owner() == [(number,)])  # noqa: B023
@@ -324,7 +324,7 @@ def test_enqueuing_an_outgoing_broker_message_sends_workers_a_job_notification(f
 def test_worker_finishes_rate_limited_jobs_even_if_no_job_notifications_are_sent(
     fleet: Fleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(relay_role, "try_acquire_turn", lambda ledger, name, every_s: False)
+    monkeypatch.setattr(relay_role, "try_win_election", lambda ledger, name, every_s: False)
     fleet.producer.limits.set(Gate(GateKind.DESTINATION, "slow"), rate="10/s", burst=1)
     fleet.enqueue("throttled", 5, destination="slow")
     with fleet.running():

@@ -83,13 +83,13 @@ def export_dead_letters(caller: Caller, given: ExportRequest) -> ExportPage:
 
 
 def selection(
-    caller: Caller, given: DeadLetterFilterParams, *, doubts_settled: bool = False, generations: int = MAX_GENERATIONS
+    caller: Caller, given: DeadLetterFilterParams, *, allow_in_doubt: bool = False, generations: int = MAX_GENERATIONS
 ) -> Selection:
     """Build a selection of dead letters from the request's delivery IDs or filters.
 
     Raises :class:`InvalidInput` if there are neither, so that an empty request cannot select every dead letter.
 
-    For a replay, ``doubts_settled`` includes deliveries that may already have taken effect, and ``generations`` is the
+    For a replay, ``allow_in_doubt`` includes deliveries that may already have taken effect, and ``generations`` is the
     maximum number of replays per delivery.
     """
     filter_names = [parameter.name for parameter in PARAMETERS]
@@ -98,13 +98,13 @@ def selection(
         if used_filters not in ([], ["tenant"]):
             raise InvalidInput("deliveries cannot be combined with filters other than tenant", param=used_filters[-1])
         return Selection(
-            DeadLetterFilter(**without_none(tenant=given.tenant)), given.deliveries, doubts_settled, generations
+            DeadLetterFilter(**without_none(tenant=given.tenant)), given.deliveries, allow_in_doubt, generations
         )
     if not used_filters:
         raise InvalidInput(
             "a selection of dead letters is required", hint="set deliveries, or a filter such as destination"
         )
-    return Selection(dead_filter(caller, given), doubts_settled=doubts_settled, generations=generations)
+    return Selection(dead_filter(caller, given), allow_in_doubt=allow_in_doubt, generations=generations)
 
 
 @dataclass(frozen=True, slots=True)
@@ -229,7 +229,7 @@ class CorrectionRequest:
         Base64, field_doc("Base64 bytes of an event or imported message to send instead of `payload`.")
     ] = None
     reason: Reason
-    doubts_settled: Annotated[
+    allow_in_doubt: Annotated[
         bool, field_doc("Proceed even if an attempt may have taken effect. Check with the receiver first.")
     ] = False
 
@@ -248,7 +248,7 @@ def correct_delivery(caller: Caller, given: CorrectionRequest) -> CorrectionResp
         given.payload if given.payload_base64 is None else given.payload_base64,
         reason=given.reason,
         actor=caller.actor,
-        doubts_settled=given.doubts_settled,
+        allow_in_doubt=given.allow_in_doubt,
     )
     return CorrectionResponse(delivery_id)
 

@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Annotated, Any, Final
 
 from redrive.api import responses
-from redrive.api.authorization import Caller, RedriveId, Whose
+from redrive.api.authorization import Caller, ReplayId, Whose
 from redrive.api.errors import PreconditionFailed
 from redrive.api.requests import FieldFormat, field_doc, read_text
 from redrive.api.responses import PageResponse
@@ -74,7 +74,7 @@ def check_match(caller: Caller, etag: str | None, what: str) -> None:
         )
 
 
-_TYPE_OVERRIDES: Final[dict[str, Any]] = {"redrive": RedriveId | None}
+_TYPE_OVERRIDES: Final[dict[str, Any]] = {"redrive": ReplayId | None}
 """Filter parameters with a parser of their own."""
 
 

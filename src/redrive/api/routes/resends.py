@@ -7,10 +7,10 @@ from redrive.api.authorization import Caller, DeliveryId
 from redrive.api.requests import field_doc
 from redrive.api.route import service_route
 from redrive.api.routes.pagination import Pace, Past, Reason, TenantFilter
-from redrive.api.routes.redrives import Attempts, Canary, Digest, HaltPercent, StartNow, Unpaused, verify_preview
+from redrive.api.routes.replays import Attempts, Canary, Digest, HaltPercent, StartNow, Unpaused, verify_preview
 from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS
 from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.operations.replays.plans import DEFAULT_RATE, Pacing, Plans
 from redrive.operations.replays.preview import PlanPreview
 from redrive.operations.replays.resend import FILTERS, OVERRIDES, Resend
@@ -34,7 +34,7 @@ class ResendSelection(TenantFilter):
     include_received: Annotated[
         bool, field_doc("In a backfill, also select the events that the same URL received through another destination.")
     ] = False
-    doubts_settled: Annotated[
+    allow_in_doubt: Annotated[
         bool,
         field_doc("In a backfill, also select the events that the same URL may have received through another one."),
     ] = False
@@ -75,7 +75,7 @@ class NewResend(ResendSelection):
     start: StartNow = False
 
 
-def plan_resend(caller: Caller, given: NewResend) -> RedriveView:
+def plan_resend(caller: Caller, given: NewResend) -> ReplayView:
     """Plan to send delivered events again, or to backfill a destination.
 
     Each event gets a new delivery ID, so receivers process it again. Manage the plan under `/redrives`.

@@ -16,7 +16,7 @@ from redrive.brokers.dead_letters.watch import ReplayWatch
 from redrive.brokers.settings import QueueSettings
 from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
-from redrive.ledger.maintenance.election import release_turn, try_acquire_turn
+from redrive.ledger.maintenance.election import reopen_election, try_win_election
 from redrive.ledger.maintenance.queue_stops import StopRecorder
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.stats.duties import DutyKind
@@ -125,7 +125,7 @@ class _Import(Duty):
         if self._importer is not None:
             await self._disconnect()
             with contextlib.suppress(RedriveError):
-                await to_daemon_thread(release_turn, self._ledger, f"import {self._source.key}")
+                await to_daemon_thread(reopen_election, self._ledger, f"import {self._source.key}")
 
     async def _disconnect(self) -> None:
         importer, self._importer = self._importer, None
@@ -157,4 +157,4 @@ class _Import(Duty):
 
     async def _acquire_importer_role(self, source: DeadLetterSource, seconds: float) -> bool:
         """Try to become the one worker that imports from ``source``. Succeeds if none has done so for ``seconds``."""
-        return await in_thread(lambda stop: try_acquire_turn(self._ledger, f"import {source.key}", seconds))()
+        return await in_thread(lambda stop: try_win_election(self._ledger, f"import {source.key}", seconds))()

@@ -10,7 +10,7 @@ import typer
 from redrive.cli.bulk import Ids
 from redrive.cli.command import UnusedYes, Yes, check_reason, command
 from redrive.cli.commands import dead
-from redrive.cli.commands.redrive_output import SELECTION, build_selection
+from redrive.cli.commands.replay_output import SELECTION, build_selection
 from redrive.cli.dry_run import PLACEHOLDER_REASON, check_change, run_dry
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
@@ -76,7 +76,7 @@ def _preview_selection(
     """Select dead letters, and list them by destination and error."""
     selected = build_selection(
         session,
-        {**options, "doubts_settled": False, "generations": None},
+        {**options, "allow_in_doubt": False, "generations": None},
         deliveries,
         what=verb,
         example=f"{example} dlv_... --reason 'test data'",
@@ -294,10 +294,9 @@ def correct(
     delivery: Id,
     payload: Payload,
     reason: Reason = None,
-    doubts_settled: Annotated[
+    allow_in_doubt: Annotated[
         bool,
         typer.Option(
-            "--doubts-settled",
             "--allow-in-doubt",
             help="Proceed although the original delivery may have taken effect. Check with the receiver first",
             rich_help_panel="Duplicate risk",
@@ -332,14 +331,14 @@ def correct(
 
     def submit() -> str:
         dead_letters = session.backend().dead_letters
-        return dead_letters.correct(delivery, body, reason=reason, actor=session.actor, doubts_settled=doubts_settled)
+        return dead_letters.correct(delivery, body, reason=reason, actor=session.actor, allow_in_doubt=allow_in_doubt)
 
     if dead_delivery.event_type is None and session.out.is_table:
         _warn_about_checkpoint(session, dead_delivery)
     if dry_run:
         if dead_delivery.event_type is None:
             check_change(submit)
-        _preview_correction(session, dead_delivery, doubts_settled=doubts_settled)
+        _preview_correction(session, dead_delivery, allow_in_doubt=allow_in_doubt)
         return 0
     new_delivery_id = submit()
     if session.out.is_table:
@@ -355,13 +354,13 @@ def _warn_about_checkpoint(session: CliSession, view: DeliveryView) -> None:
         session.out.warn(CHECKPOINT_DROPPED)
 
 
-def _preview_correction(session: CliSession, view: DeliveryView, *, doubts_settled: bool) -> None:
+def _preview_correction(session: CliSession, view: DeliveryView, *, allow_in_doubt: bool) -> None:
     """Check that a delivery is an open dead letter that has not taken effect, and describe its correction."""
     session.backend().dead_letters.preview(Selection(deliveries=(view.id,)), actor=session.actor)
     if view.effect == EffectVerdict.APPLIED:
         hint = f"close it: redrive cancel {view.id} --resolved applied --reason ..."
         raise Conflict(f"delivery {view.id} took effect", param="id", hint=hint)
-    if view.effect == EffectVerdict.IN_DOUBT and not doubts_settled:
+    if view.effect == EffectVerdict.IN_DOUBT and not allow_in_doubt:
         hint = "check with the receiver first, then pass --allow-in-doubt"
         raise Conflict(f"delivery {view.id} may have taken effect", param="id", hint=hint)
     if session.out.is_table:

@@ -279,15 +279,15 @@ def show(session: CliSession, name: str) -> int | None:
 
 def _describe_blocks(session: CliSession, destination: Destination) -> list[str]:
     """Describe the blocks and open circuit breakers on a destination or its credential scope."""
-    gates = (
+    scopes = (
         Gate(GateKind.DESTINATION, destination.destination_id),
         Gate(GateKind.CREDENTIAL, destination.settings.credential_scope or ""),
     )
     try:
-        gate_views = [view for view in session.backend().limits.list() if view.gate in gates]
+        limit_views = [view for view in session.backend().limits.list() if view.gate in scopes]
     except Forbidden:  # the API token is restricted to some tenants
         return []
-    return [text for text in session.backend().insight.describe_blocks(gate_views, session.now()) if text]
+    return [text for text in session.backend().insight.describe_blocks(limit_views, session.now()) if text]
 
 
 def _active_pauses(session: CliSession, destination: Destination) -> list[PauseView]:

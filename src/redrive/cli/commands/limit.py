@@ -5,23 +5,23 @@ from typing import Annotated, Any
 import typer
 
 from redrive.cli.command import Reason, WhyNot, command
-from redrive.cli.gates import (
-    GATE_OPTIONS,
-    LIMIT_SCOPE_OPTIONS,
-    apply_to_gate,
-    gate_from_options,
-    gate_json,
-    gate_text,
-    gates_json,
-)
 from redrive.cli.limit_checks import check_tenant_use
+from redrive.cli.limit_scopes import (
+    LIMIT_SCOPE_OPTIONS,
+    SCOPE_OPTIONS,
+    apply_to_scope,
+    limit_scope_text,
+    scope_from_options,
+    scope_json,
+    scopes_json,
+)
 from redrive.cli.output import Cell, format_utc
 from redrive.cli.session import CliSession
 from redrive.config.limits import LIMIT_OPTIONS
 from redrive.config.settings import flag_name
 from redrive.domain.limits import EACH, Gate, Rate
 from redrive.errors import InvalidInput
-from redrive.ledger.limits.limit_scopes import GateView
+from redrive.ledger.limits.limit_scopes import LimitView
 
 group = typer.Typer(help="Manage rate, concurrency and queue depth limits.", no_args_is_help=True)
 
@@ -59,7 +59,7 @@ def set_(
 
     Example: redrive limit set --destination orders --rate 100/min --concurrency 5
     """
-    gate, is_known = gate_from_options(session, options, ahead=True)
+    scope, is_known = scope_from_options(session, options, ahead=True)
     raw_limits = {
         "rate": rate,
         "burst": burst,
@@ -72,17 +72,19 @@ def set_(
         changes["when_full"] = LIMIT_OPTIONS["when_full"](when_full, "when_full")
     if exempt is not None:
         changes["exempt"] = exempt
-    view = session.backend().limits.set(gate, reason=reason, actor=session.actor, **changes)
+    view = session.backend().limits.set(scope, reason=reason, actor=session.actor, **changes)
     for name in view.inherited:
         if name in changes:
             session.out.warn(f"{name} is now inherited from {view.gate.template}; to inherit nothing, pass --exempt")
-    if gate == Gate.for_tenant(EACH) and not view.limit.empty:
+    if scope == Gate.for_tenant(EACH) and not view.limit.empty:
         for finding in check_tenant_use(session):
             session.out.warn(f"{finding.value}; {finding.advice}")
     if not session.out.is_table:
-        session.out.document({**gate_json(session, view), "known": is_known})
+        session.out.document({**scope_json(session, view), "known": is_known})
         return 0
-    session.out.line(f"{gate_text(view.kind, view.name, _scope_labels(session), view.handler)}: {_limits_text(view)}")
+    session.out.line(
+        f"{limit_scope_text(view.kind, view.name, _scope_labels(session), view.handler)}: {_limits_text(view)}"
+    )
     return 0
 
 
@@ -94,14 +96,16 @@ def clear(session: CliSession, options: dict[str, Any], reason: WhyNot = None) -
     Example: redrive limit clear --destination orders
     """
     limits = session.backend().limits
-    gate, _ = apply_to_gate(
+    scope, _ = apply_to_scope(
         session, options, lambda candidate: limits.clear(candidate, reason=reason, actor=session.actor)
     )
     if session.out.is_table:
-        scope_text = gate_text(gate.kind.label, gate.subject, _scope_labels(session), gate.handler)
+        scope_text = limit_scope_text(scope.kind.label, scope.subject, _scope_labels(session), scope.handler)
         session.out.line(f"cleared the limits of {scope_text}")
     else:
-        session.out.document({"kind": gate.kind.label, "name": gate.subject, "handler": gate.handler, "cleared": True})
+        session.out.document(
+            {"kind": scope.kind.label, "name": scope.subject, "handler": scope.handler, "cleared": True}
+        )
     return 0
 
 
@@ -115,13 +119,15 @@ def unblock(
     Example: redrive limit unblock --destination orders --reason 'quota raised'
     """
     limits = session.backend().limits
-    gate, _ = apply_to_gate(
+    scope, _ = apply_to_scope(
         session, options, lambda candidate: limits.unblock(candidate, reason=reason, actor=session.actor)
     )
     if session.out.is_table:
-        session.out.line(f"{gate_text(gate.kind.label, gate.name, _scope_labels(session))} is not blocked any more")
+        session.out.line(
+            f"{limit_scope_text(scope.kind.label, scope.name, _scope_labels(session))} is not blocked any more"
+        )
     else:
-        session.out.document({"kind": gate.kind.label, "name": gate.name, "blocked": False})
+        session.out.document({"kind": scope.kind.label, "name": scope.name, "blocked": False})
     return 0
 
 
@@ -132,7 +138,7 @@ def list_(session: CliSession) -> int | None:
     """
     views = session.backend().limits.list()
     if not session.out.is_table:
-        session.out.records(gates_json(session, views))
+        session.out.records(scopes_json(session, views))
         return 0
     if not views:
         session.out.note("no limits are set; see: redrive limit set --help")
@@ -140,7 +146,7 @@ def list_(session: CliSession) -> int | None:
     names = _scope_labels(session)
     rows: list[list[Cell]] = [
         [
-            gate_text(view.kind, view.name, names, view.handler),
+            limit_scope_text(view.kind, view.name, names, view.handler),
             _limits_text(view),
             _usage_text(view),
             _blocks_text(view),
@@ -167,7 +173,7 @@ def _scope_labels(session: CliSession) -> dict[str, str]:
     return session.operations.naming.labels()
 
 
-def _limits_text(view: GateView) -> str:
+def _limits_text(view: LimitView) -> str:
     parts = {}
     if view.rate is not None:
         parts["rate"] = f"{view.rate}, burst {view.burst}"
@@ -182,7 +188,7 @@ def _limits_text(view: GateView) -> str:
     return "; ".join(text + " (inherited)" * (name in view.inherited) for name, text in parts.items()) or "-"
 
 
-def _usage_text(view: GateView) -> str:
+def _usage_text(view: LimitView) -> str:
     if view.gate.is_template:
         return f"per {view.kind}"
     parts = []
@@ -193,7 +199,7 @@ def _usage_text(view: GateView) -> str:
     return ", ".join(parts) or "-"
 
 
-def _blocks_text(view: GateView) -> str:
+def _blocks_text(view: LimitView) -> str:
     parts = []
     if view.paused:
         parts.append(
@@ -208,5 +214,5 @@ def _blocks_text(view: GateView) -> str:
 
 command(group, "set", settings=("actor",), options=LIMIT_SCOPE_OPTIONS, changes=True)(set_)
 command(group, "clear", settings=("actor",), options=LIMIT_SCOPE_OPTIONS, changes=True)(clear)
-command(group, "unblock", settings=("actor",), options=GATE_OPTIONS, changes=True)(unblock)
+command(group, "unblock", settings=("actor",), options=SCOPE_OPTIONS, changes=True)(unblock)
 command(group, "list", ledger_wide=True)(list_)

@@ -10,7 +10,7 @@ import typer
 from redrive.cli.command import Reason, UnusedYes, WhyNot, Yes, check_reason, command
 from redrive.cli.dry_run import PLACEHOLDER_REASON, run_dry
 from redrive.cli.explain import pause_text
-from redrive.cli.gates import GATE_OPTIONS, apply_to_gate, gate_json, gate_options, gate_text
+from redrive.cli.limit_scopes import SCOPE_OPTIONS, apply_to_scope, limit_scope_options, limit_scope_text, scope_json
 from redrive.cli.output import NotConfirmed, plural, verbatim
 from redrive.cli.session import CliSession
 from redrive.cli.subjects import refuse_options, verb_context
@@ -38,8 +38,8 @@ class PauseAgeOption(enum.StrEnum):
 
 def register(app: typer.Typer) -> None:
     """Add this module's commands to the top-level ``redrive`` command group."""
-    command(app, "pause", settings=("actor",), options=GATE_OPTIONS, changes=True)(pause)
-    command(app, "resume", settings=("actor",), options=GATE_OPTIONS)(resume)
+    command(app, "pause", settings=("actor",), options=SCOPE_OPTIONS, changes=True)(pause)
+    command(app, "resume", settings=("actor",), options=SCOPE_OPTIONS)(resume)
 
 
 def pause(
@@ -88,13 +88,13 @@ def pause(
     refuse_options("a scope", {"wait": wait})
     new_pause = pauses.pause_scope(context, options, reason, duration=lasts, stop_age=stop_age, replace=replace)
     if not session.out.is_table:
-        session.out.document(gate_json(session, new_pause))
+        session.out.document(scope_json(session, new_pause))
         return 0
     session.out.line(verbatim(pause_text(new_pause, session.operations.naming.labels(), new_pause.paused_at)))
     # The name alone may select a job destination, so keep the ID unless the name alone was enough.
     needs_id = options["tenant"] is not None or is_id(options["destination"] or "")
     names = {} if needs_id else session.operations.destination_names()
-    scope_options = gate_options(new_pause.kind, new_pause.name, names)
+    scope_options = limit_scope_options(new_pause.kind, new_pause.name, names)
     session.out.note(f"running attempts will finish. Undo with: redrive resume {scope_options} --reason over")
     return 0
 
@@ -156,36 +156,36 @@ def _confirm_other_action(
 def _end_pause(session: CliSession, options: dict[str, Any], reason: str, *, dry_run: bool) -> int:
     context = verb_context(session)
     if dry_run:
-        gate, ambiguous = apply_to_gate(session, options, partial(pauses.count_in_doubt, context))
-        _preview_resume(session, gate, ambiguous)
+        scope, ambiguous = apply_to_scope(session, options, partial(pauses.count_in_doubt, context))
+        _preview_resume(session, scope, ambiguous)
         return 0
     check_reason(reason)
     with session.out.progress("extending deadlines") as progress:
-        gate, ended_pause, ambiguous = pauses.end_pause(context, options, reason, progress)
+        scope, ended_pause, ambiguous = pauses.end_pause(context, options, reason, progress)
     if not session.out.is_table:
-        session.out.document({**gate_json(session, ended_pause), "in_doubt": _count_json(ambiguous)})
+        session.out.document({**scope_json(session, ended_pause), "in_doubt": _count_json(ambiguous)})
         return 0
     names = session.operations.naming.labels()
-    session.out.line(f"{gate_text(ended_pause.kind, ended_pause.name, names)} is not paused any more")
-    if pauses.find_disabled_destination(context, gate):
+    session.out.line(f"{limit_scope_text(ended_pause.kind, ended_pause.name, names)} is not paused any more")
+    if pauses.find_disabled_destination(context, scope):
         session.out.warn("the destination is still disabled; to enable it, repeat this command")
     if ambiguous is None or ambiguous.count or ambiguous.more:
-        _report_ambiguous(session, gate, ambiguous, "will now be retried")
+        _report_ambiguous(session, scope, ambiguous, "will now be retried")
     active_pauses = session.operations.pausing.active_pauses().pauses
-    if active_pauses and gate != Gate(GateKind.ALL) and any(view.kind == "all" for view in active_pauses):
+    if active_pauses and scope != Gate(GateKind.ALL) and any(view.kind == "all" for view in active_pauses):
         session.out.warn("everything is still paused: redrive resume --all --reason over")
     elif active_pauses:
         session.out.note(f"{plural(len(active_pauses), 'pause')} still active; see: redrive status")
     return 0
 
 
-def _preview_resume(session: CliSession, gate: Gate, ambiguous: Count | None) -> None:
-    output, overdue = session.out, _overdue_erasures(session, gate)
+def _preview_resume(session: CliSession, scope: Gate, ambiguous: Count | None) -> None:
+    output, overdue = session.out, _overdue_erasures(session, scope)
     if not output.is_table:
         erasures = {"overdue_erasures": [blocker.as_dict() for blocker in overdue]} if overdue else {}
         output.document({"in_doubt": _count_json(ambiguous), **erasures})
         return
-    _report_ambiguous(session, gate, ambiguous, "will be retried when you resume")
+    _report_ambiguous(session, scope, ambiguous, "will be retried when you resume")
     for blocker in overdue:
         output.warn(blocker.summary)
     if overdue:
@@ -195,24 +195,24 @@ def _preview_resume(session: CliSession, gate: Gate, ambiguous: Count | None) ->
         )
 
 
-def _overdue_erasures(session: CliSession, gate: Gate) -> list[WorkBlocker]:
+def _overdue_erasures(session: CliSession, scope: Gate) -> list[WorkBlocker]:
     """Return the overdue erasures that a scope's pause covers, as a worker last counted them."""
-    if gate.kind is GateKind.CREDENTIAL or (gate.kind is GateKind.HANDLER and gate.name not in SWEEPS):
+    if scope.kind is GateKind.CREDENTIAL or (scope.kind is GateKind.HANDLER and scope.name not in SWEEPS):
         return []
-    tenant = gate.name if gate.kind is GateKind.TENANT else None
+    tenant = scope.name if scope.kind is GateKind.TENANT else None
     try:
         health = session.insight.health(tenant=tenant, limit=MAX_BLOCKERS, actor=session.actor)
     except Forbidden, InvalidInput, NotFound:  # the user may not view the whole scope
         return []
     overdue = (blocker for blocker in health.blockers if blocker.code is BlockerCode.ERASURE_OVERDUE)
-    return [blocker for blocker in overdue if gate.kind is not GateKind.DESTINATION or blocker.name == gate.name]
+    return [blocker for blocker in overdue if scope.kind is not GateKind.DESTINATION or blocker.name == scope.name]
 
 
 def _count_json(ambiguous: Count | None) -> dict[str, Any] | None:
     return None if ambiguous is None else ambiguous.as_dict()
 
 
-def _report_ambiguous(session: CliSession, gate: Gate, ambiguous: Count | None, consequence: str) -> None:
+def _report_ambiguous(session: CliSession, scope: Gate, ambiguous: Count | None, consequence: str) -> None:
     """Report how many waiting deliveries in the scope could take effect twice."""
     if ambiguous is None:
         session.out.line("the number of waiting deliveries that may already have taken effect is not known")
@@ -221,8 +221,8 @@ def _report_ambiguous(session: CliSession, gate: Gate, ambiguous: Count | None, 
         session.out.line("no waiting delivery in this scope has an unknown outcome")
         return
     scope_options = ""
-    if gate.kind in (GateKind.DESTINATION, GateKind.TENANT, GateKind.HANDLER):
-        scope_options = " " + gate_options(gate.kind.label, gate.name, session.operations.destination_names())
+    if scope.kind in (GateKind.DESTINATION, GateKind.TENANT, GateKind.HANDLER):
+        scope_options = " " + limit_scope_options(scope.kind.label, scope.name, session.operations.destination_names())
     session.out.warn(
         f"{ambiguous} of the waiting deliveries may already have taken effect and {consequence}; "
         "list them with: redrive "

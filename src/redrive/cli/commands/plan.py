@@ -7,13 +7,14 @@ import typer
 
 from redrive.cli.bulk import Ids, show_event_types
 from redrive.cli.command import Reason, WhyNot, check_reason, command
-from redrive.cli.commands.redrive_output import (
+from redrive.cli.commands.replay_groups import print_groups, subject_names
+from redrive.cli.commands.replay_output import (
     EXCLUSION_LABELS,
     PACING,
     SELECTION,
     TARGET,
     Mended,
-    Redrive,
+    ReplayId,
     build_selection,
     format_replay,
     print_approval_steps,
@@ -25,7 +26,6 @@ from redrive.cli.commands.redrive_output import (
     show_sample,
     target_text,
 )
-from redrive.cli.commands.replay_groups import print_groups, subject_names
 from redrive.cli.filters import After
 from redrive.cli.output import format_time, format_utc, plural
 from redrive.cli.session import CliSession
@@ -115,9 +115,9 @@ def list_(
     return 0
 
 
-def show(session: CliSession, redrive: str) -> int | None:
+def show(session: CliSession, replay_id: str) -> int | None:
     """Show a replay plan as it was created, for review before approval."""
-    view = session.backend().plans.show(redrive)
+    view = session.backend().plans.show(replay_id)
     if not session.out.is_table:
         session.out.document(replay_json(session, view))
         return 0
@@ -175,7 +175,7 @@ def show(session: CliSession, redrive: str) -> int | None:
 
 def items(
     session: CliSession,
-    redrive: Redrive,
+    replay_id: ReplayId,
     after: After = None,
     limit: Annotated[int, typer.Option("--limit", help="Maximum number of results", min=1, max=1000)] = 50,
 ) -> int | None:
@@ -183,7 +183,7 @@ def items(
 
     Example: redrive replay items rdr_01j9x6m2q8r4t7v0w3y5z8b1cd
     """
-    replay_items, next_cursor = session.backend().plans.items(redrive, actor=session.actor, after=after, limit=limit)
+    replay_items, next_cursor = session.backend().plans.items(replay_id, actor=session.actor, after=after, limit=limit)
     if not session.out.is_table:
         session.out.records((item.as_dict() for item in replay_items), {"next": next_cursor})
         return 0
@@ -206,12 +206,12 @@ def items(
     return 0
 
 
-def diff(session: CliSession, redrive: Redrive) -> int | None:
+def diff(session: CliSession, replay_id: ReplayId) -> int | None:
     """Show what has changed since a plan was created. Reads every dead letter in the plan.
 
     Example: redrive replay diff rdr_01j9x6m2q8r4t7v0w3y5z8b1cd
     """
-    changes = session.backend().plans.diff(redrive, actor=session.actor)
+    changes = session.backend().plans.diff(replay_id, actor=session.actor)
     if not session.out.is_table:
         session.out.document(changes.as_dict())
         return 0
@@ -226,7 +226,7 @@ def diff(session: CliSession, redrive: Redrive) -> int | None:
     return 0
 
 
-def approve(session: CliSession, redrive: Redrive, reason: Reason, digest: Digest = None) -> int | None:
+def approve(session: CliSession, replay_id: ReplayId, reason: Reason, digest: Digest = None) -> int | None:
     """Approve another person's replay plan.
 
     The approval covers only the plan's deliveries, at its rate, until it expires.
@@ -235,19 +235,19 @@ def approve(session: CliSession, redrive: Redrive, reason: Reason, digest: Diges
     """
     check_reason(reason)
     if session.out.is_table:
-        show_event_types(session, session.backend().plans.show(redrive).shown.get("event_types", ()))
-    view = session.backend().plans.approve(redrive, reason=reason, actor=session.actor, digest=digest)
+        show_event_types(session, session.backend().plans.show(replay_id).shown.get("event_types", ()))
+    view = session.backend().plans.approve(replay_id, reason=reason, actor=session.actor, digest=digest)
     print_replay_change(session, view, f"approved by {view.approver}; start it with: redrive replay start {view.id}")
     return 0
 
 
-def reject(session: CliSession, redrive: Redrive, reason: Reason) -> int | None:
+def reject(session: CliSession, replay_id: ReplayId, reason: Reason) -> int | None:
     """Reject a replay plan, leaving its dead letters unchanged.
 
     Example: redrive replay reject rdr_01j9x6m2q8r4t7v0w3y5z8b1cd --reason 'too wide'
     """
     check_reason(reason)
-    view = session.backend().plans.reject(redrive, reason=reason, actor=session.actor)
+    view = session.backend().plans.reject(replay_id, reason=reason, actor=session.actor)
     print_replay_change(session, view, f"rejected: {view.id}; nothing was sent")
     return 0
 

@@ -9,7 +9,7 @@ import typer
 
 from redrive.cli.bulk import read_ids, show_event_types
 from redrive.cli.command import Yes, check_reason, command
-from redrive.cli.commands.redrive_output import (
+from redrive.cli.commands.replay_output import (
     Mended,
     format_replay,
     is_interactive,
@@ -27,7 +27,7 @@ from redrive.domain.recovery import ExclusionReason
 from redrive.domain.release import ReplayState
 from redrive.domain.selectors import OMITTED
 from redrive.errors import RedriveError
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.operations.recover.entry import RecoveryOptions
 lazy from redrive.operations.recover.report import RecoveryPreview, RecoveryReport
 lazy from redrive.operations.replays.plans import Pacing
@@ -184,7 +184,7 @@ def _print_result(session: CliSession, preview: RecoveryPreview, result: Recover
         output.note(f"{result.newly_dead:,} more were dead-lettered after the preview; run the command again for them")
 
 
-def _print_replay(session: CliSession, replay: RedriveView) -> None:
+def _print_replay(session: CliSession, replay: ReplayView) -> None:
     """Print the state of the recovery's replay, and the next step."""
     output = session.out
     if replay.state is ReplayState.RELEASING:

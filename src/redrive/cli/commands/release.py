@@ -10,8 +10,8 @@ from typing import Annotated, Final
 import typer
 
 from redrive.cli.command import EXIT_INTERRUPTED, Reason, check_reason, command
-from redrive.cli.commands.redrive_output import (
-    Redrive,
+from redrive.cli.commands.replay_output import (
+    ReplayId,
     Wait,
     format_replay,
     is_interactive,
@@ -26,28 +26,28 @@ from redrive.cli.session import CliSession
 from redrive.cli.values import read_seconds
 from redrive.domain.limits import Rate
 from redrive.errors import InvalidInput
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.process.dry_run import current_dry_run, describe_change, stop_if_dry_run
 
 _CHECK_S: Final = 2.0
 """Seconds between checks for blocked destinations and missing workers while watching."""
-Some = Annotated[str | None, typer.Argument(help="Replay ID (rdr_...); omit with --all", metavar="[ID]")]
+OptionalReplayId = Annotated[str | None, typer.Argument(help="Replay ID (rdr_...); omit with --all", metavar="[ID]")]
 
 
-def start(session: CliSession, redrive: Redrive) -> int | None:
+def start(session: CliSession, replay_id: ReplayId) -> int | None:
     """Start a planned replay.
 
     Returns immediately. Running workers, or redrive replay watch, requeue the deliveries at the planned rate.
 
     Example: redrive replay start rdr_01j9x6m2q8r4t7v0w3y5z8b1cd
     """
-    view = session.backend().releases.start(redrive, actor=session.actor, attended=is_interactive())
+    view = session.backend().releases.start(replay_id, actor=session.actor, attended=is_interactive())
     print_replay_change(session, view)
     session.out.note(f"see: redrive replay watch {view.id}")
     return 0
 
 
-def watch(session: CliSession, redrive: Redrive, wait: Wait = "1m") -> int | None:
+def watch(session: CliSession, replay_id: ReplayId, wait: Wait = "1m") -> int | None:
     """Show a replay's progress and keep it advancing until it finishes.
 
     Ctrl-C stops watching without halting the replay. Exits with 5 if deliveries failed again or were not sent, or if
@@ -57,14 +57,14 @@ def watch(session: CliSession, redrive: Redrive, wait: Wait = "1m") -> int | Non
     """
     wait_s = read_seconds(wait, "wait")
     if current_dry_run() is not None:
-        view = session.backend().plans.show(redrive)
+        view = session.backend().plans.show(replay_id)
         changes = [f"requeue {plural(view.progress.remaining, 'delivery')}"] if view.state == "releasing" else []
         stop_if_dry_run(*changes)
-    view, stopped = watch_and_report(session, redrive, wait_s)
+    view, stopped = watch_and_report(session, replay_id, wait_s)
     return EXIT_INTERRUPTED if stopped else replay_exit_code(view)
 
 
-def follow_replay(session: CliSession, view: RedriveView, wait_s: float) -> int:
+def follow_replay(session: CliSession, view: ReplayView, wait_s: float) -> int:
     """Watch a replay that the command has just created, or explain how to get it approved. Return the exit code."""
     if not view.awaits_approval:
         view, stopped = watch_and_report(session, view.id, wait_s, halt=True)
@@ -78,8 +78,8 @@ def follow_replay(session: CliSession, view: RedriveView, wait_s: float) -> int:
 
 
 def watch_and_report(
-    session: CliSession, redrive: str, wait_s: float, *, halt: bool = False
-) -> tuple[RedriveView, bool]:
+    session: CliSession, replay_id: str, wait_s: float, *, halt: bool = False
+) -> tuple[ReplayView, bool]:
     """Watch a replay and print its report. Ctrl-C halts the replay if ``halt`` is true.
 
     Returns the replay and whether Ctrl-C was pressed.
@@ -87,7 +87,7 @@ def watch_and_report(
     releases = session.backend().releases
     warned_obstacles, check_at = set[str](), 0.0
 
-    def on_progress(view: RedriveView) -> None:
+    def on_progress(view: ReplayView) -> None:
         nonlocal warned_obstacles, check_at
         if session.out.is_table and time.monotonic() >= check_at:
             texts = {obstacle.id or obstacle.text: obstacle.text for obstacle in releases.obstacles(view.id)}
@@ -98,9 +98,9 @@ def watch_and_report(
 
     with _interruptible() as stop:
         with session.out.progress("replaying") as progress:
-            view = releases.watch(redrive, stop=stop, wait_s=wait_s, seen=on_progress)
+            view = releases.watch(replay_id, stop=stop, wait_s=wait_s, seen=on_progress)
         if stop.is_set() and halt and view.state == "releasing":
-            view = releases.halt(redrive, reason="interrupted at the command line", actor=session.actor)
+            view = releases.halt(replay_id, reason="interrupted at the command line", actor=session.actor)
     if session.out.is_table:
         show_report(session, view)
     else:
@@ -111,7 +111,7 @@ def watch_and_report(
 def halt(
     session: CliSession,
     reason: Reason,
-    redrive: Some = None,
+    replay_id: OptionalReplayId = None,
     every: Annotated[bool, typer.Option("--all", help="Halt all running replays")] = False,
 ) -> int | None:
     """Halt one replay or all replays, so that no more deliveries start.
@@ -121,13 +121,13 @@ def halt(
     Example: redrive replay halt --all --reason 'receiver overloaded'
     """
     check_reason(reason)
-    if (redrive is None) is not every:
+    if (replay_id is None) is not every:
         raise InvalidInput(
             "pass either one replay ID or --all", param="id", hint="list replay IDs with: redrive replay list"
         )
     releases = session.backend().releases
-    if redrive is not None:
-        view = releases.halt(redrive, reason=reason, actor=session.actor)
+    if replay_id is not None:
+        view = releases.halt(replay_id, reason=reason, actor=session.actor)
         print_replay_change(
             session, view, f"halted: {view.progress.remaining:,} of {plural(view.selected, 'delivery')} not sent"
         )
@@ -157,7 +157,7 @@ def _warn_of_stopped_sequences(session: CliSession, replay_id: str) -> None:
 
 def resume(
     session: CliSession,
-    redrive: Redrive,
+    replay_id: ReplayId,
     reason: Reason,
     rate: Annotated[
         str | None, typer.Option("--rate", help="New replay rate, such as 4/s (default: unchanged)", metavar="RATE")
@@ -172,7 +172,7 @@ def resume(
     check_reason(reason)
     new_rate = None if rate is None else Rate.parse(rate)
     view = session.backend().releases.resume(
-        redrive, reason=reason, actor=session.actor, rate=new_rate, attended=is_interactive()
+        replay_id, reason=reason, actor=session.actor, rate=new_rate, attended=is_interactive()
     )
     print_replay_change(session, view)
     if view.failed and session.out.is_table:
@@ -184,7 +184,7 @@ def resume(
 
 def set_rate(
     session: CliSession,
-    redrive: Redrive,
+    replay_id: ReplayId,
     rate: Annotated[str, typer.Argument(help="New replay rate, such as 4/s or 100/min")],
     reason: Reason,
 ) -> int | None:
@@ -193,23 +193,23 @@ def set_rate(
     Example: redrive replay set-rate rdr_01j9x6m2q8r4t7v0w3y5z8b1cd 2/s --reason overload
     """
     check_reason(reason)
-    view = session.backend().releases.set_rate(redrive, Rate.parse(rate), reason=reason, actor=session.actor)
+    view = session.backend().releases.set_rate(replay_id, Rate.parse(rate), reason=reason, actor=session.actor)
     print_replay_change(session, view)
     return 0
 
 
-def end(session: CliSession, redrive: Redrive, reason: Reason) -> int | None:
+def end(session: CliSession, replay_id: ReplayId, reason: Reason) -> int | None:
     """End a replay permanently. Unsent deliveries remain dead letters and can join another plan.
 
     Example: redrive replay end rdr_01j9x6m2q8r4t7v0w3y5z8b1cd --reason superseded
     """
     check_reason(reason)
-    view = session.backend().releases.end(redrive, reason=reason, actor=session.actor)
+    view = session.backend().releases.end(replay_id, reason=reason, actor=session.actor)
     print_replay_change(session, view)
     return 0
 
 
-def report(session: CliSession, redrive: Redrive) -> int | None:
+def report(session: CliSession, replay_id: ReplayId) -> int | None:
     """Show a replay's results and failure reasons.
 
     Exits with 0 if everything was delivered, 8 if the replay has not finished, and 5 if deliveries failed again or were
@@ -217,7 +217,7 @@ def report(session: CliSession, redrive: Redrive) -> int | None:
 
     Example: redrive replay report rdr_01j9x6m2q8r4t7v0w3y5z8b1cd
     """
-    view = session.backend().plans.show(redrive)
+    view = session.backend().plans.show(replay_id)
     if session.out.is_table:
         show_report(session, view)
     else:

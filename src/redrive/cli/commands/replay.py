@@ -6,7 +6,8 @@ import typer
 
 from redrive.cli.bulk import Ids
 from redrive.cli.command import Yes, check_reason, command
-from redrive.cli.commands.redrive_output import (
+from redrive.cli.commands.release import follow_replay
+from redrive.cli.commands.replay_output import (
     PACING,
     SELECTION,
     TARGET,
@@ -17,7 +18,6 @@ from redrive.cli.commands.redrive_output import (
     show_preview,
     target_text,
 )
-from redrive.cli.commands.release import follow_replay
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_seconds

@@ -6,8 +6,8 @@ import typer
 
 from redrive.cli.bulk import read_ids
 from redrive.cli.command import Yes, check_reason, command
-from redrive.cli.commands.redrive_output import PACING, Wait, is_interactive, show_resend
 from redrive.cli.commands.release import follow_replay
+from redrive.cli.commands.replay_output import PACING, Wait, is_interactive, show_resend
 from redrive.cli.filters import LIST_FILTERS, filter_option
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
@@ -53,7 +53,7 @@ def resend(
             help="In a backfill, also send the events that the same URL received through another destination",
         ),
     ] = False,
-    doubts_settled: Annotated[
+    allow_in_doubt: Annotated[
         bool,
         typer.Option(
             "--allow-in-doubt",
@@ -78,7 +78,7 @@ def resend(
     Example: redrive resend --destination orders --since 3h --reason 'receiver restored from backup'
     """
     replay_pacing, wait_s = select_pacing(options), read_seconds(wait, "wait")
-    overrides = {"backfill": backfill, "include_received": include_received, "doubts_settled": doubts_settled}
+    overrides = {"backfill": backfill, "include_received": include_received, "allow_in_doubt": allow_in_doubt}
     selection = select_resend(verb_context(session), read_ids(deliveries), options | overrides)
     plans = session.backend().plans
     preview = plans.preview(selection, actor=session.actor)
@@ -100,7 +100,7 @@ def resend(
             session.out.note("HTTP jobs are included only if you name their destination, event or a job-only type")
         for warning in preview.order_warnings:
             session.out.warn(f"order: {warning}")
-        if preview.selected and (include_received or doubts_settled):
+        if preview.selected and (include_received or allow_in_doubt):
             session.out.warn("the receiver may already have these events; each gets a new webhook-id")
     if reason is None or not preview.selected:
         if not session.out.is_table:

@@ -29,7 +29,7 @@ from redrive.ledger.records import StatusView, format_span
 from redrive.ledger.stats.fleet import DueView
 from redrive.ledger.stats.status import MAX_DISABLED
 from redrive.ledger.tables.retention import RetentionView
-lazy from redrive.cli.commands.redrive_output import format_replay
+lazy from redrive.cli.commands.replay_output import format_replay
 lazy from redrive.cli.commands.worker import next_due
 
 Due = Annotated[

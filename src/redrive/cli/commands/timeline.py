@@ -3,7 +3,7 @@
 from typing import Final
 
 from redrive.cli.commands import delivery
-from redrive.cli.commands.redrive_output import format_replay, print_approval_steps
+from redrive.cli.commands.replay_output import format_replay, print_approval_steps
 from redrive.cli.explain import entry_line
 from redrive.cli.session import CliSession
 

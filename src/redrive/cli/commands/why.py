@@ -6,8 +6,8 @@ from typing import Annotated, Any
 import typer
 
 from redrive.cli.command import command
-from redrive.cli.gates import gate_text
 from redrive.cli.health_output import describe_blocker
+from redrive.cli.limit_scopes import limit_scope_text
 from redrive.cli.output import format_ago, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination, complete_handler
@@ -60,7 +60,7 @@ Credential = Annotated[
 def register(app: typer.Typer) -> None:
     """Register this module's commands."""
     command(app, "why")(why)
-    command(app, "status stats", ledger_wide=True)(figures)
+    command(app, "status stats", ledger_wide=True)(show_statistics)
 
 
 def why(
@@ -145,7 +145,7 @@ def _to_document(explanation: StatusExplanation) -> dict[str, Any]:
     return document
 
 
-def figures(session: CliSession, window: Window = "5m") -> int | None:
+def show_statistics(session: CliSession, window: Window = "5m") -> int | None:
     """Show statistics on queue wait, tenant fairness and limit usage.
 
     Queue wait is the time from when a delivery is due until its attempt starts. Jain's fairness
@@ -226,7 +226,8 @@ def _limit_usage_row(limit_stats: LimitStatistics, names: Mapping[str, str]) -> 
         tokens = f"{limit_stats.burst} per {limit_stats.kind}" if limit_stats.burst else "-"
         concurrency = f"{limit_stats.concurrency} per {limit_stats.kind}" if limit_stats.concurrency else "-"
     return (
-        gate_text(limit_stats.kind, limit_stats.name, names, limit_stats.handler) + " (exempt)" * limit_stats.exempt,
+        limit_scope_text(limit_stats.kind, limit_stats.name, names, limit_stats.handler)
+        + " (exempt)" * limit_stats.exempt,
         (limit_stats.rate or "-") + " (inherited)" * ("rate" in limit_stats.inherited),
         used if limit_stats.rate else "-",
         tokens,

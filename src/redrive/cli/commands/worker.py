@@ -320,7 +320,7 @@ def _exit_reason(app: Redrive, burst_result: BurstResult | None, until_idle: boo
             else "handlers that it does not have: redrive worker versions)"
         )
     idle_text = "nothing is left to do" if until_idle else "nothing is due"
-    live_replays = app.ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live")))
+    live_replays = app.ledger.peek_sync(lambda tx: tx.rows(sql("replay_live")))
     running_replay = next((replay_id for replay_id, state in live_replays if state == "releasing"), None)
     if running_replay is not None:
         return f"{idle_text}, but a replay is still running: redrive replay watch {running_replay}"

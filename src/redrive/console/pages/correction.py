@@ -59,7 +59,7 @@ def submit(visit: UserContext) -> Response:
         body if view.event_type or _is_message(view) else parse_json_bytes(body, unique_keys=True),
         reason=visit.form.get("reason", ""),
         actor=visit.actor,
-        doubts_settled="settled" in visit.form,
+        allow_in_doubt="allow_in_doubt" in visit.form,
     )
     return visit.redirect(f"/deliveries/{new_delivery_id}")
 

@@ -286,13 +286,13 @@ def resolve_dead_letter(visit: UserContext) -> Response:
     """Resolve a dead letter: go on to plan a replay, or discard it as already applied or no longer needed.
 
     The form's ``effect`` is the user's finding: ``none`` if the delivery did not take effect, or ``applied`` if it did.
-    ``settled`` tells the replay page that this has been checked.
+    ``allow_in_doubt`` tells the replay page that this has been checked.
     """
     view, reason = _form_target(visit)
     check_reason(reason)
     effect = visit.form.get("effect")
     if effect == "none":
-        return visit.redirect("/redrives/new", delivery=view.id, settled=1, reason=reason)
+        return visit.redirect("/redrives/new", delivery=view.id, allow_in_doubt=1, reason=reason)
     selection = Selection(deliveries=(view.id,))
     visit.app.dead_letters.discard(selection, reason=reason, actor=visit.actor, applied=effect == "applied")
     return visit.redirect(f"/deliveries/{view.id}")

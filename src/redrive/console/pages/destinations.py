@@ -41,7 +41,7 @@ from redrive.health.failures.records import FailureState
 from redrive.health.overview import Overview
 from redrive.health.situation import DestinationSummary, HealthLevel
 from redrive.ledger.limits import limit_scopes
-from redrive.ledger.limits.limit_scopes import ADAPTIVE, OPERATOR, GateView
+from redrive.ledger.limits.limit_scopes import ADAPTIVE, OPERATOR, LimitView
 from redrive.ledger.records import TimelineEntry
 from redrive.ledger.stats.attempt_history import HistoryFilter
 from redrive.ledger.tables.destinations import REMOVED_SUFFIX
@@ -172,7 +172,7 @@ def _get_health(visit: UserContext) -> DestinationSummary:
 
 
 def show(visit: UserContext) -> Response:
-    """Render a destination's page: its health level (``does``), recent responses, limits (``gate``) and history."""
+    """Render a destination's page: its health level (``does``), recent responses, limits (``scope``) and history."""
     health = _get_health(visit)
     if health.tenant is not None and REMOVED_SUFFIX in health.name:
         return visit.redirect(f"/destinations/{health.destination}/remove")
@@ -186,7 +186,7 @@ def show(visit: UserContext) -> Response:
     failing_types = _failing_job_types(visit, health, failures)
     destination = visit.app.destinations.get(health.destination) if health.tenant is not None else None
     history = History(visit.app.ledger).destination(health.destination, actor=visit.actor)[::-1]
-    gate = load_gate(visit, _limit_scope(visit))
+    scope = load_limits(visit, _limit_scope(visit))
     last_test = next((entry for entry in history if entry.kind == "destination.tested"), None)
     test_result = last_test_result(history, health.since_at or 0)
     # If the destination is unhealthy, mark on the chart when that began.
@@ -217,8 +217,8 @@ def show(visit: UserContext) -> Response:
         origin=parse_url(destination.settings.url).origin if destination is not None else None,
         whose=visit.tenant_option(health.destination),
         rotates=may_set_all(visit.actor),
-        gate=gate,
-        set_by=_describe_limit_origin(visit, gate),
+        gate=scope,
+        set_by=_describe_limit_origin(visit, scope),
         rules=visit.app.worker_settings.breaker,
         done=[_history_row(visit, health, entry) for entry in history[:_HISTORY_ROWS]],
         tested=last_test,
@@ -258,19 +258,19 @@ def _recovery_panel(visit: UserContext, policy: ResolvedPolicy | None) -> Recove
     return RecoveryPanel(estimate, advice, build_step_chart(estimate.attempt_curve, cap))
 
 
-def load_gate(visit: UserContext, gate: Gate) -> GateView | None:
+def load_limits(visit: UserContext, scope: Gate) -> LimitView | None:
     """Return the current limits and state of a limit scope."""
-    view = visit.app.ledger.read_sync(lambda tx: limit_scopes.find(tx, visit.now, gate))
+    view = visit.app.ledger.read_sync(lambda tx: limit_scopes.find(tx, visit.now, scope))
     return view if view is not None and view.in_force else None
 
 
-def _describe_limit_origin(visit: UserContext, gate: GateView | None) -> str:
+def _describe_limit_origin(visit: UserContext, scope: LimitView | None) -> str:
     """Describe where a destination's limits came from."""
-    if gate is None or gate.origin is None:
+    if scope is None or scope.origin is None:
         return ""
-    if gate.origin != OPERATOR:
-        return "adaptive, from 429 responses" if gate.origin == ADAPTIVE else "configuration"
-    return f"{gate.limited_by}, {clock(gate.limited_at or visit.now, visit.now)}"
+    if scope.origin != OPERATOR:
+        return "adaptive, from 429 responses" if scope.origin == ADAPTIVE else "configuration"
+    return f"{scope.limited_by}, {clock(scope.limited_at or visit.now, visit.now)}"
 
 
 def last_test_result(done: Iterable[TimelineEntry], since: int) -> LastTestResult:

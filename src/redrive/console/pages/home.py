@@ -1,4 +1,4 @@
-"""The overview page: a headline, the current failures, the figures and the throughput."""
+"""The overview page: a headline, the current failures, the statistics and the throughput."""
 
 from collections import Counter
 from collections.abc import Collection

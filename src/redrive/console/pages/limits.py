@@ -15,8 +15,8 @@ from redrive.domain.quantities import per_second_by_default
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.limits import inheritance, limit_scopes
-from redrive.ledger.limits.limit_scopes import GateView
-from redrive.ledger.limits.pauses import gate_of
+from redrive.ledger.limits.limit_scopes import LimitView
+from redrive.ledger.limits.pauses import limit_scope_of
 from redrive.ledger.records import Count
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.throttled import scan_due
@@ -27,13 +27,13 @@ _MAX_NUMBER: Final = 10**9
 _MAX_WAITING: Final = 20
 
 
-def tenant_limits(visit: UserContext, tenant: str) -> list[GateView]:
+def tenant_limits(visit: UserContext, tenant: str) -> list[LimitView]:
     """Return a tenant's own and inherited limits, including those for single handlers."""
 
-    def query(tx: Tx) -> list[GateView]:
-        rows = tx.rows(sql("gates_of_handlers"), (tenant,))
+    def query(tx: Tx) -> list[LimitView]:
+        rows = tx.rows(sql("limit_scopes_of_handlers"), (tenant,))
         overrides = [inheritance.scope_of(Gate(GateKind.TENANT, name)) for (name,) in rows]
-        handlers = sorted({gate.handler for gate in (*overrides, *inheritance.list_templates(tx)) if gate.handler})
+        handlers = sorted({scope.handler for scope in (*overrides, *inheritance.list_templates(tx)) if scope.handler})
         return limit_scopes.find_many(
             tx, visit.now, [Gate.for_tenant(tenant), *(Gate.for_tenant(tenant, handler=name) for name in handlers)]
         )
@@ -45,9 +45,11 @@ def _limited_backlogs(tx: Tx, now: int, paused: set[Gate]) -> dict[Gate, Count]:
     """Return the tenants' scopes with more due deliveries than their limits can start, largest backlog first."""
     scan, sizes = scan_due(tx, now, None), Counter[Gate]()
     for group in (group for group in scan.groups if paused.isdisjoint(group.scopes)):
-        sizes.update({gate: group.size for gate in group.scopes if gate.kind is GateKind.TENANT})
+        sizes.update({scope: group.size for scope in group.scopes if scope.kind is GateKind.TENANT})
     ranked, is_partial = sizes.most_common(), scan.total(scan.groups).more
-    return {inheritance.scope_of(gate): Count(due, is_partial) for gate, due in ranked if due > scan.capacities[gate]}
+    return {
+        inheritance.scope_of(scope): Count(due, is_partial) for scope, due in ranked if due > scan.capacities[scope]
+    }
 
 
 def _selected_scope(visit: UserContext) -> Gate:
@@ -57,7 +59,7 @@ def _selected_scope(visit: UserContext) -> Gate:
     return Gate.for_tenant(tenant, handler=check_label(handler, "handler")) if handler else Gate.for_tenant(tenant)
 
 
-def _load(visit: UserContext, scope: Gate) -> tuple[GateView | None, Limit]:
+def _load(visit: UserContext, scope: Gate) -> tuple[LimitView | None, Limit]:
     """Return a scope's state, and the limit that it sets itself."""
     view = visit.app.ledger.read_sync(lambda tx: limit_scopes.find(tx, visit.now, scope))
     return view, Limit() if view is None else view.limit
@@ -89,7 +91,9 @@ def show(visit: UserContext) -> Response:
         visit.form = {name: text for name, text in visit.form.items() if text != visit.displayed_values.get(name)}
     names = {scope.kind.label: scope.subject, "handler": scope.handler}
     query = {name: value for name, value in names.items() if value}
-    backlogs = visit.app.ledger.read_sync(lambda tx: _limited_backlogs(tx, visit.now, set(map(gate_of, visit.pauses))))
+    backlogs = visit.app.ledger.read_sync(
+        lambda tx: _limited_backlogs(tx, visit.now, set(map(limit_scope_of, visit.pauses)))
+    )
     return visit.page(
         "limits.html",
         "limits",

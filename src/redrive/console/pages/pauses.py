@@ -59,6 +59,6 @@ def resume(visit: UserContext) -> Response:
     kind = _KINDS.get(visit.form.get("kind", ""))
     if kind is None:
         raise InvalidInput(f"kind must be one of: {', '.join(_KINDS)}", param="kind")
-    gate = LiteralGate(kind, visit.form.get("name", ""))
-    visit.app.operations.pausing.resume(gate, reason=visit.form.get("reason", ""), actor=visit.actor)
+    scope = LiteralGate(kind, visit.form.get("name", ""))
+    visit.app.operations.pausing.resume(scope, reason=visit.form.get("reason", ""), actor=visit.actor)
     return visit.redirect("/")

@@ -47,7 +47,7 @@ def parse_selection(visit: UserContext) -> Selection:
     ids = filters.delivery_ids(visit)
     selection = Selection(filters.dead_filter(visit)) if ids is None else Selection(deliveries=ids)
     selection = replace(selection, to=visit.param("to"), include_retryable=visit.param("include") != "safe")
-    return replace(selection, doubts_settled=visit.param("settled") is not None)
+    return replace(selection, allow_in_doubt=visit.param("allow_in_doubt") is not None)
 
 
 def parse_pacing(visit: UserContext) -> Pacing:
@@ -94,10 +94,10 @@ class SelectionPreview(NamedTuple):
 
     now: PlanPreview
     found: PlanPreview
-    settled: bool = False
+    allow_in_doubt: bool = False
     """Whether held unknown outcomes are included."""
     consent: str | None = None
-    """The value of the ``settled`` parameter that includes them: a digest of exactly these deliveries."""
+    """The value of the ``allow_in_doubt`` parameter that includes them: a digest of exactly these deliveries."""
 
     def without_items(self) -> SelectionPreview:
         """Return a copy of the replay preview without its individual dead letters, small enough to cache."""
@@ -123,13 +123,13 @@ def _preview_with_consent(visit: UserContext, selected: Selection) -> SelectionP
     this set of deliveries.
     """
     preview = _preview(visit, selected)
-    if selected.doubts_settled:  # the user asked to include them; the digest identifies the agreed set
+    if selected.allow_in_doubt:  # the user asked to include them; the digest identifies the agreed set
         consent_digest = preview.found.digest
-        if selected.deliveries or visit.param("settled") == consent_digest:
-            return preview._replace(settled=True, consent=consent_digest)
-        return _preview(visit, replace(selected, doubts_settled=False))._replace(consent=consent_digest)
+        if selected.deliveries or visit.param("allow_in_doubt") == consent_digest:
+            return preview._replace(allow_in_doubt=True, consent=consent_digest)
+        return _preview(visit, replace(selected, allow_in_doubt=False))._replace(consent=consent_digest)
     if ExclusionReason.IN_DOUBT in preview.found.left_out:
-        return preview._replace(consent=_preview(visit, replace(selected, doubts_settled=True)).found.digest)
+        return preview._replace(consent=_preview(visit, replace(selected, allow_in_doubt=True)).found.digest)
     return preview
 
 
@@ -178,7 +178,7 @@ def _cache_key(visit: UserContext, query: Mapping[str, str]) -> Hashable:
         "look",  # distinguishes previews from other background tasks
         *access_scope,
         active_pauses,
-        visit.param("settled"),  # consent to replay deliveries that may have taken effect
+        visit.param("allow_in_doubt"),  # consent to replay deliveries that may have taken effect
         visit.param("to"),
         visit.param("include"),
         frozenset(query.items() - {("tenant", visit.tenant)}),
@@ -236,7 +236,7 @@ def _preview_params(visit: UserContext, query: Mapping[str, str]) -> dict[str, s
     """Return the query parameters for a link back to this replay preview, without the ``each`` parameter."""
     return {
         **query,
-        **{name: visit.param(name) for name in ("settled", "incident", *SEARCH.extra_params)},
+        **{name: visit.param(name) for name in ("allow_in_doubt", "incident", *SEARCH.extra_params)},
         "reason": visit.request.query_params.get("reason"),
     }
 
@@ -282,10 +282,10 @@ def _render_preview(
         waiting=_has_waiting_matches(visit, shown_preview),
         bound=_violated_rule(visit, shown_preview),
         reason=visit.param("reason") or "",
-        settled=preview.consent if preview.settled else None,  # consent to replay possible duplicates
+        allow_in_doubt=preview.consent if preview.allow_in_doubt else None,  # consent to replay possible duplicates
         suggested_reason=_suggested_reason(visit, shown_preview),
         consent=preview.consent,
-        consent_lapsed=selected.doubts_settled and not preview.settled,
+        consent_lapsed=selected.allow_in_doubt and not preview.allow_in_doubt,
         needs_consent=visit.param("include") == "in_doubt" and ExclusionReason.IN_DOUBT in shown_preview.left_out,
         frozen={**frozen_query, "include": visit.param("include"), "halt": visit.param("halt")},  # with absolute times
         query=query,
@@ -452,7 +452,7 @@ def _create_plan(
                 [_cache_key(visit, query)], preview.without_items, about=preview_info, beside=False
             )
         raise Conflict("the plan has changed since the preview", param="plan", hint="review it and submit again")
-    selected = replace(selected, doubts_settled=preview.settled)
+    selected = replace(selected, allow_in_doubt=preview.allow_in_doubt)
     view = visit.app.plans.create(selected, reason=reason, actor=visit.actor, pacing=replay_pacing, seen=preview.now)
     if not (view.needs_approval or needs_approval):
         visit.app.releases.start(view.id, actor=visit.actor, attended=True)

@@ -39,7 +39,7 @@ from redrive.errors import Conflict, InvalidInput
 from redrive.health.overview import Overview
 from redrive.ledger.queries.criteria import AuditFilter
 from redrive.ledger.tables import foreign_letters
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.operations.replays.obstacles import Obstacle
 from redrive.operations.replays.plans import ReplayItem
 from redrive.operations.replays.preview import PreviewGroup
@@ -130,7 +130,7 @@ def show(visit: UserContext) -> Response:
     )
 
 
-def _diff_task(visit: UserContext, view: RedriveView, *, use_cached: bool) -> BackgroundQuery:
+def _diff_task(visit: UserContext, view: ReplayView, *, use_cached: bool) -> BackgroundQuery:
     """Return a task that compares a replay plan with the dead letters that match its selection now.
 
     If ``use_cached`` is true, a recent task is reused.
@@ -147,7 +147,7 @@ def _diff_task(visit: UserContext, view: RedriveView, *, use_cached: bool) -> Ba
     )
 
 
-def _is_watched(visit: UserContext, view: RedriveView) -> bool:
+def _is_watched(visit: UserContext, view: ReplayView) -> bool:
     """Return whether a replay has messages whose success can only be assumed. Celery's workers report theirs."""
     if not view.has_imports:
         return False
@@ -156,7 +156,7 @@ def _is_watched(visit: UserContext, view: RedriveView) -> bool:
     return not names or any(queues[name].source != foreign_letters.CAPTURED for name in names)
 
 
-def _approval_check(visit: UserContext, view: RedriveView) -> Iterator[PreflightCheck]:
+def _approval_check(visit: UserContext, view: ReplayView) -> Iterator[PreflightCheck]:
     """Yield the approval check, if the plan is awaiting approval."""
     if view.awaits_approval and visit.has_role(Role.APPROVER) and not is_same_person(visit.actor, view.author):
         yield PreflightCheck("yes", "ok", "Approval", "You can approve: you are an approver and not the requester")
@@ -173,7 +173,7 @@ def summarize_canary(first: Mapping[str, int]) -> str:
     )
 
 
-def _throughput_chart(visit: UserContext, view: RedriveView) -> BarChart | None:
+def _throughput_chart(visit: UserContext, view: ReplayView) -> BarChart | None:
     """Chart the recent throughput of a running or halted replay."""
     if view.standing(visit.now) not in (ReplayState.RELEASING, ReplayState.HALTED) or view.started_at is None:
         return None
@@ -198,7 +198,7 @@ def download(visit: UserContext) -> Response:
     return StreamingResponse(csv_lines(items(), columns), media_type="text/csv; charset=utf-8", headers=headers)
 
 
-def _get_replay(visit: UserContext) -> RedriveView:
+def _get_replay(visit: UserContext) -> ReplayView:
     """Load the replay named in the URL, and switch to its tenant if it has only one."""
     view = visit.app.plans.show(visit.request.path_params["id"], actor=visit.actor)
     if len(tenants := view.shown.get("tenants", ())) == 1:
@@ -206,7 +206,7 @@ def _get_replay(visit: UserContext) -> RedriveView:
     return view
 
 
-def required_confirmation(visit: UserContext, view: RedriveView) -> str:
+def required_confirmation(visit: UserContext, view: ReplayView) -> str:
     """Return the confirmation text that prevents accidental approval: destination name or delivery count.
 
     The name is used if the stored preview (``shown``) replays deliveries to exactly one destination.
@@ -225,7 +225,7 @@ def format_audit_step(one: AuditChange) -> tuple[int, str, str, str]:
     return entry.at, icon, tone, f"{action_text}{attribution}{reason}"
 
 
-def headline(visit: UserContext, view: RedriveView, obstacles: Sequence[Obstacle] = ()) -> Headline:
+def headline(visit: UserContext, view: ReplayView, obstacles: Sequence[Obstacle] = ()) -> Headline:
     """Summarize a replay's progress."""
     now, progress, target_text = visit.now, view.progress, visit.describe_destinations(view)
     state = view.standing(now)

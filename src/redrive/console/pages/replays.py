@@ -18,7 +18,7 @@ from redrive.console.formatting import (
 from redrive.console.request_context import UserContext
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity
 from redrive.domain.release import ReplayState
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.operations.replays.evidence import CELERY_SENDER, ORIGIN_DEPTH
 from redrive.operations.replays.preview import PlanPreview, PreviewGroup
 from redrive.operations.replays.preview_text import checkpoint_text, chord_text, last_replay_text, retryable_text
@@ -37,7 +37,7 @@ class PreflightCheck(NamedTuple):
     text: str
 
 
-def count_unapproved(replays: Iterable[RedriveView], now: int) -> int:
+def count_unapproved(replays: Iterable[ReplayView], now: int) -> int:
     """Count the plans that still await approval."""
     return sum(view.awaits_approval and view.standing(now) is ReplayState.PLANNED for view in replays)
 
@@ -65,7 +65,7 @@ def list_replays(visit: UserContext) -> Response:
     )
 
 
-def status_badge(view: RedriveView, now: int) -> Badge:
+def status_badge(view: ReplayView, now: int) -> Badge:
     """Return a replay's status badge."""
     state = view.standing(now)
     return AWAITING_APPROVAL_BADGE if view.awaits_approval and state is ReplayState.PLANNED else REPLAY_BADGES[state]

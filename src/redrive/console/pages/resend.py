@@ -51,7 +51,7 @@ def _selection(visit: UserContext) -> Resend | None:
         **selectors,
         backfill=backfill,
         include_received=backfill and visit.param("include") == "received",
-        doubts_settled=backfill and visit.param("include") == "in_doubt",
+        allow_in_doubt=backfill and visit.param("include") == "in_doubt",
     )
 
 

@@ -5,13 +5,13 @@ from typing import Any, Final
 
 from starlette.responses import Response
 
-from redrive.console.pages.destinations import load_gate
+from redrive.console.pages.destinations import load_limits
 from redrive.console.request_context import UserContext
 from redrive.domain.limits import Gate, GateKind, Limit
 from redrive.domain.policy import OnUnknown, ResolvedPolicy
 from redrive.domain.values import check_reason, duration_us
 from redrive.errors import ConfigError, Conflict, InvalidInput
-from redrive.ledger.limits.limit_scopes import GateView
+from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.times import format_span
 from redrive.webhooks.model import Destination
 from redrive.webhooks.privileged_settings import may_set_all
@@ -35,7 +35,7 @@ def requested_destination(visit: UserContext) -> Destination:
 def show(visit: UserContext) -> Response:
     """Render the settings forms."""
     destination = requested_destination(visit)
-    gate = load_gate(visit, Gate(GateKind.DESTINATION, destination.destination_id))
+    scope = load_limits(visit, Gate(GateKind.DESTINATION, destination.destination_id))
     if isinstance(visit.error, Conflict):  # show the other user's values in fields that this user did not edit
         visit.form = {name: text for name, text in visit.form.items() if text != visit.displayed_values.get(name)}
     return visit.page(
@@ -51,27 +51,29 @@ def show(visit: UserContext) -> Response:
         edition=destination.settings.digest(),  # submitted with the form, to detect concurrent edits
         whose=visit.tenant_option(destination.destination_id),  # for the CLI commands that the page shows
         rotates=may_set_all(visit.actor),  # whether the user may rotate the signing secret
-        limits={**_limit_form_values(gate), "limits": _configured_limit(gate).digest},
-        inherited={name: f"inherits {getattr(gate, name)}" for name in (gate.inherited if gate else ())},
+        limits={**_limit_form_values(scope), "limits": _configured_limit(scope).digest},
+        inherited={name: f"inherits {getattr(scope, name)}" for name in (scope.inherited if scope else ())},
     )
 
 
-def _configured_limit(gate: GateView | None) -> Limit:
+def _configured_limit(scope: LimitView | None) -> Limit:
     """Return the explicitly configured limits."""
-    return Limit() if gate is None else gate.limit
+    return Limit() if scope is None else scope.limit
 
 
-def _limit_form_values(gate: GateView | None) -> dict[str, str]:
+def _limit_form_values(scope: LimitView | None) -> dict[str, str]:
     """Return the effective limits as form values, except the inherited ones."""
-    return {name: "" if gate is None or name in gate.inherited else str(getattr(gate, name) or "") for name in _LIMITS}
+    return {
+        name: "" if scope is None or name in scope.inherited else str(getattr(scope, name) or "") for name in _LIMITS
+    }
 
 
 def limit(visit: UserContext) -> Response:
     """Set the rate and concurrency limits for all workers. Raises :class:`Conflict` after a concurrent edit."""
     destination, reason = requested_destination(visit), visit.form.get("reason", "")
     check_reason(reason)
-    gate = Gate(GateKind.DESTINATION, destination.destination_id)
-    view = load_gate(visit, gate)
+    scope = Gate(GateKind.DESTINATION, destination.destination_id)
+    view = load_limits(visit, scope)
     current_limit, displayed_values = _configured_limit(view), {**_limit_form_values(view), **visit.displayed_values}
     if displayed_values.get("limits", current_limit.digest) != current_limit.digest:
         raise Conflict("someone else changed the limits while you were editing", hint=_CONFLICT_HINT)
@@ -86,7 +88,7 @@ def limit(visit: UserContext) -> Response:
         if text and (not text.isdecimal() or len(text) > 9):
             raise InvalidInput("max concurrency must be a whole number", param="concurrency")
         changes["concurrency"] = int(text) if text else None
-    visit.app.limits.set(gate, reason=reason, actor=visit.actor, seen=current_limit, **changes)
+    visit.app.limits.set(scope, reason=reason, actor=visit.actor, seen=current_limit, **changes)
     return visit.redirect(f"/destinations/{destination.destination_id}")
 
 

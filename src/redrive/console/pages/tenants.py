@@ -5,7 +5,7 @@ from typing import Any, Final
 from starlette.responses import Response
 
 from redrive.console.failure_table import build_row
-from redrive.console.pages.destinations import load_gate
+from redrive.console.pages.destinations import load_limits
 from redrive.console.request_context import UserContext
 from redrive.console.search_syntax import parse_whole_number
 from redrive.domain.limits import Gate, GateKind
@@ -14,7 +14,7 @@ from redrive.domain.values import check_label, check_reason
 from redrive.errors import InvalidInput
 from redrive.health.failures.records import FailureState
 from redrive.health.failures.survey import MAX_GROUPS
-from redrive.ledger.limits.pauses import gate_of
+from redrive.ledger.limits.pauses import limit_scope_of
 
 _MAX_CONCURRENCY: Final = 1_000_000
 
@@ -31,7 +31,7 @@ def show_unblock(visit: UserContext) -> Response:
     if tenant is not None:
         groups = visit.app.failures.list(tenant=tenant, limit=MAX_GROUPS, actor=visit.actor).groups
         group = next((group for group in groups if group.state is FailureState.STUCK), None)
-    own_pause = next((pause for pause in visit.pauses if gate_of(pause) == scope), None)
+    own_pause = next((pause for pause in visit.pauses if limit_scope_of(pause) == scope), None)
     return visit.page(
         "tenant-unblock.html",
         "home",
@@ -40,7 +40,7 @@ def show_unblock(visit: UserContext) -> Response:
         tenant=tenant,
         row=group and build_row(visit, group),
         pause=own_pause,
-        gate=group and load_gate(visit, scope),
+        gate=group and load_limits(visit, scope),
     )
 
 

@@ -61,7 +61,7 @@ def list_workers(visit: UserContext) -> Response:
         stalled=stalled,
         found=workers,
         headline=headline,
-        figures=statistics,
+        statistics=statistics,
         unserved=unserved,
         next_run=min(next_runs, default=None),
         sign=status_badge,

@@ -7,7 +7,7 @@ from typing import Final
 
 from redrive.app import Redrive
 from redrive.errors import RedriveError
-from redrive.ledger.maintenance.election import try_acquire_turn
+from redrive.ledger.maintenance.election import try_win_election
 from redrive.ledger.records import DeadLetterView
 from redrive.log_redaction import redact_record
 
@@ -75,6 +75,6 @@ class FailureReports:
 
     def _is_first(self, failure: str) -> bool:
         try:
-            return try_acquire_turn(self._app.ledger, f"report {failure}", QUIET_S)
+            return try_win_election(self._app.ledger, f"report {failure}", QUIET_S)
         except RedriveError:
             return True

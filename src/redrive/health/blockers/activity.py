@@ -6,7 +6,7 @@ from functools import cache, cached_property
 from redrive.domain.handlers import executor_of
 from redrive.domain.limits import Gate, GateKind
 from redrive.domain.pools import serves
-from redrive.ledger.limits.limit_scopes import GateView
+from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.stats import backlog, fleet
 from redrive.ledger.stats.backlog import BacklogGroup
 from redrive.ledger.stats.fleet import ListedWorker
@@ -84,7 +84,7 @@ class FleetActivity:
         slots = sum(worker.slots for worker in workers)
         return 0 < slots < 2 * attempts and all(worker.leases >= worker.slots for worker in workers)
 
-    def hangs_filling_limit(self, view: GateView) -> set[str]:
+    def hangs_filling_limit(self, view: LimitView) -> set[str]:
         """Return the handlers that hang in a limit scope, if no other attempt is running in it."""
         hung = [group for group in self.hung if view.gate in group.scopes and not self.hangs[group.handler].is_looping]
         return {group.handler for group in hung} if len(hung) >= view.in_use else set()

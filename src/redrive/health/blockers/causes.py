@@ -20,7 +20,7 @@ from redrive.health.blockers.records import BlockerCode, BlockerSeverity
 from redrive.health.blockers.wording import ScopeWording, Wording
 from redrive.ledger.lifecycle import unreachable
 from redrive.ledger.limits import limit_scopes, pauses
-from redrive.ledger.limits.limit_scopes import GateView
+from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.limits.scope_names import ScopeFormatter
 from redrive.ledger.queries.own_reasons import without_reasons
 from redrive.ledger.records import PauseView
@@ -71,7 +71,7 @@ class Cause(NamedTuple):
     until_at: int | None = None
     detail: str = ""
     """Distinguishes causes that have the same code and scope."""
-    limits: GateView | None = None
+    limits: LimitView | None = None
     """The state of the limit scope, if that is the cause."""
     is_lasting: bool = False
     """Whether this is a long wait or a missed run. The digest lists it, and the health URL ignores it."""
@@ -101,7 +101,7 @@ class CauseFinder:
         self.wording = ScopeWording(tx, now, self.names)
         self.activity = FleetActivity(tx, now)
         self._progress = Progress(tx, now, self.activity)
-        self.limits: dict[Gate, GateView] = {}
+        self.limits: dict[Gate, LimitView] = {}
         """The restricted scopes among those that were loaded."""
         self._unserved = cache(self._find_unserved)
 
@@ -119,7 +119,7 @@ class CauseFinder:
     @cached_property
     def pauses(self) -> dict[Gate, PauseView]:
         """The active pauses."""
-        return {pauses.gate_of(pause): pause for pause in pauses.list_active(self._tx, self._now)}
+        return {pauses.limit_scope_of(pause): pause for pause in pauses.list_active(self._tx, self._now)}
 
     @cached_property
     def hangs(self) -> dict[str, Hang]:
@@ -184,7 +184,7 @@ class CauseFinder:
         if cause.severity in (None, INCIDENT) or cause.code in _REPORTED_OTHERWISE or is_customers_choice:
             return cause
         stops_age = cause.stops_age or any(
-            self.pauses[gate].age == "stop" for gate in group.scopes if gate in self.pauses
+            self.pauses[scope].age == "stop" for scope in group.scopes if scope in self.pauses
         )
         if half_aged_at <= self._now and not (stops_age or self._is_receivers_fault(cause, group)):
             return cause._replace(severity=INCIDENT, describe=partial(wording.ageing, cause.describe), is_lasting=True)
@@ -210,7 +210,7 @@ class CauseFinder:
 
     def _is_limited(self, group: BacklogGroup) -> bool:
         """Return whether a limit paces a group. Even a busy limit has a free token or place now and then."""
-        views = (self.limits[gate] for gate in group.scopes if gate in self.limits)
+        views = (self.limits[scope] for scope in group.scopes if scope in self.limits)
         return any((view.utilisation or 0) >= _BUSY_UTILISATION for view in views)
 
     def _of_hold(self, group: BacklogGroup) -> Cause:
@@ -274,11 +274,11 @@ class CauseFinder:
         severity = INCIDENT if hang.is_certain else if_uncertain
         return Cause(BlockerCode.HANGING, severity, CauseScope("handler", hang.handler), hang.since_at, describe)
 
-    def of_scope(self, view: GateView, owner: str | None) -> Iterator[Cause]:
+    def of_scope(self, view: LimitView, owner: str | None) -> Iterator[Cause]:
         """Yield the restrictions that now keep attempts from starting in a limit scope, which ``owner`` may own."""
 
         def cause(
-            code: BlockerCode, text: Callable[[GateView], Wording], since: int | None, until: int | None
+            code: BlockerCode, text: Callable[[LimitView], Wording], since: int | None, until: int | None
         ) -> Cause:
             is_public = view.gate.kind is GateKind.ALL and code is BlockerCode.PAUSED
             is_hidden = self._is_confined and owner is None and not is_public
@@ -311,9 +311,11 @@ class CauseFinder:
         return unreachable.among_due(self._tx, self._now, due) | unreachable.among_blocked(self._tx, self._now, blocked)
 
     def _of_limits(self, group: BacklogGroup) -> Iterator[Cause]:
-        for gate in filter(self.limits.__contains__, group.scopes if self.limits else ()):
-            is_owned = gate.kind is GateKind.TENANT or (gate.kind is GateKind.DESTINATION and group.handler == WEBHOOK)
-            for cause in self.of_scope(self.limits[gate], group.tenant if is_owned else None):
+        for scope in filter(self.limits.__contains__, group.scopes if self.limits else ()):
+            is_owned = scope.kind is GateKind.TENANT or (
+                scope.kind is GateKind.DESTINATION and group.handler == WEBHOOK
+            )
+            for cause in self.of_scope(self.limits[scope], group.tenant if is_owned else None):
                 if not (group.is_due or cause.code is BlockerCode.PAUSED):
                     yield cause._replace(severity=None)
                 elif cause.is_inherited_limit:  # reported at once, unlike a scope's own limit
@@ -331,7 +333,12 @@ class CauseFinder:
         if self._is_confined and scope.tenant is None:
             code = BlockerCode.SECRETS_EXPIRED if destination.enabled else BlockerCode.DISABLED
             yield Cause(
-                code, WARNING, scope, group.at, partial(wording.shared_scope, gate_of(scope), code), stops_age=stops_age
+                code,
+                WARNING,
+                scope,
+                group.at,
+                partial(wording.shared_scope, limit_scope_of(scope), code),
+                stops_age=stops_age,
             )
             return
         if not destination.enabled:
@@ -394,7 +401,7 @@ class CauseFinder:
             idle_us = self._now - max(group.at, self.activity.moved_at(group.handler))
             is_full = self.activity.is_full(group)
             is_busy = idle_us < STALLED_US or is_full
-            views = (self.limits[gate] for gate in group.scopes if gate in self.limits)
+            views = (self.limits[limit_scope] for limit_scope in group.scopes if limit_scope in self.limits)
             if is_busy and not is_full and any(view.rate or view.concurrency for view in views):
                 scope, describe = CauseScope("handler", group.handler), partial(wording.paced, group)
                 return [Cause(BlockerCode.NOT_STARTING, INFO, scope, group.at, describe, detail="paced")]
@@ -409,7 +416,7 @@ class CauseFinder:
         if not self.activity.hangs:
             return set()
         if limits:
-            full = [self.limits[gate] for gate in group.scopes if gate in self.limits and self.limits[gate].full]
+            full = [self.limits[scope] for scope in group.scopes if scope in self.limits and self.limits[scope].full]
             return {handler for view in full for handler in self.activity.hangs_filling_limit(view)}
         return self.activity.hangs_filling_slots(group, self._now - BEHIND_HANG_US)
 
@@ -424,7 +431,7 @@ class CauseFinder:
         if cause.code is BlockerCode.RATE:
             return INFO if (cause.until_at or 0) - self._now < OVERDUE_US else WARNING
         started_at = self.activity.last_starts.get(
-            cause.limits.gate if cause.limits else gate_of(cause.scope), self._now
+            cause.limits.gate if cause.limits else limit_scope_of(cause.scope), self._now
         )
         return _wait_severity(self._now - max(group.at, started_at))
 
@@ -434,7 +441,7 @@ def sole_tenant(tenants: Collection[str]) -> str | None:
     return next(iter(tenants)) if len(tenants) == 1 and DEFAULT_TENANT not in tenants else None
 
 
-def gate_of(scope: CauseScope) -> Gate:
+def limit_scope_of(scope: CauseScope) -> Gate:
     """Return the limit scope with the same kind and name."""
     return Gate(GateKind[scope.kind.upper()], scope.name)
 

@@ -21,7 +21,7 @@ from redrive.ledger.stats import backlog, replays
 from redrive.ledger.stats.backlog import BacklogGroup
 from redrive.ledger.stats.load import WaitCondition
 from redrive.ledger.tables.destinations import is_endpoint
-from redrive.ledger.tables.replay_plans import RedriveView, build_failed_command, get_replay
+from redrive.ledger.tables.replay_plans import ReplayView, build_failed_command, get_replay
 from redrive.ledger.tx import Tx
 
 _CHOSEN: Final = (BlockerCode.PAUSED, BlockerCode.HELD, BlockerCode.DISABLED)
@@ -46,7 +46,7 @@ def find_halted_replays(tx: Tx, now: int, tenant: str | None) -> Iterator[tuple[
         yield cause, Count(replay.progress.remaining), failure.delivery if failure else None
 
 
-def find_stall(tx: Tx, now: int, replay: RedriveView, finder: CauseFinder) -> Cause | None:
+def find_stall(tx: Tx, now: int, replay: ReplayView, finder: CauseFinder) -> Cause | None:
     """Return the cause for a running replay that has stalled, unless somebody has paused its work."""
     since_at = max(replay.full_ns // 1000, replay.started_at or 0, replay.decided_at or 0)
     if not (replay.progress.remaining and now - since_at >= STALLED_US and finder.activity.workers):
@@ -67,15 +67,15 @@ def find_stall(tx: Tx, now: int, replay: RedriveView, finder: CauseFinder) -> Ca
     return cause._replace(severity=WARNING, is_lasting=True) if is_customers_fault else cause
 
 
-def _describe_stall(replay: RedriveView, awaited: list[BacklogGroup]) -> Wording:
+def _describe_stall(replay: ReplayView, awaited: list[BacklogGroup]) -> Wording:
     summary = f"replay {replay.id} is running, but releases none of its remaining deliveries"
     summary += f"; it waits for {awaited[0].delivery} of handler {awaited[0].handler}" if awaited else ""
     remedy = "fix or cancel the deliveries that it waits for, or cancel the replay and recover the others"
     return Wording(summary, remedy, f"redrive show {replay.id}")
 
 
-def _find_repeated_failure(tx: Tx, replay: RedriveView) -> _RepeatedFailure | None:
-    if not (rows := tx.rows(sql("redrive_still_dead"), (replay.number,))):
+def _find_repeated_failure(tx: Tx, replay: ReplayView) -> _RepeatedFailure | None:
+    if not (rows := tx.rows(sql("replay_still_dead"), (replay.number,))):
         return None
     ((seq, raw_id, handler, last_replay_id),) = rows
     option = find_recovery_options(tx, [seq]).get(seq, RecoveryOption.NONE)
@@ -83,7 +83,7 @@ def _find_repeated_failure(tx: Tx, replay: RedriveView) -> _RepeatedFailure | No
     return _RepeatedFailure(to_text("dlv", bytes(raw_id)), handler, command)
 
 
-def _describe(replay: RedriveView, failure: _RepeatedFailure | None, now: int) -> Wording:
+def _describe(replay: ReplayView, failure: _RepeatedFailure | None, now: int) -> Wording:
     example = f"; the failures include handler {failure.handler}" if failure else ""
     summary = f"replay {replay.id} has halted, because {replay.decided_why}{example}"
     cancel, resume = f"redrive cancel {replay.id} --reason failed", f"redrive resume {replay.id} --reason fixed"

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from redrive.domain.identity import derive_id
-from redrive.health.blockers.causes import Cause, CauseScope, gate_of, sole_tenant
+from redrive.health.blockers.causes import Cause, CauseScope, limit_scope_of, sole_tenant
 from redrive.health.blockers.records import (
     BlockerCode,
     BlockerSeverity,
@@ -80,7 +80,9 @@ class BlockerList:
             or is_expected_failure(entry.cause.code, entry.severity, entry.cause.scope.kind)
         ]
         if self._names is not None:
-            self._names.load(gate_of(entry.cause.scope) for entry in listed if entry.cause.scope.kind == "destination")
+            self._names.load(
+                limit_scope_of(entry.cause.scope) for entry in listed if entry.cause.scope.kind == "destination"
+            )
         return HealthReport(
             now_at=self._now,
             healthy=all(entry.severity is BlockerSeverity.INFO for entry in entries),

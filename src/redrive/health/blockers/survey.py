@@ -23,7 +23,7 @@ from redrive.health.blockers.causes import (
     Cause,
     CauseFinder,
     CauseScope,
-    gate_of,
+    limit_scope_of,
     sole_tenant,
 )
 from redrive.health.blockers.dead_work import NEW_AGAIN_US, add_dead_letters, find_unacknowledged
@@ -182,7 +182,7 @@ class _Survey:
         half_aged = backlog.half_aged_times(tx, due, now - OVERDUE_US).values()
         if any(at <= now for at in [*half_aged, *(group.at + LASTING_US for group in due)]):
             oldest_first = sorted(throttled.scan_due(tx, now, None).groups, key=lambda group: group.due_at)
-            scopes = [scope_of(gate) for group in oldest_first[:_MAX_LOOKUPS] for gate in group.scopes]
+            scopes = [scope_of(scope) for group in oldest_first[:_MAX_LOOKUPS] for scope in group.scopes]
             names.load(scopes)
             tenants += filter(None, map(names.owner, scopes))
         groups = backlog.held_groups(tx, now) + backlog.due_groups(tx, now, set(tenants), _MAX_PER_TENANT)
@@ -215,16 +215,18 @@ class _Survey:
         """Add the pauses, circuit breakers and receivers' rate limiting behind which no due work was found."""
         blocked = read_blocks(self._tx, self._now, self._tenant) if any(group.is_due for group in self.groups) else {}
         closed = [*self._finder.pauses, *(Gate(GateKind.DESTINATION, name) for name in sorted(blocked))]
-        closed = [gate for gate in closed if _EVERYTHING in (self._within, gate) or gate == self._within]
-        closed = [gate for gate in closed if gate in self._finder.pauses or gate.name not in self._finder.destinations]
-        registered = destination_names(self._tx, [gate.name for gate in closed if gate.kind is GateKind.DESTINATION])
+        closed = [scope for scope in closed if _EVERYTHING in (self._within, scope) or scope == self._within]
+        closed = [
+            scope for scope in closed if scope in self._finder.pauses or scope.name not in self._finder.destinations
+        ]
+        registered = destination_names(self._tx, [scope.name for scope in closed if scope.kind is GateKind.DESTINATION])
         owners = {Gate(GateKind.DESTINATION, key): tenant for key, (tenant, _) in registered.items() if tenant}
-        owners |= {gate: gate.name for gate in closed if gate.kind is GateKind.TENANT}
-        visible = [gate for gate in closed if gate == _EVERYTHING or self._tenant in (None, owners.get(gate))]
+        owners |= {scope: scope.name for scope in closed if scope.kind is GateKind.TENANT}
+        visible = [scope for scope in closed if scope == _EVERYTHING or self._tenant in (None, owners.get(scope))]
         self._finder.load_limits(visible)
         unknown = Count(0, more=any(group.more for group in self.groups))
-        for gate in filter(self._finder.limits.__contains__, visible):
-            for cause in self._finder.of_scope(self._finder.limits[gate], owners.get(gate)):
+        for scope in filter(self._finder.limits.__contains__, visible):
+            for cause in self._finder.of_scope(self._finder.limits[scope], owners.get(scope)):
                 self.blockers.add(cause, NONE if self.blockers.has(cause) else unknown)
 
     def add_hangs(self) -> None:
@@ -244,7 +246,7 @@ class _Survey:
 
     def add_stalls(self) -> None:
         for stall, cause in self._finder.of_stalls():
-            if self._within in (_EVERYTHING, gate_of(cause.scope), Gate(GateKind.TENANT, stall.tenant)):
+            if self._within in (_EVERYTHING, limit_scope_of(cause.scope), Gate(GateKind.TENANT, stall.tenant)):
                 self.blockers.add(cause, Count(stall.size), tenants=[stall.tenant])
 
     def add_stopped_sequences(self) -> None:
@@ -360,7 +362,12 @@ class _Survey:
                 listed.get(destination),
                 CauseScope("destination", destination, tenant),
             )
-            scopes = {_EVERYTHING, Gate(GateKind.HANDLER, WEBHOOK), Gate(GateKind.TENANT, tenant), gate_of(scope)}
+            scopes = {
+                _EVERYTHING,
+                Gate(GateKind.HANDLER, WEBHOOK),
+                Gate(GateKind.TENANT, tenant),
+                limit_scope_of(scope),
+            }
             if (
                 tenant == NO_OWNER  # its jobs are reported by handler
                 or self._within not in scopes
@@ -467,16 +474,16 @@ class _Survey:
         count = Count(sum(group.size for group in due), any(group.more for group in due))
         unpaused = [group for group in due if self._finder.pauses.keys().isdisjoint(group.scopes)]
         overloads = {
-            gate_of(CauseScope(overload.kind, overload.name)): overload
+            limit_scope_of(CauseScope(overload.kind, overload.name)): overload
             for overload in load.overloads(self._tx, self._now, count)
         }
         self._finder.names.load(overloads)
         newest_first = sorted(unpaused if overloads else (), key=lambda group: -group.at)
-        oldest_at = {gate: group.at for group in newest_first for gate in group.scopes}
-        for gate, overload in overloads.items():
-            since_at = oldest_at.get(gate, self._now)
+        oldest_at = {limit_scope: group.at for group in newest_first for limit_scope in group.scopes}
+        for limit_scope, overload in overloads.items():
+            since_at = oldest_at.get(limit_scope, self._now)
             severity = INCIDENT if self._now - since_at >= LONG_WAIT_US else WARNING
-            scope = CauseScope(overload.kind, overload.name, self._finder.names.owner(gate))
+            scope = CauseScope(overload.kind, overload.name, self._finder.names.owner(limit_scope))
             cause = Cause(BlockerCode.OVERLOAD, severity, scope, since_at, partial(wording.overload, overload))
             self.blockers.add(cause, overload.waiting)
 

@@ -15,8 +15,8 @@ from redrive.domain.watch import StallReason
 from redrive.health import capacity
 from redrive.health.blockers.records import BlockerCode
 from redrive.ledger.limits import limit_scopes
-from redrive.ledger.limits.inheritance import inherited_gate
-from redrive.ledger.limits.limit_scopes import GateView
+from redrive.ledger.limits.inheritance import inherited_key
+from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.limits.pauses import is_erasure_pause
 from redrive.ledger.limits.scope_names import ScopeFormatter
 from redrive.ledger.maintenance.overdue_erasures import OverdueErasure
@@ -27,7 +27,7 @@ from redrive.ledger.stats.backlog import BacklogGroup, KeyQueue, UnusableDestina
 from redrive.ledger.stats.hangs import Hang, end_command
 from redrive.ledger.stats.load import Load, WaitCondition
 from redrive.ledger.stats.unsent import UnsentEvents, UnsentJobs
-from redrive.ledger.tables.replay_plans import RedriveView, build_failed_command
+from redrive.ledger.tables.replay_plans import ReplayView, build_failed_command
 from redrive.ledger.tables.watches import QueueStall
 from redrive.ledger.times import format_iso, format_utc
 from redrive.ledger.tx import Tx
@@ -183,9 +183,9 @@ def foreign_hang() -> Wording:
     return Wording("attempts that do not finish occupy the workers", _ASK_OPERATOR)
 
 
-def shared_scope(gate: Gate, code: BlockerCode) -> Wording:
+def shared_scope(scope: Gate, code: BlockerCode) -> Wording:
     """Describe a restriction on a scope that tenants share, without the details that would reveal their work."""
-    return Wording(f"{gate} {_SHARED_STATES[code]}", _ASK_OPERATOR)
+    return Wording(f"{scope} {_SHARED_STATES[code]}", _ASK_OPERATOR)
 
 
 # --- deliveries and destinations ---------------------------------------------------------------------
@@ -219,7 +219,7 @@ def sequence_stopped(queue: KeyQueue, head: BacklogGroup, *, is_confined: bool, 
     return Wording(summary, f"cancel the dead letter, or fix its cause{check} and {action}", command)
 
 
-def awaits_replay(subject: str, replay: RedriveView, option: RecoveryOption = RecoveryOption.NONE) -> Wording:
+def awaits_replay(subject: str, replay: ReplayView, option: RecoveryOption = RecoveryOption.NONE) -> Wording:
     summary, alternative = f"{subject} for replay {replay.id}", "cancel the replay to let newer deliveries go first, or"
     if replay.state is ReplayState.HALTED:
         command = f"redrive resume {replay.id} --reason fixed"
@@ -360,7 +360,7 @@ def overdue_erasure(overdue: OverdueErasure, *, is_confined: bool) -> Wording:
 # --- limit scopes ------------------------------------------------------------------------------------
 
 
-def _source(view: GateView) -> str:
+def _source(view: LimitView) -> str:
     return f" (inherited from {view.gate.template})"
 
 
@@ -370,9 +370,9 @@ class ScopeWording:
     def __init__(self, tx: Tx, now: int, names: ScopeFormatter) -> None:
         self._tx, self._now, self._names = tx, now, names
 
-    def paused(self, view: GateView, pause: PauseView | None = None) -> Wording:
+    def paused(self, view: LimitView, pause: PauseView | None = None) -> Wording:
         """Describe a scope's pause, which is looked up unless it is given."""
-        until, summary = view.paused_until_at, f"{self._names.distinct_gate(view.gate)} is paused"
+        until, summary = view.paused_until_at, f"{self._names.distinct_scope(view.gate)} is paused"
         end = "must be resumed manually" if until is None else f"resumes {format_time(until, self._now)}"
         known = [(pause.paused_at, until, pause.actor, pause.reason, pause.age == "stop")] if pause else []
         params = (int(view.gate.kind), view.name)
@@ -383,14 +383,14 @@ class ScopeWording:
             end += "; deliveries do not expire while paused" if stops_age else ""
         return Wording(f"{summary}; {end}", "end the pause", f"redrive resume {self._options(view)} --reason over")
 
-    def throttled(self, view: GateView) -> Wording:
+    def throttled(self, view: LimitView) -> Wording:
         name = self._names.gate(view.gate)
         limiter = name if view.gate.kind is GateKind.DESTINATION else f"a receiver for {name}"
         until = format_time(view.blocked_until_at or self._now, self._now)
         summary = f"{limiter} is rate limiting us until {until}{_in_parentheses(view.blocked_why)}"
         return Wording(summary, "deliveries continue then; see the backlog", self._why(view.gate))
 
-    def breaker(self, view: GateView) -> Wording:
+    def breaker(self, view: LimitView) -> Wording:
         now, until = self._now, view.breaker_until_at or self._now
         events = limit_scopes.history(self._tx, view.gate, 10)
         reason = next((reason for _, _, event, reason in events if event in ("opened", "reopened")), None)
@@ -404,7 +404,7 @@ class ScopeWording:
         summary = f"circuit breaker of {self._names.gate(view.gate)} {state}"
         return Wording(summary, "it closes when a trial delivery succeeds; see the backlog", self._why(view.gate))
 
-    def rate(self, view: GateView) -> Wording:
+    def rate(self, view: LimitView) -> Wording:
         name, new_rate = self._names.gate(view.gate), "none"
         limit = f"the rate limit of {name}: {view.rate}" if view.handler else f"{name}'s rate limit of {view.rate}"
         if view.gate.kind is GateKind.ALL:
@@ -423,14 +423,14 @@ class ScopeWording:
         remedy = "raise or remove the limit" if new_rate == "none" else "wait, or set a higher rate for this scope"
         return Wording(summary, remedy, f"redrive limit set {self._options(view)} --rate {new_rate}")
 
-    def oldest_start(self, gate: Gate) -> int | None:
+    def oldest_start(self, scope: Gate) -> int | None:
         """Return the start of the oldest attempt that counts towards a scope's concurrency limit."""
-        started_at: int | None = self._tx.rows(sql("why_places"), (int(gate.kind), gate.name, self._now))[0][0]
+        started_at: int | None = self._tx.rows(sql("why_places"), (int(scope.kind), scope.name, self._now))[0][0]
         return started_at
 
-    def concurrency(self, view: GateView) -> Wording:
+    def concurrency(self, view: LimitView) -> Wording:
         is_inherited = "concurrency" in view.inherited
-        oldest_at = self.oldest_start(inherited_gate(view.gate) if is_inherited else view.gate)
+        oldest_at = self.oldest_start(inherited_key(view.gate) if is_inherited else view.gate)
         oldest = "" if oldest_at is None else f", the oldest{_since(oldest_at, self._now)}"
         usage = f"{view.in_use} of {view.concurrency} attempts running{oldest}"
         source = _source(view) if is_inherited else ""
@@ -440,8 +440,8 @@ class ScopeWording:
             f"redrive limit set {self._options(view)} --concurrency {view.in_use + 1}",
         )
 
-    def _options(self, view: GateView) -> str:
+    def _options(self, view: LimitView) -> str:
         return self._names.exact_options(view.gate)
 
-    def _why(self, gate: Gate) -> str:
-        return "redrive why" if gate.kind is GateKind.ALL else f"redrive why {self._names.options(gate)}"
+    def _why(self, scope: Gate) -> str:
+        return "redrive why" if scope.kind is GateKind.ALL else f"redrive why {self._names.options(scope)}"

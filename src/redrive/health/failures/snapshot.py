@@ -41,7 +41,7 @@ from redrive.health.failures.survey import (
 )
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import pauses
-from redrive.ledger.maintenance.election import release_turn, try_acquire_turn
+from redrive.ledger.maintenance.election import reopen_election, try_win_election
 from redrive.ledger.statements import ledger_now, prefer_index_scans, sql
 from redrive.ledger.tx import Tx
 
@@ -104,7 +104,7 @@ class CurrentFailures:
         stored = self._stored(_REPORT)
         report = self._live.report if stored is None else _decode_report(stored, limit)
         groups = report.groups[:limit]
-        paused = set(map(pauses.gate_of, pauses.list_active(self._tx, self._now))) if groups else set()
+        paused = set(map(pauses.limit_scope_of, pauses.list_active(self._tx, self._now))) if groups else set()
         groups = tuple(
             replace(group, paused=True) if paused and _is_paused(group, paused) else group for group in groups
         )
@@ -146,7 +146,7 @@ def refresh_snapshot(ledger: Ledger, stop: threading.Event) -> bool:
     threshold = min(LIVE_LIMITS)
     if not ledger.peek_sync(lambda tx: tx.rows(sql("failure_snapshot_needed"), (threshold,)))[0][0]:
         return True
-    if not try_acquire_turn(ledger, _JOB, INTERVAL_S):
+    if not try_win_election(ledger, _JOB, INTERVAL_S):
         return False
 
     def read[T](query: Callable[[Tx], T]) -> T:
@@ -165,7 +165,7 @@ def refresh_snapshot(ledger: Ledger, stop: threading.Event) -> bool:
             if read(lambda tx: tx.rows(sql("failure_snapshot_any"))):
                 ledger.transact_sync(lambda tx, now: tx.run(sql("failure_snapshot_delete")), "maintenance")
             return True
-        if try_acquire_turn(ledger, _COUNT_JOB, _LONGEST_RUN_US / SECOND):
+        if try_win_election(ledger, _COUNT_JOB, _LONGEST_RUN_US / SECOND):
             _store_snapshot(ledger, read, now)
         else:
             _add_new_groups(ledger, survey_failures(read, now, LIVE_LIMITS).report)
@@ -183,7 +183,7 @@ def _store_snapshot(ledger: Ledger, read: Reader, as_of: int) -> None:
             parts = _encode(assess_counts(read, as_of, WORKER_LIMITS, counts))
         summaries |= read(lambda tx: summarize_old_groups(tx, as_of))
     except _Stopped:
-        release_turn(ledger, _COUNT_JOB)
+        reopen_election(ledger, _COUNT_JOB)
         raise
     duration_us = int((time.monotonic() - started) * SECOND)
     rest_us = int(duration_us / _DUTY_CYCLE) - duration_us

@@ -56,7 +56,7 @@ def repair_clock(ledger: Ledger, actor: str, reason: str | None = None, *, force
         tx.run(sql("maintenance_set_back"), (host_now,))
         tx.run(sql("workers_set_back"), (host_now,))
         tx.run(sql("deployments_set_back"), (host_now,))
-        tx.run(sql("gates_set_back"), (host_now,))
+        tx.run(sql("limit_scopes_set_back"), (host_now,))
         tx.run(sql("releases_set_back"), (host_now,))
         schedules.set_back(tx, host_now)
         tenant_schedules.set_back(tx, host_now)

@@ -239,7 +239,7 @@ def _retry_state(row: StateRow) -> DeliverySnapshot:
     )
 
 
-def lock_blocked_gates(tx: Tx, closings: Sequence[AttemptCompletion], states: Mapping[int, StateRow]) -> None:
+def lock_blocked_scopes(tx: Tx, closings: Sequence[AttemptCompletion], states: Mapping[int, StateRow]) -> None:
     """Lock all limit scopes that these outcomes will block, up front, to avoid deadlocks."""
     throttled_targets = {
         (row.handler, row.destination)

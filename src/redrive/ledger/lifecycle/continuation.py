@@ -21,7 +21,7 @@ from redrive.ledger.tx import Tx, int_array
 
 def find_open_dead_letters(tx: Tx, seqs: Collection[int]) -> dict[int, DeadLetterStatus]:
     """Return these deliveries' open dead letters, by seq."""
-    numbers = [row[3] for row in tx.rows(sql("redrive_open_letters"), (int_array(tx, seqs),))] if seqs else []
+    numbers = [row[3] for row in tx.rows(sql("replay_open_letters"), (int_array(tx, seqs),))] if seqs else []
     return {status.seq: status for status in dead_letter_states(tx, numbers)} if numbers else {}
 
 

@@ -35,12 +35,12 @@ def requeue(
         seqs_by_budget.setdefault((attempts, deadline, int(bool(dead_letter.ambiguous))), []).append(seq)
     if dead_letters:
         numbers = int_array(tx, (dead_letter.letter for dead_letter in dead_letters))
-        tx.run(sql("redrive_letters"), (numbers, DeadLetterState.REDRIVEN.value))
-        tx.many(sql("redrive_generation"), sorted(generations))
+        tx.run(sql("replay_letters"), (numbers, DeadLetterState.REDRIVEN.value))
+        tx.many(sql("replay_generation"), sorted(generations))
         if tracing.active is not None:
             tx.after_commit.append(partial(tracing.active.replayed, replays))
     for (attempts, deadline, in_doubt), seqs in seqs_by_budget.items():
-        tx.run(sql("redrive_reopen"), (int_array(tx, seqs), attempts, deadline, now, in_doubt))
+        tx.run(sql("replay_reopen"), (int_array(tx, seqs), attempts, deadline, now, in_doubt))
 
 
 def acknowledge(tx: Tx, now: int, numbers: Sequence[int]) -> int:

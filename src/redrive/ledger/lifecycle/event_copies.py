@@ -17,7 +17,7 @@ from redrive.ledger.lifecycle.successor import Predecessor, Succession, create_s
 from redrive.ledger.lifecycle.transitions import record_resent, record_transition
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.destinations import DestinationRow
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tables.resends import COPY_OF, RESEND, ResendCause, StoredEvent
 from redrive.ledger.tx import Tx
 
@@ -25,7 +25,7 @@ from redrive.ledger.tx import Tx
 def insert(
     tx: Tx,
     now: int,
-    redrive: RedriveView | ResendCause,
+    replay: ReplayView | ResendCause,
     event: StoredEvent,
     destination: DestinationRow,
     original: str | None,
@@ -44,15 +44,15 @@ def insert(
         handler=delivery_handler(destination.tenant, event.event_type),
         tenant=event.tenant,
         destination=destination.destination_id,
-        policy=replace(policy, max_attempts=min(policy.max_attempts, redrive.attempts)),
+        policy=replace(policy, max_attempts=min(policy.max_attempts, replay.attempts)),
         payload_hash=b"",  # the event has the payload and its hash
         payload=None,
         scope=destination.scope,
     )
     predecessor = _find_predecessor(tx, event, draft.destination)
     seq = create_successor(tx, Succession.COPY, predecessor, draft, partial(_store, tx, now, event)).seq
-    cause = (redrive.author, redrive.reason)
-    record_transition(tx, now, seq, RESEND, 0, 0, redrive.id, *cause)
+    cause = (replay.author, replay.reason)
+    record_transition(tx, now, seq, RESEND, 0, 0, replay.id, *cause)
     if original is not None:
         record_transition(tx, now, seq, COPY_OF, 0, 0, original)
         record_resent(tx, now, original, to_text("dlv", draft.delivery_id), *cause)

@@ -14,7 +14,7 @@ from redrive.ledger.lifecycle.transitions import record_transition, record_trans
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import counters, message_copies, replay_plans
 from redrive.ledger.tables.history import BY_OPERATOR
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tx import Params, Tx, int_array
 
 WITHDRAWN: Final = "withdrawn"
@@ -46,7 +46,7 @@ def find_unattempted_replay(tx: Tx, seq: int, generation: int) -> RequeuedGenera
 
     The caller must have locked the delivery, so that a concurrent halt cannot finish before this transaction ends.
     """
-    rows = tx.rows(sql("redrive_unattempted"), (seq, generation)) if generation else []
+    rows = tx.rows(sql("replay_unattempted"), (seq, generation)) if generation else []
     return RequeuedGeneration(*rows[0]) if rows else None
 
 
@@ -60,11 +60,11 @@ def reopen_dead_letter(tx: Tx, now: int, opened: RequeuedGeneration, seq: int, g
     entry: Params = (EXPIRED_WHILE_HALTED, None, "expired before its first attempt")
     if opened.stopped:
         entry = (None, opened.decided_by, f"{opened.redrive} is {opened.state}: {opened.decided_why}"[:1000])
-    tx.run(sql("redrive_letters"), (int_array(tx, [opened.letter]), DeadLetterState.OPEN.value))
+    tx.run(sql("replay_letters"), (int_array(tx, [opened.letter]), DeadLetterState.OPEN.value))
     record_transition(tx, now, seq, WITHDRAWN, generation, fence, *entry)
 
 
-def withdraw(tx: Tx, now: int, redrive: RedriveView, state: ReplayState, actor: str, reason: str) -> set[int]:
+def withdraw(tx: Tx, now: int, replay: ReplayView, state: ReplayState, actor: str, reason: str) -> set[int]:
     """Turn a stopped replay's unstarted deliveries, including held ones, back into open dead letters.
 
     A plan that creates deliveries, such as a resend, cancels the unstarted ones. Resuming it creates new ones.
@@ -75,44 +75,44 @@ def withdraw(tx: Tx, now: int, redrive: RedriveView, state: ReplayState, actor: 
     again after committing: until the commit, a worker cannot see that the replay has stopped and may requeue them.
     """
     prefer_index_scans(tx)  # allow sorting, because an index in delivery order would scan every replay's items
-    locked_seqs = {row[0] for row in tx.rows(sql("redrive_unbegun_lock"), (redrive.number,))}
+    locked_seqs = {row[0] for row in tx.rows(sql("replay_unbegun_lock"), (replay.number,))}
     prefer_index_scans(tx, sort=False)
-    unstarted = replay_plans.unstarted_deliveries(tx, redrive.number, resend=redrive.creates_deliveries)
+    unstarted = replay_plans.unstarted_deliveries(tx, replay.number, resend=replay.creates_deliveries)
     withdrawn = [item for item in unstarted if item.seq in locked_seqs and item.disposition == Disposition.WAITING]
     contended_seqs = {item.seq for item in unstarted if item.seq not in locked_seqs}
     if not withdrawn:
         return contended_seqs
-    reason = f"{redrive.id} is {state}: {reason}"[:1000]
+    reason = f"{replay.id} is {state}: {reason}"[:1000]
     held_ids = [item.letter for item in withdrawn if item.hold == HoldReason.OPERATOR]
     pending_ids = [item.letter for item in withdrawn if item.hold != HoldReason.OPERATOR]
-    if redrive.creates_deliveries:
+    if replay.creates_deliveries:
         copies = [LockedDelivery(item.seq, item.disposition, item.generation, item.fence) for item in withdrawn]
         cancel(tx, now, copies, actor, reason, code=ReasonCode.REPLAY_STOPPED)
         if pending_ids:
-            tx.many(sql("resend_item_set"), [(redrive.number, item, "to_go", None, now, 0) for item in pending_ids])
+            tx.many(sql("resend_item_set"), [(replay.number, item, "to_go", None, now, 0) for item in pending_ids])
         for position in held_ids:  # an imported message's dead letter takes over the hold on its copy
-            ((_, _, original_id, *_),) = tx.rows(sql("resend_items"), (redrive.number, position - 1, 1))
+            ((_, _, original_id, *_),) = tx.rows(sql("resend_items"), (replay.number, position - 1, 1))
             if original_id and (original := message_copies.find_original(tx, original_id)):
                 tx.run(sql("letters_note"), (original.open_dead_letter, "held", now, BY_OPERATOR, actor, reason))
     else:
-        tx.run(sql("redrive_withdraw"), (int_array(tx, sorted(item.seq for item in withdrawn)),))
+        tx.run(sql("replay_withdraw"), (int_array(tx, sorted(item.seq for item in withdrawn)),))
         dead_letter_ids = int_array(tx, (item.letter for item in withdrawn))
-        tx.run(sql("redrive_letters"), (dead_letter_ids, DeadLetterState.OPEN.value))
+        tx.run(sql("replay_letters"), (dead_letter_ids, DeadLetterState.OPEN.value))
         deliveries = [(item.seq, item.generation, item.fence) for item in withdrawn]
         record_transitions(tx, now, deliveries, WITHDRAWN, actor, reason)
-        _set_item_states(tx, now, redrive, pending_ids, "to_go", None)
-    _set_item_states(tx, now, redrive, held_ids, "skipped", HELD)
+        _set_item_states(tx, now, replay, pending_ids, "to_go", None)
+    _set_item_states(tx, now, replay, held_ids, "skipped", HELD)
     tx.run(
-        sql("redrive_withdrawn"),
-        (redrive.number, len(pending_ids), len(held_ids), min(pending_ids, default=replay_plans.MAX_NUMBER) - 1),
+        sql("replay_withdrawn"),
+        (replay.number, len(pending_ids), len(held_ids), min(pending_ids, default=replay_plans.MAX_NUMBER) - 1),
     )
     counters.add_replay_outcomes(tx, now, {"skipped": len(held_ids)}, shard=1)  # an enclosing step uses shard 0
     return contended_seqs
 
 
 def _set_item_states(
-    tx: Tx, now: int, redrive: RedriveView, item_ids: Sequence[int], state: str, reason: str | None
+    tx: Tx, now: int, replay: ReplayView, item_ids: Sequence[int], state: str, reason: str | None
 ) -> None:
     """Set the state of a replay's items, such as pending (``to_go``) or skipped."""
     if item_ids:
-        tx.run(sql("redrive_items_set"), (redrive.number, int_array(tx, item_ids), state, reason, now))
+        tx.run(sql("replay_items_set"), (replay.number, int_array(tx, item_ids), state, reason, now))

@@ -178,7 +178,7 @@ def expire(tx: Tx, now: int, seq: int, why_unattempted: Callable[[StateRow], str
     replay = halt.find_unattempted_replay(tx, seq, row.generation) if row.attempt == 0 else None
     # A replayed delivery that expires before its first attempt gets its previous dead letter back, not a new one.
     if replay is not None:
-        tx.run(sql("redrive_withdraw"), (int_array(tx, [seq]),))
+        tx.run(sql("replay_withdraw"), (int_array(tx, [seq]),))
         halt.reopen_dead_letter(tx, now, replay, seq, row.generation, row.fence)
         return
     category = (row.last_category if row.attempt else why_unattempted(row)) or Category.AGE

@@ -44,7 +44,7 @@ def _repair(kind: WakeupKind, targets: Sequence[int], tx: Tx, now: int) -> int:
 
 
 def _wake_flows(tx: Tx, now: int, seqs: Sequence[int]) -> int:
-    tx.rows(sql("gates_lock"))  # only claims write parked_flow
+    tx.rows(sql("limit_scopes_lock"))  # only claims write parked_flow
     return tx.run(sql("repair_parked_flows"), (int_array(tx, seqs), now))
 
 

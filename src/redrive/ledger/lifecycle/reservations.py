@@ -12,7 +12,7 @@ from redrive.domain.release import ReplayState
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import turns
 from redrive.ledger.statements import prefer_index_scans, sql
-from redrive.ledger.tables.replay_plans import MAX_NUMBER, RedriveView, lock_replay
+from redrive.ledger.tables.replay_plans import MAX_NUMBER, ReplayView, lock_replay
 from redrive.ledger.tx import Tx, int_array
 
 CHUNK_SIZE: Final = 2000
@@ -40,7 +40,7 @@ def _lock_sequenced(tx: Tx, dead_letters: Collection[int]) -> list[int]:
     return [seq for (seq,) in tx.rows(sql("reservations_lock"), (int_array(tx, dead_letters),))]
 
 
-def advance(tx: Tx, now: int, replay: RedriveView, *, before_start: bool = False) -> bool:
+def advance(tx: Tx, now: int, replay: ReplayView, *, before_start: bool = False) -> bool:
     """Reserve or release the next chunk of a locked replay's items, as its state requires. Return whether more remain.
 
     A plan that has not started begins to reserve only with ``before_start``.
@@ -70,7 +70,7 @@ def settle(ledger: Ledger, replay_id: str, *, before_start: bool = False) -> Non
         pass
 
 
-def _reserve_chunk(tx: Tx, now: int, replay: RedriveView, reserved_to: int) -> bool:
+def _reserve_chunk(tx: Tx, now: int, replay: ReplayView, reserved_to: int) -> bool:
     prefer_index_scans(tx, sort=False)
     items = tx.rows(sql("reservations_next"), (replay.number, reserved_to, CHUNK_SIZE))
     has_more = len(items) == CHUNK_SIZE
@@ -79,7 +79,7 @@ def _reserve_chunk(tx: Tx, now: int, replay: RedriveView, reserved_to: int) -> b
     return has_more
 
 
-def _release_chunk(tx: Tx, replay: RedriveView, reserved_to: int) -> bool:
+def _release_chunk(tx: Tx, replay: ReplayView, reserved_to: int) -> bool:
     numbers = []
     if replay.state is not ReplayState.DONE:
         prefer_index_scans(tx, sort=False)

@@ -47,7 +47,7 @@ def record_transitions(
 
 def record_repeat(tx: Tx, now: int, seq: int, original_id: str, replays: int) -> None:
     """Record that a correction has its original's payload, and the number of replays that it inherits."""
-    tx.run(sql("redrive_inherit"), (seq, now, original_id, replays))
+    tx.run(sql("replay_inherit"), (seq, now, original_id, replays))
 
 
 def record_resent(tx: Tx, now: int, original_id: str, copy_id: str, actor: str, reason: str) -> None:

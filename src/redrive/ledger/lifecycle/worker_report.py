@@ -85,7 +85,7 @@ def _update_destinations(tx: Tx, now: int, report: WorkerReport, rules: BreakerR
     if not report.destinations:
         return frozenset()
     watched_names = {name for (name,) in tx.rows(sql("breakers_doubted"), (now - rules.window_us, EXCUSE_US))} | {*jobs}
-    # To avoid deadlocks, lock the windows in name order, then the gate rows in the same order as claims.
+    # To avoid deadlocks, lock the windows in name order, then the limit scope rows in the same order as claims.
     results = {
         tally.destination: _add_results(tx, now, tally, jobs.get(tally.destination, ()), rules)
         for tally in sorted(report.destinations, key=lambda tally: tally.destination)

@@ -30,9 +30,9 @@ class RateChange(NamedTuple):
     is_new: bool
 
 
-def is_adaptive(tx: Tx, gate: Gate) -> bool:
+def is_adaptive(tx: Tx, scope: Gate) -> bool:
     """Return whether the scope has an adaptive rate limit."""
-    row = limit_scopes.load_row(tx, gate)
+    row = limit_scopes.load_row(tx, scope)
     return row is not None and row.origin == limit_scopes.ADAPTIVE
 
 
@@ -47,7 +47,7 @@ def compute_changes(
     """
     current_rates = {
         Gate(GateKind(kind), name): (Rate(tokens, per_us=per_us), changed_at)
-        for kind, name, tokens, per_us, changed_at in tx.rows(sql("gates_paced"))
+        for kind, name, tokens, per_us, changed_at in tx.rows(sql("limit_scopes_paced"))
     }
     counts_by_scope: dict[Gate, list[int]] = {}
     internal_scopes = set()
@@ -85,8 +85,8 @@ def compute_changes(
 
 def apply(tx: Tx, now: int, changed: Mapping[Gate, RateChange]) -> None:
     """Store new adaptive rate limits. If there are several, the caller must have locked their limit scopes' rows."""
-    for gate, (rate, is_new) in changed.items():
+    for scope, (rate, is_new) in changed.items():
         origin, changed_at = (None, None) if rate is None else (limit_scopes.ADAPTIVE, now)
-        tx.rows(sql("gate_limit_set"), limit_params(gate, Limit(rate), origin, None, changed_at))
+        tx.rows(sql("limit_scope_set"), limit_params(scope, Limit(rate), origin, None, changed_at))
         if is_new and rate is not None:
-            limit_scopes.record_event(tx, now, gate, "slowed", f"rate limited (429): {rate}")
+            limit_scopes.record_event(tx, now, scope, "slowed", f"rate limited (429): {rate}")

@@ -54,7 +54,7 @@ def estimate_retry_after_us(leaving: int, done: int | None, span_us: int) -> int
 
 
 def describe_rejection(
-    gate: Gate,
+    scope: Gate,
     called: str,
     ceiling: int,
     waiting: int,
@@ -66,26 +66,26 @@ def describe_rejection(
 ) -> DepthLimitRejection:
     """Describe an enqueue that a queue depth limit rejected, and estimate when to retry it.
 
-    ``gate`` is the limited tenant, destination or handler, and ``called`` is its display name. It allows ``ceiling``
+    ``scope`` is the limited tenant, destination or handler, and ``called`` is its display name. It allows ``ceiling``
     waiting deliveries, and the enqueue would add ``needed``. ``closed`` is the time until which it is paused or
     blocked, or 0. ``done`` is the number of deliveries processed in the last ``span_us``.
     """
     if needed > ceiling:
-        return DepthLimitRejection(gate, ceiling, waiting, needed, None, called)
+        return DepthLimitRejection(scope, ceiling, waiting, needed, None, called)
     wait_us = estimate_retry_after_us(waiting + needed - ceiling, None if closed == FOREVER else done, span_us)
     if now < closed < FOREVER:
         wait_us = min(MAX_RETRY_AFTER_US, max(wait_us, closed - now))
-        return DepthLimitRejection(gate, ceiling, waiting, needed, wait_us, called, closed)
-    return DepthLimitRejection(gate, ceiling, waiting, needed, wait_us, called, None, bool(done) and closed != FOREVER)
+        return DepthLimitRejection(scope, ceiling, waiting, needed, wait_us, called, closed)
+    return DepthLimitRejection(scope, ceiling, waiting, needed, wait_us, called, None, bool(done) and closed != FOREVER)
 
 
-def flag_reason(gate: Gate, called: str, ceiling: int, waiting: int) -> str:
+def flag_reason(scope: Gate, called: str, ceiling: int, waiting: int) -> str:
     """Format the reason stored with a delivery accepted above a queue depth limit. Counting stops at the limit.
 
-    ``gate`` is the limited tenant, destination or handler, and ``called`` is its display name.
+    ``scope`` is the limited tenant, destination or handler, and ``called`` is its display name.
     """
     count_text = f"more than {ceiling}" if waiting > ceiling else str(waiting)
-    return f"{gate.kind.label} {called}: {count_text} waiting, limit {ceiling}"
+    return f"{scope.kind.label} {called}: {count_text} waiting, limit {ceiling}"
 
 
 def scope_from_flag(reason: str) -> str:
@@ -98,24 +98,24 @@ def parse_rejection(info: str | None) -> DepthLimitRejection | None:
     if info is None:
         return None
     details = json.loads(info)
-    gate = Gate(GateKind(details["kind"]), details["name"])
+    scope = Gate(GateKind(details["kind"]), details["name"])
     numbers = (details["ceiling"], details["waiting"], details["needed"], details["room_us"])
-    return DepthLimitRejection(gate, *numbers, details["called"], details["opens_at"], details["measured"])
+    return DepthLimitRejection(scope, *numbers, details["called"], details["opens_at"], details["measured"])
 
 
 def queue_full_error(refusal: DepthLimitRejection, done: str) -> TooMuchWaiting:
     """Build the error for a full queue. ``done`` is the verb for the hint: ``enqueued`` or ``published``."""
-    gate, ceiling, waiting, needed, wait_us = refusal[:5]
+    scope, ceiling, waiting, needed, wait_us = refusal[:5]
     count_text = f"more than {ceiling:,}" if waiting > ceiling else f"{waiting:,}"
     noun = "delivery waiting" if count_text == "1" else "deliveries waiting"
     batch_note = "" if needed == 1 else f", and this call would add {needed:,}"
     text = (
-        f"queue depth limit reached for {gate.kind.label} {refusal.called}: "
+        f"queue depth limit reached for {scope.kind.label} {refusal.called}: "
         f"{count_text} {noun} (limit {ceiling:,}){batch_note}"
     )
     if wait_us is None:
         hint = f"nothing was {done}; the batch alone exceeds the limit, so split it"
-        return TooMuchWaiting(text, retry_after_s=None, param=gate.kind.label, hint=hint)
+        return TooMuchWaiting(text, retry_after_s=None, param=scope.kind.label, hint=hint)
     seconds = wait_us / 1e6
     delay_text = f"{math.ceil(seconds):,} s"
     if refusal.opens_at is not None:
@@ -126,4 +126,4 @@ def queue_full_error(refusal: DepthLimitRejection, done: str) -> TooMuchWaiting:
         retry_hint = f"capacity is expected in about {delay_text}: try again then"
     else:
         retry_hint = f"the drain rate is not known; try again in {delay_text}"
-    return TooMuchWaiting(text, retry_after_s=seconds, param=gate.kind.label, hint=f"nothing was {done}; {retry_hint}")
+    return TooMuchWaiting(text, retry_after_s=seconds, param=scope.kind.label, hint=f"nothing was {done}; {retry_hint}")

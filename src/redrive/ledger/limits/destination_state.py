@@ -34,7 +34,7 @@ def record_disabled(tx: Tx, now: int, destination_id: str, why: str, probe_us: i
 def close_breaker(tx: Tx, now: int, destination_id: str) -> bool:
     """Close a destination's circuit breaker and reset its counts. Return False if it was already closed.
 
-    Locks the breaker window before the gate row, in the same order as worker reports, to avoid deadlocks.
+    Locks the breaker window before the limit scope row, in the same order as worker reports, to avoid deadlocks.
     """
     tx.run(sql("breaker_window_drop"), (destination_id,))
     rows = tx.rows(sql("breaker_find"), (destination_id,))

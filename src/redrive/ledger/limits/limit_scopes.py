@@ -1,8 +1,8 @@
-"""Read and change the limits and blocks on limit scopes (gates), in the caller's transaction.
+"""Read and change the limits and blocks on limit scopes, in the caller's transaction.
 
 A scope has a ``gate`` row only while a restriction applies to it. Claims read these rows; see ``reserve``
-(PostgreSQL) and :mod:`redrive.ledger.sqlite.fair`. Changes to limits and pauses acquire ``gates_lock`` first, so that
-no attempt starts in violation of a change after it has returned.
+(PostgreSQL) and :mod:`redrive.ledger.sqlite.fair`. Changes to limits and pauses acquire ``limit_scopes_lock`` first,
+so that no attempt starts in violation of a change after it has returned.
 """
 
 import json
@@ -21,7 +21,7 @@ from redrive.ledger.limits.scope_names import ScopeFormatter, display_name
 from redrive.ledger.limits.stored_scopes import ADAPTIVE as ADAPTIVE
 from redrive.ledger.limits.stored_scopes import CONFIGURATION as CONFIGURATION
 from redrive.ledger.limits.stored_scopes import OPERATOR as OPERATOR
-from redrive.ledger.limits.stored_scopes import StoredGate, limit_params, list_rows, load_rows
+from redrive.ledger.limits.stored_scopes import StoredScope, limit_params, list_rows, load_rows
 from redrive.ledger.records import Record, format_iso
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables.audit import append_audit
@@ -33,7 +33,7 @@ _MIN_EXTENSION_US: Final = 1_000_000
 
 
 @dataclass(frozen=True, slots=True)
-class GateView(Record):
+class LimitView(Record):
     """The limits, block, pause and circuit breaker state of one limit scope. Timestamps are in microseconds UTC."""
 
     kind: str
@@ -107,7 +107,7 @@ class GateView(Record):
         return self.concurrency is not None and self.in_use >= self.concurrency
 
 
-def build_view(row: StoredGate, now: int, inherited: tuple[str, ...] = ()) -> GateView:
+def build_view(row: StoredScope, now: int, inherited: tuple[str, ...] = ()) -> LimitView:
     """Compute a scope's state at ``now`` from its row, in which the fields ``inherited`` come from its template."""
     tokens_left = next_token_at = None
     utilisations = []
@@ -120,10 +120,10 @@ def build_view(row: StoredGate, now: int, inherited: tuple[str, ...] = ()) -> Ga
         utilisations.append(row.in_use / row.concurrency)
     is_blocked = row.blocked_until > now
     is_paused = row.pause is not None and row.paused_until > now
-    breaker, gate = Breaker(row.breaker), row.gate
-    return GateView(
-        kind=gate.kind.label,
-        name=gate.subject,
+    breaker, scope = Breaker(row.breaker), row.gate
+    return LimitView(
+        kind=scope.kind.label,
+        name=scope.subject,
         rate=None if row.rate is None else str(row.rate),
         burst=row.burst,
         tokens=tokens_left,
@@ -145,54 +145,54 @@ def build_view(row: StoredGate, now: int, inherited: tuple[str, ...] = ()) -> Ga
         breaker_since_at=row.breaker_since if breaker else None,
         breaker_until_at=row.breaker_until if breaker else None,
         next_token_at=next_token_at,
-        handler=gate.handler,
+        handler=scope.handler,
         inherited=inherited,
         exempt=bool(row.exempt),
     )
 
 
-def validate_limit(gate: Gate, limit: Limit) -> None:
+def validate_limit(scope: Gate, limit: Limit) -> None:
     """Raise :class:`InvalidInput` if the limit is not valid for this kind of scope."""
-    if limit.weight != 1 and gate.kind is not GateKind.TENANT:
+    if limit.weight != 1 and scope.kind is not GateKind.TENANT:
         raise InvalidInput("a weight can be set only for a tenant", param="weight", hint="give --tenant")
-    if limit.max_waiting is not None and gate.kind in (GateKind.ALL, GateKind.CREDENTIAL):
+    if limit.max_waiting is not None and scope.kind in (GateKind.ALL, GateKind.CREDENTIAL):
         raise InvalidInput(
             "a queue depth limit can be set only for a tenant, a destination or a handler",
             param="max_waiting",
             hint="use --tenant, --destination or --handler",
         )
-    if (gate.kind is GateKind.ALL) != (gate.name == ""):
+    if (scope.kind is GateKind.ALL) != (scope.name == ""):
         raise InvalidInput(
-            f"invalid name for limit scope {gate.kind.label}: a global limit has no name, and all others need one",
+            f"invalid name for limit scope {scope.kind.label}: a global limit has no name, and all others need one",
             param="name",
         )
-    if gate.kind is not GateKind.ALL:
-        check_label(gate.subject, gate.kind.label)
-    if gate.handler is not None and is_django_queue(check_label(gate.handler, "handler")):
+    if scope.kind is not GateKind.ALL:
+        check_label(scope.subject, scope.kind.label)
+    if scope.handler is not None and is_django_queue(check_label(scope.handler, "handler")):
         hint = "limit one of its tasks for each tenant, or the queue for all tenants together"
-        raise InvalidInput(f"{gate.handler} is a Django queue, not a task", param="handler", hint=hint)
-    if limit.weight != 1 and (gate.is_template or gate.handler):
-        raise InvalidInput(f"{gate} cannot have a weight", param="weight", hint="set the weight of a named tenant")
-    if limit.max_waiting is not None and (gate.handler or gate == Gate(GateKind.DESTINATION, limits.EACH)):
+        raise InvalidInput(f"{scope.handler} is a Django queue, not a task", param="handler", hint=hint)
+    if limit.weight != 1 and (scope.is_template or scope.handler):
+        raise InvalidInput(f"{scope} cannot have a weight", param="weight", hint="set the weight of a named tenant")
+    if limit.max_waiting is not None and (scope.handler or scope == Gate(GateKind.DESTINATION, limits.EACH)):
         hint = "set max_waiting for each tenant, or for a named tenant, destination or handler"
-        raise InvalidInput(f"{gate} cannot have a queue depth limit", param="max_waiting", hint=hint)
-    if limit.exempt and gate.template is None:
+        raise InvalidInput(f"{scope} cannot have a queue depth limit", param="max_waiting", hint=hint)
+    if limit.exempt and scope.template is None:
         hint = "exempt a named tenant or webhook destination"
-        raise InvalidInput(f"{gate} inherits no limits, so it cannot be exempted", param="exempt", hint=hint)
+        raise InvalidInput(f"{scope} inherits no limits, so it cannot be exempted", param="exempt", hint=hint)
 
 
-def load_row(tx: Tx, gate: Gate) -> StoredGate | None:
+def load_row(tx: Tx, scope: Gate) -> StoredScope | None:
     """Return a scope's stored row, or None if it has no restrictions."""
-    rows = tx.rows(sql("gate_find"), (int(gate.kind), gate.name))
-    return StoredGate._make(rows[0]) if rows else None
+    rows = tx.rows(sql("limit_scope_find"), (int(scope.kind), scope.name))
+    return StoredScope._make(rows[0]) if rows else None
 
 
-def find(tx: Tx, now: int, gate: Gate) -> GateView | None:
+def find(tx: Tx, now: int, scope: Gate) -> LimitView | None:
     """Return a scope's current state, including the limits that it inherits, or None if it has no restrictions."""
-    return next(iter(find_many(tx, now, [gate])), None)
+    return next(iter(find_many(tx, now, [scope])), None)
 
 
-def list_gates(tx: Tx, now: int, kind: GateKind | None = None) -> list[GateView]:
+def list_scopes(tx: Tx, now: int, kind: GateKind | None = None) -> list[LimitView]:
     """Return all scopes with restrictions of their own, or those of one kind, ordered by kind and name.
 
     Every tenant can have a limit, so use :func:`find_many` if you know the scopes that matter.
@@ -201,18 +201,18 @@ def list_gates(tx: Tx, now: int, kind: GateKind | None = None) -> list[GateView]
     return [build_view(row, now, inherited) for row, inherited in inheritance.combine(tx, list(rows), rows)]
 
 
-def list_blocked(tx: Tx, now: int) -> list[GateView]:
+def list_blocked(tx: Tx, now: int) -> list[LimitView]:
     """Return the scopes that are blocked or whose circuit breaker is not closed, ordered by kind and name."""
-    return [build_view(StoredGate._make(row), now) for row in tx.rows(sql("gate_list_blocked"), (now,))]
+    return [build_view(StoredScope._make(row), now) for row in tx.rows(sql("limit_scope_list_blocked"), (now,))]
 
 
-def get_limit(tx: Tx, gate: Gate) -> Limit:
+def get_limit(tx: Tx, scope: Gate) -> Limit:
     """Return the limit set for a scope, or an empty limit if there is none."""
-    row = load_row(tx, gate)
+    row = load_row(tx, scope)
     return Limit() if row is None else row.limit
 
 
-def find_many(tx: Tx, now: int, scopes: Collection[Gate], *, only_stored: bool = False) -> list[GateView]:
+def find_many(tx: Tx, now: int, scopes: Collection[Gate], *, only_stored: bool = False) -> list[LimitView]:
     """Return the current state of those scopes that have or inherit restrictions.
 
     ``only_stored`` omits the scopes that only inherit limits and have not used them lately, which delay nothing.
@@ -222,12 +222,12 @@ def find_many(tx: Tx, now: int, scopes: Collection[Gate], *, only_stored: bool =
     return [build_view(row, now, inherited) for row, inherited in combined]
 
 
-def gates_for_delivery(
+def scopes_for_delivery(
     tx: Tx, now: int, handler: str, destination: str, tenant: str, pool: str | None = None
-) -> list[GateView]:
+) -> list[LimitView]:
     """Return the restricted scopes that apply to a delivery, ordered by kind."""
     scopes = delivery_scopes(tx, handler, destination, tenant, pool)
-    return find_many(tx, now, sorted([*scopes, Gate.for_tenant(tenant, handler=handler)], key=lambda gate: gate.kind))
+    return find_many(tx, now, sorted([*scopes, Gate.for_tenant(tenant, handler=handler)], key=lambda scope: scope.kind))
 
 
 def delivery_scopes(tx: Tx, handler: str, destination: str, tenant: str, pool: str | None = None) -> list[Gate]:
@@ -258,38 +258,38 @@ def throttling_scope(tx: Tx, handler: str, destination: str) -> Gate:
 def set_limit(
     tx: Tx,
     now: int,
-    gate: Gate,
+    scope: Gate,
     limit: Limit,
     *,
     actor: str,
     reason: str | None = None,
     origin: str = OPERATOR,
     cleared: bool = False,
-) -> GateView:
+) -> LimitView:
     """Replace a scope's limit, or clear it if ``limit`` is empty. Running attempts count towards it immediately.
 
     An operator's limit overrides the configuration until an operator clears it. With ``cleared``, the audit log records
     the change as ``limit.cleared``. Raises :class:`InvalidInput` if :func:`validate_limit` fails.
     """
-    validate_limit(gate, limit)
+    validate_limit(scope, limit)
     limit = _with_default_burst(limit)
-    tx.rows(sql("gates_lock"))
-    row = load_row(tx, gate)
+    tx.rows(sql("limit_scopes_lock"))
+    row = load_row(tx, scope)
     old_limit, old_origin = (Limit(), None) if row is None else (row.limit, row.origin)
     author = (None, None, None) if limit.empty else (origin, actor, now)
-    number = tx.rows(sql("gate_limit_set"), limit_params(gate, limit, *author))[0][0]
+    number = tx.rows(sql("limit_scope_set"), limit_params(scope, limit, *author))[0][0]
     # A concurrency limit is enforced with one permit row per running attempt.
     if limit.concurrency is None:
         tx.run(sql("permits_drop"), (number,))
     elif old_limit.concurrency is None:
-        tx.run(sql("permits_of_leases"), (number, int(gate.kind), gate.name))
-    inheritance.refresh(tx, gate)
+        tx.run(sql("permits_of_leases"), (number, int(scope.kind), scope.name))
+    inheritance.refresh(tx, scope)
     if old_limit != limit or old_origin != (None if limit.empty else origin):
         action = "limit.cleared" if cleared or limit.empty else "limit.set"
         changes = _limit_json(old_limit), _limit_json(limit)
-        tenant = NO_TENANT if gate.is_template else gate.subject if gate.handler else None
-        append_audit(tx, now, actor, action, str(gate)[: 2 * MAX_NAME], reason, *changes, tenant=tenant)
-    new_view = find(tx, now, gate)
+        tenant = NO_TENANT if scope.is_template else scope.subject if scope.handler else None
+        append_audit(tx, now, actor, action, str(scope)[: 2 * MAX_NAME], reason, *changes, tenant=tenant)
+    new_view = find(tx, now, scope)
     assert new_view is not None  # it has just been written
     delete_unused(tx, now)
     return new_view
@@ -298,65 +298,65 @@ def set_limit(
 def clear_limit(
     tx: Tx,
     now: int,
-    gate: Gate,
+    scope: Gate,
     *,
     actor: str,
     reason: str | None = None,
     configured: Mapping[Gate, Limit] | None = None,
-) -> GateView:
+) -> LimitView:
     """Remove an operator's limit and restore the configured limit, if any.
 
     Raises :class:`NotFound` if the scope has no limit, and :class:`Conflict` if the limit comes from ``configured``.
     """
-    tx.rows(sql("gates_lock"))
-    row = load_row(tx, gate)
+    tx.rows(sql("limit_scopes_lock"))
+    row = load_row(tx, scope)
     if row is None or row.origin is None:
-        if (view := find(tx, now, gate)) is not None and view.inherited:
+        if (view := find(tx, now, scope)) is not None and view.inherited:
             raise NotFound(
-                f"{display_name(tx, gate)} has only the limits that it inherits from {gate.template}",
+                f"{display_name(tx, scope)} has only the limits that it inherits from {scope.template}",
                 param="gate",
-                hint=f"to lift them, run: redrive limit set {ScopeFormatter(tx).options(gate)} --exempt",
+                hint=f"to lift them, run: redrive limit set {ScopeFormatter(tx).options(scope)} --exempt",
             )
         raise NotFound(
-            f"there is no limit on {display_name(tx, gate)}",
+            f"there is no limit on {display_name(tx, scope)}",
             param="gate",
             hint="to see all limits, run: redrive limit list",
         )
-    limit = (configured or {}).get(gate)
+    limit = (configured or {}).get(scope)
     if limit is not None and row.origin == CONFIGURATION:
         raise Conflict(
-            f"cannot clear the limit on {display_name(tx, gate)} because it is set in the configuration",
+            f"cannot clear the limit on {display_name(tx, scope)} because it is set in the configuration",
             param="gate",
             hint="remove it from the configuration, or override it with: redrive limit set",
         )
     origin = OPERATOR if limit is None else CONFIGURATION
-    return set_limit(tx, now, gate, limit or Limit(), actor=actor, reason=reason, origin=origin, cleared=True)
+    return set_limit(tx, now, scope, limit or Limit(), actor=actor, reason=reason, origin=origin, cleared=True)
 
 
 def apply_configured(tx: Tx, now: int, limits: Mapping[Gate, Limit], *, actor: str) -> None:
     """Apply the configured limits, except where an operator has overridden them. Idempotent."""
-    for gate, limit in limits.items():
-        validate_limit(gate, limit)
+    for scope, limit in limits.items():
+        validate_limit(scope, limit)
     if not _config_changes(tx, limits):
         return  # the common case: avoid the lock, which would block claims
-    tx.rows(sql("gates_lock"))
+    tx.rows(sql("limit_scopes_lock"))
     changes = _config_changes(tx, limits)
     lock_rows(tx, changes.keys())
-    for gate, limit in changes.items():
-        set_limit(tx, now, gate, limit, actor=actor, origin=CONFIGURATION)
+    for scope, limit in changes.items():
+        set_limit(tx, now, scope, limit, actor=actor, origin=CONFIGURATION)
 
 
 def _config_changes(tx: Tx, limits: Mapping[Gate, Limit]) -> dict[Gate, Limit]:
     """Return the changes needed to match the configuration, skipping limits set by an operator."""
-    stored_rows = {gate: row for gate, row in load_rows(tx, limits).items() if row.origin not in (None, ADAPTIVE)}
+    stored_rows = {scope: row for scope, row in load_rows(tx, limits).items() if row.origin not in (None, ADAPTIVE)}
     changes = {row.gate: Limit() for row in list_rows(tx, origin=CONFIGURATION) if row.gate not in limits}
-    for gate, limit in limits.items():
-        row = stored_rows.get(gate)
+    for scope, limit in limits.items():
+        row = stored_rows.get(scope)
         if row is None:
             if not limit.empty:
-                changes[gate] = limit
+                changes[scope] = limit
         elif row.origin == CONFIGURATION and row.limit != _with_default_burst(limit):
-            changes[gate] = limit
+            changes[scope] = limit
     return changes
 
 
@@ -386,63 +386,63 @@ def lock_rows(tx: Tx, there: Collection[Gate] = (), made: Collection[Gate] = ())
     if tx.dialect == "sqlite" or len({*there, *made}) < 2:
         return  # no deadlock is possible with SQLite's single writer, or with only one lock
     if made:
-        tx.run(sql("gates_make"), (_keys_json(made),))
-    tx.rows(sql("gate_rows_lock"), (_keys_json({*there, *made}),))
+        tx.run(sql("limit_scopes_make"), (_keys_json(made),))
+    tx.rows(sql("limit_scope_rows_lock"), (_keys_json({*there, *made}),))
 
 
-def _keys_json(gates: Collection[Gate]) -> str:
-    return json.dumps([{"kind": int(gate.kind), "name": gate.name} for gate in sorted(gates)])
+def _keys_json(scopes: Collection[Gate]) -> str:
+    return json.dumps([{"kind": int(scope.kind), "name": scope.name} for scope in sorted(scopes)])
 
 
-def block(tx: Tx, now: int, gate: Gate, until: int, why: str) -> None:
+def block(tx: Tx, now: int, scope: Gate, until: int, why: str) -> None:
     """Block new attempts in a scope until ``until``. An existing longer block is kept."""
-    row = load_row(tx, gate)
+    row = load_row(tx, scope)
     old_until = 0 if row is None else row.blocked_until
-    tx.post(sql("gate_block"), (int(gate.kind), gate.name, now, until, why))
+    tx.post(sql("limit_scope_block"), (int(scope.kind), scope.name, now, until, why))
     # Record a new block in the scope's history, but not a small extension of an active one.
     if until > max(old_until, now) + (_MIN_EXTENSION_US if old_until > now else 0):
-        record_event(tx, now, gate, "blocked", why, until)
+        record_event(tx, now, scope, "blocked", why, until)
 
 
-def unblock(tx: Tx, now: int, gate: Gate, *, actor: str, reason: str, closed: bool = False) -> None:
+def unblock(tx: Tx, now: int, scope: Gate, *, actor: str, reason: str, closed: bool = False) -> None:
     """Remove a scope's block. Set ``closed`` if the caller has just closed the scope's circuit breaker.
 
     Raises :class:`NotFound` if the scope is not blocked and ``closed`` is false.
     """
-    current_view = find(tx, now, gate)
-    if not tx.run(sql("gate_unblock"), (int(gate.kind), gate.name, now)) and not closed:
-        raise NotFound(f"{display_name(tx, gate)} is not blocked, and its circuit breaker is not open", param="gate")
+    current_view = find(tx, now, scope)
+    if not tx.run(sql("limit_scope_unblock"), (int(scope.kind), scope.name, now)) and not closed:
+        raise NotFound(f"{display_name(tx, scope)} is not blocked, and its circuit breaker is not open", param="gate")
     old_state: dict[str, str | None] = {"breaker": "open"} if closed else {}
     if current_view is not None and current_view.blocked_until_at is not None:
         old_state |= {"blocked_until": format_iso(current_view.blocked_until_at), "why": current_view.blocked_why}
-    append_audit(tx, now, actor, "gate.unblocked", str(gate), reason, json.dumps(old_state) if old_state else None)
-    record_event(tx, now, gate, "unblocked", reason)
+    append_audit(tx, now, actor, "gate.unblocked", str(scope), reason, json.dumps(old_state) if old_state else None)
+    record_event(tx, now, scope, "unblocked", reason)
     delete_unused(tx, now)
 
 
-def record_event(tx: Tx, now: int, gate: Gate, what: str, why: str, until: int | None = None) -> None:
+def record_event(tx: Tx, now: int, scope: Gate, what: str, why: str, until: int | None = None) -> None:
     """Append an entry to a scope's history."""
-    tx.run(sql("gate_event_insert"), (now, until, int(gate.kind), gate.name, what, why))
+    tx.run(sql("limit_scope_event_insert"), (now, until, int(scope.kind), scope.name, what, why))
 
 
-def history(tx: Tx, gate: Gate, limit: int = 20) -> list[tuple[int, int | None, str, str]]:
+def history(tx: Tx, scope: Gate, limit: int = 20) -> list[tuple[int, int | None, str, str]]:
     """Return a scope's history as (time, end time, event, reason) tuples, newest first."""
-    rows: list[Any] = tx.rows(sql("gate_events"), (int(gate.kind), gate.name, limit))
+    rows: list[Any] = tx.rows(sql("limit_scope_events"), (int(scope.kind), scope.name, limit))
     return [tuple(row) for row in rows]
 
 
 def delete_unused(tx: Tx, now: int) -> int:
     """Delete the rows of limit scopes that no longer restrict any delivery, and return the number deleted."""
-    deleted_rows = tx.rows(sql("gate_tidy"), (now,))
+    deleted_rows = tx.rows(sql("limit_scope_tidy"), (now,))
     for (number,) in deleted_rows:
         tx.run(sql("permits_drop"), (number,))
     return len(deleted_rows)
 
 
 def delete_idle(tx: Tx, now: int, numbers: Collection[int]) -> None:
-    """Delete the permits that finished attempts have left in these gates, and the inherited gates that are idle."""
+    """Delete the permits that finished attempts have left in these rows, and the inherited rows that are idle."""
     prefer_index_scans(tx)
-    # A claim may have granted a permit since the gates were chosen. It is visible to the statements after the lock.
-    locked = int_array(tx, (number for (number,) in tx.rows(sql("gates_try_lock"), (int_array(tx, numbers),))))
+    # A claim may have granted a permit since the rows were chosen. It is visible to the statements after the lock.
+    locked = int_array(tx, (number for (number,) in tx.rows(sql("limit_scopes_try_lock"), (int_array(tx, numbers),))))
     tx.post(sql("permits_prune"), (locked,))
     tx.run(sql("inherited_delete"), (locked, now))

@@ -60,7 +60,7 @@ class ActivePauses:
 
     @cached_property
     def _by_scope(self) -> dict[Gate, PauseView]:
-        return {gate_of(pause): pause for pause in self.pauses}
+        return {limit_scope_of(pause): pause for pause in self.pauses}
 
 
 class DeadlineRow(NamedTuple):
@@ -117,7 +117,7 @@ def build_view(row: Row) -> PauseView:
     )
 
 
-def gate_of(pause: PauseView) -> Gate:
+def limit_scope_of(pause: PauseView) -> Gate:
     """Return the limit scope that a pause applies to."""
     return Gate(GateKind[pause.kind.upper()], pause.name)
 
@@ -137,7 +137,7 @@ def _scopes(handler: str, pool: str | None, destination: str, tenant: str, crede
 def create_pause(
     tx: Tx,
     now: int,
-    gate: Gate,
+    scope: Gate,
     *,
     actor: str,
     reason: str,
@@ -154,16 +154,16 @@ def create_pause(
         raise InvalidInput(
             "the pause duration must be greater than zero", param="for", hint="use a duration such as 2h or 90s"
         )
-    if (gate.kind is GateKind.ALL) != (gate.name == ""):
-        raise InvalidInput(f"a name is required to pause a {gate.kind.label}", param="name")
-    tx.rows(sql("gates_lock"))
-    existing = _pause_of_scope(tx, gate)
+    if (scope.kind is GateKind.ALL) != (scope.name == ""):
+        raise InvalidInput(f"a name is required to pause a {scope.kind.label}", param="name")
+    tx.rows(sql("limit_scopes_lock"))
+    existing = _pause_of_scope(tx, scope)
     old_json: str | None = None
     if existing is not None and existing.in_force(now):
         if not replace:
             until = "resumed" if existing.until_at is None else format_iso(existing.until_at)
             raise Conflict(
-                f"{scope_names.display_name(tx, gate)} is already paused by "
+                f"{scope_names.display_name(tx, scope)} is already paused by "
                 f"{existing.actor} since {format_iso(existing.paused_at)} "
                 f"until {until}: {existing.reason}",
                 param="gate",
@@ -174,50 +174,54 @@ def create_pause(
     elif existing is not None:
         end_pause(tx, now, existing, existing.over_at or now, SYSTEM_ACTOR, EXPIRED_REASON)
     until_at = None if for_us is None else now + for_us
-    key = (int(gate.kind), gate.name)
+    key = (int(scope.kind), scope.name)
     number = tx.rows(sql("pause_insert"), (*key, int(stop_age), now, until_at, actor, reason))[0][0]
-    tx.run(sql("pause_gate"), (*key, number, FOREVER if until_at is None else until_at))
+    tx.run(sql("pause_scope"), (*key, number, FOREVER if until_at is None else until_at))
     age = "stop" if stop_age else "run"
-    pause = PauseView(number, gate.kind.label, gate.name, actor, reason, age, now, until_at, None, None, None)
-    append_audit(tx, now, actor, "gate.paused", str(gate), reason, old_json, _pause_json(pause))
+    pause = PauseView(number, scope.kind.label, scope.name, actor, reason, age, now, until_at, None, None, None)
+    append_audit(tx, now, actor, "gate.paused", str(scope), reason, old_json, _pause_json(pause))
     return pause
 
 
-def resume(tx: Tx, now: int, gate: Gate, *, actor: str, reason: str) -> PauseView:
+def resume(tx: Tx, now: int, scope: Gate, *, actor: str, reason: str) -> PauseView:
     """End a scope's pause so that its deliveries can start immediately.
 
     :func:`credit_ended_pause` extends their deadlines.
 
     Raises :class:`NotFound` if the scope is not paused, and :class:`Conflict` for a tenant that is being erased.
     """
-    tx.rows(sql("gates_lock"))
-    pause = find(tx, now, gate)
-    if is_erasure_pause(tx, gate):
+    tx.rows(sql("limit_scopes_lock"))
+    pause = find(tx, now, scope)
+    if is_erasure_pause(tx, scope):
         hint = "the erasure ends the pause; for its progress, run: redrive ledger erasures"
-        raise Conflict(f"tenant {gate.name} is being erased", param="gate", hint=hint)
+        raise Conflict(f"tenant {scope.name} is being erased", param="gate", hint=hint)
     end_pause(tx, now, pause, now, actor, reason)
-    append_audit(tx, now, actor, "gate.resumed", str(gate), reason, _pause_json(pause, placed_by=pause.actor))
+    append_audit(tx, now, actor, "gate.resumed", str(scope), reason, _pause_json(pause, placed_by=pause.actor))
     limit_scopes.delete_unused(tx, now)
     row = (pause.number, pause.kind, pause.name, pause.actor, pause.reason, pause.age)
     return PauseView(*row, pause.paused_at, pause.until_at, now, actor, reason)
 
 
-def is_erasure_pause(tx: Tx, gate: Gate) -> bool:
+def is_erasure_pause(tx: Tx, scope: Gate) -> bool:
     """Return whether a paused scope is a tenant that is being erased. Only the erasure ends that pause."""
-    return gate.kind is GateKind.TENANT and any(name == gate.name for (name,) in tx.rows(sql("tenant_erasure_running")))
+    return scope.kind is GateKind.TENANT and any(
+        name == scope.name for (name,) in tx.rows(sql("tenant_erasure_running"))
+    )
 
 
-def is_paused(tx: Tx, now: int, gate: Gate) -> bool:
+def is_paused(tx: Tx, now: int, scope: Gate) -> bool:
     """Return whether a scope has an active pause of its own."""
-    pause = _pause_of_scope(tx, gate)
+    pause = _pause_of_scope(tx, scope)
     return pause is not None and pause.in_force(now)
 
 
-def find(tx: Tx, now: int, gate: Gate) -> PauseView:
+def find(tx: Tx, now: int, limit_scope: Gate) -> PauseView:
     """Return a scope's active pause. Raises :class:`NotFound` if there is none."""
-    pause = _pause_of_scope(tx, gate)
+    pause = _pause_of_scope(tx, limit_scope)
     if pause is None or not pause.in_force(now):
-        scope = "the ledger as a whole" if gate.kind is GateKind.ALL else scope_names.display_name(tx, gate)
+        scope = (
+            "the ledger as a whole" if limit_scope.kind is GateKind.ALL else scope_names.display_name(tx, limit_scope)
+        )
         raise NotFound(f"{scope} is not paused", param="gate", hint="to see the active pauses, run: redrive status")
     return pause
 
@@ -228,8 +232,8 @@ def _pause_json(pause: PauseView, **extra_fields: str) -> str:
     return json.dumps({"age": pause.age, "pause": pause.number, "until": until, **extra_fields})
 
 
-def _pause_of_scope(tx: Tx, gate: Gate) -> PauseView | None:
-    rows = tx.rows(sql("pause_at"), (int(gate.kind), gate.name))
+def _pause_of_scope(tx: Tx, scope: Gate) -> PauseView | None:
+    rows = tx.rows(sql("pause_at"), (int(scope.kind), scope.name))
     return build_view(rows[0]) if rows else None
 
 
@@ -237,10 +241,10 @@ def end_pause(tx: Tx, now: int, pause: PauseView, ended_at: int, actor: str, rea
     """End a pause at the time ``ended_at``, and let its scope's deliveries start."""
     if not tx.run(sql("pause_end"), (pause.number, ended_at, actor, reason, now)):
         return  # another transaction already ended it
-    gate = gate_of(pause)
-    tx.run(sql("pause_gate_open"), (int(gate.kind), gate.name, pause.number))
+    scope = limit_scope_of(pause)
+    tx.run(sql("pause_scope_open"), (int(scope.kind), scope.name, pause.number))
     if actor == SYSTEM_ACTOR:
-        limit_scopes.record_event(tx, now, gate, "resumed", reason)
+        limit_scopes.record_event(tx, now, scope, "resumed", reason)
 
 
 # --- readers -----------------------------------------------------------------------------------------
@@ -253,7 +257,7 @@ def list_active(tx: Tx, now: int) -> tuple[PauseView, ...]:
 
 def paused_scopes(tx: Tx, now: int) -> set[Gate]:
     """Return the paused scopes."""
-    return set(map(gate_of, list_active(tx, now)))
+    return set(map(limit_scope_of, list_active(tx, now)))
 
 
 def load_active(tx: Tx, now: int) -> ActivePauses:
@@ -262,7 +266,7 @@ def load_active(tx: Tx, now: int) -> ActivePauses:
     credentials: dict[str, str] = {}
     if paused_credentials := [pause.name for pause in active_pauses if pause.kind == "credential"]:
         credentials = dict(tx.rows(sql("destinations_of_credentials"), (names_json(paused_credentials),)))
-    routes = pools.django_queue_routes(tx, map(gate_of, active_pauses))
+    routes = pools.django_queue_routes(tx, map(limit_scope_of, active_pauses))
     return ActivePauses(active_pauses, credentials, {route.handler: str(route.pool) for route in routes})
 
 
@@ -271,8 +275,8 @@ def pauses_for_delivery(
 ) -> list[PauseView]:
     """Return the past and active pauses of a delivery's scopes, oldest first, up to 100 per scope."""
     pauses: list[PauseView] = []
-    for gate in limit_scopes.delivery_scopes(tx, handler, destination, tenant, pool):
-        pauses += [build_view(row) for row in tx.rows(sql("pause_of"), (int(gate.kind), gate.name, _MAX_HISTORY))]
+    for scope in limit_scopes.delivery_scopes(tx, handler, destination, tenant, pool):
+        pauses += [build_view(row) for row in tx.rows(sql("pause_of"), (int(scope.kind), scope.name, _MAX_HISTORY))]
     return sorted(pauses, key=lambda pause: pause.number)
 
 
@@ -291,17 +295,17 @@ def age_stopping_pauses(tx: Tx, scopes: Collection[Gate] | None = None) -> list[
     """
     if scopes is None:
         return [build_view(row) for row in tx.rows(sql("pauses_stopping_age"))]
-    rows = tx.rows(sql("pauses_stopping_age_named"), (names_json(gate.name for gate in scopes),))
-    return [pause for pause in map(build_view, rows) if gate_of(pause) in scopes]
+    rows = tx.rows(sql("pauses_stopping_age_named"), (names_json(scope.name for scope in scopes),))
+    return [pause for pause in map(build_view, rows) if limit_scope_of(pause) in scopes]
 
 
 def uncredited_times(tx: Tx, now: int, rows: Collection[DeadlineRow]) -> dict[int, int]:
     """Return :func:`uncredited_pause_us` by seq, reading only the pauses of these deliveries' scopes."""
     by_scope = defaultdict(list)
-    for pause in age_stopping_pauses(tx, {gate for row in rows for gate in row.scopes}) if rows else ():
-        by_scope[gate_of(pause)].append(pause)
+    for pause in age_stopping_pauses(tx, {scope for row in rows for scope in row.scopes}) if rows else ():
+        by_scope[limit_scope_of(pause)].append(pause)
     return {
-        row.seq: uncredited_pause_us(row, [pause for gate in row.scopes for pause in by_scope.get(gate, ())], now)
+        row.seq: uncredited_pause_us(row, [pause for scope in row.scopes for pause in by_scope.get(scope, ())], now)
         for row in rows
     }
 
@@ -311,7 +315,7 @@ def uncredited_pause_us(row: DeadlineRow, pauses: Iterable[PauseView], now: int)
 
     For a running delivery, only the time before the attempt started counts.
     """
-    spans = [(pause.paused_at, pause.over_at) for pause in pauses if gate_of(pause) in row.scopes]
+    spans = [(pause.paused_at, pause.over_at) for pause in pauses if limit_scope_of(pause) in row.scopes]
     if row.held_at is not None:
         spans.append((row.held_at, None))
     since = max(row.began_at, row.extended_at)

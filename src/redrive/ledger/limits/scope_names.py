@@ -1,4 +1,4 @@
-"""Conversion between limit scopes (gates) and the names that users see and type.
+"""Conversion between limit scopes and the names that users see and type.
 
 A webhook destination's scope is stored under its unique ID. A job's destination is a free-form name, stored as given
 and shared by all tenants. A webhook destination and a job destination can have the same name.
@@ -32,7 +32,7 @@ class ScopeFormatter:
 
     def load(self, scopes: Iterable[Gate]) -> None:
         """Look up the destinations among ``scopes`` in one query."""
-        names = [gate.name for gate in scopes if gate.kind is GateKind.DESTINATION and gate.name not in self._cache]
+        names = [scope.name for scope in scopes if scope.kind is GateKind.DESTINATION and scope.name not in self._cache]
         rows = self._tx.rows(sql("why_destinations"), (json.dumps(names),)) if names else []
         self._cache |= dict.fromkeys(names) | {row[0]: row[1:] for row in rows}
 
@@ -52,43 +52,47 @@ class ScopeFormatter:
             return name
         return f"{row[1]} of tenant {row[0]}" if row[0] and row[2] and self._qualifies else row[1]
 
-    def gate(self, gate: Gate) -> str:
+    def gate(self, scope: Gate) -> str:
         """Return a scope's display name, such as ``destination orders`` or ``everything``."""
-        if gate.kind is GateKind.DESTINATION:
-            return f"destination {self.destination(gate.name)}"
-        return f"credential scope {gate.name}" if gate.kind is GateKind.CREDENTIAL else str(gate)
+        if scope.kind is GateKind.DESTINATION:
+            return f"destination {self.destination(scope.name)}"
+        return f"credential scope {scope.name}" if scope.kind is GateKind.CREDENTIAL else str(scope)
 
-    def is_job_destination(self, gate: Gate) -> bool:
+    def is_job_destination(self, scope: Gate) -> bool:
         """Return whether a scope is a destination that jobs name, instead of a registered one."""
-        return gate.kind is GateKind.DESTINATION and not gate.is_template and self._find(gate.name) is None
+        return scope.kind is GateKind.DESTINATION and not scope.is_template and self._find(scope.name) is None
 
-    def distinct_gate(self, gate: Gate) -> str:
+    def distinct_scope(self, scope: Gate) -> str:
         """Return :meth:`gate`, and mark a job destination that shares its name with a webhook destination."""
-        if self.is_job_destination(gate) and self._qualifies and self._tx.rows(sql("destinations_named"), (gate.name,)):
-            return f"{self.gate(gate)} (job destination)"
-        return self.gate(gate)
+        if (
+            self.is_job_destination(scope)
+            and self._qualifies
+            and self._tx.rows(sql("destinations_named"), (scope.name,))
+        ):
+            return f"{self.gate(scope)} (job destination)"
+        return self.gate(scope)
 
-    def owner(self, gate: Gate) -> str | None:
+    def owner(self, scope: Gate) -> str | None:
         """Return the tenant that owns a scope, or None if tenants share it."""
-        if gate.kind is GateKind.TENANT:
-            return None if gate.is_template else gate.subject
-        row = self._find(gate.name) if gate.kind is GateKind.DESTINATION else None
+        if scope.kind is GateKind.TENANT:
+            return None if scope.is_template else scope.subject
+        row = self._find(scope.name) if scope.kind is GateKind.DESTINATION else None
         return None if row is None else row[0] or None
 
-    def exact_options(self, gate: Gate) -> str:
+    def exact_options(self, scope: Gate) -> str:
         """Return :meth:`options` for a command that could mistake a job destination for a webhook destination."""
-        return self.options(gate) + (" --as-is" if self.is_job_destination(gate) else "")
+        return self.options(scope) + (" --as-is" if self.is_job_destination(scope) else "")
 
-    def options(self, gate: Gate) -> str:
+    def options(self, scope: Gate) -> str:
         """Return the CLI options that select a scope, such as ``--destination orders --tenant acme``."""
-        if gate.kind is GateKind.ALL:
+        if scope.kind is GateKind.ALL:
             return "--all"
-        if gate.handler is not None:
-            return f"--handler {shlex.quote(gate.handler)} --tenant {shlex.quote(gate.subject)}"
-        row = self._find(gate.name) if gate.kind is GateKind.DESTINATION else None
+        if scope.handler is not None:
+            return f"--handler {shlex.quote(scope.handler)} --tenant {shlex.quote(scope.subject)}"
+        row = self._find(scope.name) if scope.kind is GateKind.DESTINATION else None
         if row is not None:
             return f"--destination {destination_arguments(row[1], row[0])}"
-        return f"--{gate.kind.label} {shlex.quote(gate.name)}"
+        return f"--{scope.kind.label} {shlex.quote(scope.name)}"
 
 
 def destination_labels(tx: Tx, tenants: Collection[str] | None = None) -> dict[str, str]:
@@ -110,9 +114,9 @@ def destination_labels(tx: Tx, tenants: Collection[str] | None = None) -> dict[s
     return labels_by_name
 
 
-def display_name(tx: Tx, gate: Gate) -> str:
+def display_name(tx: Tx, scope: Gate) -> str:
     """Return the display name of one limit scope, such as ``destination acme``."""
-    return ScopeFormatter(tx).gate(gate)
+    return ScopeFormatter(tx).gate(scope)
 
 
 def unknown_name_error(tx: Tx, *, destination: str | None, handler: str | None, tenant: str | None) -> NotFound | None:
@@ -132,46 +136,46 @@ def unknown_name_error(tx: Tx, *, destination: str | None, handler: str | None, 
     return None
 
 
-def is_known_name(tx: Tx, gate: Gate) -> bool:
+def is_known_name(tx: Tx, scope: Gate) -> bool:
     """Return whether a handler, tenant or other limit scope is named by any delivery, destination, worker or limit."""
-    if gate in (Gate(GateKind.ALL), Gate(GateKind.HANDLER, WEBHOOK)):
+    if scope in (Gate(GateKind.ALL), Gate(GateKind.HANDLER, WEBHOOK)):
         return True
-    if gate.kind is GateKind.DESTINATION and destinations.find(tx, gate.name) is not None:
+    if scope.kind is GateKind.DESTINATION and destinations.find(tx, scope.name) is not None:
         return True
-    if tx.rows(sql("gate_seen"), (int(gate.kind), gate.name))[0][0]:
+    if tx.rows(sql("limit_scope_seen"), (int(scope.kind), scope.name))[0][0]:
         return True
-    if gate.kind is GateKind.DESTINATION:
-        return bool(tx.rows(sql("maintenance_ran"), (_policy_job(gate.name),)))
-    return gate.kind is GateKind.HANDLER and gate.name in waiting_handlers(tx)
+    if scope.kind is GateKind.DESTINATION:
+        return bool(tx.rows(sql("maintenance_ran"), (_policy_job(scope.name),)))
+    return scope.kind is GateKind.HANDLER and scope.name in waiting_handlers(tx)
 
 
-def refuse_limit_only_scope(tx: Tx, gate: Gate) -> None:
+def refuse_limit_only_scope(tx: Tx, scope: Gate) -> None:
     """Raise :class:`InvalidInput` for a scope that can have a limit, but cannot be paused, unblocked or explained.
 
     The name ``*`` is accepted if deliveries have it, and then means only those deliveries.
     """
-    if gate.handler is not None:
+    if scope.handler is not None:
         hint = "select either the handler or the tenant"
-        raise InvalidInput(f"{gate} can only have limits", param="gate", hint=hint)
-    kind = gate.kind.label
-    statement = "tenant_has_deliveries" if gate.kind is GateKind.TENANT else "destination_has_deliveries"
-    if gate.is_template and not tx.rows(sql(statement), (gate.name,))[0][0]:
-        wider_scope = "everything" if gate.kind is GateKind.TENANT else f"the handler {WEBHOOK}"
+        raise InvalidInput(f"{scope} can only have limits", param="gate", hint=hint)
+    kind = scope.kind.label
+    statement = "tenant_has_deliveries" if scope.kind is GateKind.TENANT else "destination_has_deliveries"
+    if scope.is_template and not tx.rows(sql(statement), (scope.name,))[0][0]:
+        wider_scope = "everything" if scope.kind is GateKind.TENANT else f"the handler {WEBHOOK}"
         hint = f"name one {kind}, or select {wider_scope}"
         raise InvalidInput(f"* stands for each {kind} only when you set or clear a limit", param="gate", hint=hint)
 
 
-def pattern_error(tx: Tx, gate: Gate) -> InvalidInput | None:
+def pattern_error(tx: Tx, scope: Gate) -> InvalidInput | None:
     """Return the error for a limit whose ``*`` is neither a wildcard nor part of a name that is in use."""
-    if EACH in (gate.name if gate.kind is GateKind.HANDLER else gate.handler or ""):
+    if EACH in (scope.name if scope.kind is GateKind.HANDLER else scope.handler or ""):
         param, hint = "handler", "name each handler, or limit all handlers together for a tenant or for everything"
-    elif EACH in gate.subject and not gate.is_template:
-        if tx.rows(sql("gate_name_in_use"), (int(gate.kind), gate.subject))[0][0]:
+    elif EACH in scope.subject and not scope.is_template:
+        if tx.rows(sql("limit_scope_name_in_use"), (int(scope.kind), scope.subject))[0][0]:
             return None
-        param, hint = gate.kind.label, "use an exact name, or * alone for each tenant or each webhook destination"
+        param, hint = scope.kind.label, "use an exact name, or * alone for each tenant or each webhook destination"
     else:
         return None
-    return InvalidInput(f"the limit on {gate} matches nothing, because * is no wildcard there", param=param, hint=hint)
+    return InvalidInput(f"the limit on {scope} matches nothing, because * is no wildcard there", param=param, hint=hint)
 
 
 def register_policy(tx: Tx, now: int, policy: str) -> None:
@@ -190,7 +194,7 @@ def is_job_destination(tx: Tx, name: str) -> bool:
 
 def list_tenants(tx: Tx) -> list[str]:
     """Return the names of the tenants that the ledger knows, including at most 10,000 taken from deliveries."""
-    return [row[0] for row in tx.rows(sql("gate_names"), (int(GateKind.TENANT),))]
+    return [row[0] for row in tx.rows(sql("limit_scope_names"), (int(GateKind.TENANT),))]
 
 
 def waiting_handlers(tx: Tx) -> set[str]:
@@ -198,13 +202,13 @@ def waiting_handlers(tx: Tx) -> set[str]:
     return {tx.rows(sql("route_name"), (route,))[0][0] for (route,) in tx.rows(sql("routes_waiting"), (ALL_ROWS,))}
 
 
-def suggest_name(tx: Tx, gate: Gate, tenant: str | None = None) -> str | None:
+def suggest_name(tx: Tx, scope: Gate, tenant: str | None = None) -> str | None:
     """Return the most similar known name of the same kind. With ``tenant``, search only that tenant's destinations."""
     if tenant is not None:
         known_names = [row.name for row in destinations.list_destinations(tx, tenant)]
     else:
-        known_names = [row[0] for row in tx.rows(sql("gate_names"), (int(gate.kind),))]
-        known_names += waiting_handlers(tx) if gate.kind is GateKind.HANDLER else []
+        known_names = [row[0] for row in tx.rows(sql("limit_scope_names"), (int(scope.kind),))]
+        known_names += waiting_handlers(tx) if scope.kind is GateKind.HANDLER else []
     known_names = [name for name in known_names if not name.startswith("dst_")]
-    full_names = (name for name in known_names if name.endswith(f".{gate.name}"))  # a task's name includes its module
-    return next(full_names, None) or closest_name(gate.name, known_names)
+    full_names = (name for name in known_names if name.endswith(f".{scope.name}"))  # a task's name includes its module
+    return next(full_names, None) or closest_name(scope.name, known_names)

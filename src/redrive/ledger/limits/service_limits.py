@@ -26,22 +26,22 @@ def read_concurrency(tx: Tx) -> dict[Gate, int]:
             continue
         for event_type in _known_types(tx, row.destination_id, service):
             if concurrency := service.concurrency_of(event_type):
-                gate = Gate(GateKind.HANDLER, delivery_handler(NO_OWNER, event_type))
-                limits[gate] = min(concurrency, limits.get(gate, concurrency))
+                scope = Gate(GateKind.HANDLER, delivery_handler(NO_OWNER, event_type))
+                limits[scope] = min(concurrency, limits.get(scope, concurrency))
     return limits
 
 
 def update_limits(tx: Tx, now: int, previous: Mapping[Gate, int]) -> None:
     """Set the missing limits, and replace those that are ``previous`` results of :func:`read_concurrency`."""
-    tx.rows(sql("gates_lock"))
+    tx.rows(sql("limit_scopes_lock"))
     for destination_id in _recounted_settings(tx):
         tx.rows(sql("destination_lock"), (destination_id,))
     tx.many(sql("destination_settings_set"), list(_recounted_settings(tx).items()))
     changes = _changes(tx, previous)
     limit_scopes.lock_rows(tx, changes.keys())
-    for gate, limit in changes.items():
+    for scope, limit in changes.items():
         limit_scopes.set_limit(
-            tx, now, gate, limit, actor=limit_scopes.CONFIGURATION, origin=limit_scopes.CONFIGURATION
+            tx, now, scope, limit, actor=limit_scopes.CONFIGURATION, origin=limit_scopes.CONFIGURATION
         )
 
 
@@ -49,10 +49,10 @@ def limit_new_types(ledger: Ledger) -> None:
     """Limit the job types that were first published after their pattern was declared, and divide the shares. Blocks."""
 
     def is_needed(tx: Tx) -> bool:
-        return bool(_recounted_settings(tx)) or any(gate.kind is GateKind.HANDLER for gate in _changes(tx, {}))
+        return bool(_recounted_settings(tx)) or any(scope.kind is GateKind.HANDLER for scope in _changes(tx, {}))
 
     def write(tx: Tx, now: int) -> None:
-        tx.rows(sql("gates_lock"))
+        tx.rows(sql("limit_scopes_lock"))
         update_limits(tx, now, read_concurrency(tx))
 
     if ledger.read_sync(is_needed):
@@ -92,9 +92,9 @@ def _changes(tx: Tx, previous: Mapping[Gate, int]) -> dict[Gate, Limit]:
     scopes = {*previous, *wanted}
     stored = {view.gate: view for view in limit_scopes.find_many(tx, 0, scopes)}
     changes = {}
-    for gate in sorted(scopes):
-        limit, origin = (stored[gate].limit, stored[gate].origin) if gate in stored else (Limit(), None)
-        is_overridden = origin == limit_scopes.OPERATOR or limit.concurrency not in (None, previous.get(gate))
-        if not is_overridden and limit.concurrency != wanted.get(gate):
-            changes[gate] = replace(limit, concurrency=wanted.get(gate))
+    for scope in sorted(scopes):
+        limit, origin = (stored[scope].limit, stored[scope].origin) if scope in stored else (Limit(), None)
+        is_overridden = origin == limit_scopes.OPERATOR or limit.concurrency not in (None, previous.get(scope))
+        if not is_overridden and limit.concurrency != wanted.get(scope):
+            changes[scope] = replace(limit, concurrency=wanted.get(scope))
     return changes

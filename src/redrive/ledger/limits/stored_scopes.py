@@ -16,8 +16,8 @@ INHERITED: Final = "inherited"
 """Origin of a copy of a template's limits. See :mod:`redrive.ledger.limits.inheritance`."""
 
 
-class StoredGate(NamedTuple):
-    """A row of the ``gate_find`` statement and its relatives."""
+class StoredScope(NamedTuple):
+    """A row of the ``limit_scope_find`` statement and its relatives."""
 
     kind: int
     name: str
@@ -65,29 +65,31 @@ class StoredGate(NamedTuple):
         return Limit(self.rate, self.burst, self.concurrency, self.weight, self.max_waiting, when_full, exempt)
 
 
-def load_rows(tx: Tx, scopes: Collection[Gate]) -> dict[Gate, StoredGate]:
+def load_rows(tx: Tx, scopes: Collection[Gate]) -> dict[Gate, StoredScope]:
     """Return the rows of those scopes that have one."""
     wanted = set(scopes)
-    rows = tx.rows(sql("gate_find_many"), (names_json(sorted({gate.name for gate in wanted})),)) if wanted else []
-    return {gate: row for row in map(StoredGate._make, rows) if (gate := row.gate) in wanted}
+    rows = (
+        tx.rows(sql("limit_scope_find_many"), (names_json(sorted({scope.name for scope in wanted})),)) if wanted else []
+    )
+    return {scope: row for row in map(StoredScope._make, rows) if (scope := row.gate) in wanted}
 
 
-def list_rows(tx: Tx, *, kind: GateKind | None = None, origin: str | None = None) -> list[StoredGate]:
+def list_rows(tx: Tx, *, kind: GateKind | None = None, origin: str | None = None) -> list[StoredScope]:
     """Return the rows of one origin, or else all except the inherited ones, ordered by kind and name."""
-    return list(map(StoredGate._make, tx.rows(sql("gate_list"), (None if kind is None else int(kind), origin))))
+    return list(map(StoredScope._make, tx.rows(sql("limit_scope_list"), (None if kind is None else int(kind), origin))))
 
 
-def pace_params(gate: Gate, limit: Limit) -> tuple[int | str | None, ...]:
-    """Return a gate's key, rate and concurrency as the parameters of the statement ``inherited_set``."""
+def pace_params(scope: Gate, limit: Limit) -> tuple[int | str | None, ...]:
+    """Return a row's key, rate and concurrency as the parameters of the statement ``inherited_set``."""
     rate = limit.rate
     bucket = (rate.tokens, rate.per_us, rate.interval_ns, limit.burst or rate.default_burst) if rate else (None,) * 4
-    return (int(gate.kind), gate.name, *bucket, limit.concurrency)
+    return (int(scope.kind), scope.name, *bucket, limit.concurrency)
 
 
-def limit_params(gate: Gate, limit: Limit, origin: str | None, actor: str | None, now: int | None) -> Params:
-    """Return the parameters of the statement ``gate_limit_set``."""
+def limit_params(scope: Gate, limit: Limit, origin: str | None, actor: str | None, now: int | None) -> Params:
+    """Return the parameters of the statement ``limit_scope_set``."""
     admission = (limit.max_waiting, int(limit.when_full))
-    return (*pace_params(gate, limit), limit.weight, *admission, origin, actor, now, 1 if limit.exempt else None)
+    return (*pace_params(scope, limit), limit.weight, *admission, origin, actor, now, 1 if limit.exempt else None)
 
 
 def names_json(names: Iterable[str]) -> str:

@@ -16,7 +16,7 @@ from redrive.domain.units import MINUTE, SECOND
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.limits.pauses import SYSTEM_ACTOR
-from redrive.ledger.maintenance.election import try_acquire_turn
+from redrive.ledger.maintenance.election import try_win_election
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Tx, int_array
 
@@ -26,7 +26,7 @@ _CLEARED_US: Final = MINUTE
 """Time that the other types then have to themselves, which includes waiting for the running attempts to time out."""
 _PAGE_SIZE: Final = 2000
 _NEWEST_EXAMINED: Final = 200
-_TURN_S: Final = 5.0
+_ELECTION_S: Final = 5.0
 POSTPONEMENT_REASON: Final = "its event type kept failing, and delayed the destination's other events"
 
 
@@ -46,7 +46,7 @@ def postpone_failing_types(ledger: Ledger, rules: BreakerRules, stop: threading.
         for destination, evidence in ledger.peek_sync(lambda tx: tx.rows(sql("breakers_failing"), (now - EXCUSE_US,)))
         if (broken_types := BreakerEvidence.from_json(evidence).broken_types)
     ]
-    if not (rules.enabled and backlogs and try_acquire_turn(ledger, "failing types", _TURN_S)):
+    if not (rules.enabled and backlogs and try_win_election(ledger, "failing types", _ELECTION_S)):
         return
     for destination, broken_types in backlogs:
         if stop.is_set():

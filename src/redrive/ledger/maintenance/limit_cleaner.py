@@ -1,4 +1,4 @@
-"""Periodic cleanup: end expired pauses, merge rejection counts, and delete unused gate rows and old history."""
+"""Periodic cleanup: end expired pauses, merge rejection counts, and delete unused limit scope rows and old history."""
 
 import threading
 from functools import partial
@@ -24,19 +24,19 @@ def clean_up(ledger: Ledger, stop: threading.Event | None = None) -> bool:
     call continues the work.
     """
     now = ledger.estimate()
-    had_idle_gates = _delete_idle_gates(ledger, now, stop)
+    had_idle_scopes = _delete_idle_scopes(ledger, now, stop)
     # An idle worker writes nothing.
     if not ledger.peek_sync(lambda tx: tx.rows(sql("cleanup_due"), (now, now - HISTORY_US)))[0][0]:
-        return had_idle_gates
+        return had_idle_scopes
     while ledger.transact_sync(_clean_up_step):
         if stop is not None and stop.is_set():
             break
     return True
 
 
-def _delete_idle_gates(ledger: Ledger, now: int, stop: threading.Event | None) -> bool:
-    """Delete the permits and inherited gates of scopes that are now idle, and return whether there were any."""
-    numbers = [number for (number,) in ledger.peek_sync(lambda tx: tx.rows(sql("gates_idle"), (now,)))]
+def _delete_idle_scopes(ledger: Ledger, now: int, stop: threading.Event | None) -> bool:
+    """Delete the permits and inherited rows of scopes that are now idle, and return whether there were any."""
+    numbers = [number for (number,) in ledger.peek_sync(lambda tx: tx.rows(sql("limit_scopes_idle"), (now,)))]
     for chunk in batched(numbers, CHUNK_SIZE):
         if stop is None or not stop.is_set():
             ledger.transact_sync(partial(limit_scopes.delete_idle, numbers=chunk))
@@ -49,4 +49,4 @@ def _clean_up_step(tx: Tx, now: int) -> bool:
         return True
     limit_scopes.delete_unused(tx, now)
     tx.run(sql("rejections_fold"))
-    return tx.run(sql("gate_events_prune"), (now - HISTORY_US, CHUNK_SIZE)) == CHUNK_SIZE
+    return tx.run(sql("limit_scope_events_prune"), (now - HISTORY_US, CHUNK_SIZE)) == CHUNK_SIZE

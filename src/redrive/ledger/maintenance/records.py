@@ -11,7 +11,7 @@ from typing import Final
 from redrive.domain.units import DAY, SECOND
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.destinations import delete_destination
-from redrive.ledger.maintenance.election import try_acquire_turn
+from redrive.ledger.maintenance.election import try_win_election
 from redrive.ledger.maintenance.limit_cleaner import HISTORY_US
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables.retention import RetentionRules
@@ -45,7 +45,7 @@ class RecordPurge:
         replays = [row[0] for row in self._read("old_replays", self._cutoff)]
         # Looking for references reads every old delivery that is still kept, so do it only once a day.
         if (workers or replays) and (
-            self._dry_run or try_acquire_turn(self._ledger, "retention of records", DAY / SECOND)
+            self._dry_run or try_win_election(self._ledger, "retention of records", DAY / SECOND)
         ):
             yield from self._purge_replays(replays)
             yield from self._purge_workers(workers)

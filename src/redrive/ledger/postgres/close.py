@@ -10,7 +10,7 @@ from redrive.domain.delivery import AFTER_SUCCESS, AttemptCompletion, Completion
 from redrive.domain.outcome import SUCCESS, Flag, OutcomeKind
 from redrive.domain.stack import stack_id
 from redrive.ledger.lifecycle import turns
-from redrive.ledger.lifecycle.close import StateRow, close_one, lock_blocked_gates
+from redrive.ledger.lifecycle.close import StateRow, close_one, lock_blocked_scopes
 from redrive.ledger.lifecycle.failure_batches import Failure, FailureBatchKey
 from redrive.ledger.postgres.statements import array_literal
 from redrive.ledger.postgres.tx import PostgresTx
@@ -137,7 +137,7 @@ def close_rest(tx: PostgresTx, now: int, worker: int, closings: Sequence[Attempt
         else set()
     )
     store_stacks(tx, now, closings)
-    lock_blocked_gates(tx, closings, states)
+    lock_blocked_scopes(tx, closings, states)
     results = []
     for completion in closings:
         if completion.seq in locked_seqs:  # by another transaction

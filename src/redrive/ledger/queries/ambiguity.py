@@ -80,7 +80,7 @@ def find_recovery_options(tx: Tx, seqs: Collection[int]) -> dict[int, RecoveryOp
     options = dict.fromkeys(seqs, RecoveryOption.NONE)
     assessments = assess_effects(tx, list(options)) if options else {}
     in_doubt = [seq for seq, assessment in assessments.items() if assessment.ambiguity is not None]
-    for seq, handler, version in tx.rows(sql("redrive_policies"), (int_array(tx, in_doubt),)) if in_doubt else ():
+    for seq, handler, version in tx.rows(sql("replay_policies"), (int_array(tx, in_doubt),)) if in_doubt else ():
         _, verdict, ambiguity = assessment = assessments[seq]
         recognised = detects_duplicates(handler, ambiguity)
         facts = ReplayEligibility(verdict, 0, recognised=recognised, ambiguity=ambiguity, attempts=assessment.attempts)
@@ -90,7 +90,7 @@ def find_recovery_options(tx: Tx, seqs: Collection[int]) -> dict[int, RecoveryOp
 
 def find_replay_option(tx: Tx, replay_number: int) -> RecoveryOption:
     """Return the option that the first of a replay's deliveries to fail again needs."""
-    seqs = [seq for (seq,) in tx.rows(sql("redrive_first_failed"), (replay_number,))]
+    seqs = [seq for (seq,) in tx.rows(sql("replay_first_failed"), (replay_number,))]
     return next(iter(find_recovery_options(tx, seqs).values()), RecoveryOption.NONE)
 
 

@@ -132,12 +132,12 @@ def _success_subqueries(seq: sa.ColumnElement[Any]) -> tuple[Select, Select]:
     )
 
 
-def was_replayed(redrive_id: str, seq: sa.ColumnElement[int], *clauses: Clause) -> Clause:
+def was_replayed(replay_id: str, seq: sa.ColumnElement[int], *clauses: Clause) -> Clause:
     """Build a condition that a replay requeued the delivery in a generation matching ``clauses``, or created it."""
     g, r = schema.generation, schema.redrive
-    replay_number = sa.select(r.c.redrive).where(r.c.redrive_id == redrive_id).scalar_subquery()
+    replay_number = sa.select(r.c.redrive).where(r.c.redrive_id == replay_id).scalar_subquery()
     t = transition.c
-    created = _select_one(transition, t.seq == seq, t.kind == RESEND, t.category == redrive_id)
+    created = _select_one(transition, t.seq == seq, t.kind == RESEND, t.category == replay_id)
     return sa.union_all(_select_one(g, g.c.seq == seq, g.c.redrive_item == replay_number, *clauses), created).exists()
 
 

@@ -347,12 +347,12 @@ def _lookup_clauses(columns: Any, filters: DeadLetterFilter) -> list[Clause]:
     return clauses
 
 
-def _since_replay_start(tx: Tx, redrive_id: str) -> list[Clause]:
+def _since_replay_start(tx: Tx, replay_id: str) -> list[Clause]:
     """Restrict the scan to dead letters created since a replay started. Older ones cannot come from that replay."""
     dead, replay = dead_letter.c, redrive.c
     rows = tx.rows(
         *compile_statement(
-            tx, sa.select(replay.started_at).where(replay.redrive_id == redrive_id, replay.started_at.is_not(None))
+            tx, sa.select(replay.started_at).where(replay.redrive_id == replay_id, replay.started_at.is_not(None))
         )
     )
     started_at = rows[0][0] if rows else MAX_SEQ

@@ -182,7 +182,7 @@ class _Timeline:
             self._add_dead_letter(dead_letter)
         for generation in self.generations:
             self._add_generation(generation)
-        replay_rows = self.tx.rows(sql("redrive_of"), (self.seq,)) if self.generations else ()
+        replay_rows = self.tx.rows(sql("replay_of"), (self.seq,)) if self.generations else ()
         for row in {row[1]: row for row in reversed(replay_rows)}.values():  # a halted replay can release it repeatedly
             self._add_replay(row)
         self._add_pauses()
@@ -421,7 +421,7 @@ class _Timeline:
             scope_name = (
                 f"destination {destination_rows[0][1]}"
                 if destination_rows and pause.kind == "destination"
-                else pauses.gate_of(pause)
+                else pauses.limit_scope_of(pause)
             )
             summary = f"{scope_name} paused by {pause.actor} since {format_iso(pause.paused_at)}"
             summary += " until resumed" if pause.until_at is None else f" until {format_iso(pause.until_at)}"

@@ -19,7 +19,7 @@ DELETE FROM {schema}.breaker_window WHERE destination = $1::text
 -- The table has rows for at most 100 destinations.
 DELETE FROM {schema}.work_counter WHERE destination = $1::text
 
--- name: scope_has_gate
+-- name: scope_has_limits
 -- Here and below: $1 kind $2 name
 SELECT 1 FROM {schema}.gate WHERE kind = $1::smallint AND name = $2::text
 
@@ -29,7 +29,7 @@ DELETE FROM {schema}.gate_event WHERE kind = $1::smallint AND name = $2::text
 -- name: purge_scope_permits
 DELETE FROM {schema}.permit WHERE gate = (SELECT g.gate FROM {schema}.gate g WHERE g.kind = $1::smallint AND g.name = $2::text)
 
--- name: purge_scope_gate
+-- name: purge_scope_limits
 DELETE FROM {schema}.gate WHERE kind = $1::smallint AND name = $2::text
 
 -- name: scope_unpause

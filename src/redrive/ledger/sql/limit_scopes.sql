@@ -1,27 +1,27 @@
 -- Limit scopes (gates): their limits, blocks, names and history.
 
--- name: gates_lock (postgres)
+-- name: limit_scopes_lock (postgres)
 -- Claims hold this lock in shared mode, so an exclusive holder changes limits only between claims.
 SELECT pg_advisory_xact_lock({schema}.gates_key())
 
--- name: gates_lock (sqlite)
+-- name: limit_scopes_lock (sqlite)
 -- No-op: the transaction already holds SQLite's write lock.
 SELECT 1
 
--- name: gates_lock_shared (postgres)
+-- name: limit_scopes_lock_shared (postgres)
 -- Keep limits from changing, as a claim does.
 SELECT pg_advisory_xact_lock_shared({schema}.gates_key())
 
--- name: gates_lock_shared (sqlite)
+-- name: limit_scopes_lock_shared (sqlite)
 SELECT 1
 
--- name: gate_rows_lock (postgres)
+-- name: limit_scope_rows_lock (postgres)
 -- Lock gate rows in primary key order, as claims do. $1 [{kind, name}]
 SELECT g.gate FROM {schema}.gate g
 WHERE (g.kind, g.name) IN (SELECT j.kind, j.name FROM json_to_recordset($1::text::json) j (kind smallint, name text))
 ORDER BY g.gate FOR UPDATE
 
--- name: gates_make (postgres)
+-- name: limit_scopes_make (postgres)
 -- Insert any missing gate rows, in the given order. $1 [{kind, name}]
 INSERT INTO {schema}.gate (kind, name)
 SELECT j.kind, j.name
@@ -29,8 +29,8 @@ FROM ROWS FROM (json_to_recordset($1::text::json) AS (kind smallint, name text))
 ORDER BY j.o
 ON CONFLICT (kind, name) DO NOTHING
 
--- name: gate_find
--- One gate, as StoredGate. $1 kind $2 name
+-- name: limit_scope_find
+-- One gate, as StoredScope. $1 kind $2 name
 SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat_ns, g.concurrency, g.weight,
        g.max_waiting, g.when_full, g.origin, g.limited_by, g.limited_at, g.blocked_at, g.blocked_until, g.blocked_why,
        g.pause, g.paused_until, g.breaker, g.breaker_since, g.breaker_until, g.breaker_opens, g.probe_seq,
@@ -38,8 +38,8 @@ SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat
         WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1), g.exempt
 FROM {schema}.gate g WHERE g.kind = $1::smallint AND g.name = $2::text
 
--- name: gate_find_many
--- The gates of any kind with these names, as StoredGate. $1 JSON object whose keys are the names
+-- name: limit_scope_find_many
+-- The gates of any kind with these names, as StoredScope. $1 JSON object whose keys are the names
 SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat_ns, g.concurrency, g.weight,
        g.max_waiting, g.when_full, g.origin, g.limited_by, g.limited_at, g.blocked_at, g.blocked_until, g.blocked_why,
        g.pause, g.paused_until, g.breaker, g.breaker_since, g.breaker_until, g.breaker_opens, g.probe_seq,
@@ -47,8 +47,8 @@ SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat
         WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1), g.exempt
 FROM {schema}.gate g WHERE g.kind IN (0, 1, 2, 3, 4) AND g.name = ANY (ARRAY(SELECT key FROM json_each($1::text::json)))
 
--- name: gate_list
--- The gates of one origin, or else all except the inherited ones, as StoredGate. $1 kind or null $2 origin or null
+-- name: limit_scope_list
+-- The gates of one origin, or else all except the inherited ones, as StoredScope. $1 kind or null $2 origin or null
 SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat_ns, g.concurrency, g.weight,
        g.max_waiting, g.when_full, g.origin, g.limited_by, g.limited_at, g.blocked_at, g.blocked_until, g.blocked_why,
        g.pause, g.paused_until, g.breaker, g.breaker_since, g.breaker_until, g.breaker_opens, g.probe_seq,
@@ -59,8 +59,8 @@ WHERE ($1::smallint IS NULL OR g.kind = $1::smallint)
   AND CASE WHEN $2::text IS NULL THEN coalesce(g.origin, '') <> 'inherited' ELSE g.origin = $2::text END
 ORDER BY g.kind, g.name
 
--- name: gate_list_blocked
--- The gates that are blocked or whose circuit breaker is not closed, as StoredGate. $1 now
+-- name: limit_scope_list_blocked
+-- The gates that are blocked or whose circuit breaker is not closed, as StoredScope. $1 now
 SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat_ns, g.concurrency, g.weight,
        g.max_waiting, g.when_full, g.origin, g.limited_by, g.limited_at, g.blocked_at, g.blocked_until, g.blocked_why,
        g.pause, g.paused_until, g.breaker, g.breaker_since, g.breaker_until, g.breaker_opens, g.probe_seq,
@@ -68,7 +68,7 @@ SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat
         WHERE p.gate = g.gate AND p.given_away = 0 AND s.fence = p.fence AND s.disposition + 0 = 1), g.exempt
 FROM {schema}.gate g WHERE g.blocked_until > $1::bigint OR g.breaker <> 0 ORDER BY g.kind, g.name
 
--- name: gate_capacities
+-- name: limit_scope_capacities
 -- The columns that decide how many attempts each gate allows, except for idle inherited ones. A busy rate limit's bucket
 -- is also full until the next claim, so it counts as idle only after one more interval, or at most a second. $1 now
 SELECT g.kind, g.name, g.origin, g.exempt, g.interval_ns, g.burst, g.tat_ns, g.breaker,
@@ -81,7 +81,7 @@ WHERE coalesce(g.origin, '') <> 'inherited' OR g.tat_ns > $1::bigint * 1000 - le
    OR (SELECT 1 FROM {schema}.permit p JOIN {schema}.delivery_state s ON s.seq = p.seq
        WHERE p.gate = g.gate AND s.fence = p.fence AND s.disposition + 0 = 1 LIMIT 1) IS NOT NULL
 
--- name: gate_seen (postgres)
+-- name: limit_scope_seen (postgres)
 -- Whether a scope has a gate row, or its name appears in any worker, delivery or destination. $1 kind $2 name
 SELECT EXISTS (SELECT 1 FROM {schema}.gate WHERE kind = $1::smallint AND name = $2::text) OR CASE $1::smallint
   WHEN 1 THEN EXISTS (SELECT 1 FROM {schema}.worker w, json_array_elements(w.routes::json) r WHERE r ->> 0 = $2::text)
@@ -92,7 +92,7 @@ SELECT EXISTS (SELECT 1 FROM {schema}.gate WHERE kind = $1::smallint AND name = 
   ELSE EXISTS (SELECT 1 FROM {schema}.destination WHERE credential = $2::text)
 END
 
--- name: gate_seen (sqlite)
+-- name: limit_scope_seen (sqlite)
 SELECT EXISTS (SELECT 1 FROM gate WHERE kind = ?1 AND name = ?2) OR CASE ?1
   WHEN 1 THEN EXISTS (SELECT 1 FROM worker w, json_each(w.routes) r WHERE json_extract(r.value, '$[0]') = ?2)
               OR EXISTS (SELECT 1 FROM work_counter WHERE handler = ?2 AND handler LIKE 'http/%')
@@ -105,7 +105,7 @@ END
 -- $1 a job destination's name, or a webhook destination's ID
 SELECT EXISTS (SELECT 1 FROM {schema}.delivery WHERE destination = $1::text)
 
--- name: gate_name_in_use
+-- name: limit_scope_name_in_use
 -- Whether a delivery or destination has this job destination, tenant or credential scope. $1 kind $2 name
 SELECT CASE $1::smallint
   WHEN 2 THEN EXISTS (SELECT 1 FROM {schema}.delivery WHERE destination = $2::text)
@@ -118,7 +118,7 @@ END
 -- $1 tenant
 SELECT EXISTS (SELECT 1 FROM {schema}.delivery WHERE tenant = $1::text)
 
--- name: gate_names (postgres)
+-- name: limit_scope_names (postgres)
 -- Known scope names of one kind, including at most 10,000 taken from deliveries. $1 kind
 WITH RECURSIVE
 d (name) AS (
@@ -141,7 +141,7 @@ UNION SELECT CASE $1::smallint WHEN 2 THEN name WHEN 3 THEN tenant ELSE credenti
       WHERE $1::smallint = 2 OR ($1::smallint = 3 AND tenant <> '') OR ($1::smallint = 4 AND credential IS NOT NULL)
 UNION SELECT r ->> 0 FROM {schema}.worker w, json_array_elements(w.routes::json) r WHERE $1::smallint = 1
 
--- name: gate_names (sqlite)
+-- name: limit_scope_names (sqlite)
 WITH RECURSIVE
 d (name) AS (
   SELECT min(destination) FROM delivery WHERE ?1 = 2 AND destination > ''
@@ -171,7 +171,7 @@ SELECT credential FROM {schema}.destination WHERE destination_id = $1::text
 SELECT destination_id, credential FROM {schema}.destination
 WHERE credential IN (SELECT key FROM json_each($1::text::json)) ORDER BY destination_id
 
--- name: gate_limit_set
+-- name: limit_scope_set
 -- Set a scope's limits. Changing the rate or burst resets the token bucket to full.
 -- $1 kind $2 name $3 tokens $4 per_us $5 interval_ns $6 burst $7 concurrency $8 weight $9 max_waiting $10 when_full $11
 -- origin $12 actor $13 now $14 exempt
@@ -188,7 +188,7 @@ SET tokens = excluded.tokens, per_us = excluded.per_us, interval_ns = excluded.i
 RETURNING gate
 
 -- name: inherited_set
--- Set an inherited gate's limits, as gate_limit_set does.
+-- Set an inherited gate's limits, as limit_scope_set does.
 -- $1 kind $2 name $3 tokens $4 per_us $5 interval_ns $6 burst $7 concurrency
 INSERT INTO {schema}.gate AS g (kind, name, tokens, per_us, interval_ns, burst, concurrency, origin)
 VALUES ($1::smallint, $2::text, $3::integer, $4::bigint, $5::bigint, $6::integer, $7::integer, 'inherited')
@@ -197,11 +197,11 @@ SET tokens = excluded.tokens, per_us = excluded.per_us, interval_ns = excluded.i
     concurrency = excluded.concurrency,
     tat_ns = CASE WHEN g.interval_ns = excluded.interval_ns AND g.burst = excluded.burst THEN g.tat_ns ELSE 0 END
 
--- name: gates_paced
+-- name: limit_scopes_paced
 -- Scopes with an adaptive rate limit.
 SELECT kind, name, tokens, per_us, limited_at FROM {schema}.gate WHERE origin = 'answers'
 
--- name: gate_block
+-- name: limit_scope_block
 -- Block a scope until a given time, keeping any longer block. $1 kind $2 name $3 now $4 until $5 why
 INSERT INTO {schema}.gate AS g (kind, name, blocked_at, blocked_until, blocked_why)
 VALUES ($1::smallint, $2::text, $3::bigint, $4::bigint, $5::text)
@@ -210,12 +210,12 @@ SET blocked_at = CASE WHEN g.blocked_until > $3::bigint THEN g.blocked_at ELSE $
     blocked_why = CASE WHEN g.blocked_until > $4::bigint THEN g.blocked_why ELSE $5::text END,
     blocked_until = greatest(g.blocked_until, $4::bigint)
 
--- name: gate_unblock
+-- name: limit_scope_unblock
 -- $1 kind $2 name $3 now
 UPDATE {schema}.gate SET blocked_until = 0, blocked_at = NULL, blocked_why = NULL
 WHERE kind = $1::smallint AND name = $2::text AND blocked_until > $3::bigint
 
--- name: gates_set_back (sqlite)
+-- name: limit_scopes_set_back (sqlite)
 -- After a clock repair, refill token buckets and end block and circuit breaker waits. ?1 now
 UPDATE gate SET tat_ns = min(tat_ns, ?1 * 1000), blocked_until = min(blocked_until, ?1), breaker_until = min(breaker_until, ?1),
                 probe_deadline = NULL
@@ -251,7 +251,7 @@ ON CONFLICT (code, session) DO UPDATE SET count = r.count + excluded.count
 -- No-op: SQLite keeps a single row per error code.
 DELETE FROM rejection WHERE 0
 
--- name: gate_tidy (postgres)
+-- name: limit_scope_tidy (postgres)
 -- Delete gate rows without restrictions. A locked row is either about to get one or is deleted next time. $1 now
 DELETE FROM {schema}.gate
 WHERE gate = ANY (ARRAY(
@@ -260,13 +260,13 @@ WHERE gate = ANY (ARRAY(
   FOR UPDATE SKIP LOCKED))
 RETURNING gate
 
--- name: gate_tidy (sqlite)
+-- name: limit_scope_tidy (sqlite)
 -- Delete gate rows without restrictions. ?1 now
 DELETE FROM gate
 WHERE origin IS NULL AND blocked_until <= ?1 AND pause IS NULL AND breaker = 0
 RETURNING gate
 
--- name: gates_idle
+-- name: limit_scopes_idle
 -- The gates without a running attempt that have permits left over, or that are inherited and have a full bucket.
 -- $1 now
 SELECT g.gate FROM {schema}.gate g
@@ -276,7 +276,7 @@ WHERE coalesce((SELECT max(coalesce((SELECT 1 FROM {schema}.delivery_state s
                g.origin = 'inherited' AND g.tat_ns <= $1::bigint * 1000)
 ORDER BY g.gate
 
--- name: gates_try_lock
+-- name: limit_scopes_try_lock
 -- Lock those of the gates that no claim is using. $1 gates
 SELECT g.gate FROM {schema}.gate g WHERE g.gate = ANY (ARRAY(SELECT k.value FROM unnest($1::text::bigint[]) AS k (value)))
 FOR UPDATE SKIP LOCKED
@@ -288,18 +288,18 @@ WHERE g.gate = ANY (ARRAY(SELECT k.value FROM unnest($1::text::bigint[]) AS k (v
   AND g.origin = 'inherited' AND g.tat_ns <= $2::bigint * 1000
   AND (SELECT p.seq FROM {schema}.permit p WHERE p.gate = g.gate LIMIT 1) IS NULL
 
--- name: gate_templates (postgres)
+-- name: limit_scope_templates (postgres)
 -- The scopes named *, with or without a handler.
 SELECT kind, name FROM {schema}.gate WHERE name = '*' OR right(name, 2) = chr(31) || '*'
 
--- name: gate_templates (sqlite)
+-- name: limit_scope_templates (sqlite)
 SELECT kind, name FROM gate INDEXED BY gate_template WHERE name = '*' OR substr(name, -2) = char(31, 42)
 
--- name: gates_of_handlers (postgres)
+-- name: limit_scopes_of_handlers (postgres)
 -- The stored names of a tenant's scopes for single handlers. $1 tenant
 SELECT name FROM {schema}.gate WHERE kind = 3 AND strpos(name, chr(31)) > 0 AND split_part(name, chr(31), 2) = $1::text
 
--- name: gates_of_handlers (sqlite)
+-- name: limit_scopes_of_handlers (sqlite)
 SELECT name FROM gate INDEXED BY gate_by_tenant
 WHERE kind = 3 AND instr(name, char(31)) > 0 AND substr(name, instr(name, char(31)) + 1) = ?1
 
@@ -307,22 +307,22 @@ WHERE kind = 3 AND instr(name, char(31)) > 0 AND substr(name, instr(name, char(3
 -- The handler, destination and tenant of these deliveries. ?1 seqs (JSON array)
 SELECT d.handler, d.destination, d.tenant FROM json_each(?1) c CROSS JOIN delivery d ON d.seq = c.value
 
--- name: gate_events
+-- name: limit_scope_events
 -- A scope's history, newest first. $1 kind $2 name $3 limit
 SELECT at, until_at, what, why FROM {schema}.gate_event WHERE kind = $1::smallint AND name = $2::text
 ORDER BY gate_event DESC LIMIT $3::bigint
 
--- name: gate_event_insert
+-- name: limit_scope_event_insert
 -- $1 at $2 until_at $3 kind $4 name $5 what $6 why
 INSERT INTO {schema}.gate_event (at, until_at, kind, name, what, why)
 VALUES ($1::bigint, $2::bigint, $3::smallint, $4::text, $5::text, $6::text)
 
--- name: gate_events_prune (postgres)
+-- name: limit_scope_events_prune (postgres)
 -- Delete a batch of expired scope history. $1 before $2 limit
 DELETE FROM {schema}.gate_event
 WHERE gate_event = ANY (ARRAY(SELECT gate_event FROM {schema}.gate_event ORDER BY gate_event LIMIT $2::bigint))
   AND at < $1::bigint
 
--- name: gate_events_prune (sqlite)
+-- name: limit_scope_events_prune (sqlite)
 DELETE FROM gate_event
 WHERE gate_event IN (SELECT gate_event FROM gate_event ORDER BY gate_event LIMIT ?2) AND at < ?1

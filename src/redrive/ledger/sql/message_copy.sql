@@ -10,7 +10,7 @@ WHERE i.redrive = $1::bigint AND i.dead_letter > $2::bigint AND i.state = 'to_go
 ORDER BY i.dead_letter LIMIT $3::bigint
 
 -- name: copy_ended
--- In-flight copies that ended without being published, with the columns of redrive_ended. Published ones are left to
+-- In-flight copies that ended without being published, with the columns of replay_ended. Published ones are left to
 -- copy_settled. $1 redrive $2 limit
 SELECT i.dead_letter, i.at, s.disposition,
        (SELECT x.category FROM {schema}.dead_letter x WHERE x.seq = i.seq AND x.generation = 0), NULL::text
@@ -39,7 +39,7 @@ WHERE reason IS NOT NULL OR (published_at <= watched_until AND NOT EXISTS (
 ORDER BY dead_letter LIMIT $2::bigint
 
 -- name: copy_pending
--- The originals that a plan may still copy (see redrive_others). $1 now $2 redrive to exclude
+-- The originals that a plan may still copy (see replay_others). $1 now $2 redrive to exclude
 SELECT i.original FROM {schema}.redrive r CROSS JOIN {schema}.redrive_item i
 WHERE r.selection LIKE '%"copies": true%' AND r.redrive <> $2::bigint AND i.redrive = r.redrive AND i.state = 'to_go'
   AND r.state IN ('planned', 'releasing', 'halted')

@@ -6,13 +6,13 @@ INSERT INTO {schema}.pause (kind, name, stops_age, paused_at, until_at, actor, r
 VALUES ($1::smallint, $2::text, $3::smallint, $4::bigint, $5::bigint, $6::text, $7::text)
 RETURNING pause
 
--- name: pause_gate
+-- name: pause_scope
 -- Mark a scope as paused. $1 kind $2 name $3 pause $4 until
 INSERT INTO {schema}.gate (kind, name, pause, paused_until)
 VALUES ($1::smallint, $2::text, $3::bigint, $4::bigint)
 ON CONFLICT (kind, name) DO UPDATE SET pause = excluded.pause, paused_until = excluded.paused_until
 
--- name: pause_gate_open
+-- name: pause_scope_open
 -- Clear a scope's pause, unless another pause has replaced it. $1 kind $2 name $3 pause
 UPDATE {schema}.gate SET pause = NULL, paused_until = 0
 WHERE kind = $1::smallint AND name = $2::text AND pause = $3::bigint

@@ -20,15 +20,15 @@ FROM (
     ELSE CASE WHEN d.handler = 'webhook' THEN char(30) || d.destination END END
 )
 
--- name: gate_spend (sqlite)
+-- name: limit_scope_spend (sqlite)
 -- Consume rate limit tokens. ?1 gate ?2 tat_ns
 UPDATE gate SET tat_ns = ?2 WHERE gate = ?1
 
--- name: gate_set_waiters (sqlite)
+-- name: limit_scope_set_waiters (sqlite)
 -- ?1 gate ?2 waiters
 UPDATE gate SET waiters = ?2 WHERE gate = ?1
 
--- name: gate_probe (sqlite)
+-- name: limit_scope_probe (sqlite)
 -- Make a circuit breaker half-open and record its trial delivery. ?1 gate ?2 seq ?3 until ?4 now
 UPDATE gate SET breaker_since = CASE WHEN breaker = 2 THEN breaker_since ELSE ?4 END, breaker = 2, breaker_until = ?3,
                 probe_seq = ?2, probe_fence = (SELECT fence FROM delivery_state WHERE seq = ?2)

@@ -1,6 +1,6 @@
 -- Dead-letter replays: planning, approval, release and results.
 
--- name: redrive_insert
+-- name: replay_insert
 -- $1 redrive_id $2 now $3 expires_at $4 author $5 reason $6 selection $7 attempts $8 canary $9 halt_percent $10 rate
 -- $11 interval_ns $12 second_person
 INSERT INTO {schema}.redrive (redrive_id, state, created_at, expires_at, author, reason, selection, attempts, canary,
@@ -9,21 +9,21 @@ VALUES ($1::text, 'freezing', $2::bigint, $3::bigint, $4::text, $5::text, $6::te
         $9::integer, $10::text, $11::bigint, $12::bigint, $10::text, $11::bigint)
 RETURNING redrive
 
--- name: redrive_items_insert (postgres)
+-- name: replay_items_insert (postgres)
 -- $1 redrive $2 JSON array of [dead letter, seq, ambiguous]
 INSERT INTO {schema}.redrive_item (redrive, dead_letter, seq, ambiguous)
 SELECT $1::bigint, (e ->> 0)::bigint, (e ->> 1)::bigint, (e ->> 2)::integer FROM json_array_elements($2::text::json) e
 
--- name: redrive_items_insert (sqlite)
+-- name: replay_items_insert (sqlite)
 INSERT INTO redrive_item (redrive, dead_letter, seq, ambiguous)
 SELECT ?1, json_extract(value, '$[0]'), json_extract(value, '$[1]'), json_extract(value, '$[2]') FROM json_each(?2)
 
--- name: redrive_planned
+-- name: replay_planned
 -- Mark a plan as complete once all its items are inserted. $1 redrive $2 digest $3 selected $4 shown
 UPDATE {schema}.redrive SET state = 'planned', digest = $2::text, selected = $3::bigint, shown = $4::text
 WHERE redrive = $1::bigint AND state = 'freezing'
 
--- name: redrive_list
+-- name: replay_list
 -- Replays, newest first, excluding incomplete plans (no digest).
 -- $1 redrive_id, or null for all $2 below this number $3 limit
 SELECT redrive, redrive_id, state, created_at, expires_at, author, reason, selection, shown, digest, selected, attempts,
@@ -34,7 +34,7 @@ FROM {schema}.redrive
 WHERE ($1::text IS NULL OR redrive_id = $1::text) AND redrive < $2::bigint AND digest <> ''
 ORDER BY redrive DESC LIMIT $3::bigint
 
--- name: redrive_lock
+-- name: replay_lock
 -- One replay, locked until the transaction ends. $1 redrive_id
 SELECT redrive, redrive_id, state, created_at, expires_at, author, reason, selection, shown, digest, selected, attempts,
        canary, halt_percent, rate, interval_ns, second_person, approver, approved_at, approved_why, started_at, pace,
@@ -44,18 +44,18 @@ FROM {schema}.redrive
 WHERE redrive_id = $1::text AND digest <> ''
 FOR UPDATE
 
--- name: redrive_live
+-- name: replay_live
 -- Replays that are releasing or have items in flight.
 SELECT redrive_id, state FROM {schema}.redrive
 WHERE state = 'releasing' OR released > delivered + failed
 ORDER BY redrive
 
--- name: redrive_halted
+-- name: replay_halted
 -- The replays that an actor has halted since a time. $1 actor $2 that time
 SELECT redrive_id FROM {schema}.redrive
 WHERE state = 'halted' AND said_by = $1::text AND said_at >= $2::bigint ORDER BY said_at
 
--- name: redrive_steppable
+-- name: replay_steppable
 -- The live replays, and those that must still take or release reservations. $1 now
 SELECT redrive_id, state FROM (
   SELECT redrive, redrive_id, state FROM {schema}.redrive WHERE state = 'releasing' OR released > delivered + failed
@@ -66,32 +66,32 @@ SELECT redrive_id, state FROM (
          OR (expires_at <= $1::bigint AND (state = 'planned' OR second_person <> 0)))
 ) AS replays ORDER BY redrive
 
--- name: redrive_abandon
+-- name: replay_abandon
 -- End plans left incomplete by a process that died. $1 created before
 UPDATE {schema}.redrive SET state = 'ended', ended_at = created_at WHERE state = 'freezing' AND created_at < $1::bigint
 
--- name: redrive_approve
+-- name: replay_approve
 -- $1 redrive $2 approver $3 now $4 reason $5 digest that the approver reviewed
 UPDATE {schema}.redrive
 SET approver = $2::text, approved_at = $3::bigint, approved_why = $4::text, approved_digest = $5::text
 WHERE redrive = $1::bigint
 
--- name: redrive_decide
+-- name: replay_decide
 -- $1 redrive $2 state $3 now $4 actor $5 reason
 UPDATE {schema}.redrive SET state = $2::text, said_at = $3::bigint, said_by = $4::text, said_why = $5::text
 WHERE redrive = $1::bigint
 
--- name: redrive_start
+-- name: replay_start
 -- $1 redrive $2 now $3 actor
 UPDATE {schema}.redrive SET state = 'releasing', started_at = $2::bigint, started_by = $3::text
 WHERE redrive = $1::bigint
 
--- name: redrive_resumed
+-- name: replay_resumed
 -- Store the counts at resume, so that only items released afterwards can halt the replay again. $1 redrive
 UPDATE {schema}.redrive SET from_released = released, from_delivered = delivered, from_failed = failed
 WHERE redrive = $1::bigint
 
--- name: redrive_unstarted
+-- name: replay_unstarted
 -- Count released items awaiting their first attempt. Separately count recently released items held by an operator (hold
 -- 2), which must not stall the replay.
 -- $1 redrive $2 released since
@@ -100,7 +100,7 @@ SELECT count(CASE WHEN s.attempt = 0 AND s.hold <> 2 THEN 1 END),
 FROM {schema}.redrive_item i JOIN {schema}.delivery_state s ON s.seq = i.seq
 WHERE i.redrive = $1::bigint AND i.state = 'under_way' AND s.disposition + 0 = 0
 
--- name: redrive_unbegun_lock (postgres)
+-- name: replay_unbegun_lock (postgres)
 -- Lock, in seq order, the released deliveries that are awaiting or running their first attempt. Locked rows are
 -- skipped, because a handler that records its outcome in its own transaction may hold the lock for minutes.
 -- $1 redrive
@@ -113,11 +113,11 @@ CROSS JOIN LATERAL (
   FOR UPDATE SKIP LOCKED
 ) s
 
--- name: redrive_unbegun_lock (sqlite)
+-- name: replay_unbegun_lock (sqlite)
 -- The transaction already holds SQLite's write lock, so every in-flight item counts as locked.
 SELECT seq FROM redrive_item WHERE redrive = ?1 AND state = 'under_way'
 
--- name: redrive_unbegun
+-- name: replay_unbegun
 -- Released deliveries without a completed attempt, as redrives.Unstarted. $1 redrive
 SELECT i.dead_letter, s.seq, s.generation, s.fence, s.hold, s.disposition
 FROM {schema}.redrive_item i CROSS JOIN {schema}.delivery_state s
@@ -128,7 +128,7 @@ WHERE i.redrive = $1::bigint AND i.state = 'under_way' AND s.seq = i.seq AND s.d
   AND NOT EXISTS (SELECT 1 FROM {schema}.attempt a WHERE a.seq = s.seq AND a.generation = s.generation)
 ORDER BY i.dead_letter
 
--- name: redrive_unattempted
+-- name: replay_unattempted
 -- The replay that started a generation without attempts, and the replayed dead letter, as halt.Opened.
 -- $1 seq $2 generation
 SELECT r.redrive_id, r.state, r.said_by, r.said_why,
@@ -137,12 +137,12 @@ FROM {schema}.generation g JOIN {schema}.redrive r ON r.redrive = g.redrive_item
 WHERE g.seq = $1::bigint AND g.generation = $2::integer
   AND NOT EXISTS (SELECT 1 FROM {schema}.attempt a WHERE a.seq = $1::bigint AND a.generation = $2::integer)
 
--- name: redrive_withdraw
+-- name: replay_withdraw
 -- Return waiting deliveries to the dead state and clear their holds. $1 seqs
 UPDATE {schema}.delivery_state SET disposition = 4, hold = 0
 WHERE seq = ANY (ARRAY(SELECT e.value FROM unnest($1::text::bigint[]) AS e (value))) AND disposition + 0 = 0
 
--- name: redrive_withdrawn
+-- name: replay_withdrawn
 -- Update a replay's counts after a withdrawal, and move its cursor back if needed.
 -- $1 redrive $2 items to release again $3 items skipped $4 dead letter to continue after
 UPDATE {schema}.redrive
@@ -150,15 +150,15 @@ SET released = released - $2::bigint - $3::bigint, skipped = skipped + $3::bigin
     reached = CASE WHEN reached > $4::bigint THEN $4::bigint ELSE reached END
 WHERE redrive = $1::bigint
 
--- name: redrive_pace
+-- name: replay_pace
 -- $1 redrive $2 rate $3 interval_ns
 UPDATE {schema}.redrive SET pace = $2::text, pace_ns = $3::bigint WHERE redrive = $1::bigint
 
--- name: redrive_end
+-- name: replay_end
 -- $1 redrive $2 state $3 now
 UPDATE {schema}.redrive SET state = $2::text, ended_at = $3::bigint WHERE redrive = $1::bigint
 
--- name: redrive_progress
+-- name: replay_progress
 -- $1 redrive $2 full_ns $3 reached. Totals: $4 released $5 skipped $6 delivered $7 failed. For items released before
 -- the last resume: $8 released $9 delivered $10 failed
 UPDATE {schema}.redrive
@@ -170,7 +170,7 @@ WHERE redrive = $1::bigint
 -- After a clock repair, refill the replays' token buckets. ?1 now
 UPDATE redrive SET full_ns = ?1 * 1000 WHERE full_ns > ?1 * 1000
 
--- name: redrive_planned_items
+-- name: replay_planned_items
 -- A plan's items in order, as redrives.PlannedItem. The delivery ID and generation are null after a purge.
 -- $1 redrive $2 after this dead letter $3 limit
 SELECT i.dead_letter, i.seq, i.ambiguous, i.state, (SELECT d.delivery_id FROM {schema}.delivery d WHERE d.seq = i.seq),
@@ -179,7 +179,7 @@ FROM {schema}.redrive_item i
 WHERE i.redrive = $1::bigint AND i.dead_letter > $2::bigint
 ORDER BY i.dead_letter LIMIT $3::bigint
 
--- name: redrive_next
+-- name: replay_next
 -- The next items to release, as obstacles.Candidate. $1 redrive $2 after this dead letter $3 limit
 SELECT i.dead_letter, i.seq, i.ambiguous,
        coalesce((SELECT d.handler FROM {schema}.delivery d WHERE d.seq = i.seq), ''),
@@ -190,12 +190,12 @@ FROM (SELECT dead_letter, seq, ambiguous FROM {schema}.redrive_item
       ORDER BY dead_letter LIMIT $3::bigint) i
 ORDER BY i.dead_letter
 
--- name: redrive_first_pending
+-- name: replay_first_pending
 -- $1 redrive $2 after this item
 SELECT dead_letter FROM {schema}.redrive_item WHERE redrive = $1::bigint AND dead_letter > $2::bigint AND state || '' = 'to_go'
 ORDER BY dead_letter LIMIT 1
 
--- name: redrive_item_turns (postgres)
+-- name: replay_item_turns (postgres)
 -- Those of the items that are pending, as replay_scan._ItemTurn. A key is busy while an attempt runs. A lock that other
 -- jobs await does not count, because it may never be free: the item must join its queue. $1 items $2 redrive
 SELECT i.dead_letter, i.seq, i.ambiguous, coalesce(i.event, ''), i.original, s.route, m.key_id, coalesce(m.place, 0), l.key_id,
@@ -215,7 +215,7 @@ LEFT JOIN LATERAL (SELECT * FROM {schema}.order_member m WHERE m.seq = s.seq AND
 LEFT JOIN LATERAL (SELECT * FROM {schema}.order_member l WHERE l.seq = s.seq AND l.key_id & 1 = 0 OFFSET 0) l ON true
 WHERE i.state = 'to_go'
 
--- name: redrive_item_turns (sqlite)
+-- name: replay_item_turns (sqlite)
 SELECT i.dead_letter, i.seq, i.ambiguous, coalesce(i.event, ''), i.original, s.route, m.key_id, coalesce(m.place, 0), l.key_id,
        (SELECT q.seq FROM order_queue q WHERE q.key_id = m.key_id AND (q.place, q.seq) < (m.place, m.seq)
         ORDER BY q.place DESC, q.seq DESC LIMIT 1),
@@ -230,7 +230,7 @@ LEFT JOIN order_member m ON m.seq = s.seq AND m.key_id & 1 = 1
 LEFT JOIN order_member l ON l.seq = s.seq AND l.key_id & 1 = 0
 WHERE i.state = 'to_go'
 
--- name: redrive_copy_sequences (postgres)
+-- name: replay_copy_sequences (postgres)
 -- The name of the sequence of each delivery or event, or null. $1 concatenated IDs
 SELECT coalesce(
   (SELECT m.name FROM {schema}.order_member m WHERE m.key_id & 1 = 1
@@ -239,7 +239,7 @@ SELECT coalesce(
    WHERE d.event_seq = (SELECT e.event_seq FROM {schema}.event e WHERE e.event_id = substr($1::bytea, part.at, 16))))
 FROM generate_series(1, length($1::bytea), 16) AS part (at) ORDER BY part.at
 
--- name: redrive_copy_sequences (sqlite)
+-- name: replay_copy_sequences (sqlite)
 WITH RECURSIVE part (at) AS (SELECT 1 UNION ALL SELECT at + 16 FROM part WHERE at + 16 < length(?1))
 SELECT coalesce(
   (SELECT m.name FROM order_member m WHERE m.key_id & 1 = 1
@@ -248,14 +248,14 @@ SELECT coalesce(
    WHERE d.event_seq = (SELECT e.event_seq FROM event e WHERE e.event_id = substr(?1, part.at, 16))))
 FROM part ORDER BY part.at
 
--- name: redrive_awaited_keys
+-- name: replay_awaited_keys
 -- The locks and sequences in whose queues a released item awaits its first attempt. $1 redrive
 SELECT (SELECT q.key_id FROM {schema}.order_queue q WHERE q.seq = i.seq ORDER BY q.key_id & 1 LIMIT 1)
 FROM {schema}.redrive_item i
 WHERE i.redrive = $1::bigint AND i.state = 'under_way'
   AND (SELECT s.disposition = 0 AND s.attempt = 0 AND s.hold <> 2 FROM {schema}.delivery_state s WHERE s.seq = i.seq)
 
--- name: redrive_waiting
+-- name: replay_waiting
 -- Count the queued deliveries that no operator holds, as replays.QueuedGroup. $1 redrive $2 released since
 SELECT d.handler, d.destination, d.tenant, d.envelope_version, count(*), count(CASE WHEN s.attempt = 0 THEN 1 END),
        count(CASE WHEN i.at >= $2::bigint THEN 1 END), count(CASE WHEN s.hold = 1 THEN 1 END), s.route,
@@ -287,7 +287,7 @@ FOR UPDATE OF s
 -- No-op: the transaction already holds SQLite's write lock. ?1 unused
 SELECT 1 WHERE ?1 IS NULL
 
--- name: redrive_standing
+-- name: replay_standing
 -- The state of these dead letters and their deliveries in seq order, as redrives.LetterStanding. Callers must also
 -- match plan items by seq, because SQLite reuses the highest dead letter numbers after a purge.
 -- $1 dead letters
@@ -299,17 +299,17 @@ FROM {schema}.dead_letter x CROSS JOIN {schema}.delivery_state s CROSS JOIN {sch
 WHERE s.seq = x.seq AND d.seq = x.seq AND x.dead_letter = ANY (ARRAY(SELECT e.value FROM unnest($1::text::bigint[]) AS e (value)))
 ORDER BY x.seq
 
--- name: redrive_letters
+-- name: replay_letters
 -- $1 dead letters $2 state
 UPDATE {schema}.dead_letter SET state = $2::text WHERE dead_letter = ANY (ARRAY(SELECT e.value FROM unnest($1::text::bigint[]) AS e (value)))
 
--- name: redrive_generation
+-- name: replay_generation
 -- $1 seq $2 generation $3 replay_id $4 parent $5 max_attempts $6 deadline_at $7 policy_version $8 now $9 redrive
 INSERT INTO {schema}.generation (seq, generation, replay_id, parent, max_attempts, deadline_at, policy_version, opened_at,
                                  redrive_item)
 VALUES ($1::bigint, $2::integer, $3::bytea, $4::integer, $5::integer, $6::bigint, $7::bigint, $8::bigint, $9::bigint)
 
--- name: redrive_reopen (postgres)
+-- name: replay_reopen (postgres)
 -- Requeue dead deliveries in the replay lane with a new retry budget. Reserved ones are blocked and their keys woken here,
 -- because order_changed() would take several statements for each.
 -- $1 seqs $2 max_attempts $3 deadline_at $4 now $5 ambiguous
@@ -323,18 +323,18 @@ SET disposition = 0, generation = generation + 1, attempt = 0, max_attempts = $2
     blocked_at = CASE WHEN seq IN (SELECT seq FROM reserved) THEN $4::bigint ELSE blocked_at END
 WHERE seq = ANY ($1::text::bigint[])
 
--- name: redrive_reopen (sqlite)
+-- name: replay_reopen (sqlite)
 UPDATE delivery_state
 SET disposition = 0, generation = generation + 1, attempt = 0, max_attempts = ?2, deadline_at = ?3, available_at = max(available_at, ?4),
     lane = 2, stage = 0, ambiguous = ?5
 WHERE seq IN (SELECT value FROM json_each(?1))
 
--- name: redrive_items_set
+-- name: replay_items_set
 -- $1 redrive $2 dead letters $3 state $4 why $5 now
 UPDATE {schema}.redrive_item SET state = $3::text, why = $4::text, at = $5::bigint
 WHERE redrive = $1::bigint AND dead_letter = ANY (ARRAY(SELECT e.value FROM unnest($2::text::bigint[]) AS e (value)))
 
--- name: redrive_ended
+-- name: replay_ended
 -- In-flight items whose latest generation from this replay has ended. Returns the dead letter, release time, state,
 -- category of the new dead letter and category of the withdrawal. Later generations belong to other replays.
 -- Imported messages that were published are left to foreign_settled.
@@ -352,30 +352,30 @@ WHERE s.disposition > 3 OR s.generation > i.generation
    OR (s.disposition > 1 AND (SELECT f.seq FROM {schema}.foreign_letter f WHERE f.seq = i.seq) IS NULL)
 ORDER BY i.dead_letter LIMIT $2::bigint
 
--- name: redrive_taken
+-- name: replay_taken
 -- In-flight items whose deliveries were purged, with their release times. $1 redrive $2 limit
 SELECT i.dead_letter, i.at FROM {schema}.redrive_item i
 WHERE i.redrive = $1::bigint AND i.state = 'under_way'
   AND NOT EXISTS (SELECT 1 FROM {schema}.delivery_state s WHERE s.seq = i.seq)
 ORDER BY i.dead_letter LIMIT $2::bigint
 
--- name: redrive_canary
+-- name: replay_canary
 -- Count the canary items by state. $1 redrive $2 canary size
 SELECT state, count(*) FROM (
   SELECT state FROM {schema}.redrive_item WHERE redrive = $1::bigint ORDER BY redrive, dead_letter LIMIT $2::bigint
 ) AS first GROUP BY state
 
--- name: redrive_reasons
+-- name: replay_reasons
 -- Count and latest time of failed and skipped items, by reason. $1 redrive
 SELECT i.state, i.why, count(*), max(i.at) FROM {schema}.redrive_item i
 WHERE i.redrive = $1::bigint AND i.state IN ('failed', 'skipped')
 GROUP BY i.state, i.why ORDER BY count(*) DESC, i.why
 
--- name: redrive_first_failed
+-- name: replay_first_failed
 -- The delivery of the first item that failed again. $1 redrive
 SELECT seq FROM {schema}.redrive_item WHERE redrive = $1::bigint AND state = 'failed' ORDER BY dead_letter LIMIT 1
 
--- name: redrive_still_dead
+-- name: replay_still_dead
 -- An item that failed again and is still a dead letter, with the replay in which it failed last. $1 redrive
 -- An imported message fails again as a new delivery. SQLite uses the partial index only if its condition is repeated.
 SELECT l.seq, (SELECT d.delivery_id FROM {schema}.delivery d WHERE d.seq = l.seq), l.handler,
@@ -387,7 +387,7 @@ FROM {schema}.redrive_item i JOIN {schema}.dead_letter l ON l.dead_letter = (
 WHERE i.redrive = $1::bigint AND i.state IN ('failed', 'skipped') AND i.state = 'failed' AND l.state = 'open'
 ORDER BY i.why, i.at, i.dead_letter LIMIT 1
 
--- name: redrive_errors
+-- name: replay_errors
 -- The last exception, within this replay, of each item that failed again. An imported message fails again as a new
 -- delivery, whose failure has fence 0. $1 redrive $2 limit
 SELECT d.handler, a.excerpt, a.location, a.ended_at, d.delivery_id, a.message, CASE WHEN a.fence = 0 THEN d.scope END
@@ -401,7 +401,7 @@ WHERE d.seq = i.seq AND a.seq = i.seq AND a.status IS NULL AND (a.excerpt IS NOT
     WHERE b.seq = i.seq AND g.redrive_item = $1::bigint) END
 ORDER BY a.ended_at, i.seq
 
--- name: redrive_items
+-- name: replay_items
 -- A page of items with their delivery IDs (null after a purge). $1 redrive $2 after this dead letter $3 offset $4 limit
 SELECT n.delivery_id, i.state, i.why, i.at, i.ambiguous, e.event_id, n.tenant, e.event_key
 FROM (SELECT * FROM {schema}.redrive_item WHERE redrive = $1::bigint AND dead_letter > $2::bigint
@@ -410,12 +410,12 @@ LEFT JOIN {schema}.delivery n ON n.seq = i.seq
 LEFT JOIN {schema}.event e ON e.event_seq = n.event_seq
 ORDER BY i.dead_letter
 
--- name: redrive_item_of
+-- name: replay_item_of
 -- The dead letter number of a delivery's item in a plan. $1 redrive $2 seq
 SELECT dead_letter FROM {schema}.redrive_item WHERE redrive = $1::bigint AND seq = $2::bigint
 
--- name: redrive_others (postgres)
--- The given deliveries that are pending in another replay that can still run (see RedriveView.may_resume). The lateral
+-- name: replay_others (postgres)
+-- The given deliveries that are pending in another replay that can still run (see ReplayView.may_resume). The lateral
 -- lookup stops PostgreSQL from scanning a whole replay when its statistics predate the new items.
 -- $1 seqs $2 now $3 redrive to exclude
 SELECT i.seq, r.redrive, r.state
@@ -427,53 +427,53 @@ WHERE r.redrive <> $3::bigint
   AND r.state IN ('planned', 'releasing', 'halted')
   AND (r.expires_at > $2::bigint OR r.state = 'releasing' OR (r.state = 'halted' AND r.second_person = 0))
 
--- name: redrive_others (sqlite)
+-- name: replay_others (sqlite)
 SELECT i.seq, r.redrive, r.state
 FROM json_each(?1) j CROSS JOIN redrive_item i ON i.seq = j.value CROSS JOIN redrive r ON r.redrive = i.redrive
 WHERE i.state = 'to_go' AND r.redrive <> ?3
   AND r.state IN ('planned', 'releasing', 'halted')
   AND (r.expires_at > ?2 OR r.state = 'releasing' OR (r.state = 'halted' AND r.second_person = 0))
 
--- name: redrive_returns
+-- name: replay_returns
 -- Count each delivery's replays that made at least one attempt. $1 seqs
 SELECT a.seq, count(DISTINCT a.generation) FROM {schema}.attempt a
 WHERE a.seq = ANY (ARRAY(SELECT e.value FROM unnest($1::text::bigint[]) AS e (value))) AND a.generation > 0
 GROUP BY a.seq
 
--- name: redrive_inherited (postgres)
+-- name: replay_inherited (postgres)
 -- The replays that each of these corrections has inherited, if its payload is unchanged. $1 seqs
 SELECT j.seq, t.amount FROM unnest($1::text::bigint[]) AS j (seq)
 CROSS JOIN LATERAL (SELECT t.amount FROM {schema}.transition t WHERE t.seq = j.seq AND t.kind = 'repeats' LIMIT 1) AS t
 
--- name: redrive_inherited (sqlite)
+-- name: replay_inherited (sqlite)
 SELECT t.seq, t.amount FROM json_each(?1) j CROSS JOIN transition t ON t.seq = j.value WHERE t.kind = 'repeats'
 
--- name: redrive_inherit
+-- name: replay_inherit
 -- Record that a correction has the payload of the dead letter that it replaces.
 -- $1 the correction's seq $2 now $3 the dead letter's delivery ID $4 replays so far, including the correction
 INSERT INTO {schema}.transition (seq, at, kind, generation, fence, category, amount)
 VALUES ($1::bigint, $2::bigint, 'repeats', 0, 0, $3::text, $4::bigint)
 
--- name: redrive_open_letters (postgres)
+-- name: replay_open_letters (postgres)
 -- The seq, destination, time and number of these deliveries' open dead letters. $1 seqs
 SELECT j.seq, x.destination, x.died_at, x.dead_letter FROM unnest($1::text::bigint[]) AS j (seq)
 CROSS JOIN LATERAL (
   SELECT x.destination, x.died_at, x.dead_letter FROM {schema}.dead_letter x
   WHERE x.seq = j.seq AND x.state || '' = 'open' LIMIT 1) AS x
 
--- name: redrive_open_letters (sqlite)
+-- name: replay_open_letters (sqlite)
 SELECT x.seq, x.destination, x.died_at, x.dead_letter FROM json_each(?1) j CROSS JOIN dead_letter x ON x.seq = j.value
 WHERE +x.state = 'open'
 
--- name: redrive_policies (postgres)
+-- name: replay_policies (postgres)
 -- The seq, handler and policy version of each delivery. $1 seqs
 SELECT j.seq, d.handler, d.policy_version FROM unnest($1::text::bigint[]) AS j (seq)
 CROSS JOIN LATERAL (SELECT d.handler, d.policy_version FROM {schema}.delivery d WHERE d.seq = j.seq OFFSET 0) AS d
 
--- name: redrive_policies (sqlite)
+-- name: replay_policies (sqlite)
 SELECT d.seq, d.handler, d.policy_version FROM json_each(?1) j CROSS JOIN delivery d ON d.seq = j.value
 
--- name: redrive_has
+-- name: replay_has
 -- The replay in which a delivery is pending: its ID, its state and the reason for that state. $1 seq $2 now
 SELECT r.redrive_id, r.state, r.said_why
 FROM {schema}.redrive_item i JOIN {schema}.redrive r ON r.redrive = i.redrive
@@ -482,7 +482,7 @@ WHERE i.seq = $1::bigint AND i.state = 'to_go'
   AND (r.expires_at > $2::bigint OR r.state = 'releasing' OR (r.state = 'halted' AND r.second_person = 0))
 ORDER BY r.redrive DESC LIMIT 1
 
--- name: redrive_versions (postgres)
+-- name: replay_versions (postgres)
 -- The distinct (handler, application version) pairs of these deliveries' last attempts. $1 seqs
 SELECT DISTINCT d.handler, w.app_version
 FROM {schema}.delivery d
@@ -490,14 +490,14 @@ CROSS JOIN LATERAL (SELECT a.worker FROM {schema}.attempt a WHERE a.seq = d.seq 
 LEFT JOIN {schema}.worker w ON w.worker = a.worker
 WHERE d.seq = ANY ($1::text::bigint[])
 
--- name: redrive_versions (sqlite)
+-- name: replay_versions (sqlite)
 SELECT DISTINCT d.handler, w.app_version
 FROM json_each(?1) j
 CROSS JOIN delivery d ON d.seq = j.value
 CROSS JOIN attempt a ON a.seq = d.seq AND a.fence = (SELECT max(b.fence) FROM attempt b WHERE b.seq = d.seq)
 LEFT JOIN worker w ON w.worker = a.worker
 
--- name: redrive_of
+-- name: replay_of
 -- Each replay of a delivery: the generation it started, and the details of its planning, approval and release. $1 seq
 SELECT g.generation, r.redrive_id, r.created_at, r.author, r.reason, r.approved_at, r.approver, r.approved_why,
        r.started_at, r.started_by

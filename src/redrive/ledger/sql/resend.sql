@@ -34,7 +34,7 @@ WHERE i.redrive = $1::bigint AND i.dead_letter > $2::bigint AND i.state = 'to_go
 ORDER BY i.dead_letter LIMIT $3::bigint
 
 -- name: resend_planned
--- The unfinished items of resends that can still run (see redrive_others). $1 now $2 redrive to exclude
+-- The unfinished items of resends that can still run (see replay_others). $1 now $2 redrive to exclude
 SELECT i.event, i.destination
 FROM {schema}.redrive r CROSS JOIN {schema}.redrive_item i
 WHERE i.redrive = r.redrive AND i.event IS NOT NULL AND i.state IN ('to_go', 'under_way') AND r.redrive <> $2::bigint
@@ -125,7 +125,7 @@ SELECT s.seq, $2::bigint, 'resent', s.generation, s.fence, $3::text, $4::text, $
 FROM {schema}.delivery_state s WHERE s.seq = (SELECT i.seq FROM {schema}.identity i WHERE i.delivery_id = $1::bytea)
 
 -- name: resend_ended
--- In-flight items whose deliveries have ended, with the columns of redrive_ended. $1 redrive $2 limit
+-- In-flight items whose deliveries have ended, with the columns of replay_ended. $1 redrive $2 limit
 SELECT i.dead_letter, i.at, s.disposition,
        (SELECT x.category FROM {schema}.dead_letter x WHERE x.seq = i.seq AND x.generation = 0), NULL::text
 FROM {schema}.redrive_item i CROSS JOIN {schema}.delivery_state s

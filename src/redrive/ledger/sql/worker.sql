@@ -36,7 +36,7 @@ WHERE job LIKE 'sweep outcome %' OR job LIKE 'sweep problem %' OR job LIKE 'over
 -- $1 pattern
 SELECT job, ran_at FROM {schema}.maintenance WHERE job LIKE $1::text ORDER BY job
 
--- name: maintenance_turn
+-- name: maintenance_elect
 -- Claim the next run of a maintenance job, unless another worker ran it recently. $1 job $2 now $3 last-run cutoff
 INSERT INTO {schema}.maintenance AS m (job, ran_at) VALUES ($1::text, $2::bigint)
 ON CONFLICT (job) DO UPDATE SET ran_at = excluded.ran_at WHERE m.ran_at <= $3::bigint

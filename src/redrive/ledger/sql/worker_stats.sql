@@ -31,13 +31,13 @@ SET served = t.served + excluded.served, dwell = t.dwell + excluded.dwell,
 -- $1 before
 DELETE FROM {schema}.tenant_minute WHERE minute < $1::bigint
 
--- name: figures_work
+-- name: stats_work
 -- Totals of worker activity. $1 since
 SELECT coalesce(sum(claims), 0)::bigint, coalesce(sum(empty), 0)::bigint, coalesce(sum(lock_wait), 0)::bigint,
        coalesce(sum(attempts), 0)::bigint, coalesce(sum(busy), 0)::bigint
 FROM {schema}.worker_minute WHERE minute >= $1::bigint
 
--- name: figures_slots
+-- name: stats_slots
 -- Total worker capacity in a period, in slot-microseconds. $1 since $2 now $3 heartbeat cutoff for live workers
 SELECT coalesce(sum(slots * greatest(0, least(ended, $2::bigint) - greatest(started_at, $1::bigint))), 0)::bigint FROM (
   SELECT slots, started_at,
@@ -45,22 +45,22 @@ SELECT coalesce(sum(slots * greatest(0, least(ended, $2::bigint) - greatest(star
   FROM {schema}.worker WHERE seen_at >= $1::bigint
 ) AS w
 
--- name: figures_fleet
+-- name: stats_fleet
 -- The routes and slot count of each live worker. $1 seen since $2 cap
 SELECT routes, slots FROM {schema}.worker
 WHERE stopped_at IS NULL AND seen_at >= $1::bigint ORDER BY worker DESC LIMIT $2::bigint
 
--- name: figures_webhook_slots
+-- name: stats_webhook_slots
 -- The regular and webhook slots of each live worker that sends webhooks. $1 seen since $2 cap $3 route pattern
 SELECT slots, webhook_slots FROM {schema}.worker
 WHERE stopped_at IS NULL AND seen_at >= $1::bigint AND routes LIKE $3::text ORDER BY worker DESC LIMIT $2::bigint
 
--- name: figures_tenants
+-- name: stats_tenants
 -- Each tenant's attempt count, and total and maximum queue wait time. $1 since
 SELECT tenant, sum(served)::bigint, sum(dwell)::bigint, max(dwell_max) FROM {schema}.tenant_minute
 WHERE minute >= $1::bigint GROUP BY tenant
 
--- name: figures_shares (postgres)
+-- name: stats_shares (postgres)
 -- The shares (tenants) with ready or parked deliveries, by loose index scan, each with its first delivery and due time.
 -- $1 route $2 lane $3 cap
 WITH RECURSIVE t (share, seq, available_at, n) AS (
@@ -82,7 +82,7 @@ WITH RECURSIVE t (share, seq, available_at, n) AS (
 )
 SELECT share, seq, available_at FROM t WHERE n > 0
 
--- name: figures_shares (sqlite)
+-- name: stats_shares (sqlite)
 WITH RECURSIVE t (share, n) AS (
   SELECT (SELECT min(share) FROM delivery_state INDEXED BY delivery_state_fair
           WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = ?1 AND lane = ?2), 1
@@ -99,11 +99,11 @@ FROM t CROSS JOIN delivery_state s ON s.seq = (
   ORDER BY f.flow, f.priority, f.available_at LIMIT 1)
 WHERE t.share IS NOT NULL
 
--- name: figures_span
+-- name: stats_span
 -- The lowest and highest delivery seq.
 SELECT (SELECT min(seq) FROM {schema}.delivery), (SELECT max(seq) FROM {schema}.delivery)
 
--- name: figures_arrivals (postgres)
+-- name: stats_arrivals (postgres)
 -- Recent enqueues among the newest deliveries of the whole ledger (by handler), and of each given destination and tenant.
 -- Returns the kind of scope, its name, and the counts since each of four times.
 -- $1 first seq $2 JSON array of destinations $3 JSON array of tenants $4 cap for each scope $5 to $8 times
@@ -127,7 +127,7 @@ CROSS JOIN LATERAL (
          WHERE s.kind = 3 AND (tenant, seq) >= (s.name, $1::bigint) AND (tenant, seq) <= (s.name, 9223372036854775807)
          ORDER BY tenant DESC, seq DESC LIMIT $4::bigint)) AS newest) c
 
--- name: figures_arrivals (sqlite)
+-- name: stats_arrivals (sqlite)
 SELECT kind, name, sum(at >= ?5), sum(at >= ?6), sum(at >= ?7), sum(at >= ?8) FROM (
   SELECT * FROM (SELECT 1 AS kind, handler AS name, first_queued_at AS at FROM delivery WHERE seq >= ?1
                  ORDER BY seq DESC LIMIT ?4)
@@ -143,7 +143,7 @@ SELECT kind, name, sum(at >= ?5), sum(at >= ?6), sum(at >= ?7), sum(at >= ?8) FR
       WHERE tenant = s.value AND seq >= ?1 ORDER BY seq DESC LIMIT ?4))) d
 ) GROUP BY kind, name
 
--- name: figures_ended (postgres)
+-- name: stats_ended (postgres)
 -- Total attempts and number of finished deliveries, in a sample that ends at the newest leased delivery. Leases last at
 -- most an hour, so the index scan stops there.
 -- $1 now $2 sample size
@@ -158,7 +158,7 @@ SELECT coalesce(sum(attempt), 0)::bigint, count(*) FROM (
   ORDER BY seq DESC LIMIT $2::bigint
 ) AS newest WHERE disposition IN (2, 3, 4)
 
--- name: figures_ended (sqlite)
+-- name: stats_ended (sqlite)
 -- Total attempts and number of finished deliveries, in a sample that ends at the newest leased delivery.
 -- ?1 now ?2 sample size
 SELECT coalesce(sum(attempt), 0), count(*) FROM (
@@ -168,7 +168,7 @@ SELECT coalesce(sum(attempt), 0), count(*) FROM (
   ORDER BY seq DESC LIMIT ?2
 ) WHERE disposition IN (2, 3, 4)
 
--- name: figures_first_since
+-- name: stats_first_since
 -- Binary search for the lowest seq that was enqueued at or after a time. $1 time $2 lowest seq $3 highest seq + 1
 WITH RECURSIVE search (low, high) AS (
   SELECT $2::bigint, $3::bigint

@@ -516,10 +516,10 @@ class FairSelection:
         excluded_seqs = (
             self._query_json("fair_without", (json.dumps(heads), self._excluded_json)) if self._excluded_json else ()
         )
-        for flow, flow_gates in zip(flows, self.limits.gates_for(heads), strict=True):
-            flow.judged, flow.closed = True, self.limits.is_blocked(flow_gates) or flow.seqs[0] in excluded_seqs
-            flow.limiting = [gate for gate in flow_gates if gate.is_limited]
-            flow.weight = max((gate.weight for gate in flow_gates if gate.kind == GateKind.TENANT), default=1)
+        for flow, restricted_scopes in zip(flows, self.limits.gates_for(heads), strict=True):
+            flow.judged, flow.closed = True, self.limits.is_blocked(restricted_scopes) or flow.seqs[0] in excluded_seqs
+            flow.limiting = [gate for gate in restricted_scopes if gate.is_limited]
+            flow.weight = max((gate.weight for gate in restricted_scopes if gate.kind == GateKind.TENANT), default=1)
 
     def _estimate_allowed(self, flows: Sequence[_Flow], wanted_count: int) -> int:
         """Estimate how many deliveries, up to ``wanted_count``, the limits let these queues start.

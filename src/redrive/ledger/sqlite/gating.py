@@ -181,7 +181,7 @@ class ClaimLimits:
         """Persist the lists of waiting routes that this claim changed."""
         for number, waiters in self._waiters.items():
             if (waiters_json := waiters.to_json()) != self._gate_rows[number].waiters_json:
-                self._tx.run(sql("gate_set_waiters"), (number, waiters_json))
+                self._tx.run(sql("limit_scope_set_waiters"), (number, waiters_json))
 
     def charge(self, until: int) -> frozenset[int]:
         """Persist the rate tokens and concurrency permits that this claim used.
@@ -194,16 +194,17 @@ class ClaimLimits:
         for gate in self._gate_rows.values():
             if gate.used and gate.interval_ns is not None:
                 tx.run(
-                    sql("gate_spend"), (gate.gate, limits.spend_tokens(gate.tat_ns, gate.interval_ns, now, gate.used))
+                    sql("limit_scope_spend"),
+                    (gate.gate, limits.spend_tokens(gate.tat_ns, gate.interval_ns, now, gate.used)),
                 )
         for seq, limiting in self._selected:
             for gate in limiting:
                 if gate.concurrency is not None:
                     permits.append((gate.gate, seq))
                 if gate.breaker != Breaker.CLOSED:
-                    kind, name = tx.rows(sql("gate_probe"), (gate.gate, seq, until, now))[0]
+                    kind, name = tx.rows(sql("limit_scope_probe"), (gate.gate, seq, until, now))[0]
                     reason = "cooldown ended: sending a trial delivery"
-                    tx.run(sql("gate_event_insert"), (now, until, kind, name, "half_open", reason))
+                    tx.run(sql("limit_scope_event_insert"), (now, until, kind, name, "half_open", reason))
                     probes.add(seq)
         if permits:
             tx.run(sql("permits_take"), (json.dumps(permits),))
@@ -229,23 +230,23 @@ class ClaimLimits:
             self._waiters[gate.gate] = PermitWaiters(gate.waiters_json, self._now, solo=self.is_solo)
         return self._waiters[gate.gate]
 
-    def _held(self, limited_gates: Sequence[GateRow]) -> dict[int, int]:
+    def _held(self, limited_scopes: Sequence[GateRow]) -> dict[int, int]:
         """Count concurrency permits in use. Near the limit, first revoke the permits of expired leases permanently."""
-        if not limited_gates:
+        if not limited_scopes:
             return {}
-        in_use = dict.fromkeys([gate.gate for gate in limited_gates], 0)
+        in_use = dict.fromkeys([gate.gate for gate in limited_scopes], 0)
         in_use.update(self._tx.rows(sql("permits_held"), (json.dumps(list(in_use)),)))
         near_limit = [
             gate.gate
-            for gate in limited_gates
+            for gate in limited_scopes
             if gate.waiters_json or (gate.concurrency or 0) < in_use[gate.gate] + self._batch_size
         ]
         if near_limit:
-            gates_json = json.dumps(near_limit)
-            self._tx.run(sql("permits_prune"), (gates_json,))
-            self._tx.run(sql("permits_give_away"), (gates_json, self._now))
+            scopes_json = json.dumps(near_limit)
+            self._tx.run(sql("permits_prune"), (scopes_json,))
+            self._tx.run(sql("permits_give_away"), (scopes_json, self._now))
             in_use.update(dict.fromkeys(near_limit, 0))
-            in_use.update(self._tx.rows(sql("permits_held"), (gates_json,)))
+            in_use.update(self._tx.rows(sql("permits_held"), (scopes_json,)))
         return in_use
 
     def _mark_exhausted(self, gate: GateRow, extra_used: int) -> None:

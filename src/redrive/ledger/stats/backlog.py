@@ -26,7 +26,7 @@ from redrive.ledger.stats import load
 from redrive.ledger.stats.failures import dead_seqs, share_range
 from redrive.ledger.stats.load import WaitCondition
 from redrive.ledger.tables.destinations import REMOVED_SUFFIX
-from redrive.ledger.tables.replay_plans import RedriveView, reserving_replays
+from redrive.ledger.tables.replay_plans import ReplayView, reserving_replays
 from redrive.ledger.tables.secret_expiry import settings_expired_at
 from redrive.ledger.tx import Tx, int_array
 
@@ -121,7 +121,7 @@ class KeyQueue(NamedTuple):
     key_id: int
     name: str
     behind: Count
-    replay: RedriveView | None = None
+    replay: ReplayView | None = None
     """The replay for which that delivery, a dead letter, is reserved."""
     is_withdrawn: bool = False
     recovery_option: RecoveryOption = RecoveryOption.NONE
@@ -286,7 +286,7 @@ def queues_behind(tx: Tx, seqs: Collection[int]) -> list[KeyQueue]:
     ]
 
 
-def replay_keys(tx: Tx, replay: RedriveView) -> list[ReplayKey]:
+def replay_keys(tx: Tx, replay: ReplayView) -> list[ReplayKey]:
     """Return the keys in use that a replay's blocked deliveries and next :data:`MAX_REPLAY_ITEMS` items need."""
     if WakeupKind.TURN not in kinds_in_use(tx):
         return []

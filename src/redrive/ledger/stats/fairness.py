@@ -13,7 +13,7 @@ from redrive.domain.ports import LIVE_US
 from redrive.domain.units import MINUTE
 from redrive.ledger.limits import limit_scopes
 from redrive.ledger.limits.inheritance import scope_of
-from redrive.ledger.limits.limit_scopes import GateView
+from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.records import Record
 from redrive.ledger.statements import ALL_ROWS, prefer_index_scans, sql
 from redrive.ledger.stats import backlog
@@ -106,24 +106,24 @@ def read_statistics(tx: Tx, now: int, window_us: int = WINDOW_US) -> FleetStatis
     since = now - window_us
     since -= since % MINUTE
     elapsed_us = now - since
-    gate_views = limit_scopes.list_gates(tx, now)
-    weights = {view.name: view.weight for view in gate_views if view.weight != 1}
+    limit_views = limit_scopes.list_scopes(tx, now)
+    weights = {view.name: view.weight for view in limit_views if view.weight != 1}
     tenants = [
         TenantStatistics(
             name, weights.get(name, 1), served, round(served * 1e6 / elapsed_us, 4), wait_us // max(served, 1), max_wait
         )
-        for name, served, wait_us, max_wait in tx.rows(sql("figures_tenants"), (since,))
+        for name, served, wait_us, max_wait in tx.rows(sql("stats_tenants"), (since,))
     ]
     tenants.sort(key=lambda stats: (-stats.dwell_us, stats.tenant))
     weighted_attempts = {stats.tenant: stats.served / stats.weight for stats in tenants}
     waiting_service, starved_count, throttled_count = _waiting_tenants(
-        tx, now, weighted_attempts, {scope_of(gate) for gate, room in free_capacities(tx, now).items() if not room}
+        tx, now, weighted_attempts, {scope_of(scope) for scope, room in free_capacities(tx, now).items() if not room}
     )
     served = sum(stats.served for stats in tenants)
     total_wait_us = sum(stats.dwell_us * stats.served for stats in tenants)
-    claims, empty_claims, lock_wait, attempts, busy_us = tx.rows(sql("figures_work"), (since,))[0]
-    worker_slots = [slots for _, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS))]
-    capacity_us = tx.rows(sql("figures_slots"), (since, now, now - LIVE_US))[0][0]
+    claims, empty_claims, lock_wait, attempts, busy_us = tx.rows(sql("stats_work"), (since,))[0]
+    worker_slots = [slots for _, slots in tx.rows(sql("stats_fleet"), (now - LIVE_US, MAX_WORKERS))]
+    capacity_us = tx.rows(sql("stats_slots"), (since, now, now - LIVE_US))[0][0]
     running_us = sum(now - max(since, attempt.started_at) for attempt in read_reports(tx, now))
     return FleetStatistics(
         now_at=now,
@@ -148,8 +148,8 @@ def read_statistics(tx: Tx, now: int, window_us: int = WINDOW_US) -> FleetStatis
         if worker_slots or capacity_us
         else None,
         gates=tuple(
-            _gate_statistics(view, weighted_attempts, served, elapsed_us)
-            for view in gate_views
+            _scope_statistics(view, weighted_attempts, served, elapsed_us)
+            for view in limit_views
             if view.rate or view.concurrency or view.exempt
         ),
     )
@@ -168,7 +168,7 @@ def _waiting_tenants(
     # Each handler's queue (route) has three lanes: first attempts, retries and replays.
     for (route,) in tx.rows(sql("routes_waiting"), (MAX_ROUTES,)):
         for lane in range(3):
-            for share, seq, due_at in tx.rows(sql("figures_shares"), (route, lane, ALL_ROWS)):
+            for share, seq, due_at in tx.rows(sql("stats_shares"), (route, lane, ALL_ROWS)):
                 if share and due_at <= now:
                     oldest_due[share] = min(oldest_due.get(share, (due_at, seq)), (due_at, seq))
     examples = backlog.load_deliveries(tx, now, [seq for _, seq in oldest_due.values()] if closed else [])
@@ -182,8 +182,8 @@ def _waiting_tenants(
     return waiting, starved_count, len(throttled_seqs)
 
 
-def _gate_statistics(
-    view: GateView, weighted_attempts: Mapping[str, float], served: int, elapsed_us: int
+def _scope_statistics(
+    view: LimitView, weighted_attempts: Mapping[str, float], served: int, elapsed_us: int
 ) -> LimitStatistics:
     """Compute how much of a scope's rate limit and concurrency limit is in use."""
     rate = None if view.rate is None else Rate.parse(view.rate)

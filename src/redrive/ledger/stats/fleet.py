@@ -123,7 +123,7 @@ def count_due(tx: Tx, now: int, *, recurring: bool = True) -> DueView:
     count, oldest_due_at, next_due_at, leased, expired = tx.rows(sql("due"), params)[0]
     ready, blocked = Count(min(count, DUE_CAP), count > DUE_CAP), NONE
     if is_restricted and oldest_due_at is not None:
-        due_work = throttled.due_work(tx, now, throttled.closed_gates(tx, now), DUE_CAP)
+        due_work = throttled.due_work(tx, now, throttled.reopening_times(tx, now), DUE_CAP)
         ready, oldest_due_at, blocked = due_work.free, due_work.free_since, due_work.gated
         next_due_at = min((at for at in (next_due_at, due_work.opens_at) if at is not None), default=None)
     startable_count = startable.count_within_shared_limits(tx, now, ready)
@@ -158,11 +158,11 @@ def count_throttled(tx: Tx, now: int, routes: Iterable[Route]) -> tuple[Count, i
     tx = with_cached_reads(tx)
     prefer_index_scans(tx, sort=False)
     now = ledger_now(tx, now)
-    closed_gates = throttled.closed_gates(tx, now)
-    if not closed_gates:
+    reopening_times = throttled.reopening_times(tx, now)
+    if not reopening_times:
         return NONE, None
     route_ids = {compute_route_id(*route) for route in routes}
-    due_work = throttled.due_work(tx, now, closed_gates, DUE_CAP, route_ids.__contains__)
+    due_work = throttled.due_work(tx, now, reopening_times, DUE_CAP, route_ids.__contains__)
     return due_work.gated, due_work.opens_at
 
 

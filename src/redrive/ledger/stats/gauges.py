@@ -92,7 +92,7 @@ def read(tx: Tx, estimate: int) -> Gauges:
     for pause in active_pauses:
         pauses_by_kind[pause.kind] += 1
     paused_ids = [pause.name for pause in active_pauses if pause.kind == GateKind.DESTINATION.label]
-    worker_slots = tuple(slots for _, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS)))
+    worker_slots = tuple(slots for _, slots in tx.rows(sql("stats_fleet"), (now - LIVE_US, MAX_WORKERS)))
     live, created, deaths = tx.rows(sql("metrics_live"), (cap,))[0]
     snapshot = Gauges(
         now_at=now,
@@ -118,7 +118,7 @@ def read(tx: Tx, estimate: int) -> Gauges:
     )
     if not (snapshot.due.due.count or snapshot.due.kept_back.count):
         return snapshot
-    return snapshot._replace(longest_waits=_longest_waits(tx, now, set(map(pauses.gate_of, active_pauses))))
+    return snapshot._replace(longest_waits=_longest_waits(tx, now, set(map(pauses.limit_scope_of, active_pauses))))
 
 
 def _longest_waits(tx: Tx, now: int, paused: Collection[Gate]) -> tuple[tuple[str, int], ...]:
@@ -153,7 +153,7 @@ def _stopped_destinations(tx: Tx, now: int, paused_ids: list[str]) -> tuple[Stop
 def _jain_index(tx: Tx, now: int) -> float | None:
     """Return Jain's fairness index of the tenants' weighted attempt counts since the previous minute began."""
     since = now - now % MINUTE - MINUTE
-    served = tx.rows(sql("figures_tenants"), (since,))
+    served = tx.rows(sql("stats_tenants"), (since,))
     weights: dict[str, int] = dict(tx.rows(sql("metrics_weights"), (int(GateKind.TENANT),)) if served else ())
     return fairness.jain_index(count / weights.get(tenant, 1) for tenant, count, _, _ in served)
 

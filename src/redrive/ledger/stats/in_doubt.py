@@ -101,21 +101,21 @@ def in_doubt(tx: Tx, seqs: Sequence[int]) -> list[int]:
     return [seq for seq, judgement in assess_effects(tx, seqs).items() if judgement.ambiguous]
 
 
-def count_in_scope(tx: Tx, gate: Gate) -> Count | None:
+def count_in_scope(tx: Tx, scope: Gate) -> Count | None:
     """Count a scope's waiting deliveries that may have taken effect, excluding those held by an operator.
 
     Deliveries that only got plain 503 responses are not counted. Returns None if the count cannot be determined.
     """
     more_destinations = False
-    if gate.kind is GateKind.CREDENTIAL:
-        destination_ids, more_destinations = destinations_sharing(tx, gate.name)
+    if scope.kind is GateKind.CREDENTIAL:
+        destination_ids, more_destinations = destinations_sharing(tx, scope.name)
         flow_ranges = [
             flow
             for destination_id in destination_ids
             for flow in find_flow_ranges(tx, destination=destination_id) or ()
         ]
     else:
-        scope_flows = find_flow_ranges(tx, **({} if gate.kind is GateKind.ALL else {gate.kind.label: gate.name}))
+        scope_flows = find_flow_ranges(tx, **({} if scope.kind is GateKind.ALL else {scope.kind.label: scope.name}))
         if scope_flows is None:
             return None
         flow_ranges = scope_flows

@@ -22,7 +22,7 @@ from redrive.domain.units import MINUTE
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import limit_scopes
 from redrive.ledger.limits.inheritance import scope_of
-from redrive.ledger.limits.limit_scopes import GateView
+from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.limits.scope_names import ScopeFormatter
 from redrive.ledger.records import Count, Record
 from redrive.ledger.statements import ALL_ROWS, prefer_index_scans, sql
@@ -222,7 +222,7 @@ def _due_in_queue(tx: Tx, now: int, tenant: str, destination: str) -> WaitGroup 
 
 def webhook_slots(tx: Tx, now: int) -> list[int]:
     """Return the number of webhooks that each live worker can send at once, or nothing if all use regular slots."""
-    workers = tx.rows(sql("figures_webhook_slots"), (now - LIVE_US, MAX_WORKERS, f'%"{WEBHOOK}"%'))
+    workers = tx.rows(sql("stats_webhook_slots"), (now - LIVE_US, MAX_WORKERS, f'%"{WEBHOOK}"%'))
     return [separate or regular for regular, separate in workers] if any(row[1] for row in workers) else []
 
 
@@ -232,23 +232,23 @@ class LoadMeter:
     def __init__(self, tx: Tx, now: int) -> None:
         tx = with_cached_reads(tx)
         self.tx, self.now = tx, now
-        self._limits: dict[Gate, GateView | None] = {}
+        self._limits: dict[Gate, LimitView | None] = {}
         prefer_index_scans(tx)
         # The handler names and the number of slots of each live worker.
         self.fleet = [
             ({handler for handler, _ in json.loads(routes)}, slots)
-            for routes, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS))
+            for routes, slots in tx.rows(sql("stats_fleet"), (now - LIVE_US, MAX_WORKERS))
         ]
         since = now - WINDOW_US
-        *_, attempts, busy_us = tx.rows(sql("figures_work"), (since - since % MINUTE,))[0]
+        *_, attempts, busy_us = tx.rows(sql("stats_work"), (since - since % MINUTE,))[0]
         self.attempt_us = busy_us / attempts if attempts else None
         self.attempts_per_delivery = fairness.expected_attempts(
-            *tx.rows(sql("figures_ended"), (now, _FINISHED_SAMPLE_SIZE))[0]
+            *tx.rows(sql("stats_ended"), (now, _FINISHED_SAMPLE_SIZE))[0]
         )
         self.names = ScopeFormatter(tx)
         self._arrivals: dict[tuple[Gate, int], float] = {}
 
-    def limits(self, scopes: Sequence[Gate]) -> list[GateView]:
+    def limits(self, scopes: Sequence[Gate]) -> list[LimitView]:
         """Return the state of those scopes that have restrictions, and read the new ones in one query."""
         unread = [scope for scope in scopes if scope not in self._limits]
         self._limits |= dict.fromkeys(unread) | {
@@ -263,83 +263,83 @@ class LoadMeter:
         """
         spans_us = (window_us, *_SHORTER_WINDOWS_US)
         counts = self._count_arrivals(scopes, spans_us)
-        for gate in scopes:
-            is_indexed = gate.kind in (GateKind.DESTINATION, GateKind.TENANT)
-            matched = counts[gate if is_indexed or gate.kind is GateKind.HANDLER else _EVERYTHING]
-            scanned = counts[gate if is_indexed else _EVERYTHING]
+        for scope in scopes:
+            is_indexed = scope.kind in (GateKind.DESTINATION, GateKind.TENANT)
+            matched = counts[scope if is_indexed or scope.kind is GateKind.HANDLER else _EVERYTHING]
+            scanned = counts[scope if is_indexed else _EVERYTHING]
             for period_us in (window_us, MINUTE):
                 fitting_us = [span_us for span_us in spans_us if span_us <= period_us]
                 span_us = max((us for us in fitting_us if scanned[us] < MAX_ARRIVALS), default=min(fitting_us))
                 is_whole = span_us == period_us
                 rate = fairness.per_second(matched[span_us], span_us) if is_whole else matched[span_us] * 1e6 / span_us
-                self._arrivals[gate, period_us] = rate
+                self._arrivals[scope, period_us] = rate
 
     def _count_arrivals(self, scopes: Sequence[Gate], spans_us: Sequence[int]) -> dict[Gate, Counter[int]]:
         """Count the enqueues of each recent span in these destinations and tenants, in each handler and in total."""
         counts: dict[Gate, Counter[int]] = defaultdict(Counter)
-        min_seq, max_seq = self.tx.rows(sql("figures_span"))[0]
+        min_seq, max_seq = self.tx.rows(sql("stats_span"))[0]
         if min_seq is None:
             return counts
         since = self.now - max(spans_us) - _ORDER_SKEW_US
-        first_seq = self.tx.rows(sql("figures_first_since"), (since, min_seq, max_seq + 1))[0][0]
+        first_seq = self.tx.rows(sql("stats_first_since"), (since, min_seq, max_seq + 1))[0][0]
         kinds = (GateKind.DESTINATION, GateKind.TENANT)
-        names = [json.dumps([gate.name for gate in scopes if gate.kind is kind]) for kind in kinds]
+        names = [json.dumps([scope.name for scope in scopes if scope.kind is kind]) for kind in kinds]
         params = (first_seq, *names, MAX_ARRIVALS, *(self.now - span_us for span_us in spans_us))
-        for kind, name, *sizes in self.tx.rows(sql("figures_arrivals"), params):
+        for kind, name, *sizes in self.tx.rows(sql("stats_arrivals"), params):
             by_span = dict(zip(spans_us, sizes, strict=True))
             counts[Gate(GateKind(kind), name)].update(by_span)
             if kind == GateKind.HANDLER:
                 counts[_EVERYTHING].update(by_span)
         return counts
 
-    def arrival_rate(self, gate: Gate, window_us: int) -> float:
+    def arrival_rate(self, scope: Gate, window_us: int) -> float:
         """Return the deliveries enqueued per second in a scope."""
-        if (gate, window_us) not in self._arrivals:
-            self.load_arrivals([gate], window_us)
-        return self._arrivals[gate, window_us]
+        if (scope, window_us) not in self._arrivals:
+            self.load_arrivals([scope], window_us)
+        return self._arrivals[scope, window_us]
 
-    def load(self, gate: Gate, waiting: Count | None = None, *, running_us: float = 0) -> Load:
-        """Compare the arrival rate of a limit scope (``gate``), such as a tenant, with its maximum throughput.
+    def load(self, scope: Gate, waiting: Count | None = None, *, running_us: float = 0) -> Load:
+        """Compare the arrival rate of a limit scope, such as a tenant, with its maximum throughput.
 
         Throughput is bounded by worker slots, rate limits and concurrency limits. ``waiting`` is the number of due
         deliveries, and is queried if it is not given. ``running_us`` is the typical age of the scope's running
         attempts. The mean duration covers all scopes, so throughput is unknown if that age contradicts it.
         """
-        scopes, handler = self.enclosing_scopes(gate)
+        scopes, handler = self.enclosing_scopes(scope)
         if waiting is None:
-            waiting = self.count_due(gate)
-        separate_slots = webhook_slots(self.tx, self.now) if self._is_webhook_backlog(gate, handler, waiting) else []
+            waiting = self.count_due(scope)
+        separate_slots = webhook_slots(self.tx, self.now) if self._is_webhook_backlog(scope, handler, waiting) else []
         worker_slots = separate_slots or self._regular_slots(handler)
         slots, attempt_us = sum(worker_slots), self.attempt_us
         if worker_slots and not slots:  # registered without a number of slots
             slots, attempt_us = len(worker_slots), None
         views = self.limits(scopes)
-        rate_gate, rate = _tightest_rate(views)
-        concurrency_gate, max_concurrency = _tightest_concurrency(views)
+        rate_scope, rate = _tightest_rate(views)
+        concurrency_scope, max_concurrency = _tightest_concurrency(views)
         max_rate = None if rate is None else rate.per_second
         capacity = fairness.capacity(slots, attempt_us, max_rate, max_concurrency)
-        arrivals = self.arrival_rate(gate, WINDOW_US)
-        recent_rate = self.arrival_rate(gate, MINUTE) * self.attempts_per_delivery
+        arrivals = self.arrival_rate(scope, WINDOW_US)
+        recent_rate = self.arrival_rate(scope, MINUTE) * self.attempts_per_delivery
         offered_rate = arrivals * self.attempts_per_delivery
         is_overloaded = fairness.is_overloaded(capacity, offered_rate, recent_rate, waiting.count)
         observed = fairness.capacity(slots, running_us, max_rate, max_concurrency).per_second
         mean_us = self.attempt_us
         if observed and not is_overloaded and observed * _MAX_OVERESTIMATE < (capacity.per_second or 0):
             capacity, mean_us = fairness.Capacity(None, Bottleneck.UNKNOWN), None
-        bottleneck = {Bottleneck.RATE: rate_gate, Bottleneck.CONCURRENCY: concurrency_gate}.get(capacity.bound)
+        bottleneck = {Bottleneck.RATE: rate_scope, Bottleneck.CONCURRENCY: concurrency_scope}.get(capacity.bound)
         return Load(
-            kind=gate.kind.label,
-            name=gate.name,
-            whose=self.names.gate(gate),
+            kind=scope.kind.label,
+            name=scope.name,
+            whose=self.names.gate(scope),
             workers=len(worker_slots),
             slots=sum(worker_slots),
             attempt_us=None if mean_us is None else round(mean_us),
             rate=None if rate is None else str(rate),
-            rate_of=None if rate_gate is None else self.names.gate(rate_gate),
+            rate_of=None if rate_scope is None else self.names.gate(rate_scope),
             concurrency=max_concurrency,
-            concurrency_of=None if concurrency_gate is None else self.names.gate(concurrency_gate),
+            concurrency_of=None if concurrency_scope is None else self.names.gate(concurrency_scope),
             permit_at=None if bottleneck is None else self.names.options(bottleneck),
-            admit_at=self.names.options(self._admission_scope(gate)) if is_overloaded else None,
+            admit_at=self.names.options(self._admission_scope(scope)) if is_overloaded else None,
             per_second=capacity.per_second,
             bound=capacity.bound.value,
             window_us=WINDOW_US,
@@ -356,18 +356,18 @@ class LoadMeter:
         """Return the slots of each live worker that runs ``handler``, or of every live worker if it is None."""
         return [slots for handlers, slots in self.fleet if handler is None or handler in handlers]
 
-    def _is_webhook_backlog(self, gate: Gate, handler: str | None, waiting: Count) -> bool:
+    def _is_webhook_backlog(self, scope: Gate, handler: str | None, waiting: Count) -> bool:
         """Return whether to measure a scope against the workers' separate webhook slots, if they have any.
 
         This applies to the webhook handler, and to a scope with several handlers while webhooks have the largest
         backlog. One destination is limited by the regular slots.
         """
-        is_mixed = handler is None and gate.kind is not GateKind.DESTINATION
-        return gate == _WEBHOOKS or (is_mixed and waiting.count > 0 and self._busiest_handler == _WEBHOOKS)
+        is_mixed = handler is None and scope.kind is not GateKind.DESTINATION
+        return scope == _WEBHOOKS or (is_mixed and waiting.count > 0 and self._busiest_handler == _WEBHOOKS)
 
-    def _admission_scope(self, gate: Gate) -> Gate:
-        """Return the scope in which a queue depth limit would relieve an overload of ``gate``."""
-        return self._busiest_handler if gate.kind is GateKind.ALL else gate
+    def _admission_scope(self, scope: Gate) -> Gate:
+        """Return the scope in which a queue depth limit would relieve an overload of ``scope``."""
+        return self._busiest_handler if scope.kind is GateKind.ALL else scope
 
     @cached_property
     def _busiest_handler(self) -> Gate:
@@ -377,31 +377,31 @@ class LoadMeter:
             sizes[group.handler] += group.size
         return Gate(GateKind.HANDLER, max(sorted(sizes), key=sizes.__getitem__, default=WEBHOOK))
 
-    def enclosing_scopes(self, gate: Gate) -> tuple[Sequence[Gate], str | None]:
-        """Return the limit scopes that contain ``gate``, including itself, and its deliveries' handler if known."""
-        if gate.kind is GateKind.HANDLER:
-            return (_EVERYTHING, gate), gate.name
-        if gate.kind is GateKind.DESTINATION and (owner := self.names.owner(gate)):
-            scopes = [_EVERYTHING, _WEBHOOKS, gate, Gate(GateKind.TENANT, owner)]
-            credential = self.names.credential(gate.name)
+    def enclosing_scopes(self, scope: Gate) -> tuple[Sequence[Gate], str | None]:
+        """Return the limit scopes that contain ``scope``, including itself, and its deliveries' handler if known."""
+        if scope.kind is GateKind.HANDLER:
+            return (_EVERYTHING, scope), scope.name
+        if scope.kind is GateKind.DESTINATION and (owner := self.names.owner(scope)):
+            scopes = [_EVERYTHING, _WEBHOOKS, scope, Gate(GateKind.TENANT, owner)]
+            credential = self.names.credential(scope.name)
             return [*scopes, Gate(GateKind.CREDENTIAL, credential)] if credential else scopes, WEBHOOK
-        return ((_EVERYTHING,) if gate == _EVERYTHING else (_EVERYTHING, gate)), None
+        return ((_EVERYTHING,) if scope == _EVERYTHING else (_EVERYTHING, scope)), None
 
-    def count_due(self, *gates: Gate) -> Count:
+    def count_due(self, *scopes: Gate) -> Count:
         """Count the due deliveries that belong to all the given scopes, which must be of different kinds."""
         backlog = group_unfinished(
-            self.tx, self.now, **{gate.kind.label: gate.name for gate in gates if gate.kind is not GateKind.ALL}
+            self.tx, self.now, **{scope.kind.label: scope.name for scope in scopes if scope.kind is not GateKind.ALL}
         )
         return total_due(backlog)
 
 
-def _tightest_rate(views: Sequence[GateView]) -> tuple[Gate | None, Rate | None]:
+def _tightest_rate(views: Sequence[LimitView]) -> tuple[Gate | None, Rate | None]:
     rates = [(Rate.parse(view.rate), view.gate) for view in views if view.rate is not None]
-    rate, gate = min(rates, key=lambda pair: pair[0].per_second, default=(None, None))
-    return gate, rate
+    rate, scope = min(rates, key=lambda pair: pair[0].per_second, default=(None, None))
+    return scope, rate
 
 
-def _tightest_concurrency(views: Sequence[GateView]) -> tuple[Gate | None, int | None]:
+def _tightest_concurrency(views: Sequence[LimitView]) -> tuple[Gate | None, int | None]:
     limits = [(view.gate, view.concurrency) for view in views if view.concurrency is not None]
     return min(limits, key=lambda pair: pair[1], default=(None, None))
 
@@ -432,23 +432,25 @@ def limited_overloads(meter: LoadMeter) -> list[Load]:
             groups[scope].append(group)
     # Only a scope that cannot start its whole backlog at once, and that still receives work, can be overloaded.
     measured = sorted(filter(_is_measured, groups))
-    behind = [gate for gate in measured if scan.total(groups[gate]).count > capacities[gate]]
+    behind = [
+        limit_scope for limit_scope in measured if scan.total(groups[limit_scope]).count > capacities[limit_scope]
+    ]
     if behind:
         meter.load_arrivals([_EVERYTHING, *behind], WINDOW_US)
-    growing = [gate for gate in behind if meter.arrival_rate(gate, MINUTE)]
+    growing = [limit_scope for limit_scope in behind if meter.arrival_rate(limit_scope, MINUTE)]
     backlogged = [view.gate for view in meter.limits(growing) if view.rate or view.concurrency]
     meter.names.load(backlogged)
-    meter.limits([scope for gate in backlogged for scope in meter.enclosing_scopes(gate)[0]])
-    loads = (meter.load(gate, scan.total(groups[gate])) for gate in backlogged)
+    meter.limits([scope for limit_scope in backlogged for scope in meter.enclosing_scopes(limit_scope)[0]])
+    loads = (meter.load(limit_scope, scan.total(groups[limit_scope])) for limit_scope in backlogged)
     return [load for load in loads if load.over]
 
 
-def _is_measured(gate: Gate) -> bool:
-    """Return whether a gate's overload is reported. A tenant that exceeds an inherited limit is expected to queue."""
-    return gate.kind in _MEASURED_KINDS and scope_of(gate) == gate and not (gate.is_template or gate.handler)
+def _is_measured(scope: Gate) -> bool:
+    """Return whether a scope's overload is reported. A tenant that exceeds an inherited limit is expected to queue."""
+    return scope.kind in _MEASURED_KINDS and scope_of(scope) == scope and not (scope.is_template or scope.handler)
 
 
 def has_cleanup_worker(ledger: Ledger) -> bool:
     """Return whether a live worker has cleanup policies. Blocks."""
-    workers = ledger.peek_sync(lambda tx: tx.rows(sql("figures_fleet"), (ledger.estimate() - LIVE_US, MAX_WORKERS)))
+    workers = ledger.peek_sync(lambda tx: tx.rows(sql("stats_fleet"), (ledger.estimate() - LIVE_US, MAX_WORKERS)))
     return any(handler == CLEANUP for routes, _ in workers for handler, _ in json.loads(routes))

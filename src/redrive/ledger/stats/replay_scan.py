@@ -15,7 +15,7 @@ from redrive.domain.identity import from_text
 from redrive.domain.limits import Gate, GateKind
 from redrive.domain.ordering import sequence_id
 from redrive.ledger.statements import prefer_index_scans, sql
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tx import Tx, int_array
 
 _PAGE: Final = 200
@@ -30,7 +30,7 @@ _PLACE: Final = 2**64
 
 
 class ReleaseCandidate(NamedTuple):
-    """An item that has not been released: a row of ``redrive_next`` or ``resend_next``."""
+    """An item that has not been released: a row of ``replay_next`` or ``resend_next``."""
 
     number: int
     seq: int
@@ -53,7 +53,7 @@ class ReleaseBatch(NamedTuple):
 
 
 class _ItemTurn(NamedTuple):
-    """A row of ``redrive_item_turns``. Only an open dead letter has a route and keys."""
+    """A row of ``replay_item_turns``. Only an open dead letter has a route and keys."""
 
     number: int
     seq: int
@@ -102,7 +102,7 @@ class Scanner:
     def next(
         self,
         tx: Tx,
-        view: RedriveView,
+        view: ReplayView,
         reached: int,
         avoid: frozenset[Gate],
         limit: int,
@@ -130,7 +130,7 @@ class Scanner:
         is_last = picker.read_on()
         if remembered is None and not state.passed_over:
             reached = state.after
-        elif first := tx.rows(sql("redrive_first_pending"), (view.number, reached)):
+        elif first := tx.rows(sql("replay_first_pending"), (view.number, reached)):
             reached = first[0][0] - 1
         prefer_index_scans(tx)
         known_count = len(picker.items) + sum(map(len, state.passed_over.values()))
@@ -147,7 +147,7 @@ class _ItemPicker:
     """Fills one batch. See :meth:`Scanner.next` for the fields."""
 
     tx: Tx
-    view: RedriveView
+    view: ReplayView
     state: _ScanState
     avoid: frozenset[Gate]
     unserved: Collection[tuple[str, int]]
@@ -248,11 +248,11 @@ class _ItemPicker:
 
     @cached_property
     def _awaited_keys(self) -> set[int]:
-        return {key_id for (key_id,) in self.tx.rows(sql("redrive_awaited_keys"), (self.view.number,))}
+        return {key_id for (key_id,) in self.tx.rows(sql("replay_awaited_keys"), (self.view.number,))}
 
     def _read_turns(self, numbers: Sequence[int]) -> dict[int, _ItemTurn]:
         rows = (
-            self.tx.rows(sql("redrive_item_turns"), (int_array(self.tx, numbers), self.view.number)) if numbers else []
+            self.tx.rows(sql("replay_item_turns"), (int_array(self.tx, numbers), self.view.number)) if numbers else []
         )
         return {turn.number: turn for turn in map(_ItemTurn._make, rows)}
 
@@ -261,7 +261,7 @@ class _ItemPicker:
         if not (rows and self.view.creates_deliveries):
             return {}
         ids = [from_text("dlv", row.original) if row.original else from_text("evt", row.event) for row in rows]
-        names = self.tx.rows(sql("redrive_copy_sequences"), (b"".join(ids),))
+        names = self.tx.rows(sql("replay_copy_sequences"), (b"".join(ids),))
         return {
             row.number: sequence_id(row.tenant, row.handler, row.destination, name)
             for row, (name,) in zip(rows, names, strict=True)

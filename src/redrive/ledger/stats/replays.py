@@ -8,13 +8,13 @@ from redrive.domain.limits import Breaker, Gate, GateKind, refilled_at, token_ba
 from redrive.domain.release import MAX_QUEUED_S, ReplayProgress, ReplayState, releasable_count
 from redrive.domain.units import DAY
 from redrive.ledger.limits import limit_scopes
-from redrive.ledger.limits.limit_scopes import GateView
+from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.limits.pauses import SYSTEM_ACTOR
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.replay_scan import ReleaseBatch, Scanner, delivery_scopes
 from redrive.ledger.tables import replay_plans
 from redrive.ledger.tables.pools import Coverage
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
 
@@ -22,7 +22,7 @@ _HALT_REPORTED_US: Final = 7 * DAY
 
 
 class QueuedGroup(NamedTuple):
-    """A replay's queued deliveries with the same handler, destination and tenant: a row of ``redrive_waiting``."""
+    """A replay's queued deliveries with the same handler, destination and tenant: a row of ``replay_waiting``."""
 
     handler: str
     destination: str
@@ -51,18 +51,18 @@ class BlockedGroup(NamedTuple):
     """Describes the scope, as in ``is paused``."""
 
 
-def count_queued(tx: Tx, view: RedriveView) -> list[QueuedGroup]:
+def count_queued(tx: Tx, view: ReplayView) -> list[QueuedGroup]:
     """Count a replay's queued deliveries, except those that an operator holds."""
-    return [QueuedGroup._make(row) for row in tx.rows(sql("redrive_waiting"), (view.number, view.decided_at or 0))]
+    return [QueuedGroup._make(row) for row in tx.rows(sql("replay_waiting"), (view.number, view.decided_at or 0))]
 
 
-def blocked_groups(tx: Tx, now: int, view: RedriveView) -> Iterator[BlockedGroup]:
+def blocked_groups(tx: Tx, now: int, view: ReplayView) -> Iterator[BlockedGroup]:
     """Yield each group of a replay's queued deliveries that cannot start, with the widest limit scope blocking it."""
     return _find_blocked(tx, now, view, count_queued(tx, view))
 
 
-def _find_blocked(tx: Tx, now: int, view: RedriveView, groups: Sequence[QueuedGroup]) -> Iterator[BlockedGroup]:
-    limits = {view.gate: view for view in (limit_scopes.list_gates(tx, now, GateKind.CREDENTIAL) if groups else ())}
+def _find_blocked(tx: Tx, now: int, view: ReplayView, groups: Sequence[QueuedGroup]) -> Iterator[BlockedGroup]:
+    limits = {view.gate: view for view in (limit_scopes.list_scopes(tx, now, GateKind.CREDENTIAL) if groups else ())}
     has_credentials = bool(limits)
     scopes_of = {
         group: (Gate(GateKind.ALL), *delivery_scopes(group.handler, group.tenant, group.destination))
@@ -70,24 +70,24 @@ def _find_blocked(tx: Tx, now: int, view: RedriveView, groups: Sequence[QueuedGr
     }
     limits |= {view.gate: view for view in limit_scopes.find_many(tx, now, set().union(*scopes_of.values()))}
     for group in groups:
-        destination_gate, scopes = Gate(GateKind.DESTINATION, group.destination), scopes_of[group]
-        scope_limits = [(gate, limits.get(gate)) for gate in scopes]
+        destination_scope, scopes = Gate(GateKind.DESTINATION, group.destination), scopes_of[group]
+        scope_limits = [(scope, limits.get(scope)) for scope in scopes]
         if has_credentials and (credential := limit_scopes.credential_of(tx, group.handler, group.destination)):
-            scope_limits.append((destination_gate, limits.get(Gate(GateKind.CREDENTIAL, credential))))
+            scope_limits.append((destination_scope, limits.get(Gate(GateKind.CREDENTIAL, credential))))
         # A group has a backlog once it fills half of its even share of the replay's allowance of unattempted work.
         has_backlog = group.unstarted >= view.pace.per_second * MAX_QUEUED_S / 2 / len(groups)
         causes = (
-            BlockedGroup(group, gate, *restriction)
-            for gate, limit in scope_limits
+            BlockedGroup(group, scope, *restriction)
+            for scope, limit in scope_limits
             if limit and (restriction := _block_cause(limit, has_backlog))
         )
         if cause := next(
-            causes, BlockedGroup(group, destination_gate, "disabled", "is disabled") if group.disabled else None
+            causes, BlockedGroup(group, destination_scope, "disabled", "is disabled") if group.disabled else None
         ):
             yield cause
 
 
-def _block_cause(limit: GateView, has_backlog: bool) -> tuple[str, str] | None:
+def _block_cause(limit: LimitView, has_backlog: bool) -> tuple[str, str] | None:
     """Return the code and description of a scope's restriction. A limit counts only once a backlog has formed."""
     if limit.paused:
         return "paused", "is paused"
@@ -100,13 +100,13 @@ def _block_cause(limit: GateView, has_backlog: bool) -> tuple[str, str] | None:
     return None
 
 
-def count_unstarted(tx: Tx, view: RedriveView) -> tuple[int, int]:
+def count_unstarted(tx: Tx, view: ReplayView) -> tuple[int, int]:
     """Return (deliveries awaiting a first attempt, operator-held deliveries queued since the last state change)."""
-    ((unstarted, held),) = tx.rows(sql("redrive_unstarted"), (view.number, view.decided_at or 0))
+    ((unstarted, held),) = tx.rows(sql("replay_unstarted"), (view.number, view.decided_at or 0))
     return unstarted, held
 
 
-def count_watched(tx: Tx, view: RedriveView, progress: ReplayProgress) -> int:
+def count_watched(tx: Tx, view: ReplayView, progress: ReplayProgress) -> int:
     """Count the imported messages that a replay has published again and that may still fail."""
     return tx.rows(sql("foreign_watched"), (view.number, view.decided_at or 0))[0][0] if progress.in_flight else 0
 
@@ -119,7 +119,7 @@ class ReplayAllowance(NamedTuple):
     unserved: frozenset[tuple[str, int]]
     followers: int
 
-    def select(self, tx: Tx, scanner: Scanner, view: RedriveView, reached: int, limit: int) -> ReleaseBatch:
+    def select(self, tx: Tx, scanner: Scanner, view: ReplayView, reached: int, limit: int) -> ReleaseBatch:
         """Return up to ``limit`` items that are not blocked."""
         return scanner.next(
             tx, view, reached, self.blocked_scopes, limit, unserved=self.unserved, followers=self.followers
@@ -127,7 +127,7 @@ class ReplayAllowance(NamedTuple):
 
 
 def allowance(
-    tx: Tx, now: int, view: RedriveView, progress: ReplayProgress, since_resume: ReplayProgress, watched: int
+    tx: Tx, now: int, view: ReplayView, progress: ReplayProgress, since_resume: ReplayProgress, watched: int
 ) -> ReplayAllowance:
     """Return a replay's allowance, towards which its blocked deliveries do not count."""
     unstarted, held = count_unstarted(tx, view) if progress.in_flight else (0, 0)
@@ -154,7 +154,7 @@ def allowance(
     )
 
 
-def current_allowance(tx: Tx, now: int, view: RedriveView) -> ReplayAllowance:
+def current_allowance(tx: Tx, now: int, view: ReplayView) -> ReplayAllowance:
     """Return the allowance for a replay's stored progress."""
     progress = view.progress
     return allowance(tx, now, view, progress, progress.since(*view.resumed_from), count_watched(tx, view, progress))
@@ -168,13 +168,13 @@ def _find_unserved(tx: Tx, now: int, groups: Sequence[QueuedGroup]) -> list[Queu
     return [group for group in groups if not runs(group.handler, group.envelope_version, group.pool)]
 
 
-def next_batch_at(view: RedriveView, full_ns: int) -> int:
+def next_batch_at(view: ReplayView, full_ns: int) -> int:
     """Return when a replay's rate allows its next batch, if its token bucket is full at ``full_ns``."""
     interval_ns, burst = view.pace.interval_ns, view.pace.default_burst
     return refilled_at(full_ns, interval_ns, burst, token_batch_size(interval_ns, burst))
 
 
-def next_step(tx: Tx, now: int, view: RedriveView) -> tuple[int, int] | None:
+def next_step(tx: Tx, now: int, view: ReplayView) -> tuple[int, int] | None:
     """Return when a step next changes a replay, and how many deliveries it may then queue.
 
     Return None if the replay awaits its queued deliveries, which have due times of their own.
@@ -193,27 +193,27 @@ def next_step(tx: Tx, now: int, view: RedriveView) -> tuple[int, int] | None:
     return (now, allowed.size) if allowed.select(tx, Scanner(), view, view.reached, 1).items else None
 
 
-def list_steppable(tx: Tx, now: int) -> list[RedriveView]:
+def list_steppable(tx: Tx, now: int) -> list[ReplayView]:
     """List the replays that are running, have deliveries in flight, or must take or release reservations."""
-    return [replay_plans.get_replay(tx, replay_id) for replay_id, _ in tx.rows(sql("redrive_steppable"), (now,))]
+    return [replay_plans.get_replay(tx, replay_id) for replay_id, _ in tx.rows(sql("replay_steppable"), (now,))]
 
 
-def list_running(tx: Tx, tenant: str | None) -> list[RedriveView]:
+def list_running(tx: Tx, tenant: str | None) -> list[ReplayView]:
     """List the running replays. With a tenant, list only those that are limited to it."""
     running = [
         replay_plans.get_replay(tx, replay_id)
-        for replay_id, state in tx.rows(sql("redrive_live"))
+        for replay_id, state in tx.rows(sql("replay_live"))
         if state == ReplayState.RELEASING
     ]
     return _limited_to(tenant, running)
 
 
-def list_self_halted(tx: Tx, now: int, tenant: str | None) -> list[RedriveView]:
+def list_self_halted(tx: Tx, now: int, tenant: str | None) -> list[ReplayView]:
     """List the replays that have recently halted themselves, and still have deliveries to send."""
-    rows = tx.rows(sql("redrive_halted"), (SYSTEM_ACTOR, now - _HALT_REPORTED_US))
+    rows = tx.rows(sql("replay_halted"), (SYSTEM_ACTOR, now - _HALT_REPORTED_US))
     halted = (replay_plans.get_replay(tx, replay_id) for (replay_id,) in rows)
     return _limited_to(tenant, (view for view in halted if view.progress.remaining))
 
 
-def _limited_to(tenant: str | None, views: Iterable[RedriveView]) -> list[RedriveView]:
+def _limited_to(tenant: str | None, views: Iterable[ReplayView]) -> list[ReplayView]:
     return [view for view in views if tenant is None or set(view.shown.get("tenants", ())) == {tenant}]

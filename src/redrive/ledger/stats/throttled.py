@@ -25,8 +25,8 @@ from redrive.domain.limits import (
 )
 from redrive.domain.pools import handler_names
 from redrive.ledger.limits import limit_scopes
-from redrive.ledger.limits.inheritance import inherited_gate, scope_of
-from redrive.ledger.limits.limit_scopes import GateView
+from redrive.ledger.limits.inheritance import inherited_key, scope_of
+from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.records import Count
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.stats.cached_reads import shared_result
@@ -83,30 +83,30 @@ class DueWork:
 
 
 class Restrictions:
-    """The state of every gate that limits attempts. Each tenant can have one, so only a few columns are read."""
+    """The state of every scope that limits attempts. Each tenant can have one, so only a few columns are read."""
 
     def __init__(self, tx: Tx, now: int) -> None:
         self.capacities: dict[Gate, int] = {}
-        """The number of attempts that each gate allows to start now. An inherited gate is listed while it is in use."""
+        """The number of attempts that each scope allows to start now. An inherited row is listed while in use."""
         self.reopen_times: dict[Gate, int] = {}
         """See :func:`reopens_at`."""
         self.templates: dict[Gate, tuple[int | None, int | None]] = {}
         """The burst and concurrency of each template that has either."""
         self._overrides: dict[Gate, tuple[bool, bool]] = {}
         """Whether a scope does without its template's rate, and without its concurrency."""
-        kinds, rows = tuple(GateKind), tx.rows(sql("gate_capacities"), (now,))
+        kinds, rows = tuple(GateKind), tx.rows(sql("limit_scope_capacities"), (now,))
         for kind, name, origin, exempt, interval_ns, burst, tat_ns, breaker, closed_until, permits in rows:
-            gate = Gate(kinds[kind], name)
+            scope = Gate(kinds[kind], name)
             tokens = None if interval_ns is None else available_tokens(tat_ns, interval_ns, burst, now)
             if tokens == 0:
                 closed_until = max(closed_until, refilled_at(tat_ns, interval_ns, burst, 1))
             capacity = _lowest(permits, tokens, 1 if breaker else None, 0 if closed_until > now else None)
             if capacity is not None:
-                self.capacities[gate], self.reopen_times[gate] = max(0, capacity), closed_until
-            if name.endswith(EACH) and gate.is_template and (burst or permits):
-                self.templates[gate] = burst, permits
+                self.capacities[scope], self.reopen_times[scope] = max(0, capacity), closed_until
+            if name.endswith(EACH) and scope.is_template and (burst or permits):
+                self.templates[scope] = burst, permits
             elif origin != limit_scopes.ADAPTIVE:
-                self._overrides[gate] = bool(exempt or burst), bool(exempt) or permits is not None
+                self._overrides[scope] = bool(exempt or burst), bool(exempt) or permits is not None
 
     def idle_capacity(self, scope: Gate, template: Gate) -> int | None:
         """Return the capacity that a scope inherits while it uses none of it, or None if that is unlimited."""
@@ -125,7 +125,7 @@ def read_restrictions(tx: Tx, now: int) -> Restrictions:
     return Restrictions(tx, now)
 
 
-def closed_gates(tx: Tx, now: int, scopes: Collection[Gate] | None = None) -> dict[Gate, int]:
+def reopening_times(tx: Tx, now: int, scopes: Collection[Gate] | None = None) -> dict[Gate, int]:
     """Map each blocked scope, or each among ``scopes``, to the time it reopens.
 
     Concurrency limits are excluded, since slots free up any time.
@@ -134,10 +134,10 @@ def closed_gates(tx: Tx, now: int, scopes: Collection[Gate] | None = None) -> di
         reopen_times = read_restrictions(tx, now).reopen_times
     else:
         reopen_times = {view.gate: reopens_at(view) for view in limit_scopes.find_many(tx, now, scopes)}
-    return {gate: until for gate, until in reopen_times.items() if until > now + REOPEN_GRACE_US}
+    return {scope: until for scope, until in reopen_times.items() if until > now + REOPEN_GRACE_US}
 
 
-def reopens_at(view: GateView) -> int:
+def reopens_at(view: LimitView) -> int:
     """Return when a scope's pause, block, open circuit breaker and rate limit wait all end, or 0 if it has none."""
     paused_until = (view.paused_until_at or FOREVER) if view.paused else 0
     breaker_until = (view.breaker_until_at or 0) if view.breaker != Breaker.CLOSED.label else 0
@@ -162,7 +162,10 @@ def due_work(tx: Tx, now: int, closed: Mapping[Gate, int], cap: int, mine: Route
     in_use = free_capacities(tx, now)
 
     def is_paced(group: DueGroup) -> bool:
-        return any(scope_of(gate) != gate and in_use.get(gate, _UNLIMITED) < group.size for gate in group.scopes)
+        return any(
+            scope_of(limit_scope) != limit_scope and in_use.get(limit_scope, _UNLIMITED) < group.size
+            for limit_scope in group.scopes
+        )
 
     def capped(count: Count, at_least: int = 0) -> Count:
         return Count(min(max(count.count, at_least), cap), count.more or count.count > cap)
@@ -227,8 +230,8 @@ class _DueScanner:
     def _restricted_shares(self) -> str | None:
         """Return the shares whose flows can have a restriction of their own, or None if any share can."""
         names = defaultdict(list)
-        for gate in self._capacities.keys() - self._restrictions.templates.keys():
-            names[gate.kind].append(scope_of(gate).subject)
+        for scope in self._capacities.keys() - self._restrictions.templates.keys():
+            names[scope.kind].append(scope_of(scope).subject)
         destinations = names[GateKind.DESTINATION]
         rows = self._tx.rows(sql("failures_destination_names"), (json.dumps(destinations),)) if destinations else []
         owners = [tenant for _, tenant, _ in rows if tenant]
@@ -249,7 +252,7 @@ class _DueScanner:
     def _scopes(
         self, route_id: int, tenant: str | None, destination: str | None, credential: str | None
     ) -> tuple[Gate, ...]:
-        """Return the restricted gates of a flow, given its tenant, destination and credential scope if they matter."""
+        """Return the restricted scopes of a flow, given its tenant, destination and credential scope if they matter."""
         route = self._routes[route_id]
         scopes = [Gate(GateKind.HANDLER, name) for name in handler_names(route.handler, route.pool)]
         names = {GateKind.TENANT: tenant, GateKind.DESTINATION: destination, GateKind.CREDENTIAL: credential}
@@ -259,7 +262,7 @@ class _DueScanner:
         if tenant and self._restrictions.templates:
             for scope, template in inheriting_scopes(route.handler, destination or "", tenant).items():
                 if (capacity := self._restrictions.idle_capacity(scope, template)) is not None:
-                    scopes.append(inherited_gate(scope))
+                    scopes.append(inherited_key(scope))
                     self._capacities.setdefault(scopes[-1], capacity)
         return tuple(scope for scope in (Gate(GateKind.ALL), *scopes) if scope in self._capacities)
 

@@ -75,7 +75,7 @@ def waiting_routes(tx: Tx, now: int) -> list[WaitingRoute]:
 
 def django_queue_routes(tx: Tx, scopes: Iterable[Gate]) -> list[WaitingRoute]:
     """Return the waiting routes of the Django queues among ``scopes``. Without such a scope, there is no query."""
-    queues = {gate.name for gate in scopes if gate.kind is GateKind.HANDLER and is_django_queue(gate.name)}
+    queues = {scope.name for scope in scopes if scope.kind is GateKind.HANDLER and is_django_queue(scope.name)}
     return [route for route in waiting_routes(tx, 0) if route.pool in queues] if queues else []
 
 

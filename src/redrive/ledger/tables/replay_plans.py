@@ -23,7 +23,7 @@ NOT_SEEN_AGAIN: Final = "not_seen_again"
 
 
 @dataclass(frozen=True, slots=True)
-class RedriveView(Record):
+class ReplayView(Record):
     """The current state of a dead-letter replay. Timestamps are in microseconds UTC."""
 
     number: int
@@ -70,7 +70,7 @@ class RedriveView(Record):
 
     @classmethod
     def from_row(cls, row: Row) -> Self:
-        """Build the record from a row of the ``redrive_list`` statement."""
+        """Build the record from a row of the ``replay_list`` statement."""
         (number, text_id, state, created_at, expires_at, author, reason, selection, preview_json, digest, *columns) = (
             row
         )
@@ -150,7 +150,7 @@ class RedriveView(Record):
     @property
     def statement_prefix(self) -> str:
         """The prefix of the SQL statements that select this kind of plan's next and ended items."""
-        return "copy" if self.copies_messages else "resend" if self.is_resend else "redrive"
+        return "copy" if self.copies_messages else "resend" if self.is_resend else "replay"
 
     @property
     def recover_failed_command(self) -> str | None:
@@ -186,7 +186,7 @@ class RedriveView(Record):
         }
 
 
-def build_failed_command(view: RedriveView, needed: RecoveryOption) -> str | None:
+def build_failed_command(view: ReplayView, needed: RecoveryOption) -> str | None:
     """Return the command for a replay's deliveries that failed again, given the option that the new failure needs."""
     if not view.failed or view.creates_deliveries:
         return None
@@ -195,42 +195,42 @@ def build_failed_command(view: RedriveView, needed: RecoveryOption) -> str | Non
     return f"redrive recover --redrive {view.id}{option} --reason fixed"
 
 
-def list_replays(tx: Tx, redrive_id: str | None = None, before: int | None = None, limit: int = 1) -> list[RedriveView]:
-    """Return replays, newest first, or only the one with ``redrive_id``."""
-    rows = tx.rows(sql("redrive_list"), (redrive_id, MAX_NUMBER if before is None else before, limit))
-    return [RedriveView.from_row(row) for row in rows]
+def list_replays(tx: Tx, replay_id: str | None = None, before: int | None = None, limit: int = 1) -> list[ReplayView]:
+    """Return replays, newest first, or only the one with ``replay_id``."""
+    rows = tx.rows(sql("replay_list"), (replay_id, MAX_NUMBER if before is None else before, limit))
+    return [ReplayView.from_row(row) for row in rows]
 
 
-def get_replay(tx: Tx, redrive_id: str) -> RedriveView:
+def get_replay(tx: Tx, replay_id: str) -> ReplayView:
     """Return a replay by ID. Raises :class:`NotFound` if it does not exist."""
-    return _first_or_raise(list_replays(tx, _check_id(redrive_id)), redrive_id)
+    return _first_or_raise(list_replays(tx, _check_id(replay_id)), replay_id)
 
 
-def lock_replay(tx: Tx, redrive_id: str) -> RedriveView:
+def lock_replay(tx: Tx, replay_id: str) -> ReplayView:
     """Return a replay and lock it until the transaction ends. Raises :class:`NotFound` if it does not exist."""
     return _first_or_raise(
-        [RedriveView.from_row(row) for row in tx.rows(sql("redrive_lock"), (_check_id(redrive_id),))], redrive_id
+        [ReplayView.from_row(row) for row in tx.rows(sql("replay_lock"), (_check_id(replay_id),))], replay_id
     )
 
 
-def _check_id(redrive_id: str) -> str:
-    from_text("rdr", redrive_id.strip())
-    return redrive_id.strip().lower()
+def _check_id(replay_id: str) -> str:
+    from_text("rdr", replay_id.strip())
+    return replay_id.strip().lower()
 
 
-def not_found_error(redrive_id: str) -> NotFound:
+def not_found_error(replay_id: str) -> NotFound:
     """Build the error for a replay that does not exist or that the caller may not see."""
-    return NotFound(f"replay {redrive_id} not found", param="id", hint="to see all replays, run: redrive replay list")
+    return NotFound(f"replay {replay_id} not found", param="id", hint="to see all replays, run: redrive replay list")
 
 
-def _first_or_raise(views: list[RedriveView], redrive_id: str) -> RedriveView:
+def _first_or_raise(views: list[ReplayView], replay_id: str) -> ReplayView:
     if not views:
-        raise not_found_error(redrive_id)
+        raise not_found_error(replay_id)
     return views[0]
 
 
 class DeadLetterStatus(NamedTuple):
-    """The state of a dead letter and its delivery: a row of the ``redrive_standing`` statement."""
+    """The state of a dead letter and its delivery: a row of the ``replay_standing`` statement."""
 
     letter: int
     seq: int
@@ -247,7 +247,7 @@ class DeadLetterStatus(NamedTuple):
 
 def dead_letter_states(tx: Tx, letters: Collection[int]) -> list[DeadLetterStatus]:
     """Return the state of these dead letters and their deliveries, omitting purged ones."""
-    return [DeadLetterStatus._make(row) for row in tx.rows(sql("redrive_standing"), (int_array(tx, letters),))]
+    return [DeadLetterStatus._make(row) for row in tx.rows(sql("replay_standing"), (int_array(tx, letters),))]
 
 
 def lock_dead_letters(tx: Tx, letters: Collection[int]) -> list[DeadLetterStatus]:
@@ -257,7 +257,7 @@ def lock_dead_letters(tx: Tx, letters: Collection[int]) -> list[DeadLetterStatus
 
 
 class PlannedItem(NamedTuple):
-    """One dead letter in a replay plan: a row of the ``redrive_planned_items`` statement."""
+    """One dead letter in a replay plan: a row of the ``replay_planned_items`` statement."""
 
     letter: int
     seq: int
@@ -269,17 +269,17 @@ class PlannedItem(NamedTuple):
     """The generation that was dead-lettered, or None if the delivery has been purged."""
 
 
-def planned_items(tx: Tx, redrive: int, page: int) -> Iterator[list[PlannedItem]]:
+def planned_items(tx: Tx, replay_number: int, page: int) -> Iterator[list[PlannedItem]]:
     """Yield a plan's items in order, ``page`` items at a time."""
     after = 0
-    while rows := tx.rows(sql("redrive_planned_items"), (redrive, after, page)):
+    while rows := tx.rows(sql("replay_planned_items"), (replay_number, after, page)):
         items = [PlannedItem._make(row) for row in rows]
         after = items[-1].letter
         yield items
 
 
 class UnstartedItem(NamedTuple):
-    """A replayed delivery without a completed attempt: a row of the ``redrive_unbegun`` statement."""
+    """A replayed delivery without a completed attempt: a row of the ``replay_unbegun`` statement."""
 
     letter: int
     seq: int
@@ -290,19 +290,20 @@ class UnstartedItem(NamedTuple):
     """Either waiting, or leased for the first attempt."""
 
 
-def unstarted_deliveries(tx: Tx, redrive: int, *, resend: bool = False) -> list[UnstartedItem]:
+def unstarted_deliveries(tx: Tx, replay_number: int, *, resend: bool = False) -> list[UnstartedItem]:
     """Return the deliveries that a replay has queued and that have no completed attempt, in dead letter order."""
     return [
-        UnstartedItem._make(row) for row in tx.rows(sql("resend_unbegun" if resend else "redrive_unbegun"), (redrive,))
+        UnstartedItem._make(row)
+        for row in tx.rows(sql("resend_unbegun" if resend else "replay_unbegun"), (replay_number,))
     ]
 
 
-def other_replays(tx: Tx, now: int, redrive: int, seqs: Iterable[int]) -> list[Row]:
+def other_replays(tx: Tx, now: int, replay_number: int, seqs: Iterable[int]) -> list[Row]:
     """Return (seq, replay number, replay state) for each of these deliveries that is also in another replay."""
-    return tx.rows(sql("redrive_others"), (int_array(tx, seqs), now, redrive))
+    return tx.rows(sql("replay_others"), (int_array(tx, seqs), now, replay_number))
 
 
-def reserving_replays(tx: Tx, seqs: Collection[int]) -> dict[int, RedriveView]:
+def reserving_replays(tx: Tx, seqs: Collection[int]) -> dict[int, ReplayView]:
     """Return, by seq, the replay for which each of these dead deliveries keeps its place in its sequence, if any."""
     rows = tx.rows(sql("reservations_owners"), (int_array(tx, seqs),)) if seqs else []
     owners = {seq: replay_id for seq, replay_id in rows if replay_id is not None}
@@ -310,10 +311,12 @@ def reserving_replays(tx: Tx, seqs: Collection[int]) -> dict[int, RedriveView]:
     return {seq: views[replay_id] for seq, replay_id in owners.items()}
 
 
-def group_errors(tx: Tx, redrive: int, limit: int) -> list[ErrorGroup]:
+def group_errors(tx: Tx, replay_number: int, limit: int) -> list[ErrorGroup]:
     """Group up to ``limit`` of a replay's failed items by the exception that they raised, largest group first."""
     groups: dict[Row, ErrorGroup] = {}
-    for handler, error, location, at, delivery_id, message, task in tx.rows(sql("redrive_errors"), (redrive, limit)):
+    for handler, error, location, at, delivery_id, message, task in tx.rows(
+        sql("replay_errors"), (replay_number, limit)
+    ):
         key = handler, error, location, task
         earlier = groups.get(key)
         count, oldest_at = (earlier.count + 1, earlier.oldest_at) if earlier else (1, at)
@@ -327,7 +330,7 @@ class ProgressUpdate(NamedTuple):
 
     progress: ReplayProgress
     resumed_from: tuple[int, int, int]
-    """See :attr:`RedriveView.resumed_from`."""
+    """See :attr:`ReplayView.resumed_from`."""
     reached: int
     """The replay's cursor, moved back before any withdrawn items so that they are released again."""
     looked: int
@@ -335,50 +338,50 @@ class ProgressUpdate(NamedTuple):
     """The numbers of the items that were just recorded as delivered or failed."""
 
 
-def finished_items(tx: Tx, redrive: RedriveView, limit: int) -> list[tuple[int, int, tuple[str, str | None]]]:
+def finished_items(tx: Tx, replay: ReplayView, limit: int) -> list[tuple[int, int, tuple[str, str | None]]]:
     """Return the dead letter, release time and result of up to ``limit`` items whose results are not recorded yet."""
-    finished_rows = tx.rows(sql(f"{redrive.statement_prefix}_ended"), (redrive.number, limit))
+    finished_rows = tx.rows(sql(f"{replay.statement_prefix}_ended"), (replay.number, limit))
     results = [
         (dead_letter, released_at, _item_result(*columns)) for dead_letter, released_at, *columns in finished_rows
     ]
     if len(results) < limit:
-        purged_rows = tx.rows(sql("redrive_taken"), (redrive.number, limit - len(results)))
+        purged_rows = tx.rows(sql("replay_taken"), (replay.number, limit - len(results)))
         results += [
             (dead_letter, released_at, ("skipped", "purged")) for dead_letter, released_at in purged_rows
         ]  # the result was purged too
     if len(results) < limit:
-        settled = sql("copy_settled" if redrive.copies_messages else "foreign_settled")
-        imported_rows = tx.rows(settled, (redrive.number, limit - len(results)))
+        settled = sql("copy_settled" if replay.copies_messages else "foreign_settled")
+        imported_rows = tx.rows(settled, (replay.number, limit - len(results)))
         results += [
             (dead_letter, released_at, ("failed", reason) if reason else ("delivered", NOT_SEEN_AGAIN))
             for dead_letter, released_at, reason in imported_rows
         ]
     if len(results) < limit:
-        task_rows = tx.rows(sql("foreign_tasks_succeeded"), (redrive.number, limit - len(results)))
+        task_rows = tx.rows(sql("foreign_tasks_succeeded"), (replay.number, limit - len(results)))
         listed = {dead_letter for dead_letter, _, _ in results}  # an earlier release may have ended the watch too
         results += [(number, at, ("delivered", None)) for number, at in task_rows if number not in listed]
     return results
 
 
-def record_finished_items(tx: Tx, now: int, redrive: RedriveView, limit: int) -> ProgressUpdate:
+def record_finished_items(tx: Tx, now: int, replay: ReplayView, limit: int) -> ProgressUpdate:
     """Record the results of up to ``limit`` finished deliveries of a replay, and return its updated progress.
 
     ``released`` counts the items that the replay has queued. An item with the result ``to_go`` was taken off the queue
     unattempted, so the replay's cursor (``reached``) moves back to queue it again.
     """
-    if not redrive.progress.in_flight:
-        return ProgressUpdate(redrive.progress, redrive.resumed_from, redrive.reached, 0)
-    results = finished_items(tx, redrive, limit)
+    if not replay.progress.in_flight:
+        return ProgressUpdate(replay.progress, replay.resumed_from, replay.reached, 0)
+    results = finished_items(tx, replay, limit)
     dead_letters_by_result: dict[tuple[str, str | None], list[int]] = {}
     # ``earlier_counts`` covers the items queued before the replay was last resumed, which ``resumed_from`` totals.
     counts, earlier_counts = Counter[str](), Counter[str]()
     for dead_letter, released_at, result in results:
         dead_letters_by_result.setdefault(result, []).append(dead_letter)
         counts[result[0]] += 1
-        earlier_counts[result[0]] += released_at < (redrive.decided_at or 0)
+        earlier_counts[result[0]] += released_at < (replay.decided_at or 0)
     for (state, detail), dead_letters in dead_letters_by_result.items():
-        tx.run(sql("redrive_items_set"), (redrive.number, int_array(tx, dead_letters), state, detail, now))
-    progress, (released, delivered, failed) = redrive.progress, redrive.resumed_from
+        tx.run(sql("replay_items_set"), (replay.number, int_array(tx, dead_letters), state, detail, now))
+    progress, (released, delivered, failed) = replay.progress, replay.resumed_from
     return ProgressUpdate(
         progress._replace(
             released=progress.released - counts["skipped"] - counts["to_go"],
@@ -391,7 +394,7 @@ def record_finished_items(tx: Tx, now: int, redrive: RedriveView, limit: int) ->
             delivered + earlier_counts["delivered"],
             failed + earlier_counts["failed"],
         ),
-        min([redrive.reached, *(dead_letter - 1 for dead_letter in dead_letters_by_result.get(("to_go", None), ()))]),
+        min([replay.reached, *(dead_letter - 1 for dead_letter in dead_letters_by_result.get(("to_go", None), ()))]),
         len(results),
         tuple(dead_letter for dead_letter, _, (state, _) in results if state in ("delivered", "failed")),
     )

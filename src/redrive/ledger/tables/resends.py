@@ -5,7 +5,7 @@ from typing import Final, NamedTuple
 
 from redrive.domain.identity import from_text
 from redrive.ledger.statements import sql
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tx import Tx, int_array
 
 RESEND: Final = "resend"
@@ -35,11 +35,11 @@ class StoredEvent(NamedTuple):
     """As in ``queries.events.MatchingEvent``."""
 
 
-def planned_items(tx: Tx, redrive: RedriveView) -> Iterator[tuple[ResendItem, str]]:
+def planned_items(tx: Tx, replay: ReplayView) -> Iterator[tuple[ResendItem, str]]:
     """Yield a resend's items with their states, oldest first."""
-    for after in range(0, redrive.selected, _PAGE_SIZE):
+    for after in range(0, replay.selected, _PAGE_SIZE):
         for event, destination, original, _, state, *_ in tx.rows(
-            sql("resend_items"), (redrive.number, after, _PAGE_SIZE)
+            sql("resend_items"), (replay.number, after, _PAGE_SIZE)
         ):
             yield ResendItem(event, destination, original), state
 

@@ -236,7 +236,7 @@ def history_start(tx: Tx) -> int:
 
 def record_explicit_rules(tx: Tx, now: int) -> None:
     """Record that a worker has retention rules of its own, so that no other process applies the default ones."""
-    tx.run(sql("maintenance_turn"), (_EXPLICIT_RULES, now, now))
+    tx.run(sql("maintenance_elect"), (_EXPLICIT_RULES, now, now))
 
 
 def store_default_rules(tx: Tx, now: int, rules: RetentionRules) -> None:

@@ -114,9 +114,9 @@ def end_replays(adoption: Adoption) -> None:
         replay = replay_plans.lock_replay(tx, replay_id)
         set_state(tx, now, replay, ReplayState.ENDED, adoption.actor, adoption.reason, "redrive.end")
         halt.withdraw(tx, now, replay, ReplayState.ENDED, adoption.actor, adoption.reason)
-        tx.run(sql("redrive_end"), (replay.number, ReplayState.ENDED, now))
+        tx.run(sql("replay_end"), (replay.number, ReplayState.ENDED, now))
 
-    adoption.write(lambda tx, now: tx.run(sql("redrive_abandon"), (replay_plans.MAX_NUMBER,)))
+    adoption.write(lambda tx, now: tx.run(sql("replay_abandon"), (replay_plans.MAX_NUMBER,)))
     for (replay_id,) in adoption.ledger.peek_sync(lambda tx: tx.rows(sql("adoption_open_replays"))):
         adoption.write(partial(end, replay_id))
         reservations.settle(adoption.ledger, replay_id)
@@ -144,7 +144,7 @@ def close_batches(adoption: Adoption) -> None:
 def stop_watches(adoption: Adoption) -> None:
     """Record the results of the ended replays, and stop watching brokers for the messages that they published."""
     driver = ReplayDriver(adoption.ledger)
-    for replay_id, _ in adoption.ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live"))):
+    for replay_id, _ in adoption.ledger.peek_sync(lambda tx: tx.rows(sql("replay_live"))):
         while not driver.step(replay_id).pause_s:
             pass
 

@@ -401,7 +401,7 @@ class _BulkRun:
         return is_selected or self._continuations.get(row.seq) == row.id
 
     def _schedule(
-        self, batch: _Batch, row: BulkCandidate, scopes: Sequence[limit_scopes.GateView], now: int, rate: Rate
+        self, batch: _Batch, row: BulkCandidate, scopes: Sequence[limit_scopes.LimitView], now: int, rate: Rate
     ) -> str | None:
         """Give a delivery the next time slot, or return the reason to skip it."""
         if skip_reason := _skip_reason(row, scopes, now, self._lifted):
@@ -442,7 +442,7 @@ def _count_effects(tx: Tx, rows: Sequence[BulkCandidate]) -> Counter[str]:
     )
 
 
-def _scope_lookup(tx: Tx, now: int) -> Callable[[str, str, str, str | None], list[limit_scopes.GateView]]:
+def _scope_lookup(tx: Tx, now: int) -> Callable[[str, str, str, str | None], list[limit_scopes.LimitView]]:
     """Return a cached function that lists a delivery's paused, blocked or failing scopes."""
     blocked_scopes = {
         scope.gate: scope
@@ -454,7 +454,7 @@ def _scope_lookup(tx: Tx, now: int) -> Callable[[str, str, str, str | None], lis
     }
 
     @cache
-    def scopes(handler: str, destination: str, tenant: str, pool: str | None) -> list[limit_scopes.GateView]:
+    def scopes(handler: str, destination: str, tenant: str, pool: str | None) -> list[limit_scopes.LimitView]:
         names = limit_scopes.delivery_scopes(tx, handler, destination, tenant, pool) if blocked_scopes else []
         return [blocked_scopes[name] for name in names if name in blocked_scopes]
 
@@ -462,7 +462,7 @@ def _scope_lookup(tx: Tx, now: int) -> Callable[[str, str, str, str | None], lis
 
 
 def _skip_reason(
-    row: BulkCandidate, scopes: Sequence[limit_scopes.GateView], now: int, lifted: LiftedBlocks
+    row: BulkCandidate, scopes: Sequence[limit_scopes.LimitView], now: int, lifted: LiftedBlocks
 ) -> str | None:
     """Return why a delivery must keep its due time.
 

@@ -13,7 +13,7 @@ from redrive.operations.selection import STATE_FILTERS, build_delivery_filter, f
 lazy from redrive.operations.replays.preview import Selection
 
 if TYPE_CHECKING:  # defining a field would trigger a lazy import
-    from redrive.ledger.tables.replay_plans import RedriveView
+    from redrive.ledger.tables.replay_plans import ReplayView
 
 
 class CancelTarget(enum.Enum):
@@ -35,7 +35,7 @@ class CancelReport:
     """Number of further deliveries that will be cancelled unless their running attempt succeeds."""
     skipped: Mapping[str, int] = field(default_factory=dict)
     """Number of selected deliveries that were left unchanged, by reason, such as ``finished`` or ``dead``."""
-    replay: RedriveView | None = None
+    replay: ReplayView | None = None
     """The cancelled replay. Its unsent deliveries remain dead letters."""
 
 

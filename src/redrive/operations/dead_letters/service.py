@@ -366,7 +366,7 @@ class DeadLetters:
 
     @operation(Role.OPERATOR, "close dead letters", BY_EVENT_TYPE)
     def correct(
-        self, delivery_id: str, payload: Any, *, reason: str, actor: str = "library", doubts_settled: bool = False
+        self, delivery_id: str, payload: Any, *, reason: str, actor: str = "library", allow_in_doubt: bool = False
     ) -> str:
         """Close a dead letter and enqueue a new delivery with a corrected payload.
 
@@ -381,13 +381,13 @@ class DeadLetters:
                 other values as JSON.
             reason: Explanation for the audit log.
             actor: User to authorize and record in the audit log.
-            doubts_settled: Proceed even if an attempt may have taken effect. Check with the receiver first.
+            allow_in_doubt: Proceed even if an attempt may have taken effect. Check with the receiver first.
 
         Returns:
             The new delivery's ID.
 
         Raises:
-            Conflict: An attempt took effect, or may have and ``doubts_settled`` is false. Also raised in a job or hook
+            Conflict: An attempt took effect, or may have and ``allow_in_doubt`` is false. Also raised in a job or hook
                 if the unchanged payload has failed in three replays, and there is no evidence of a fix, or if the
                 delivery was on hold when it died.
             NotFound: The delivery is not an open dead letter.
@@ -412,7 +412,7 @@ class DeadLetters:
                 hint = f"a person must decide; to see the hold, run: redrive show {view.id}"
                 raise Conflict(f"{caller} cannot correct {view.id}, which died on hold", param="id", hint=hint)
             applied = view.effect == EffectVerdict.APPLIED
-            if applied or (view.effect == EffectVerdict.IN_DOUBT and not doubts_settled):
+            if applied or (view.effect == EffectVerdict.IN_DOUBT and not allow_in_doubt):
                 allow_hint = "check with the receiver first, then pass --allow-in-doubt (Python: allow_in_doubt=True)"
                 close_hint = f"close it: redrive cancel {view.id} --resolved applied --reason ..."
                 risk = "a corrected delivery gets a new ID, so the receiver cannot deduplicate it"

@@ -131,8 +131,8 @@ class Hangs:
             ]
             if is_paused := pause and bool(ended):
                 with contextlib.suppress(Conflict):  # already paused
-                    gate = lookup.resolve_gate(tx, actor, scope)
-                    pauses.create_pause(tx, now, gate, actor=actor, reason=reason)
+                    limit_scope = lookup.resolve_limit_scope(tx, actor, scope)
+                    pauses.create_pause(tx, now, limit_scope, actor=actor, reason=reason)
             if ended:
                 details = json.dumps({"attempts": len(ended), "tenant": owner})
                 append_audit(tx, now, actor, "handler.interrupted", handler, reason, None, details)

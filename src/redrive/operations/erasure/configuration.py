@@ -93,14 +93,14 @@ def erase_limits(tx: Tx, now: int, erasure: ErasureState) -> bool:
     return False
 
 
-def erase_unused_scope(tx: Tx, now: int, erasure: ErasureState, gate: Gate) -> None:
+def erase_unused_scope(tx: Tx, now: int, erasure: ErasureState, scope: Gate) -> None:
     """Delete the history of a scope that only the tenant has used, unless it has a limit that could apply to others."""
-    if not _report_limit(tx, erasure, gate):
-        delete_scope(tx, now, gate)
+    if not _report_limit(tx, erasure, scope):
+        delete_scope(tx, now, scope)
 
 
-def _report_limit(tx: Tx, erasure: ErasureState, gate: Gate) -> bool:
-    has_limit = bool(tx.rows(sql("scope_has_gate"), (int(gate.kind), gate.name)))
+def _report_limit(tx: Tx, erasure: ErasureState, scope: Gate) -> bool:
+    has_limit = bool(tx.rows(sql("scope_has_limits"), (int(scope.kind), scope.name)))
     if has_limit:
-        erasure.leave(remainder("shared_limit", name=str(gate)))
+        erasure.leave(remainder("shared_limit", name=str(scope)))
     return has_limit

@@ -6,7 +6,7 @@ from weakref import WeakKeyDictionary
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation
-from redrive.access.destination_scopes import candidate_gates, named_webhooks
+from redrive.access.destination_scopes import candidate_scopes, named_webhooks
 from redrive.domain.actor import Role, has_limited_scope, is_unrestricted_actor, tenants_of
 from redrive.domain.limits import Gate, GateKind, LiteralGate
 from redrive.errors import NotFound
@@ -69,18 +69,18 @@ class Naming:
         def query(tx: Tx) -> ResolvedScopes:
             is_destination = gate.kind is GateKind.DESTINATION
             if not is_destination:
-                gates = [lookup.resolve_gate(tx, actor, gate)]
+                scopes = [lookup.resolve_limit_scope(tx, actor, gate)]
             elif as_is or isinstance(gate, LiteralGate):
-                gates = [lookup.resolve_gate(tx, actor, LiteralGate(*gate))]
+                scopes = [lookup.resolve_limit_scope(tx, actor, LiteralGate(*gate))]
             else:
-                gates = candidate_gates(tx, actor, gate, tenant)
-            is_job_destination = is_destination and destinations_table.find(tx, gates[0].name) is None
+                scopes = candidate_scopes(tx, actor, gate, tenant)
+            is_job_destination = is_destination and destinations_table.find(tx, scopes[0].name) is None
             is_ambiguous = is_job_destination and not gate.is_template and bool(named_webhooks(tx, actor, gate.name))
             in_use = tuple(
-                scope.is_template or scope_names.is_known_name(tx, Gate(scope.kind, scope.subject)) for scope in gates
+                scope.is_template or scope_names.is_known_name(tx, Gate(scope.kind, scope.subject)) for scope in scopes
             )
             suggestion = None if any(in_use) or not is_unrestricted_actor(actor) else scope_names.suggest_name(tx, gate)
-            return ResolvedScopes(tuple(gates), in_use, suggestion, is_ambiguous or any(in_use[1:]))
+            return ResolvedScopes(tuple(scopes), in_use, suggestion, is_ambiguous or any(in_use[1:]))
 
         return self._ledger.read_sync(query)
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from redrive.access.declaration import operation
-from redrive.access.destination_scopes import effective_gate
+from redrive.access.destination_scopes import effective_scope
 from redrive.domain.actor import Role
 from redrive.domain.identity import is_id
 from redrive.domain.limits import EACH, Breaker, Gate, GateKind, Limit, Rate, WhenFull
@@ -16,7 +16,7 @@ from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import destination_state, limit_scopes, scope_names, service_limits
-from redrive.ledger.limits.limit_scopes import GateView
+from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.limits.stored_scopes import list_rows, load_rows
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
@@ -40,12 +40,12 @@ class Limits:
         self._configured = dict(configured or {})
 
     @operation(Role.VIEWER, "view limits")
-    def list(self, *, actor: str = "library") -> list[GateView]:
+    def list(self, *, actor: str = "library") -> list[LimitView]:
         """List the scopes that have a limit, a block, a pause, or a circuit breaker that is not closed.
 
         The list has the scopes named ``*``, but not the tenants and destinations that only inherit from them.
         """
-        views = self._ledger.read_sync(lambda tx: limit_scopes.list_gates(tx, self._ledger.estimate()))
+        views = self._ledger.read_sync(lambda tx: limit_scopes.list_scopes(tx, self._ledger.estimate()))
         return sorted((view for view in views if view.in_force), key=lambda view: (view.gate.kind, view.handler or ""))
 
     @operation(Role.OPERATOR, "set limits")
@@ -57,7 +57,7 @@ class Limits:
         actor: str = "library",
         seen: Limit | None = None,
         **changes: Any,
-    ) -> GateView:
+    ) -> LimitView:
         """Update a scope's limit and return the scope's new state.
 
         Changing the rate or burst refills the token bucket. A rate given without a burst uses its default burst.
@@ -87,10 +87,10 @@ class Limits:
         if isinstance(changes.get("rate"), str):
             changes["rate"] = Rate.parse(changes["rate"])
 
-        def write(tx: Tx, now: int) -> GateView:
-            tx.rows(sql("gates_lock"))  # lock before reading, so that a concurrent change is not lost
+        def write(tx: Tx, now: int) -> LimitView:
+            tx.rows(sql("limit_scopes_lock"))  # lock before reading, so that a concurrent change is not lost
             only_removes = all(value is None for value in changes.values())
-            scope = effective_gate(tx, actor, gate, is_stored=only_removes and _has_limit(tx, gate))
+            scope = effective_scope(tx, actor, gate, is_stored=only_removes and _has_limit(tx, gate))
             before = current = limit_scopes.get_limit(tx, scope)
             _check_unchanged(scope, seen, before)
             if "rate" in changes:
@@ -129,9 +129,9 @@ class Limits:
             check_reason(reason)
 
         def write(tx: Tx, now: int) -> None:
-            scope = effective_gate(tx, actor, gate, is_stored=_has_limit(tx, gate))
+            scope = effective_scope(tx, actor, gate, is_stored=_has_limit(tx, gate))
             if seen is not None:
-                tx.rows(sql("gates_lock"))
+                tx.rows(sql("limit_scopes_lock"))
                 _check_unchanged(scope, seen, limit_scopes.get_limit(tx, scope))
             limit_scopes.clear_limit(tx, now, scope, actor=actor, reason=reason, configured=self._configured_by_id(tx))
 
@@ -155,7 +155,7 @@ class Limits:
         def write(tx: Tx, now: int) -> None:
             row = limit_scopes.load_row(tx, gate)
             is_blocked = row is not None and (row.blocked_until > now or row.breaker != Breaker.CLOSED)
-            scope = effective_gate(tx, actor, gate, is_stored=is_blocked)
+            scope = effective_scope(tx, actor, gate, is_stored=is_blocked)
             if not is_blocked:
                 scope_names.refuse_limit_only_scope(tx, scope)
             breaker_closed = scope.kind is GateKind.DESTINATION and destination_state.close_breaker(tx, now, scope.name)
@@ -170,50 +170,52 @@ class Limits:
         def write(tx: Tx, now: int) -> Sequence[InvalidInput]:
             limits = self._configured_by_id(tx)
             limit_scopes.apply_configured(tx, now, limits, actor=actor)
-            return [error for gate in limits if (error := scope_names.pattern_error(tx, gate))]
+            return [error for scope in limits if (error := scope_names.pattern_error(tx, scope))]
 
         for error in self._ledger.transact_sync(write):
             _log.warning("%s; in the configuration, %s", error.message, error.hint)
 
-    def _check_scope(self, gate: Gate, actor: str) -> None:
-        """Raise an error unless ``gate`` is a valid limit scope, such as a tenant, and the actor's name is valid."""
-        limit_scopes.validate_limit(gate, Limit())
+    def _check_scope(self, scope: Gate, actor: str) -> None:
+        """Raise an error unless ``scope`` is a valid limit scope, such as a tenant, and the actor's name is valid."""
+        limit_scopes.validate_limit(scope, Limit())
         check_label(actor, "actor")
 
     def _configured_by_id(self, tx: Tx) -> dict[Gate, Limit]:
         """Return the configured limits, with the concurrency of internal destinations and job types as defaults."""
         limits = dict(self._resolve_names(tx))
-        for gate, concurrency in service_limits.read_concurrency(tx).items():
-            limit = limits.get(gate, Limit())
+        for scope, concurrency in service_limits.read_concurrency(tx).items():
+            limit = limits.get(scope, Limit())
             if limit.concurrency is None:
-                limits[gate] = replace(limit, concurrency=concurrency)
+                limits[scope] = replace(limit, concurrency=concurrency)
         return limits
 
     def _resolve_names(self, tx: Tx) -> dict[Gate, Limit]:
         """Resolve destination names in the configured limits to IDs. A limit set by ID overrides one set by name."""
-        if not any(gate.kind is GateKind.DESTINATION for gate in self._configured):
+        if not any(scope.kind is GateKind.DESTINATION for scope in self._configured):
             return self._configured
         ids_by_name: dict[str, list[str]] = {}
         for row in destinations.list_destinations(tx, None):
             if not is_id(row.name) and row.name != EACH:  # another destination's ID keeps its own limit
                 ids_by_name.setdefault(row.name, []).append(row.destination_id)
         resolved_limits: dict[Gate, Limit] = {}
-        for gate, limit in self._configured.items():
-            if gate.kind is GateKind.DESTINATION and gate.name in ids_by_name:
-                resolved_limits |= {Gate(gate.kind, destination_id): limit for destination_id in ids_by_name[gate.name]}
+        for scope, limit in self._configured.items():
+            if scope.kind is GateKind.DESTINATION and scope.name in ids_by_name:
+                resolved_limits |= {
+                    Gate(scope.kind, destination_id): limit for destination_id in ids_by_name[scope.name]
+                }
         return resolved_limits | {
-            gate: limit
-            for gate, limit in self._configured.items()
-            if gate.kind is not GateKind.DESTINATION
-            or gate.name not in ids_by_name
-            or scope_names.is_job_destination(tx, gate.name)
+            scope: limit
+            for scope, limit in self._configured.items()
+            if scope.kind is not GateKind.DESTINATION
+            or scope.name not in ids_by_name
+            or scope_names.is_job_destination(tx, scope.name)
         }
 
 
 def list_overridden(tx: Tx, limits: Limits) -> list[Gate]:
     """Return the scopes whose configured limit an operator has overridden."""
     rows = load_rows(tx, limits._resolve_names(tx))
-    return sorted(gate for gate, row in rows.items() if row.origin == limit_scopes.OPERATOR)
+    return sorted(scope for scope, row in rows.items() if row.origin == limit_scopes.OPERATOR)
 
 
 def read_limits(tx: Tx, limits: Limits) -> tuple[dict[Gate, Limit], Set[Gate]]:
@@ -225,16 +227,16 @@ def read_limits(tx: Tx, limits: Limits) -> tuple[dict[Gate, Limit], Set[Gate]]:
     return stored | configured | overrides, configured.keys() - overrides.keys()
 
 
-def _has_limit(tx: Tx, gate: Gate) -> bool:
-    row = limit_scopes.load_row(tx, gate)
+def _has_limit(tx: Tx, scope: Gate) -> bool:
+    row = limit_scopes.load_row(tx, scope)
     return row is not None and row.origin is not None
 
 
-def _check_unchanged(gate: Gate, expected: Limit | None, current: Limit) -> None:
+def _check_unchanged(scope: Gate, expected: Limit | None, current: Limit) -> None:
     """Raise :class:`Conflict` if a scope's limit has changed since the caller read it as ``expected``."""
     if expected not in (None, current):
         raise Conflict(
-            f"the limit on {gate} was changed by another request",
+            f"the limit on {scope} was changed by another request",
             param="gate",
             hint="review the current limit and try again",
         )

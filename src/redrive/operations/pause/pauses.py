@@ -12,7 +12,7 @@ from redrive.domain.values import duration_us
 from redrive.errors import Forbidden, InvalidInput, NotFound
 from redrive.ledger.records import Count, PauseView
 from redrive.operations.context import VerbContext
-from redrive.operations.limits.scopes import apply_to_gate, resolve_gates, scope_hint, select_gate
+from redrive.operations.limits.scopes import apply_to_scope, resolve_limit_scopes, scope_hint, select_limit_scope
 from redrive.process.dry_run import dry_run
 lazy from redrive.webhooks.model import Destination
 
@@ -53,19 +53,19 @@ def pause_scope(
     replace: bool,
 ) -> PauseView:
     """Pause the scope that the options select."""
-    gate, _ = select_gate(context, options)
+    scope, _ = select_limit_scope(context, options)
     for_us = None if duration is None else duration_us(duration, context.option("duration").strip("-="))
     pause = context.backend.operations.pausing.pause(
-        gate, reason=reason, actor=context.actor, for_us=for_us, stop_age=stop_age, replace=replace
+        scope, reason=reason, actor=context.actor, for_us=for_us, stop_age=stop_age, replace=replace
     )
-    if gate.is_template:
+    if scope.is_template:
         context.warn(f"this pauses only the {pause.kind} whose name is *, not every {pause.kind}")
     return pause
 
 
-def count_in_doubt(context: VerbContext, gate: Gate) -> Count | None:
+def count_in_doubt(context: VerbContext, scope: Gate) -> Count | None:
     """Count the paused deliveries that may already have taken effect. Raises :class:`NotFound` without a pause."""
-    return context.backend.operations.pausing.in_doubt(gate, actor=context.actor, paused=True)
+    return context.backend.operations.pausing.in_doubt(scope, actor=context.actor, paused=True)
 
 
 def end_pause(
@@ -73,20 +73,20 @@ def end_pause(
 ) -> tuple[Gate, PauseView, Count | None]:
     """End the selected scope's pause. Return the scope, the pause and the result of :func:`count_in_doubt`."""
 
-    def resume(gate: Gate) -> tuple[PauseView, Count | None]:
-        in_doubt = count_in_doubt(context, gate)  # Count before workers can start them.
+    def resume(scope: Gate) -> tuple[PauseView, Count | None]:
+        in_doubt = count_in_doubt(context, scope)  # Count before workers can start them.
         pausing = context.backend.operations.pausing
-        return pausing.resume(gate, reason=reason, actor=context.actor, progress=progress), in_doubt
+        return pausing.resume(scope, reason=reason, actor=context.actor, progress=progress), in_doubt
 
-    gate, (pause, in_doubt) = apply_to_gate(context, options, resume)
-    return gate, pause, in_doubt
+    scope, (pause, in_doubt) = apply_to_scope(context, options, resume)
+    return scope, pause, in_doubt
 
 
-def find_disabled_destination(context: VerbContext, gate: Gate) -> Destination | None:
+def find_disabled_destination(context: VerbContext, scope: Gate) -> Destination | None:
     """Return the scope's webhook destination, if it has one and it is disabled. A client's scope may have its name."""
-    if gate.kind is GateKind.DESTINATION and (is_id(gate.name) or not isinstance(gate, LiteralGate)):
+    if scope.kind is GateKind.DESTINATION and (is_id(scope.name) or not isinstance(scope, LiteralGate)):
         with suppress(NotFound):
-            webhook = context.backend.destinations.get(gate.name, actor=context.actor)
+            webhook = context.backend.destinations.get(scope.name, actor=context.actor)
             return None if webhook.enabled or webhook.removed else webhook
     return None
 
@@ -99,12 +99,12 @@ def find_other_block(
     Also returns the destination to enable, or None if the change is to unblock the scope. The user must confirm either
     one: a script that ends a maintenance pause must not enable an endpoint that its customer has disabled.
     """
-    gate = resolve_gates(context, options)[0]
+    scope = resolve_limit_scopes(context, options)[0]
     try:
-        if webhook := find_disabled_destination(context, gate):
+        if webhook := find_disabled_destination(context, scope):
             return f"enable the disabled destination {webhook.name} ({webhook.disabled_why})", webhook
         with dry_run():
-            context.backend.limits.unblock(gate, reason=reason, actor=context.actor)
+            context.backend.limits.unblock(scope, reason=reason, actor=context.actor)
     except Forbidden, NotFound:
         raise not_paused from None
     return "lift the 429 block or open circuit breaker", None
@@ -114,16 +114,16 @@ def resume_scope(context: VerbContext, options: Mapping[str, Any], reason: str, 
     """End a scope's pause. If it has none, ``force`` confirms the change that :func:`find_other_block` describes."""
     backend, actor = context.backend, context.actor
     try:
-        gate, pause, in_doubt = end_pause(context, options, reason)
+        scope, pause, in_doubt = end_pause(context, options, reason)
     except NotFound as not_paused:
         change, webhook = find_other_block(context, options, reason, not_paused)
         if not force:
             raise NotFound(not_paused.message, param=not_paused.param, hint=f"to {change}, pass force=True") from None
     else:
-        webhook = find_disabled_destination(context, LiteralGate(gate.kind, pause.name))
+        webhook = find_disabled_destination(context, LiteralGate(scope.kind, pause.name))
         return ResumeReport("pause", pause, in_doubt, still_disabled=webhook is not None)
     if webhook is not None:
         backend.destinations.enable(webhook.destination_id, tenant=webhook.tenant, actor=actor, reason=reason)
         return ResumeReport("disabled")
-    apply_to_gate(context, options, lambda gate: backend.limits.unblock(gate, reason=reason, actor=actor))
+    apply_to_scope(context, options, lambda scope: backend.limits.unblock(scope, reason=reason, actor=actor))
     return ResumeReport("block")

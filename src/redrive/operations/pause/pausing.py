@@ -6,7 +6,7 @@ from typing import Final
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation
-from redrive.access.destination_scopes import effective_gate
+from redrive.access.destination_scopes import effective_scope
 from redrive.domain.actor import Role, event_types_of, is_unrestricted_actor
 from redrive.domain.delivery import Disposition, HoldReason
 from redrive.domain.handlers import has_registered_destinations
@@ -81,7 +81,7 @@ class Pausing:
         check_label(actor, "actor")
 
         def write(tx: Tx, now: int) -> PauseView:
-            scope = effective_gate(tx, actor, gate)
+            scope = effective_scope(tx, actor, gate)
             refuse_limit_only_scope(tx, scope)
             return pauses.create_pause(
                 tx, now, scope, actor=actor, reason=reason, for_us=for_us, stop_age=stop_age, replace=replace
@@ -111,7 +111,7 @@ class Pausing:
         check_label(actor, "actor")
 
         def write(tx: Tx, now: int) -> PauseView:
-            scope = effective_gate(tx, actor, gate, is_stored=pauses.is_paused(tx, now, gate))
+            scope = effective_scope(tx, actor, gate, is_stored=pauses.is_paused(tx, now, gate))
             return pauses.resume(tx, now, scope, actor=actor, reason=reason)
 
         ended_pause = self._ledger.transact_sync(write, "operator")
@@ -146,13 +146,13 @@ class Pausing:
 
         def query(tx: Tx) -> Count | None:
             try:
-                scope = lookup.resolve_gate(tx, actor, gate)
+                scope = lookup.resolve_limit_scope(tx, actor, gate)
             except Forbidden, NotFound:
                 return None
             if scope.handler is not None:
                 refuse_limit_only_scope(tx, scope)
             now = self._ledger.estimate()
-            scope = effective_gate(tx, actor, scope, is_stored=pauses.is_paused(tx, now, scope))
+            scope = effective_scope(tx, actor, scope, is_stored=pauses.is_paused(tx, now, scope))
             if paused:
                 pauses.find(tx, now, scope)
             return doubts.count_in_scope(tx, scope)
@@ -287,18 +287,18 @@ def _filter_visible(tx: Tx, active: ActivePauses, actor: str, tenant: str | None
     shows_shared = tenant is None and is_unrestricted_actor(actor)
     registered = destination_names(tx, [pause.name for pause in active.pauses if pause.kind == "destination"])
 
-    def is_visible(gate: Gate) -> bool:
-        if gate.kind is GateKind.TENANT:
-            return gate.name in tenants
-        if gate.kind is GateKind.DESTINATION and gate.name in registered:
-            return gate.name in owners
-        return gate.kind is GateKind.ALL or shows_shared
+    def is_visible(limit_scope: Gate) -> bool:
+        if limit_scope.kind is GateKind.TENANT:
+            return limit_scope.name in tenants
+        if limit_scope.kind is GateKind.DESTINATION and limit_scope.name in registered:
+            return limit_scope.name in owners
+        return limit_scope.kind is GateKind.ALL or shows_shared
 
     credentials = {key: scope for key, scope in active.credentials.items() if shows_shared and key in owners}
     visible = tuple(
         without_reasons(pause) if pause.kind == GateKind.ALL.label and not is_unrestricted_actor(actor) else pause
         for pause in active.pauses
-        if is_visible(pauses.gate_of(pause))
+        if is_visible(pauses.limit_scope_of(pause))
     )
     return ActivePauses(visible, credentials, active.django_queues if shows_shared else {})
 
@@ -319,7 +319,7 @@ def _is_destination_disabled(tx: Tx, row: StateRow) -> bool:
 
 def _already_ended_error(tx: Tx, delivery_id: str, seq: int, row: StateRow) -> Conflict:
     next_step = ""
-    if replays := tx.rows(sql("redrive_has"), (seq, ledger_now(tx, 0))) if find_open_dead_letters(tx, [seq]) else []:
+    if replays := tx.rows(sql("replay_has"), (seq, ledger_now(tx, 0))) if find_open_dead_letters(tx, [seq]) else []:
         replay_id, state, _ = replays[0]
         pause_hint = f"to pause the replay, run: redrive pause {replay_id} --reason ...; " * (state == "releasing")
         return Conflict(

@@ -263,7 +263,7 @@ def _select(services: ManagementApis, target: Target, options: Mapping[str, Any]
     return Selection(
         DeadLetterFilter(**to_filter_fields(services, filters, actor)),
         **without_none(deliveries=ids or None),
-        doubts_settled=options.get("allow_in_doubt", False),
+        allow_in_doubt=options.get("allow_in_doubt", False),
         generations=MAX_GENERATIONS if generations is None else generations,
         include_retryable=include_retryable,
     )

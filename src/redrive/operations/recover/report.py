@@ -7,7 +7,7 @@ from typing import Final
 
 from redrive.domain.recovery import ExclusionReason
 from redrive.ledger.records import Record
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.operations.bulk.report import BLOCKING_REASONS, BulkReport
 from redrive.operations.replays.blocks import RecoveryBlock
 from redrive.operations.replays.preview import PlanPreview
@@ -66,7 +66,7 @@ class RecoveryReport(Record):
     """Number of waiting deliveries whose next attempt moved forward."""
     last_due_at: int | None
     """The latest new due time of a retried delivery."""
-    replay: RedriveView | None
+    replay: ReplayView | None
     """The replay, which is running or awaits approval. None if no dead letter was eligible."""
     lifted: tuple[str, ...]
     """Labels of the scopes that were resumed or enabled."""

@@ -83,7 +83,7 @@ def find_blocks(tx: Tx, now: int, filters: DeadLetterFilter, actor: str) -> Iter
             )
     names = {"handler": filters.handler, "tenant": tenant, "destination": filters.destination}
     for pause in pauses.list_active(tx, now):
-        if names.get(pause.kind) == pause.name and _may_control(tx, actor, pauses.gate_of(pause)):
+        if names.get(pause.kind) == pause.name and _may_control(tx, actor, pauses.limit_scope_of(pause)):
             label = f"{pause.kind} {destination_name if pause.kind == 'destination' else pause.name}"
             yield RecoveryBlock(PAUSED, pause.kind, pause.name, label, pause.paused_at, pause.reason)
 
@@ -94,13 +94,13 @@ def resume_commands(tx: Tx, blocking: Iterable[PauseView], actor: str) -> Iterat
         return
     names = ScopeFormatter(tx)
     for pause in blocking:
-        gate = pauses.gate_of(pause)
-        if _may_control(tx, actor, gate) and not pauses.is_erasure_pause(tx, gate):
-            yield f"redrive resume {names.exact_options(gate)} --reason fixed"
+        scope = pauses.limit_scope_of(pause)
+        if _may_control(tx, actor, scope) and not pauses.is_erasure_pause(tx, scope):
+            yield f"redrive resume {names.exact_options(scope)} --reason fixed"
 
 
-def _may_control(tx: Tx, actor: str, gate: Gate) -> bool:
+def _may_control(tx: Tx, actor: str, scope: Gate) -> bool:
     try:
-        return lookup.resolve_gate(tx, actor, gate) == gate
+        return lookup.resolve_limit_scope(tx, actor, scope) == scope
     except Forbidden, NotFound:
         return False

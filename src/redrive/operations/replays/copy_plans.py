@@ -23,7 +23,7 @@ from redrive.ledger.queries import timeline
 from redrive.ledger.records import DeadLetterView
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import foreign_letters, message_copies, replay_plans, resends
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tx import Tx, int_array
 from redrive.operations.replays.blocks import NOTHING_LIFTED
 from redrive.operations.replays.copy_order import sort_originals
@@ -128,7 +128,7 @@ def selects_messages(tx: Tx, selection: Resend, actor: str) -> bool:
 def preview_resend(ledger: Ledger, selection: Resend, actor: str, *, unpaused: bool = False) -> CopyPlanPreview:
     """Preview a resend of imported messages to the queues in which they failed."""
     # A resend is a request for a duplicate, so it needs no separate consent to one.
-    dead_letters = Selection(deliveries=selection.deliveries, doubts_settled=True)
+    dead_letters = Selection(deliveries=selection.deliveries, allow_in_doubt=True)
     return ledger.read_sync(lambda tx: _ResendBuilder(ledger, tx, dead_letters, actor, 0, unpaused).build_copies())
 
 
@@ -296,7 +296,7 @@ def finish_plan(tx: Tx, now: int, number: int, preview: CopyPlanPreview, target:
 
 
 def diff_plan(
-    ledger: Ledger, view: RedriveView, queues: Mapping[str, ConfiguredQueue], actor: str
+    ledger: Ledger, view: ReplayView, queues: Mapping[str, ConfiguredQueue], actor: str
 ) -> tuple[Mapping[str, int], Mapping[str, int], int]:
     """Compare a plan with the ledger's current state, like :func:`redrive.operations.replays.resend.diff_plan`."""
 

@@ -20,7 +20,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.stats.replay_scan import ReleaseCandidate
 from redrive.ledger.tables import foreign_letters, message_copies, replay_plans
 from redrive.ledger.tables.message_copies import Original, PreparedCopy
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tables.resends import COPY_OF, RESEND
 from redrive.ledger.tx import Tx
 
@@ -38,7 +38,7 @@ def enqueue_copy(tx: Tx, now: int, ledger: Ledger, copy: PreparedCopy, kind: Suc
     return result.seq
 
 
-def release(tx: Tx, now: int, ledger: Ledger, view: RedriveView, items: Sequence[ReleaseCandidate]) -> int:
+def release(tx: Tx, now: int, ledger: Ledger, view: ReplayView, items: Sequence[ReleaseCandidate]) -> int:
     """Enqueue a copy for each item that is still eligible, and return the count."""
     originals = {item.number: message_copies.find_original(tx, item.original or "") for item in items}
     dead_letters = [original.open_dead_letter for original in originals.values() if original]
@@ -74,7 +74,7 @@ def release(tx: Tx, now: int, ledger: Ledger, view: RedriveView, items: Sequence
     return len(created)
 
 
-def find_skip_reason(view: RedriveView, original: Original | None) -> str | None:
+def find_skip_reason(view: ReplayView, original: Original | None) -> str | None:
     """Return the reason not to copy a planned message, or None if it can be copied."""
     if original is None:
         return ExclusionReason.PAYLOAD_DELETED.value
@@ -86,7 +86,7 @@ def find_skip_reason(view: RedriveView, original: Original | None) -> str | None
     return None if is_delivered and view.target_queue is None else "brought_back"
 
 
-def close_originals(tx: Tx, now: int, view: RedriveView, positions: Iterable[int]) -> None:
+def close_originals(tx: Tx, now: int, view: ReplayView, positions: Iterable[int]) -> None:
     """Close the open dead letters of the items at ``positions``, whose copies were delivered or failed."""
     entries = {}
     for position in positions:

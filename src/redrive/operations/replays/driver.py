@@ -31,14 +31,14 @@ class ReplayDriver:
 
     def step(self, replay_id: str) -> StepResult:
         """Advance a replay by one transaction."""
-        operation = partial(advance_replay, redrive_id=replay_id, scanner=self._scanner, ledger=self._ledger)
+        operation = partial(advance_replay, replay_id=replay_id, scanner=self._scanner, ledger=self._ledger)
         return self._ledger.transact_sync(operation, "operator")
 
     def step_all(self, now_s: float, *, force: bool = False) -> ReplayRound:
         """Step each live replay that is due at the monotonic time ``now_s``, or with ``force`` every one."""
         previous, steps = self._steps, dict[tuple[str, str], tuple[float, StepResult]]()
         now = self._ledger.estimate()
-        for replay_id, state in self._ledger.peek_sync(lambda tx: tx.rows(sql("redrive_steppable"), (now,))):
+        for replay_id, state in self._ledger.peek_sync(lambda tx: tx.rows(sql("replay_steppable"), (now,))):
             last_step = previous.get((replay_id, state))  # a replay that has just started or resumed has none
             if force or last_step is None or last_step[0] <= now_s:
                 result = self.step(replay_id)

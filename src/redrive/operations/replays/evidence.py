@@ -11,7 +11,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.stats import fleet
 from redrive.ledger.stats.fleet import ListedWorker
 from redrive.ledger.tables import destinations, foreign_letters
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
 
@@ -98,7 +98,7 @@ def without_change(destinations: Iterable[str], found: Iterable[PreflightResult]
     return sorted(set(destinations) - changed)
 
 
-def unchanged_destinations(tx: Tx, now: int, view: RedriveView) -> list[str]:
+def unchanged_destinations(tx: Tx, now: int, view: ReplayView) -> list[str]:
     """Return a replay's destinations that have not changed since their newest dead letter.
 
     If the replay halted automatically, only changes after the halt count, since earlier ones evidently did not help.

@@ -7,7 +7,7 @@ from typing import Final
 from redrive.domain.ordering import is_sequence
 from redrive.domain.recovery import RecoveryOption
 from redrive.health.blockers import wording
-from redrive.health.blockers.causes import BEHIND_HANG_US, CauseFinder, gate_of
+from redrive.health.blockers.causes import BEHIND_HANG_US, CauseFinder, limit_scope_of
 from redrive.health.blockers.halted_replays import find_stall
 from redrive.health.blockers.ranking import BlockerList
 from redrive.health.blockers.records import BlockerCode, BlockerSeverity
@@ -19,7 +19,7 @@ from redrive.ledger.stats import backlog
 from redrive.ledger.stats.backlog import BacklogGroup, KeyQueue, ReplayKey
 from redrive.ledger.stats.load import WaitCondition
 from redrive.ledger.stats.replays import blocked_groups
-from redrive.ledger.tables.replay_plans import RedriveView, reserving_replays
+from redrive.ledger.tables.replay_plans import ReplayView, reserving_replays
 from redrive.ledger.tx import Tx
 
 _LIMITS: Final = (BlockerCode.RATE, BlockerCode.CONCURRENCY)
@@ -38,7 +38,7 @@ class Obstacle(Record):
     """The blocker's ID, which stays the same while the text changes."""
 
 
-def describe(tx: Tx, now: int, view: RedriveView, *, is_confined: bool = True) -> list[Obstacle]:
+def describe(tx: Tx, now: int, view: ReplayView, *, is_confined: bool = True) -> list[Obstacle]:
     """Return everything that keeps a running replay from proceeding at its rate.
 
     With ``is_confined``, reveal nothing about the work of tenants outside the replay.
@@ -51,7 +51,7 @@ def describe(tx: Tx, now: int, view: RedriveView, *, is_confined: bool = True) -
     if not finder.activity.workers:
         blockers.add(finder.without_workers(now), NONE)
     for group, cause in finder.examine(groups):
-        if cause.code not in _LIMITS or cause.severity or gate_of(cause.scope) in limited:
+        if cause.code not in _LIMITS or cause.severity or limit_scope_of(cause.scope) in limited:
             blockers.add(cause._replace(severity=cause.severity or BlockerSeverity.INFO), Count(group.size))
     if stalled := find_stall(tx, now, view, finder):
         blockers.add(stalled, Count(view.progress.remaining))
@@ -77,7 +77,7 @@ def describe(tx: Tx, now: int, view: RedriveView, *, is_confined: bool = True) -
     return obstacles[:_MAX_OBSTACLES]
 
 
-def _blocked_keys(tx: Tx, now: int, view: RedriveView) -> Iterator[tuple[ReplayKey, BacklogGroup]]:
+def _blocked_keys(tx: Tx, now: int, view: ReplayView) -> Iterator[tuple[ReplayKey, BacklogGroup]]:
     """Yield the keys that a replay's items wait for, each with its first delivery. Its own progress is no obstacle."""
     keys = [key for key in backlog.replay_keys(tx, view) if key.head_item_state != "to_go"]
     heads = {head.seq: head for head in backlog.load_deliveries(tx, now, {key.head for key in keys})}
@@ -103,7 +103,7 @@ def _busy_key(key: ReplayKey, head: BacklogGroup) -> Obstacle:
     )
 
 
-def describe_reservations(tx: Tx, now: int, view: RedriveView) -> list[Obstacle]:
+def describe_reservations(tx: Tx, now: int, view: ReplayView) -> list[Obstacle]:
     """Name the sequences that cannot continue until a replay that is not running is continued or ended."""
     ((reserved_to,),) = tx.rows(sql("reservations_extent"), (view.number,))
     keys = [key for key in backlog.replay_keys(tx, view) if is_sequence(key.key_id)] if reserved_to else []

@@ -25,7 +25,7 @@ from redrive.ledger.records import Record, format_iso
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import replay_plans
 from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tx import Tx
 from redrive.operations.replays import copy_plans, resend, rules
 from redrive.operations.replays.access import can_be_tested, check_fixed, check_person, verification_command
@@ -162,7 +162,7 @@ class Plans:
         seen: PlanPreview | None = None,
         start: bool = False,
         attended: bool = False,
-    ) -> RedriveView:
+    ) -> ReplayView:
         """Save a selection as a replay plan and return the plan.
 
         The plan needs approval if it exceeds ``approve_over``, or if an operator's selection covers several tenants.
@@ -192,19 +192,19 @@ class Plans:
         if start and not attended:
             testable = can_be_tested(preview.died)
             check_fixed(preview.returning, lambda: preview.without_change(restart_counts=False), testable=testable)
-        redrive_id = to_text("rdr", secrets.token_bytes(16))
+        replay_id = to_text("rdr", secrets.token_bytes(16))
         target = None if preview.to is None else copy_plans.resolve_target(self._queues(), preview.to)
         kind = kind_of_preview(selection, preview)
         stored_selection = kind.stored_selection(selection)
 
         def begin(tx: Tx, now: int) -> int:
-            tx.run(sql("redrive_abandon"), (now - _ABANDONED_AFTER_US,))
+            tx.run(sql("replay_abandon"), (now - _ABANDONED_AFTER_US,))
             needs_approval = rules.effective_rules(tx, self._rules).needs_approval(
                 preview.selected, len(preview.tenants), role_of(actor)
             )
             selection_json = json.dumps(stored_selection)
             plan_columns = (
-                redrive_id,
+                replay_id,
                 now,
                 now + self._rules.good_for,
                 str(actor),
@@ -219,7 +219,7 @@ class Plans:
                 pacing.rate.interval_ns,
                 int(needs_approval),
             )
-            number: int = tx.rows(sql("redrive_insert"), (*plan_columns, *pacing_columns))[0][0]
+            number: int = tx.rows(sql("replay_insert"), (*plan_columns, *pacing_columns))[0][0]
             return number
 
         number = self._ledger.transact_sync(begin, "operator")
@@ -227,11 +227,11 @@ class Plans:
             chunk = slice(first, first + _CHUNK_SIZE)
             self._ledger.transact_sync(partial(kind.store, number=number, preview=preview, chunk=chunk), "operator")
 
-        def finish(tx: Tx, now: int) -> RedriveView:
+        def finish(tx: Tx, now: int) -> ReplayView:
             kind.finish(tx, now, number, preview, target)
             # The plan's readers may not be allowed to see the pauses that its author controls.
             preview_json = json.dumps({**preview.as_dict(), "died": preview.died, "resume_commands": []})
-            tx.run(sql("redrive_planned"), (number, preview.digest, preview.selected, preview_json))
+            tx.run(sql("replay_planned"), (number, preview.digest, preview.selected, preview_json))
             after = audit_facts(
                 digest=preview.digest,
                 selected=preview.selected,
@@ -241,12 +241,12 @@ class Plans:
                 retryable=preview.retryable or None,
                 selection=stored_selection,
             )
-            append_audit(tx, now, actor, "redrive.plan", redrive_id, reason, None, after)
-            view = replay_plans.get_replay(tx, redrive_id)
+            append_audit(tx, now, actor, "redrive.plan", replay_id, reason, None, after)
+            view = replay_plans.get_replay(tx, replay_id)
             if not start or view.needs_approval:
                 return view
             begin_release(tx, now, view, actor)
-            return replay_plans.get_replay(tx, redrive_id)
+            return replay_plans.get_replay(tx, replay_id)
 
         plan = self._ledger.transact_sync(finish, "operator")
         if plan.started_at is not None:
@@ -256,7 +256,7 @@ class Plans:
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE)
     def list(
         self, *, before: int | None = None, after: str | None = None, limit: int = 50, actor: str = "library"
-    ) -> Sequence[RedriveView]:
+    ) -> Sequence[ReplayView]:
         """List replays, newest first.
 
         Args:
@@ -266,8 +266,8 @@ class Plans:
             actor: User whose permissions filter the list.
         """
 
-        def query(tx: Tx) -> Sequence[RedriveView]:
-            visible_replays: list[RedriveView] = []
+        def query(tx: Tx) -> Sequence[ReplayView]:
+            visible_replays: list[ReplayView] = []
             last_number = before if after is None else lookup.resolve_replay(tx, actor, after).number
             while len(visible_replays) < limit and (page := replay_plans.list_replays(tx, None, last_number, limit)):
                 last_number = page[-1].number
@@ -277,26 +277,26 @@ class Plans:
         return self._ledger.read_sync(query)
 
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE, get("/redrives/{redrive}", "show_redrive"))
-    def show(self, redrive_id: str, *, actor: str = "library") -> RedriveView:
+    def show(self, replay_id: str, *, actor: str = "library") -> ReplayView:
         """Return a replay's current state.
 
         Args:
-            redrive_id: Replay ID (``rdr_...``).
+            replay_id: Replay ID (``rdr_...``).
             actor: User whose permissions apply.
 
         Raises:
             NotFound: The replay does not exist, or the actor may not access it.
         """
-        return self._ledger.read_sync(lambda tx: lookup.resolve_replay(tx, actor, redrive_id))
+        return self._ledger.read_sync(lambda tx: lookup.resolve_replay(tx, actor, replay_id))
 
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE)
     def items(
-        self, redrive_id: str, *, actor: str = "library", after: str | None = None, limit: int = 50
+        self, replay_id: str, *, actor: str = "library", after: str | None = None, limit: int = 50
     ) -> tuple[Sequence[ReplayItem], str | None]:
         """List the deliveries in a replay with their outcomes, oldest first.
 
         Args:
-            redrive_id: Replay ID.
+            replay_id: Replay ID.
             actor: User whose permissions apply.
             after: Cursor returned with the previous page.
             limit: Maximum number of items to return.
@@ -304,7 +304,7 @@ class Plans:
         Returns:
             The items and the cursor of the next page, which is None on the last page.
         """
-        view = self.show(redrive_id, actor=actor)
+        view = self.show(replay_id, actor=actor)
         anchor_id, _, offset = (after or ".0").partition(".")
         if not (offset.isascii() and offset.isdecimal() and len(offset) < 19):
             raise invalid_cursor()
@@ -312,22 +312,22 @@ class Plans:
         return [ReplayItem(**item) for item in items], cursor
 
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE, get("/redrives/{redrive}/changes", "compare_redrive"))
-    def diff(self, redrive_id: str, *, actor: str = "library") -> PlanDiff:
+    def diff(self, replay_id: str, *, actor: str = "library") -> PlanDiff:
         """Compare a plan with the current dead letters. This reads every item in the plan.
 
         Args:
-            redrive_id: Replay ID.
+            replay_id: Replay ID.
             actor: User whose permissions apply.
         """
-        view = self.show(redrive_id, actor=actor)
+        view = self.show(replay_id, actor=actor)
         return PlanDiff(*kind_of(view).diff(self._ledger, view, self._queues, actor))
 
     @operation(Role.APPROVER, "approve a replay", BY_EVENT_TYPE, post("/redrives/{redrive}/approve", "approve_redrive"))
-    def approve(self, redrive_id: str, *, reason: str, actor: str, digest: str | None = None) -> RedriveView:
+    def approve(self, replay_id: str, *, reason: str, actor: str, digest: str | None = None) -> ReplayView:
         """Approve another user's plan. The approval covers its exact items and rate until the plan expires.
 
         Args:
-            redrive_id: Replay ID.
+            replay_id: Replay ID.
             reason: Explanation for the audit log.
             actor: The approver.
             digest: Digest of the plan that the approver reviewed, or a prefix of at least 4 characters.
@@ -339,8 +339,8 @@ class Plans:
         check_reason(reason)
         check_label(actor, "actor")
 
-        def write(tx: Tx, now: int) -> RedriveView:
-            view = self._lock_planned(tx, now, redrive_id, actor)
+        def write(tx: Tx, now: int) -> ReplayView:
+            view = self._lock_planned(tx, now, replay_id, actor)
             if is_same_person(actor, view.author):
                 raise Forbidden(f"{actor} created this plan, so a different user must approve it", param="actor")
             if digest is not None and len(digest) < _MIN_DIGEST_LENGTH:
@@ -351,7 +351,7 @@ class Plans:
                 raise Conflict("the digest does not match this plan", param="digest", hint="review the plan again")
             if view.approver is not None:
                 raise Conflict(f"{view.approver} has already approved this plan", param="id")
-            tx.run(sql("redrive_approve"), (view.number, str(actor), now, reason, view.digest))
+            tx.run(sql("replay_approve"), (view.number, str(actor), now, reason, view.digest))
             approved_terms = audit_facts(
                 digest=view.digest,
                 selected=view.selected,
@@ -361,16 +361,16 @@ class Plans:
                 retryable=view.shown.get("retryable") or None,
             )
             append_audit(tx, now, actor, "redrive.approve", view.id, reason, None, approved_terms)
-            return replay_plans.get_replay(tx, redrive_id)
+            return replay_plans.get_replay(tx, replay_id)
 
         return self._ledger.transact_sync(write, "operator")
 
     @operation(Role.OPERATOR, "reject a replay", BY_EVENT_TYPE, post("/redrives/{redrive}/reject", "reject_redrive"))
-    def reject(self, redrive_id: str, *, reason: str, actor: str) -> RedriveView:
+    def reject(self, replay_id: str, *, reason: str, actor: str) -> ReplayView:
         """Reject a plan. Its dead letters stay open and become available to other plans.
 
         Args:
-            redrive_id: Replay ID.
+            replay_id: Replay ID.
             reason: Explanation for the audit log.
             actor: User to authorize and record in the audit log.
 
@@ -380,19 +380,19 @@ class Plans:
         check_reason(reason)
         check_label(actor, "actor")
 
-        def write(tx: Tx, now: int) -> RedriveView:
-            view = self._lock_planned(tx, now, redrive_id, actor)
-            tx.run(sql("redrive_decide"), (view.number, ReplayState.REJECTED, now, str(actor), reason))
-            tx.run(sql("redrive_end"), (view.number, ReplayState.REJECTED, now))
+        def write(tx: Tx, now: int) -> ReplayView:
+            view = self._lock_planned(tx, now, replay_id, actor)
+            tx.run(sql("replay_decide"), (view.number, ReplayState.REJECTED, now, str(actor), reason))
+            tx.run(sql("replay_end"), (view.number, ReplayState.REJECTED, now))
             append_audit(tx, now, actor, "redrive.reject", view.id, reason, None, audit_facts(digest=view.digest))
-            return replay_plans.get_replay(tx, redrive_id)
+            return replay_plans.get_replay(tx, replay_id)
 
         rejected = self._ledger.transact_sync(write, "operator")
         reservations.settle(self._ledger, rejected.id)
         return rejected
 
-    def _lock_planned(self, tx: Tx, now: int, redrive_id: str, actor: str) -> RedriveView:
-        view = lookup.resolve_replay(tx, actor, redrive_id, lock=True)
+    def _lock_planned(self, tx: Tx, now: int, replay_id: str, actor: str) -> ReplayView:
+        view = lookup.resolve_replay(tx, actor, replay_id, lock=True)
         if view.standing(now) is not ReplayState.PLANNED:
             raise Conflict(
                 f"cannot approve or reject: the plan is {view.standing(now)}",
@@ -473,13 +473,13 @@ def _restrict_to_actor(tx: Tx, selection: Selection | Resend, actor: str) -> Sel
     )
 
 
-def begin_release(tx: Tx, now: int, view: RedriveView, actor: str) -> None:
+def begin_release(tx: Tx, now: int, view: ReplayView, actor: str) -> None:
     """Mark a plan as started, so that any process can advance it. Call ``reservations.settle`` after the commit."""
     if not kind_of(view).matches_digest(tx, view):  # after a failover, a preview's numbers can belong to other items
         raise Conflict(
             "the plan's items do not match its digest", param="id", hint="reject the plan and create a new one"
         )
-    tx.run(sql("redrive_start"), (view.number, now, str(actor)))
+    tx.run(sql("replay_start"), (view.number, now, str(actor)))
     after = audit_facts(digest=view.digest, rate=view.pace, to=view.target_queue)
     append_audit(tx, now, actor, "redrive.start", view.id, view.reason, None, after)
     reservations.advance(tx, now, view, before_start=True)

@@ -84,7 +84,7 @@ class Selection(RemembersArguments):
     Attributes:
         filter: Conditions to match. ``destination="-"`` selects jobs without a destination.
         deliveries: IDs of specific deliveries.
-        doubts_settled: Include deliveries that would be excluded because they may already have taken effect. Check with
+        allow_in_doubt: Include deliveries that would be excluded because they may already have taken effect. Check with
             the receiver first.
         generations: Maximum total replays per delivery. Exceeding the default of 3 requires the admin role.
         to: For a replay of imported messages, the configured queue that gets them instead of their origin.
@@ -97,7 +97,7 @@ class Selection(RemembersArguments):
 
     filter: DeadLetterFilter = field(default_factory=DeadLetterFilter)
     deliveries: tuple[str, ...] | None = None
-    doubts_settled: bool = False
+    allow_in_doubt: bool = False
     generations: int = MAX_GENERATIONS
     to: str | None = field(default=None, kw_only=True)
     include_retryable: bool = field(default=False, kw_only=True)
@@ -121,7 +121,8 @@ class Selection(RemembersArguments):
         }
         if self.deliveries:
             values = {"deliveries": len(self.deliveries)}
-        values |= {"doubts_settled": self.doubts_settled or None, "generations": self.generations, "to": self.to}
+        # Plans and audit entries store allow_in_doubt under this key.
+        values |= {"doubts_settled": self.allow_in_doubt or None, "generations": self.generations, "to": self.to}
         values["include_retryable"] = self.include_retryable or None
         return {name: value for name, value in values.items() if value is not None}
 
@@ -143,7 +144,7 @@ class Selection(RemembersArguments):
         return cls(
             DeadLetterFilter(**without_none(**filter_values)),
             **without_none(deliveries=tuple(named) if "deliveries" in stored else None),
-            doubts_settled=bool(stored.get("doubts_settled")),
+            allow_in_doubt=bool(stored.get("doubts_settled")),
             generations=stored.get("generations", MAX_GENERATIONS),
             to=stored.get("to"),
             include_retryable=bool(stored.get("include_retryable")),
@@ -358,7 +359,7 @@ class PreviewBuilder:
         }
         self.names = scope_names.destination_labels(tx, None if is_unrestricted_actor(actor) else tenants_of(actor))
         active = pauses.ActivePauses() if unpaused else pauses.load_active(tx, self.now)
-        remaining_pauses = tuple(pause for pause in active.pauses if pauses.gate_of(pause) not in lifted.resumed)
+        remaining_pauses = tuple(pause for pause in active.pauses if pauses.limit_scope_of(pause) not in lifted.resumed)
         self.active_pauses = replace(active, pauses=remaining_pauses)
         self.workers = [worker for worker in fleet.list_workers(tx, self.now) if not worker.silent]
         self.served_routes = {route for worker in self.workers for route in worker.routes}
@@ -429,7 +430,7 @@ class PreviewBuilder:
         if self.selection.deliveries:
             self.seqs.update(seqs)
         if self.versioned:
-            for handler, version in self.tx.rows(sql("redrive_versions"), (int_array(self.tx, seqs),)):
+            for handler, version in self.tx.rows(sql("replay_versions"), (int_array(self.tx, seqs),)):
                 self.failed_in.setdefault(handler, set()).add(version)
         self.imported = foreign_letters.find(
             self.tx, [seq for seq, dead_letter in page if dead_letter.destination in self.queues]
@@ -546,7 +547,7 @@ class PreviewBuilder:
             options = self.spent_ids[:_MAX_COMMAND_IDS]
         if selection.include_retryable:
             options.append("--include-retryable")
-        if selection.doubts_settled:
+        if selection.allow_in_doubt:
             options.append("--allow-in-doubt")
         if selection.to is not None:
             options.append(f"--to {shlex.quote(selection.to)}")
@@ -584,7 +585,7 @@ class PreviewBuilder:
         exclusion = exclusion_reason(
             facts,
             policy,
-            doubts_settled=self.selection.doubts_settled or include_as_retry,
+            allow_in_doubt=self.selection.allow_in_doubt or include_as_retry,
             most=self.selection.generations,
         )
         group = dead_letter.destination, dead_letter.category

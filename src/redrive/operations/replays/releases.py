@@ -26,7 +26,7 @@ from redrive.ledger.records import ErrorGroup, Record
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tables import replay_plans
 from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
 from redrive.operations.replays.access import can_be_tested, check_fixed, check_person
@@ -68,11 +68,11 @@ class Releases:
     # Operator actions
 
     @operation(Role.OPERATOR, "manage replays", BY_EVENT_TYPE, post("/redrives/{redrive}/start", "start_redrive"))
-    def start(self, redrive_id: str, *, actor: str = "library", attended: bool = False) -> RedriveView:
+    def start(self, replay_id: str, *, actor: str = "library", attended: bool = False) -> ReplayView:
         """Start a planned replay.
 
         Args:
-            redrive_id: Replay ID (``rdr_...``).
+            replay_id: Replay ID (``rdr_...``).
             actor: User to authorize and record in the audit log.
             attended: A person has confirmed this replay. Without it, deliveries that failed in an earlier replay
                 require evidence of a fix, such as a successful destination test.
@@ -82,10 +82,10 @@ class Releases:
             Forbidden: The caller is a job handler or lacks the operator role.
         """
         check_person()
-        self._check_fixed(redrive_id, actor, attended)
+        self._check_fixed(replay_id, actor, attended)
 
-        def write(tx: Tx, now: int) -> RedriveView:
-            view = self._lock_replay(tx, redrive_id, actor)
+        def write(tx: Tx, now: int) -> ReplayView:
+            view = self._lock_replay(tx, replay_id, actor)
             if view.standing(now) is not ReplayState.PLANNED:
                 raise Conflict(
                     f"cannot start: the replay is {view.standing(now)}", param="id", hint=f"redrive show {view.id}"
@@ -97,21 +97,21 @@ class Releases:
                     hint=f"have another approver or admin run: redrive replay approve {view.id} --reason ...",
                 )
             begin_release(tx, now, view, actor)
-            return replay_plans.get_replay(tx, redrive_id)
+            return replay_plans.get_replay(tx, replay_id)
 
         started = self._ledger.transact_sync(write, "operator")
         reservations.settle(self._ledger, started.id)
         return started
 
     @operation(Role.OPERATOR, "manage replays", BY_EVENT_TYPE, post("/redrives/{redrive}/halt", "halt_redrive"))
-    def halt(self, redrive_id: str, *, reason: str, actor: str = "library") -> RedriveView:
+    def halt(self, replay_id: str, *, reason: str, actor: str = "library") -> ReplayView:
         """Halt a replay, so that no more of its deliveries start after this call returns.
 
         Deliveries not yet attempted become dead letters again. Deliveries already attempted continue, including their
         retries. The sequences of unsent deliveries wait until the replay is resumed or ended.
 
         Args:
-            redrive_id: Replay ID.
+            replay_id: Replay ID.
             reason: Explanation for the audit log.
             actor: User to authorize and record in the audit log.
 
@@ -119,8 +119,8 @@ class Releases:
             Conflict: The replay is not running.
         """
         check_reason(reason)
-        self._withdraw_locked({redrive_id: self._stop(redrive_id, reason, actor)})
-        return self._ledger.read_sync(lambda tx: replay_plans.get_replay(tx, redrive_id))
+        self._withdraw_locked({replay_id: self._stop(replay_id, reason, actor)})
+        return self._ledger.read_sync(lambda tx: replay_plans.get_replay(tx, replay_id))
 
     @operation(
         Role.OPERATOR, "manage replays", BY_EVENT_TYPE, post("/redrives/halt", "halt_redrives", wrapper="Halted.halted")
@@ -140,10 +140,10 @@ class Releases:
         check_reason(reason)
         halted: dict[str, set[int]] = {}
         busy_error: LedgerBusy | None = None
-        for redrive_id, state in self._ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live"))):
+        for replay_id, state in self._ledger.peek_sync(lambda tx: tx.rows(sql("replay_live"))):
             if state == ReplayState.RELEASING:
                 try:
-                    halted[redrive_id] = self._stop(redrive_id, reason, actor)
+                    halted[replay_id] = self._stop(replay_id, reason, actor)
                 except Conflict, NotFound:
                     continue  # already ended or halted, or outside the actor's scope
                 except LedgerBusy as exc:
@@ -166,11 +166,11 @@ class Releases:
             )
         return list(halted)
 
-    def _stop(self, redrive_id: str, reason: str, actor: str) -> set[int]:
+    def _stop(self, replay_id: str, reason: str, actor: str) -> set[int]:
         """Halt one replay and return the seqs of its deliveries that other transactions have locked."""
 
         def write(tx: Tx, now: int) -> set[int]:
-            view = self._lock_replay(tx, redrive_id, actor)
+            view = self._lock_replay(tx, replay_id, actor)
             if view.state is not ReplayState.RELEASING:
                 raise Conflict(f"nothing to halt: the replay is {view.standing(now)}", param="id")
             return halt(tx, now, view, actor, reason)
@@ -183,32 +183,32 @@ class Releases:
         Gives up after one second, because a longer lock means that the handler has started.
         """
         locked, deadline = (
-            {redrive_id: seqs for redrive_id, seqs in stopped.items() if seqs},
+            {replay_id: seqs for replay_id, seqs in stopped.items() if seqs},
             time.monotonic() + _LOCK_WAIT_S,
         )
         while locked and time.monotonic() < deadline:
             time.sleep(_RETRY_S)
-            for redrive_id, seqs in list(locked.items()):
-                locked[redrive_id] = seqs & self._ledger.transact_sync(
-                    partial(withdraw_unstarted, redrive_id=redrive_id), "operator"
+            for replay_id, seqs in list(locked.items()):
+                locked[replay_id] = seqs & self._ledger.transact_sync(
+                    partial(withdraw_unstarted, replay_id=replay_id), "operator"
                 )
-                if not locked[redrive_id]:
-                    del locked[redrive_id]
+                if not locked[replay_id]:
+                    del locked[replay_id]
 
     @operation(Role.OPERATOR, "manage replays", BY_EVENT_TYPE, post("/redrives/{redrive}/resume", "resume_redrive"))
     def resume(
         self,
-        redrive_id: str,
+        replay_id: str,
         *,
         reason: str,
         actor: str = "library",
         rate: Rate | None = None,
         attended: bool = False,
-    ) -> RedriveView:
+    ) -> ReplayView:
         """Resume a halted replay with a new canary batch. Earlier failures no longer count toward an automatic halt.
 
         Args:
-            redrive_id: Replay ID.
+            replay_id: Replay ID.
             reason: Explanation for the audit log.
             actor: User to authorize and record in the audit log.
             rate: New rate, at most the planned rate. None keeps the current rate.
@@ -221,10 +221,10 @@ class Releases:
         """
         check_person()
         check_reason(reason)
-        self._check_fixed(redrive_id, actor, attended)
+        self._check_fixed(replay_id, actor, attended)
 
-        def write(tx: Tx, now: int) -> RedriveView:
-            view = self._lock_replay(tx, redrive_id, actor)
+        def write(tx: Tx, now: int) -> ReplayView:
+            view = self._lock_replay(tx, replay_id, actor)
             if view.standing(now) is not ReplayState.HALTED:
                 raise Conflict(f"cannot resume: the replay is {view.standing(now)}", param="id")
             if not view.may_resume(now):
@@ -236,20 +236,20 @@ class Releases:
             check_group_order(tx, view)
             if rate is not None:
                 self._apply_rate(tx, view, rate)
-            tx.run(sql("redrive_resumed"), (view.number,))
+            tx.run(sql("replay_resumed"), (view.number,))
             set_state(tx, now, view, ReplayState.RELEASING, actor, reason, "redrive.resume", rate)
-            return replay_plans.get_replay(tx, redrive_id)
+            return replay_plans.get_replay(tx, replay_id)
 
         resumed = self._ledger.transact_sync(write, "operator")
         reservations.settle(self._ledger, resumed.id)  # an older release may have started it
         return resumed
 
     @operation(Role.OPERATOR, "manage replays", BY_EVENT_TYPE, post("/redrives/{redrive}/rate", "pace_redrive"))
-    def set_rate(self, redrive_id: str, rate: Rate, *, reason: str, actor: str = "library") -> RedriveView:
+    def set_rate(self, replay_id: str, rate: Rate, *, reason: str, actor: str = "library") -> ReplayView:
         """Change a replay's rate.
 
         Args:
-            redrive_id: Replay ID.
+            replay_id: Replay ID.
             rate: New rate.
             reason: Explanation for the audit log.
             actor: User to authorize and record in the audit log.
@@ -259,23 +259,23 @@ class Releases:
         """
         check_reason(reason)
 
-        def write(tx: Tx, now: int) -> RedriveView:
-            view = self._lock_replay(tx, redrive_id, actor)
+        def write(tx: Tx, now: int) -> ReplayView:
+            view = self._lock_replay(tx, replay_id, actor)
             if view.standing(now).is_final:
                 raise Conflict(f"cannot change the rate: the replay is {view.standing(now)}", param="id")
             self._apply_rate(tx, view, rate)
             before, after = (audit_facts(digest=view.digest, rate=pace) for pace in (view.pace, rate))
             append_audit(tx, now, actor, "redrive.rate", view.id, reason, before, after)
-            return replay_plans.get_replay(tx, redrive_id)
+            return replay_plans.get_replay(tx, replay_id)
 
         return self._ledger.transact_sync(write, "operator")
 
     @operation(Role.OPERATOR, "manage replays", BY_EVENT_TYPE, post("/redrives/{redrive}/end", "end_redrive"))
-    def end(self, redrive_id: str, *, reason: str, actor: str = "library") -> RedriveView:
+    def end(self, replay_id: str, *, reason: str, actor: str = "library") -> ReplayView:
         """End a replay permanently. Deliveries not yet attempted stay dead letters, available to other plans.
 
         Args:
-            redrive_id: Replay ID.
+            replay_id: Replay ID.
             reason: Explanation for the audit log.
             actor: User to authorize and record in the audit log.
 
@@ -285,24 +285,24 @@ class Releases:
         check_reason(reason)
 
         def write(tx: Tx, now: int) -> set[int]:
-            view = self._lock_replay(tx, redrive_id, actor)
+            view = self._lock_replay(tx, replay_id, actor)
             if view.standing(now).is_final:
                 raise Conflict(f"nothing to end: the replay is {view.standing(now)}", param="id")
             set_state(tx, now, view, ReplayState.ENDED, actor, reason, "redrive.end")
             locked_seqs = halting.withdraw(tx, now, view, ReplayState.ENDED, actor, reason)
-            tx.run(sql("redrive_end"), (view.number, ReplayState.ENDED, now))
+            tx.run(sql("replay_end"), (view.number, ReplayState.ENDED, now))
             return locked_seqs
 
-        self._withdraw_locked({redrive_id: self._ledger.transact_sync(write, "operator")})
-        reservations.settle(self._ledger, redrive_id)
-        return self._ledger.read_sync(lambda tx: replay_plans.get_replay(tx, redrive_id))
+        self._withdraw_locked({replay_id: self._ledger.transact_sync(write, "operator")})
+        reservations.settle(self._ledger, replay_id)
+        return self._ledger.read_sync(lambda tx: replay_plans.get_replay(tx, replay_id))
 
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE)
-    def list_running(self, *, actor: str = "library") -> Sequence[RedriveView]:
+    def list_running(self, *, actor: str = "library") -> Sequence[ReplayView]:
         """List the running replays that ``actor`` may access, oldest first."""
 
-        def query(tx: Tx) -> list[RedriveView]:
-            running_ids = [text_id for text_id, state in tx.rows(sql("redrive_live")) if state == ReplayState.RELEASING]
+        def query(tx: Tx) -> list[ReplayView]:
+            running_ids = [text_id for text_id, state in tx.rows(sql("replay_live")) if state == ReplayState.RELEASING]
             return [
                 view
                 for view in (replay_plans.get_replay(tx, text_id) for text_id in running_ids)
@@ -312,40 +312,40 @@ class Releases:
         return self._ledger.read_sync(query)
 
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE, get("/redrives/{redrive}/reasons", "list_redrive_reasons"))
-    def reasons(self, redrive_id: str, *, actor: str = "library") -> Sequence[ReplayReasonCount]:
+    def reasons(self, replay_id: str, *, actor: str = "library") -> Sequence[ReplayReasonCount]:
         """Count a replay's failed and skipped deliveries by reason, most frequent first."""
 
         def query(tx: Tx) -> list[ReplayReasonCount]:
             prefer_index_scans(tx)
-            rows = tx.rows(sql("redrive_reasons"), (lookup.resolve_replay(tx, actor, redrive_id).number,))
+            rows = tx.rows(sql("replay_reasons"), (lookup.resolve_replay(tx, actor, replay_id).number,))
             return [ReplayReasonCount(state, reason or "", count, at) for state, reason, count, at in rows]
 
         return self._ledger.read_sync(query)
 
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE, get("/redrives/{redrive}/errors", "list_redrive_errors"))
-    def errors(self, redrive_id: str, *, actor: str = "library") -> Sequence[ErrorGroup]:
+    def errors(self, replay_id: str, *, actor: str = "library") -> Sequence[ErrorGroup]:
         """Group up to 1,000 of the deliveries that failed again in a replay by their new exception."""
 
         def query(tx: Tx) -> list[ErrorGroup]:
             prefer_index_scans(tx)
-            return replay_plans.group_errors(tx, lookup.resolve_replay(tx, actor, redrive_id).number, _MAX_GROUPED)
+            return replay_plans.group_errors(tx, lookup.resolve_replay(tx, actor, replay_id).number, _MAX_GROUPED)
 
         return self._ledger.read_sync(query)
 
     @operation(
         Role.VIEWER, "view replays", BY_EVENT_TYPE, get("/redrives/{redrive}/obstacles", "list_redrive_obstacles")
     )
-    def obstacles(self, redrive_id: str, *, actor: str = "library") -> Sequence[Obstacle]:
+    def obstacles(self, replay_id: str, *, actor: str = "library") -> Sequence[Obstacle]:
         """List the blocked work that delays a running replay, or the sequences that wait for a stopped one.
 
         Args:
-            redrive_id: Replay ID.
+            replay_id: Replay ID.
             actor: User whose permissions apply.
         """
         now = self._ledger.estimate()
 
         def query(tx: Tx) -> list[Obstacle]:
-            view = lookup.resolve_replay(tx, actor, redrive_id)
+            view = lookup.resolve_replay(tx, actor, replay_id)
             if view.state is ReplayState.RELEASING:
                 return describe(tx, now, view, is_confined=not is_unrestricted_actor(actor))
             return describe_reservations(tx, now, view)
@@ -353,21 +353,21 @@ class Releases:
         return self._ledger.read_sync(query)
 
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE)
-    def canary(self, redrive_id: str, *, actor: str = "library") -> Mapping[str, int]:
+    def canary(self, replay_id: str, *, actor: str = "library") -> Mapping[str, int]:
         """Count the deliveries in a replay's canary batch by state, such as ``delivered`` or ``failed``."""
 
         def query(tx: Tx) -> dict[str, int]:
-            view = lookup.resolve_replay(tx, actor, redrive_id)
-            return dict(tx.rows(sql("redrive_canary"), (view.number, view.canary)))
+            view = lookup.resolve_replay(tx, actor, replay_id)
+            return dict(tx.rows(sql("replay_canary"), (view.number, view.canary)))
 
         return self._ledger.read_sync(query)
 
-    def _check_fixed(self, redrive_id: str, actor: str, attended: bool) -> None:
+    def _check_fixed(self, replay_id: str, actor: str, attended: bool) -> None:
         """Reject an unattended start or resume if earlier replays failed and there is no evidence of a fix."""
         now = self._ledger.estimate()
 
         def query(tx: Tx) -> None:
-            view = lookup.resolve_replay(tx, actor, redrive_id)
+            view = lookup.resolve_replay(tx, actor, replay_id)
             if not view.state.is_final:
                 returning, testable = view.shown.get("returning", 0), can_be_tested(view.shown.get("died", ()))
                 check_fixed(returning, lambda: unchanged_destinations(tx, now, view), testable=testable)
@@ -375,18 +375,18 @@ class Releases:
         if not attended:
             self._ledger.read_sync(query)
 
-    def _lock_replay(self, tx: Tx, redrive_id: str, actor: str) -> RedriveView:
+    def _lock_replay(self, tx: Tx, replay_id: str, actor: str) -> ReplayView:
         check_label(actor, "actor")
-        return lookup.resolve_replay(tx, actor, redrive_id, lock=True)
+        return lookup.resolve_replay(tx, actor, replay_id, lock=True)
 
-    def _apply_rate(self, tx: Tx, view: RedriveView, rate: Rate) -> None:
+    def _apply_rate(self, tx: Tx, view: ReplayView, rate: Rate) -> None:
         if rate.interval_ns < view.rate.interval_ns:
             raise Conflict(
                 f"{rate} is faster than the planned rate of {view.rate}",
                 param="rate",
                 hint="create a new plan to use a higher rate",
             )
-        tx.run(sql("redrive_pace"), (view.number, str(rate), rate.interval_ns))
+        tx.run(sql("replay_pace"), (view.number, str(rate), rate.interval_ns))
 
     # Background processing
 
@@ -411,28 +411,28 @@ class Releases:
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE)
     def watch(
         self,
-        redrive_id: str,
+        replay_id: str,
         *,
         stop: threading.Event,
         wait_s: float,
-        seen: Callable[[RedriveView], None],
+        seen: Callable[[ReplayView], None],
         actor: str = "library",
-    ) -> RedriveView:
+    ) -> ReplayView:
         """Advance a replay until it finishes or halts, and return its latest state.
 
         Args:
-            redrive_id: Replay ID.
+            replay_id: Replay ID.
             stop: Event that makes the call return early.
             wait_s: Return after this many seconds without a newly queued delivery.
             seen: Called with the replay's state after each step.
             actor: User whose permissions apply.
         """
-        self._ledger.peek_sync(lambda tx: lookup.resolve_replay(tx, actor, redrive_id))
+        self._ledger.peek_sync(lambda tx: lookup.resolve_replay(tx, actor, replay_id))
         deadline = time.monotonic() + wait_s
         released = -1
         while True:
-            pause_s = self.step(redrive_id)
-            view = self._ledger.peek_sync(lambda tx: replay_plans.get_replay(tx, redrive_id))
+            pause_s = self.step(replay_id)
+            view = self._ledger.peek_sync(lambda tx: replay_plans.get_replay(tx, replay_id))
             seen(view)
             if view.released != released:
                 released, deadline = view.released, time.monotonic() + wait_s
@@ -441,6 +441,6 @@ class Releases:
                 return view
             stop.wait(min(pause_s, POLL_INTERVAL_S, max(0.0, deadline - time.monotonic())))
 
-    def step(self, redrive_id: str) -> float:
+    def step(self, replay_id: str) -> float:
         """Advance a replay by one transaction and return the seconds until the next step is due."""
-        return self._driver.step(redrive_id).pause_s
+        return self._driver.step(replay_id).pause_s

@@ -39,7 +39,7 @@ def count_replays(tx: Tx, seqs: Collection[int]) -> dict[int, int]:
     A replay does not count if it was halted or ended before the delivery was attempted.
     """
     counts = Counter(dict.fromkeys(seqs, 0))
-    for statement in ("redrive_returns", "redrive_inherited") if counts else ():
+    for statement in ("replay_returns", "replay_inherited") if counts else ():
         counts.update(dict(tx.rows(sql(statement), (int_array(tx, seqs),))))
     return counts
 
@@ -53,12 +53,12 @@ def find_exhausted(tx: Tx, now: int, seqs: Collection[int], caller: str | None) 
         counts[seq] += imported.replays
     at_limit = [seq for seq, count in counts.items() if count >= MAX_GENERATIONS]
     died_at_by_destination: dict[str, dict[int, int]] = defaultdict(dict)
-    for seq, destination, died_at, _ in tx.rows(sql("redrive_open_letters"), (int_array(tx, at_limit),)):
+    for seq, destination, died_at, _ in tx.rows(sql("replay_open_letters"), (int_array(tx, at_limit),)):
         died_at_by_destination[destination][seq] = died_at
     exhausted = set[int]()
     for destination, died_at_by_seq in died_at_by_destination.items():
         failed_in: dict[str, list[str | None]] = defaultdict(list)
-        for handler, version in tx.rows(sql("redrive_versions"), (int_array(tx, died_at_by_seq),)):
+        for handler, version in tx.rows(sql("replay_versions"), (int_array(tx, died_at_by_seq),)):
             failed_in[handler].append(version)
         baseline = FailureBaseline(destination, destination, max(died_at_by_seq.values()), failed_in)
         if without_change([destination], collect_evidence(tx, now, [baseline]), restart_counts=False):

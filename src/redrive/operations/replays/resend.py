@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from functools import cache
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, Self
 
 from redrive.access import lookup
 from redrive.access.lookup import MAX_LISTED
@@ -37,7 +37,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.stats.replay_scan import ReleaseCandidate
 from redrive.ledger.tables import destinations, resends
 from redrive.ledger.tables.destinations import DestinationRow
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tables.resends import ResendItem, StoredEvent
 from redrive.ledger.tables.subscriptions import Subscriptions
 from redrive.ledger.tx import Tx
@@ -47,7 +47,7 @@ from redrive.operations.replays.preview import MAX_PLAN_SIZE, PlanPreview, Previ
 lazy from redrive.ledger.queries import events, search
 
 FILTERS: Final = ("tenant", "destination", "event_type", "event_id", "since", "until")
-OVERRIDES: Final = ("include_received", "doubts_settled")
+OVERRIDES: Final = ("include_received", "allow_in_doubt")
 _PAGE_SIZE: Final = 1000
 _SCAN_SIZE: Final = 20_000
 """Deliveries examined per statement. Any old delivery may have been sent recently, so ``since`` bounds no index."""
@@ -68,7 +68,7 @@ class Resend(RemembersArguments):
         backfill: Select the events that ``destination`` has not received, instead of the delivered ones.
         include_received: In a backfill, also send the events that the same URL received through another destination
             of the tenant, such as a removed one. The receiver cannot deduplicate them by delivery ID.
-        doubts_settled: In a backfill, also send the events that the URL may have received in that way, for example
+        allow_in_doubt: In a backfill, also send the events that the URL may have received in that way, for example
             before a timeout. ``include_received`` implies it.
 
     Raises:
@@ -85,7 +85,7 @@ class Resend(RemembersArguments):
     until: int | None = None
     backfill: bool = False
     include_received: bool = False
-    doubts_settled: bool = False
+    allow_in_doubt: bool = False
 
     def __post_init__(self) -> None:
         if self.tenant is not None:
@@ -107,7 +107,14 @@ class Resend(RemembersArguments):
         """Return the stored form, omitting unset fields. Delivery IDs become a count, since the plan lists them."""
         stored = {**asdict(self), "deliveries": len(self.deliveries) or None, "resend": True}
         stored |= {name: stored[name] or None for name in OVERRIDES}
+        stored["doubts_settled"] = stored.pop("allow_in_doubt")  # its key in plans and audit entries
         return {name: value for name, value in stored.items() if value is not None}
+
+    @classmethod
+    def of(cls, stored: Mapping[str, Any]) -> Self:
+        """Rebuild a selection by filters from the result of :meth:`as_dict`."""
+        values = {name: value for name, value in stored.items() if name not in {"resend", "doubts_settled"}}
+        return cls(**values, allow_in_doubt=bool(stored.get("doubts_settled")))
 
 
 @dataclass(frozen=True, slots=True)
@@ -377,7 +384,7 @@ def store_items(tx: Tx, now: int, *, number: int, copies: Sequence[ResendItem], 
     tx.run(sql("resend_items_insert"), (number, json.dumps(items)))
 
 
-def diff_plan(tx: Tx, now: int, view: RedriveView, actor: str) -> tuple[Mapping[str, int], Mapping[str, int], int]:
+def diff_plan(tx: Tx, now: int, view: ReplayView, actor: str) -> tuple[Mapping[str, int], Mapping[str, int], int]:
     """Compare a resend plan with the ledger's current state.
 
     Returns the planned items that can no longer be sent and the items that the selection would exclude now, both
@@ -388,12 +395,12 @@ def diff_plan(tx: Tx, now: int, view: RedriveView, actor: str) -> tuple[Mapping[
     ineligible_counts = dict(Counter(result.value for result in check_results if isinstance(result, ExclusionReason)))
     if "deliveries" in view.selection:
         return ineligible_counts, {}, 0
-    selection = Resend(**{name: value for name, value in view.selection.items() if name != "resend"})
+    selection = Resend.of(view.selection)
     current = build_preview(tx, now, selection, actor, view.number)
     return ineligible_counts, current.left_out, sum(copy not in planned for copy in current.copies)
 
 
-def release(tx: Tx, now: int, view: RedriveView, items: Sequence[ReleaseCandidate]) -> int:
+def release(tx: Tx, now: int, view: ReplayView, items: Sequence[ReleaseCandidate]) -> int:
     """Create a delivery for each item that is still eligible, and return the count."""
     resends.lock_events(tx, (item.event for item in items))
     targets, created = _Targets(tx, view.selection), []

@@ -2,11 +2,11 @@
 
 from redrive.errors import Conflict
 from redrive.ledger.statements import sql
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tx import Tx
 
 
-def check_group_order(tx: Tx, view: RedriveView) -> None:
+def check_group_order(tx: Tx, view: ReplayView) -> None:
     """Raise :class:`Conflict` if resuming a replay would overtake messages of a FIFO group that failed again in it.
 
     Those messages are new dead letters, which the replay's plan does not include.

@@ -19,7 +19,7 @@ from redrive.ledger.stats import replays
 from redrive.ledger.stats.replay_scan import Scanner
 from redrive.ledger.tables import counters, replay_plans
 from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tx import Tx
 from redrive.operations.replays.kinds.registry import kind_of
 from redrive.operations.replays.plans import audit_facts
@@ -47,14 +47,14 @@ class StepResult(NamedTuple):
     """Whether more deliveries can be queued without waiting for an outcome or a blocked destination."""
 
 
-def advance_replay(tx: Tx, now: int, redrive_id: str, scanner: Scanner, ledger: Ledger | None = None) -> StepResult:
+def advance_replay(tx: Tx, now: int, replay_id: str, scanner: Scanner, ledger: Ledger | None = None) -> StepResult:
     """Record a replay's finished deliveries, queue more, and complete or halt the replay if necessary.
 
     ``reached`` is the last dead letter processed, and ``bucket_full_ns`` is the state of the rate limit's token bucket.
     ``watched_imports`` counts imported messages that were published again and may still fail. ``ledger`` is
     required for a plan that publishes copies of imported messages.
     """
-    view = replay_plans.lock_replay(tx, redrive_id)
+    view = replay_plans.lock_replay(tx, replay_id)
     prefer_index_scans(tx)  # the planner's statistics usually predate the plan's items and reservations
     if reservations.advance(tx, now, view):
         return StepResult(0.0, view.progress, has_more=True)
@@ -71,10 +71,10 @@ def advance_replay(tx: Tx, now: int, redrive_id: str, scanner: Scanner, ledger: 
         )
     if (progress, reached) != (view.progress, view.reached):
         counts = (progress.released, progress.skipped, progress.delivered, progress.failed)
-        tx.run(sql("redrive_progress"), (view.number, bucket_full_ns, reached, *counts, *resumed_from))
+        tx.run(sql("replay_progress"), (view.number, bucket_full_ns, reached, *counts, *resumed_from))
     _complete_or_halt(tx, now, view, progress, since_resume, watched_imports)
     if view.state in _STOPPED_STATES and progress.in_flight and any(replays.count_unstarted(tx, view)):
-        withdraw_unstarted(tx, now, redrive_id=redrive_id)  # a worker returned a delivery unstarted after the halt
+        withdraw_unstarted(tx, now, replay_id=replay_id)  # a worker returned a delivery unstarted after the halt
     outcomes = {name: getattr(progress, name) - getattr(view.progress, name) for name in REPLAY_OUTCOMES}
     counters.add_replay_outcomes(tx, now, outcomes)
     return StepResult(0.0 if settled_count == _BATCH_SIZE else pause_s, progress, has_more)
@@ -95,7 +95,7 @@ class _ReleaseProgress(NamedTuple):
 def _release_more(
     tx: Tx,
     now: int,
-    view: RedriveView,
+    view: ReplayView,
     progress: ReplayProgress,
     since_resume: ReplayProgress,
     reached: int,
@@ -137,14 +137,14 @@ def _release_more(
 
 
 def _complete_or_halt(
-    tx: Tx, now: int, view: RedriveView, progress: ReplayProgress, since_resume: ReplayProgress, watched_imports: int
+    tx: Tx, now: int, view: ReplayView, progress: ReplayProgress, since_resume: ReplayProgress, watched_imports: int
 ) -> None:
     """Complete the replay if all its deliveries have finished, or halt it if too many have failed."""
     if view.state not in (ReplayState.RELEASING, ReplayState.HALTED):
         return
     if not progress.remaining:
         if not progress.in_flight:
-            tx.run(sql("redrive_end"), (view.number, ReplayState.DONE, now))
+            tx.run(sql("replay_end"), (view.number, ReplayState.DONE, now))
             reservations.advance(tx, now, replace(view, state=ReplayState.DONE))
             after = audit_facts(digest=view.digest, **_counts(progress))
             append_audit(tx, now, SYSTEM_ACTOR, "redrive.done", view.id, None, None, after)
@@ -158,18 +158,18 @@ def _complete_or_halt(
         halt(tx, now, view, SYSTEM_ACTOR, reason)
 
 
-def withdraw_unstarted(tx: Tx, now: int, *, redrive_id: str) -> set[int]:
+def withdraw_unstarted(tx: Tx, now: int, *, replay_id: str) -> set[int]:
     """Withdraw a halted or ended replay's deliveries that workers returned unstarted.
 
     Return the seqs of those that other transactions have locked.
     """
-    view = replay_plans.lock_replay(tx, redrive_id)
+    view = replay_plans.lock_replay(tx, replay_id)
     if view.state not in _STOPPED_STATES:
         return set()  # resumed in the meantime
     return halting.withdraw(tx, now, view, view.state, view.decided_by or SYSTEM_ACTOR, view.decided_why or "")
 
 
-def halt(tx: Tx, now: int, view: RedriveView, actor: str, reason: str) -> set[int]:
+def halt(tx: Tx, now: int, view: ReplayView, actor: str, reason: str) -> set[int]:
     """Halt a replay and return the seqs of its deliveries that other transactions have locked."""
     set_state(tx, now, view, ReplayState.HALTED, actor, reason, "redrive.halt")
     return halting.withdraw(tx, now, view, ReplayState.HALTED, actor, reason)
@@ -178,7 +178,7 @@ def halt(tx: Tx, now: int, view: RedriveView, actor: str, reason: str) -> set[in
 def set_state(
     tx: Tx,
     now: int,
-    view: RedriveView,
+    view: ReplayView,
     state: ReplayState,
     actor: str,
     reason: str,
@@ -186,7 +186,7 @@ def set_state(
     rate: Rate | None = None,
 ) -> None:
     """Change a replay's state and record the change in the audit log."""
-    tx.run(sql("redrive_decide"), (view.number, state, now, str(actor), reason))
+    tx.run(sql("replay_decide"), (view.number, state, now, str(actor), reason))
     before = audit_facts(digest=view.digest, state=view.state, rate=view.pace)
     after = audit_facts(digest=view.digest, state=state, rate=rate or view.pace)
     append_audit(tx, now, actor, action, view.id, reason, before, after)

@@ -74,9 +74,9 @@ class History:
         """Return a destination's audit entries, circuit breaker changes and throttling caused by its responses."""
 
         def query(tx: Tx) -> list[TimelineEntry]:
-            gate = lookup.resolve_gate(tx, actor, Gate(GateKind.DESTINATION, destination_id))
-            changes = limit_scopes.history(tx, gate, MAX_ENTRIES + 1)
-            gate_entries = [
+            scope = lookup.resolve_limit_scope(tx, actor, Gate(GateKind.DESTINATION, destination_id))
+            changes = limit_scopes.history(tx, scope, MAX_ENTRIES + 1)
+            scope_entries = [
                 TimelineEntry(
                     at, kind, f"{kind.replace('_', ' ')}: {reason}" + _until_suffix(until), {"reason": reason}
                 )
@@ -84,8 +84,8 @@ class History:
             ]
             if len(changes) > MAX_ENTRIES:
                 text = f"showing the latest {MAX_ENTRIES} circuit breaker and throttling changes"
-                gate_entries.insert(0, TimelineEntry(gate_entries[-1].at, "cut", text, {"told": MAX_ENTRIES}))
-            return sorted([*_audit_entries(tx, gate.name, actor), *gate_entries], key=lambda entry: entry.at)
+                scope_entries.insert(0, TimelineEntry(scope_entries[-1].at, "cut", text, {"told": MAX_ENTRIES}))
+            return sorted([*_audit_entries(tx, scope.name, actor), *scope_entries], key=lambda entry: entry.at)
 
         return self._ledger.read_sync(query)
 
@@ -94,7 +94,7 @@ class History:
         """Return a timeline of a destination's recent dead letters and replays."""
 
         def query(tx: Tx) -> list[TimelineEntry]:
-            resolved_id = lookup.resolve_gate(tx, actor, Gate(GateKind.DESTINATION, destination_id)).name
+            resolved_id = lookup.resolve_limit_scope(tx, actor, Gate(GateKind.DESTINATION, destination_id)).name
             entries, replays = (
                 list(_dead_letter_entries(tx, resolved_id, actor)),
                 replay_plans.list_replays(tx, limit=MAX_RECENT),
@@ -112,7 +112,7 @@ class History:
         return self._ledger.read_sync(query)
 
     @operation(Role.VIEWER, "view timelines", BY_TENANT)
-    def redrive(self, redrive_id: str, *, actor: str = "library") -> Sequence[TimelineEntry]:
+    def redrive(self, replay_id: str, *, actor: str = "library") -> Sequence[TimelineEntry]:
         """Return a replay's timeline: planning, approval, start, halts and delivery outcomes.
 
         Raises:
@@ -120,7 +120,7 @@ class History:
         """
 
         def query(tx: Tx) -> list[TimelineEntry]:
-            replay = lookup.resolve_replay(tx, actor, redrive_id)
+            replay = lookup.resolve_replay(tx, actor, replay_id)
             fallback_name = plan_wording(replay.selection).missing_delivery
             result_entries = [
                 TimelineEntry(
@@ -130,7 +130,7 @@ class History:
                     + (f": {reason}" if reason else ""),
                     {"why": reason},
                 )
-                for raw_id, state, reason, at, *_ in tx.rows(sql("redrive_items"), (replay.number, 0, 0, MAX_ENTRIES))
+                for raw_id, state, reason, at, *_ in tx.rows(sql("replay_items"), (replay.number, 0, 0, MAX_ENTRIES))
                 if state in _RESULT_PHRASES
             ]
             entries = sorted([*_audit_entries(tx, replay.id, actor), *result_entries], key=lambda entry: entry.at)

@@ -44,13 +44,13 @@ class BatchPacer:
         now = ledger.estimate()
         views = ledger.peek_sync(lambda tx: find_many(tx, now, scopes))
         inheriting = [view.gate for view in views if "rate" in view.inherited]
-        inherited = list(map(inheritance.inherited_gate, inheriting))
+        inherited = list(map(inheritance.inherited_key, inheriting))
         limited = [*(view.gate for view in views if view.limit.rate), *inherited]
         if not limited:
             return
 
         def reserve(tx: Tx, now: int) -> tuple[bool, int] | None:
-            _lock_gates(tx, scopes, inheriting)
+            _lock_scopes(tx, scopes, inheriting)
             rows = load_rows(tx, limited)
             if not rows.keys() >= set(inherited):  # deleted just before the lock
                 return None
@@ -73,12 +73,12 @@ class BatchPacer:
         time.sleep(min(wait_us, TURN_US) / SECOND)
 
 
-def _lock_gates(tx: Tx, scopes: Sequence[Gate], inheriting: Sequence[Gate]) -> None:
-    """Lock the scopes' own gates, and the inherited gates of ``inheriting``, which are inserted if necessary."""
-    inherited = list(map(inheritance.inherited_gate, inheriting))
+def _lock_scopes(tx: Tx, scopes: Sequence[Gate], inheriting: Sequence[Gate]) -> None:
+    """Lock the scopes' own rows, and the inherited rows of ``inheriting``, which are inserted if necessary."""
+    inherited = list(map(inheritance.inherited_key, inheriting))
     if len(load_rows(tx, inherited)) < len(inherited):  # a full bucket is deleted, even during an attempt
-        tx.rows(sql("gates_lock"))
+        tx.rows(sql("limit_scopes_lock"))
         inheritance.create_missing(tx, inheriting)
-    elif inherited:  # a change of limits locks the inherited gates in another order
-        tx.rows(sql("gates_lock_shared"))
+    elif inherited:  # a change of limits locks the inherited rows in another order
+        tx.rows(sql("limit_scopes_lock_shared"))
     lock_rows(tx, [*scopes, *inherited])

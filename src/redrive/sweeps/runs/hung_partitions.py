@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from typing import Final, NamedTuple
 
 from redrive.ledger.base import Ledger
-from redrive.ledger.maintenance.election import set_turn_time
+from redrive.ledger.maintenance.election import set_election_time
 from redrive.ledger.statements import sql
 from redrive.sweeps.deletion.cleaner import Hindered
 
@@ -27,7 +27,7 @@ class _PartitionRun(NamedTuple):
 
 def record_stall(ledger: Ledger, policy: str) -> None:
     """Mark the policy's running attempts as hanging. Blocks."""
-    set_turn_time(ledger, _PREFIX + policy, ledger.estimate())
+    set_election_time(ledger, _PREFIX + policy, ledger.estimate())
 
 
 class RunningPartitions:

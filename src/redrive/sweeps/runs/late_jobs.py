@@ -27,7 +27,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.cancel import cancel, lock_deliveries
 from redrive.ledger.limits import limit_scopes
 from redrive.ledger.limits.pauses import SYSTEM_ACTOR
-from redrive.ledger.maintenance.election import release_turn, set_turn_time, try_acquire_turn
+from redrive.ledger.maintenance.election import reopen_election, set_election_time, try_win_election
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 from redrive.process.threads import to_daemon_thread
@@ -129,11 +129,11 @@ class LateJobs:
             event, *fields = json.loads(marker.removeprefix(_PREFIX))
             group = _JobGroup(*fields)
             is_ours = event == "requested" and group.policy == policy.name and group.handler in self._queue.handlers()
-            if is_ours and try_acquire_turn(ledger, group.marker("started"), _RETRY_US / SECOND):
+            if is_ours and try_win_election(ledger, group.marker("started"), _RETRY_US / SECOND):
                 self._check(group)
                 did_work = True
             elif ledger.estimate() - at > 2 * VALID_US:
-                release_turn(ledger, marker)
+                reopen_election(ledger, marker)
         return did_work
 
     def _screen(self, lease: Lease, group: _JobGroup) -> Outcome | None:
@@ -167,7 +167,7 @@ class LateJobs:
                 problem = exc.message if isinstance(exc, RedriveError) else error_summary(exc)
                 message = "%s: late after_delete jobs of %s wait until a worker with this policy can check them: %s"
                 _log.warning(message, group.policy, group.handler, problem)
-                set_turn_time(self._ledger(), group.marker("requested"), self._ledger().estimate())
+                set_election_time(self._ledger(), group.marker("requested"), self._ledger().estimate())
                 return False
             return True
 

@@ -23,7 +23,7 @@ from redrive.ledger.queries.ambiguity import find_replay_option
 from redrive.ledger.statements import ALL_ROWS, ledger_now, prefer_index_scans, sql
 from redrive.ledger.stats.load import MAX_ROUTES, MAX_WORKERS
 from redrive.ledger.tables import destinations, replay_plans
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tx import Row, Tx
 from redrive.tuning.doctor.advice import AdviceTarget, chosen_again, with_advice
 from redrive.tuning.doctor.diagnosis import Diagnosis, ProblemGroup, examine
@@ -189,7 +189,7 @@ def _find_duplicates(tx: Tx, rows: Sequence[Row], reusable_seqs: set[int]) -> It
 
 def _find_unserved(tx: Tx, now: int) -> Iterator[ProblemGroup]:
     """Find waiting deliveries whose handler and payload version (``route``) no running worker supports."""
-    live_workers = tx.rows(sql("figures_fleet"), (now - LIVE_US, MAX_WORKERS))
+    live_workers = tx.rows(sql("stats_fleet"), (now - LIVE_US, MAX_WORKERS))
     supported_versions = {(handler, version) for routes, _ in live_workers for handler, version in json.loads(routes)}
     for (route,) in tx.rows(sql("routes_waiting"), (MAX_ROUTES,)):
         handler, version = tx.rows(sql("route_name"), (route,))[0]
@@ -219,7 +219,7 @@ def _find_stuck_plans(tx: Tx, now: int) -> Iterator[ProblemGroup]:
             )
 
 
-def _stuck_reason(tx: Tx, view: RedriveView, now: int) -> tuple[str, str] | None:
+def _stuck_reason(tx: Tx, view: ReplayView, now: int) -> tuple[str, str] | None:
     """Return the reason a plan is stuck and a command to run, or None if it is not stuck."""
     approval_ended = view.state is ReplayState.HALTED and not view.may_resume(now)
     if approval_ended or view.standing(now) is ReplayState.EXPIRED:

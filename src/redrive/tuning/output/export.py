@@ -9,7 +9,7 @@ from typing import Final
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.policy import MAX_ATTEMPTS
 from redrive.domain.units import DAY, MINUTE, SECOND, duration_text
-from redrive.ledger.limits.limit_scopes import GateView
+from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.tuning.estimates.history import FailedDelivery, RetryResult, Totals
 from redrive.tuning.estimates.recovery import EXHAUSTED
 from redrive.tuning.output.change import assignments
@@ -27,7 +27,7 @@ description = "Arrivals and failures measured in a ledger."
 """
 
 
-def scenario_text(finding: TuningFinding, breaker: BreakerRules, limits: GateView | None) -> str:
+def scenario_text(finding: TuningFinding, breaker: BreakerRules, limits: LimitView | None) -> str:
     """Return a scenario that compares the current policy with the recommended one, if there is one."""
     history, policy = finding.recovery.history, finding.recovery.policy
     arrivals = sorted(history.arrivals)[-MAX_DELIVERIES:]

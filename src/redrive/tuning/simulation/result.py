@@ -1,4 +1,4 @@
-"""The figures of one simulated run."""
+"""The statistics of one simulated run."""
 
 import math
 from bisect import bisect_right
@@ -48,7 +48,7 @@ class Sample(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SimulationResult:
-    """The outcome of one policy on one fleet. ``docs/reference/tuning.md`` defines each figure."""
+    """The outcome of one policy on one fleet. ``docs/reference/tuning.md`` defines each statistic."""
 
     policy: str
     fleet: Scaling
@@ -77,14 +77,14 @@ class SimulationResult:
     """Pairs of an age and the number of deliveries that succeeded within it."""
 
     def as_dict(self) -> dict[str, Any]:
-        """Return the figures, without the chart data, for JSON output."""
+        """Return the statistics, without the chart data, for JSON output."""
         return {
             result_field.name: getattr(self, result_field.name) for result_field in fields(self) if result_field.repr
         }
 
 
 def summarize(workload: Workload, policy: str, fleet: Scaling, log: Measurements) -> SimulationResult:
-    """Compute the figures of a finished run."""
+    """Compute the statistics of a finished run."""
     scenario, latencies, attempts = workload.scenario, sorted(log.latencies), len(log.starts)
     slots = scenario.workers.count * scenario.workers.slots
     mean_duration = log.busy / attempts if attempts else None

@@ -57,6 +57,6 @@ def by_fleet(results: Sequence[SimulationResult]) -> dict[Scaling, list[Simulati
 
 
 def rows(results: Sequence[SimulationResult]) -> Iterator[list[str]]:
-    """Yield one row per figure: its name, then its value in each result."""
-    for name, figure in _ROWS.items():
-        yield [name, *(f"{value:,}" if isinstance(value, int) else value for value in map(figure, results))]
+    """Yield one row per statistic: its name, then its value in each result."""
+    for name, statistic in _ROWS.items():
+        yield [name, *(f"{value:,}" if isinstance(value, int) else value for value in map(statistic, results))]

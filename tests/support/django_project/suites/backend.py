@@ -144,7 +144,7 @@ class Run(TransactionTestCase):
             echo.enqueue()
         self.drain()
         app.dead_letters.correct(
-            corrected.id, {"task": flaky.module_path, "args": [0]}, reason="typo", doubts_settled=True
+            corrected.id, {"task": flaky.module_path, "args": [0]}, reason="typo", allow_in_doubt=True
         )
         options = ["--handler", flaky.module_path, "--allow-in-doubt", "--reason", "fixed", "--yes"]
         call_command("redrive", "recover", *options, stdout=io.StringIO())

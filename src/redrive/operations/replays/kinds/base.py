@@ -9,7 +9,7 @@ from redrive.domain.message_copy import ConfiguredQueue
 from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.stats.replay_scan import ReleaseCandidate
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tx import Tx
 from redrive.operations.replays.copy_plans import FindQueues
 from redrive.operations.replays.preview import PlanPreview, Selection
@@ -46,24 +46,24 @@ class PlanKind[SelectionT: Selection | Resend, PreviewT: PlanPreview](ABC):
         """Complete a plan after all its items are stored. ``target`` is the queue that ``preview.to`` names."""
 
     @abstractmethod
-    def items(self, tx: Tx, view: RedriveView, anchor_id: str, offset: int, limit: int) -> ItemPage:
+    def items(self, tx: Tx, view: ReplayView, anchor_id: str, offset: int, limit: int) -> ItemPage:
         """List the items that follow the cursor ``anchor_id.offset``, oldest first."""
 
     @abstractmethod
-    def diff(self, ledger: Ledger, view: RedriveView, queues: FindQueues, actor: str) -> DiffCounts:
+    def diff(self, ledger: Ledger, view: ReplayView, queues: FindQueues, actor: str) -> DiffCounts:
         """Compare a plan with the items that its selection matches now."""
 
     @abstractmethod
-    def matches_digest(self, tx: Tx, view: RedriveView) -> bool:
+    def matches_digest(self, tx: Tx, view: ReplayView) -> bool:
         """Return whether a plan's stored items still match its digest."""
 
     @abstractmethod
     def release(
-        self, tx: Tx, now: int, ledger: Ledger | None, view: RedriveView, rows: Sequence[ReleaseCandidate]
+        self, tx: Tx, now: int, ledger: Ledger | None, view: ReplayView, rows: Sequence[ReleaseCandidate]
     ) -> int:
         """Queue a delivery for each item that is still eligible, skip the others, and return the number queued."""
 
-    def settle(self, tx: Tx, now: int, view: RedriveView, positions: Iterable[int]) -> None:  # noqa: B027 - optional
+    def settle(self, tx: Tx, now: int, view: ReplayView, positions: Iterable[int]) -> None:  # noqa: B027 - optional
         """React to the items at ``positions``, which have just been recorded as delivered or failed."""
 
 

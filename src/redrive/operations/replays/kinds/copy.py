@@ -8,7 +8,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.replay_scan import ReleaseCandidate
 from redrive.ledger.tables import resends
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tx import Tx
 from redrive.operations.replays import copy_plans, copy_release
 from redrive.operations.replays.copy_plans import CopyPlanPreview, FindQueues
@@ -50,7 +50,7 @@ class CopyKind(PlanKind[Selection | Resend, CopyPlanPreview]):
     def finish(self, tx: Tx, now: int, number: int, preview: CopyPlanPreview, target: ConfiguredQueue | None) -> None:
         copy_plans.finish_plan(tx, now, number, preview, target)
 
-    def items(self, tx: Tx, view: RedriveView, anchor_id: str, offset: int, limit: int) -> ItemPage:
+    def items(self, tx: Tx, view: ReplayView, anchor_id: str, offset: int, limit: int) -> ItemPage:
         rows = tx.rows(sql("resend_items"), (view.number, offset, limit))
         items = [
             dict(item_result(*result), in_doubt=True, original=original, tenant=tenant)
@@ -58,17 +58,17 @@ class CopyKind(PlanKind[Selection | Resend, CopyPlanPreview]):
         ]
         return items, f".{offset + limit}" if offset + limit < view.selected else None
 
-    def diff(self, ledger: Ledger, view: RedriveView, queues: FindQueues, actor: str) -> DiffCounts:
+    def diff(self, ledger: Ledger, view: ReplayView, queues: FindQueues, actor: str) -> DiffCounts:
         return copy_plans.diff_plan(ledger, view, queues(), actor)
 
-    def matches_digest(self, tx: Tx, view: RedriveView) -> bool:
+    def matches_digest(self, tx: Tx, view: ReplayView) -> bool:
         return copy_plans.digest(copy for copy, _ in resends.planned_items(tx, view)) == view.digest
 
     def release(
-        self, tx: Tx, now: int, ledger: Ledger | None, view: RedriveView, rows: Sequence[ReleaseCandidate]
+        self, tx: Tx, now: int, ledger: Ledger | None, view: ReplayView, rows: Sequence[ReleaseCandidate]
     ) -> int:
         assert ledger is not None
         return copy_release.release(tx, now, ledger, view, rows)
 
-    def settle(self, tx: Tx, now: int, view: RedriveView, positions: Iterable[int]) -> None:
+    def settle(self, tx: Tx, now: int, view: ReplayView, positions: Iterable[int]) -> None:
         copy_release.close_originals(tx, now, view, positions)

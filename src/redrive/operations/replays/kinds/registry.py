@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.operations.replays import copy_plans
 from redrive.operations.replays.kinds.base import (
     PlanKind,
@@ -16,11 +16,11 @@ from redrive.operations.replays.kinds.resend import ResendKind
 from redrive.operations.replays.preview import PlanPreview, Selection
 from redrive.operations.replays.resend import Resend
 
-KINDS: Final[Mapping[str, PlanKind[Any, Any]]] = {"redrive": ReplayKind(), "resend": ResendKind(), "copy": CopyKind()}
+KINDS: Final[Mapping[str, PlanKind[Any, Any]]] = {"replay": ReplayKind(), "resend": ResendKind(), "copy": CopyKind()}
 """Every kind of plan, by the prefix of its SQL statements."""
 
 
-def kind_of(view: RedriveView) -> PlanKind[Any, Any]:
+def kind_of(view: ReplayView) -> PlanKind[Any, Any]:
     """Return the kind of a stored plan."""
     return KINDS[view.statement_prefix]
 
@@ -30,7 +30,7 @@ def kind_of_selection(ledger: Ledger, selection: Selection | Resend, actor: str)
     if isinstance(selection, Resend):
         has_messages = ledger.read_sync(lambda tx: copy_plans.selects_messages(tx, selection, actor))
         return KINDS["copy" if has_messages else "resend"]
-    return KINDS["redrive" if selection.to is None else "copy"]
+    return KINDS["replay" if selection.to is None else "copy"]
 
 
 def kind_of_preview(selection: Selection | Resend, preview: PlanPreview) -> PlanKind[Any, Any]:

@@ -17,7 +17,7 @@ from redrive.ledger.queries import timeline
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.replay_scan import ReleaseCandidate
 from redrive.ledger.tables import replay_plans
-from redrive.ledger.tables.replay_plans import DeadLetterStatus, RedriveView
+from redrive.ledger.tables.replay_plans import DeadLetterStatus, ReplayView
 from redrive.ledger.tx import Tx, int_array
 from redrive.operations.replays.copy_plans import CopyPlanPreview, FindQueues
 from redrive.operations.replays.kinds.base import (
@@ -58,11 +58,11 @@ class ReplayKind(PlanKind[Selection, PlanPreview]):
                 hint="preview the selection again; to find the other replay, run: redrive replay list",
             )
         items = json.dumps([(dead_letter, seq, int(in_doubt)) for dead_letter, seq, in_doubt in letters])
-        tx.run(sql("redrive_items_insert"), (number, items))
+        tx.run(sql("replay_items_insert"), (number, items))
 
-    def items(self, tx: Tx, view: RedriveView, anchor_id: str, offset: int, limit: int) -> ItemPage:
+    def items(self, tx: Tx, view: ReplayView, anchor_id: str, offset: int, limit: int) -> ItemPage:
         rows = tx.rows(
-            sql("redrive_items"), (view.number, _cursor_dead_letter(tx, view.number, anchor_id), offset, limit + 1)
+            sql("replay_items"), (view.number, _cursor_dead_letter(tx, view.number, anchor_id), offset, limit + 1)
         )
         items = [
             dict(
@@ -83,7 +83,7 @@ class ReplayKind(PlanKind[Selection, PlanPreview]):
                 return items, f"{item['delivery']}.{from_end}"
         return items, f"{anchor_id}.{offset + limit}"
 
-    def diff(self, ledger: Ledger, view: RedriveView, queues: FindQueues, actor: str) -> DiffCounts:
+    def diff(self, ledger: Ledger, view: ReplayView, queues: FindQueues, actor: str) -> DiffCounts:
         planned_letters: set[tuple[int, int]] = set()
         ineligible_counts: Counter[str] = Counter()
         delivery_ids: list[str] = []
@@ -114,7 +114,7 @@ class ReplayKind(PlanKind[Selection, PlanPreview]):
         new_count = sum((dead_letter, seq) not in planned_letters for dead_letter, seq, _ in current_preview.letters)
         return dict(ineligible_counts), current_preview.left_out, new_count
 
-    def matches_digest(self, tx: Tx, view: RedriveView) -> bool:
+    def matches_digest(self, tx: Tx, view: ReplayView) -> bool:
         """Return whether the plan's items still match its digest.
 
         Return True if ledger retention has deleted an item, since the digest cannot be recomputed. This is safe because
@@ -129,7 +129,7 @@ class ReplayKind(PlanKind[Selection, PlanPreview]):
         return selection_digest(digest_entries[::-1]) == view.digest
 
     def release(
-        self, tx: Tx, now: int, ledger: Ledger | None, view: RedriveView, rows: Sequence[ReleaseCandidate]
+        self, tx: Tx, now: int, ledger: Ledger | None, view: ReplayView, rows: Sequence[ReleaseCandidate]
     ) -> int:
         """Requeue each dead letter that can still be replayed, with a new retry budget, and return the count."""
         planned = {(row.number, row.seq) for row in rows}
@@ -152,7 +152,7 @@ class ReplayKind(PlanKind[Selection, PlanPreview]):
         at = max(now, view.decided_at or 0)  # this transaction may be older than the resume that it waited for
         for skip_reason, letter_numbers in letters_by_reason.items():
             state = "under_way" if skip_reason is None else "skipped"
-            tx.run(sql("redrive_items_set"), (view.number, int_array(tx, letter_numbers), state, skip_reason, at))
+            tx.run(sql("replay_items_set"), (view.number, int_array(tx, letter_numbers), state, skip_reason, at))
         return len(eligible)
 
 
@@ -170,7 +170,7 @@ def _cursor_dead_letter(tx: Tx, number: int, delivery: str) -> int:
     if not delivery:
         return 0
     try:
-        rows = tx.rows(sql("redrive_item_of"), (number, timeline.resolve_seq(tx, delivery)))
+        rows = tx.rows(sql("replay_item_of"), (number, timeline.resolve_seq(tx, delivery)))
     except InvalidInput, NotFound:
         rows = []
     if not rows:

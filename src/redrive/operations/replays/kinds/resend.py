@@ -8,7 +8,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.replay_scan import ReleaseCandidate
 from redrive.ledger.tables import resends
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tx import Tx
 from redrive.operations.replays import resend
 from redrive.operations.replays.copy_plans import FindQueues
@@ -45,7 +45,7 @@ class ResendKind(PlanKind[Resend, ResendPlanPreview]):
             hint = "to find the other resend, run: redrive replay list"
             raise Conflict("some of the selected events are now in another resend", param="selection", hint=hint)
 
-    def items(self, tx: Tx, view: RedriveView, anchor_id: str, offset: int, limit: int) -> ItemPage:
+    def items(self, tx: Tx, view: ReplayView, anchor_id: str, offset: int, limit: int) -> ItemPage:
         rows, items = tx.rows(sql("resend_items"), (view.number, offset, limit)), []
         for event, destination, original, *result in rows:
             tenant, event_id = resends.origin(tx, event, destination)
@@ -61,14 +61,14 @@ class ResendKind(PlanKind[Resend, ResendPlanPreview]):
             )
         return items, f".{offset + limit}" if offset + limit < view.selected else None
 
-    def diff(self, ledger: Ledger, view: RedriveView, queues: FindQueues, actor: str) -> DiffCounts:
+    def diff(self, ledger: Ledger, view: ReplayView, queues: FindQueues, actor: str) -> DiffCounts:
         now = ledger.estimate()
         return ledger.read_sync(lambda tx: resend.diff_plan(tx, now, view, actor))
 
-    def matches_digest(self, tx: Tx, view: RedriveView) -> bool:
+    def matches_digest(self, tx: Tx, view: ReplayView) -> bool:
         return resend.digest(copy for copy, _ in resends.planned_items(tx, view)) == view.digest
 
     def release(
-        self, tx: Tx, now: int, ledger: Ledger | None, view: RedriveView, rows: Sequence[ReleaseCandidate]
+        self, tx: Tx, now: int, ledger: Ledger | None, view: ReplayView, rows: Sequence[ReleaseCandidate]
     ) -> int:
         return resend.release(tx, now, view, rows)

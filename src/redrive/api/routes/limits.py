@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, fields
 from typing import Annotated, Final
 
-from redrive.api.authorization import AnyGate, Caller, OwnGate, Whose
+from redrive.api.authorization import AnyScope, Caller, OwnScope, Whose
 from redrive.api.requests import FieldFormat, enum_parser, field_doc
 from redrive.api.responses import PageResponse
 from redrive.api.route import service_route
@@ -16,7 +16,7 @@ from redrive.domain.limits import Gate, GateKind, Limit, LiteralGate, WhenFull
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, NotFound
 from redrive.health.why import Insight
-from redrive.ledger.limits.limit_scopes import GateView
+from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.records import PauseView, format_iso
 from redrive.operations.limits.naming import Naming
 from redrive.operations.limits.service import Limits
@@ -49,7 +49,7 @@ def list_pauses(caller: Caller, given: PauseQuery) -> PageResponse[PauseView]:
 class NewPause:
     """A request to pause a scope."""
 
-    gate: OwnGate
+    gate: OwnScope
     reason: Reason
     lasts: Annotated[Time, field_doc("Duration, such as `30m` or `2h`. Omit to pause until resumed.")] = None
     age: Annotated[
@@ -61,7 +61,7 @@ class NewPause:
 def pause(caller: Caller, given: NewPause) -> PauseView:
     """Pause a scope on all workers immediately. Running attempts finish."""
     return caller.app.operations.pausing.pause(
-        _resolve_gate(caller, given.gate),
+        _resolve_scope(caller, given.gate),
         reason=given.reason,
         actor=caller.actor,
         for_us=None if given.lasts is None else duration_us(given.lasts, "lasts"),
@@ -74,7 +74,7 @@ def pause(caller: Caller, given: NewPause) -> PauseView:
 class ResumeRequest:
     """A request to resume a scope."""
 
-    gate: OwnGate
+    gate: OwnScope
     reason: Reason
 
 
@@ -85,8 +85,8 @@ def resume(caller: Caller, given: ResumeRequest) -> PauseView:
     time.
     """
     pausing = caller.app.operations.pausing
-    return _apply_to_gate(
-        caller, given.gate, lambda gate: pausing.resume(gate, reason=given.reason, actor=caller.actor)
+    return _apply_to_scope(
+        caller, given.gate, lambda scope: pausing.resume(scope, reason=given.reason, actor=caller.actor)
     )
 
 
@@ -94,7 +94,7 @@ def resume(caller: Caller, given: ResumeRequest) -> PauseView:
 class InDoubtQuery:
     """A request to count waiting deliveries that may already have taken effect, in a scope such as a destination."""
 
-    gate: OwnGate
+    gate: OwnScope
     paused: Annotated[bool, field_doc("Return 404 unless the scope is paused.")] = False
 
 
@@ -109,8 +109,8 @@ class InDoubtResponse:
 def count_in_doubt(caller: Caller, given: InDoubtQuery) -> InDoubtResponse:
     """Count a scope's waiting deliveries that may already have taken effect and will be retried."""
     pausing = caller.app.operations.pausing
-    unknown_count = _apply_to_gate(
-        caller, given.gate, lambda gate: pausing.in_doubt(gate, actor=caller.actor, paused=given.paused)
+    unknown_count = _apply_to_scope(
+        caller, given.gate, lambda scope: pausing.in_doubt(scope, actor=caller.actor, paused=given.paused)
     )
     return (
         InDoubtResponse(None, False)
@@ -119,22 +119,22 @@ def count_in_doubt(caller: Caller, given: InDoubtQuery) -> InDoubtResponse:
     )
 
 
-def _resolve_gate(caller: Caller, gate: Gate) -> Gate:
-    """Return the scope (gate), such as a tenant or destination, that best matches the name in ``gate``.
+def _resolve_scope(caller: Caller, scope: Gate) -> Gate:
+    """Return the scope, such as a tenant or destination, that best matches the name in ``scope``.
 
     Raises :class:`NotFound` if the ledger has no record of it, since pausing it would have no effect.
     """
-    resolution = caller.app.operations.naming.resolve(gate, actor=caller.actor)
-    if not resolution.seen[0] and not isinstance(gate, LiteralGate):
+    resolution = caller.app.operations.naming.resolve(scope, actor=caller.actor)
+    if not resolution.seen[0] and not isinstance(scope, LiteralGate):
         suggestion = None if resolution.near is None else f"did you mean {resolution.near}?"
-        raise NotFound(f"unknown {gate}", param="gate.name", hint=suggestion)
+        raise NotFound(f"unknown {scope}", param="gate.name", hint=suggestion)
     return resolution.gates[0]
 
 
-def _apply_to_gate[T](caller: Caller, gate: Gate, action: Callable[[Gate], T]) -> T:
+def _apply_to_scope[T](caller: Caller, scope: Gate, action: Callable[[Gate], T]) -> T:
     """Call ``action`` on each scope that the name may refer to, until one does not raise :class:`NotFound`."""
     not_found_errors: list[NotFound] = []
-    for candidate in caller.app.operations.naming.resolve(gate, actor=caller.actor).gates:
+    for candidate in caller.app.operations.naming.resolve(scope, actor=caller.actor).gates:
         try:
             return action(candidate)
         except NotFound as exc:
@@ -146,7 +146,7 @@ def _apply_to_gate[T](caller: Caller, gate: Gate, action: Callable[[Gate], T]) -
 
 
 @dataclass(frozen=True, slots=True)
-class LimitResponse(GateView):
+class LimitResponse(LimitView):
     """The limits, block, pause and circuit breaker state of a scope."""
 
     etag: str
@@ -156,8 +156,8 @@ def _etag(limit: Limit) -> str:
     return f'"{limit.digest}"'
 
 
-def _with_etag(view: GateView) -> LimitResponse:
-    attributes = {field.name: getattr(view, field.name) for field in fields(GateView)}
+def _with_etag(view: LimitView) -> LimitResponse:
+    attributes = {field.name: getattr(view, field.name) for field in fields(LimitView)}
     return LimitResponse(**attributes, etag=_etag(view.limit))
 
 
@@ -167,17 +167,17 @@ def list_limits(caller: Caller, given: PageParams) -> PageResponse[LimitResponse
     return paginate(limits, given, _page_key)
 
 
-def _page_key(view: GateView) -> str:
+def _page_key(view: LimitView) -> str:
     if view.handler is None:
         return f"{_KIND_ORDER[view.kind]} {view.name}"
     return f"{_KIND_ORDER[view.kind]}{json.dumps([view.handler, view.name], ensure_ascii=False)}"
 
 
-def _current_limit(caller: Caller, gate: Gate) -> Limit | None:
+def _current_limit(caller: Caller, scope: Gate) -> Limit | None:
     """Return the scope's current limit for comparison with If-Match, or None if the header is absent."""
     if caller.if_match is None:
         return None
-    return next((view.limit for view in caller.app.limits.list(actor=caller.actor) if view.gate == gate), Limit())
+    return next((view.limit for view in caller.app.limits.list(actor=caller.actor) if view.gate == scope), Limit())
 
 
 @dataclass(frozen=True, slots=True)
@@ -215,7 +215,7 @@ _LIMIT_FIELDS: Final = ("rate", "burst", "concurrency", "weight", "max_waiting",
 class NewLimit:
     """A request to update a scope's limits."""
 
-    gate: AnyGate
+    gate: AnyScope
     rate: Annotated[str | None, field_doc("Maximum rate of attempts, such as `5/s` or `100/min`.")] = None
     burst: Annotated[int | None, field_doc("Attempts that may start at once under the rate limit.")] = None
     concurrency: Annotated[int | None, field_doc("Maximum concurrent attempts across all workers.")] = None
@@ -243,12 +243,12 @@ def set_limit(caller: Caller, given: NewLimit) -> LimitResponse:
                 param="without",
             )
         changes[name] = 1 if name == "weight" else None
-    gate = caller.app.operations.naming.resolve(given.gate, actor=caller.actor).gates[0]
-    current_limit = _current_limit(caller, gate)
+    scope = caller.app.operations.naming.resolve(given.gate, actor=caller.actor).gates[0]
+    current_limit = _current_limit(caller, scope)
     if current_limit is not None:
         check_match(caller, _etag(current_limit), "the limit")
     return _with_etag(
-        caller.app.limits.set(gate, reason=given.reason, actor=caller.actor, seen=current_limit, **changes)
+        caller.app.limits.set(scope, reason=given.reason, actor=caller.actor, seen=current_limit, **changes)
     )
 
 
@@ -256,7 +256,7 @@ def set_limit(caller: Caller, given: NewLimit) -> LimitResponse:
 class ClearLimitRequest:
     """A request to clear a scope's limits."""
 
-    gate: AnyGate
+    gate: AnyScope
     reason: WhyNot = None
 
 
@@ -272,32 +272,32 @@ class ClearLimitResponse:
 def clear_limits(caller: Caller, given: ClearLimitRequest) -> ClearLimitResponse:
     """Remove the limits that an operator set on a scope, and restore the configured ones, if any."""
 
-    def clear(gate: Gate) -> ClearLimitResponse:
-        current_limit = _current_limit(caller, gate)
+    def clear(scope: Gate) -> ClearLimitResponse:
+        current_limit = _current_limit(caller, scope)
         if current_limit is not None and not current_limit.empty:  # with no limit, NotFound moves on to the next scope
             check_match(caller, _etag(current_limit), "the limit")
-        caller.app.limits.clear(gate, reason=given.reason, actor=caller.actor, seen=current_limit)
-        return ClearLimitResponse(gate.kind.label, gate.subject, gate.handler)
+        caller.app.limits.clear(scope, reason=given.reason, actor=caller.actor, seen=current_limit)
+        return ClearLimitResponse(scope.kind.label, scope.subject, scope.handler)
 
-    return _apply_to_gate(caller, given.gate, clear)
+    return _apply_to_scope(caller, given.gate, clear)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnblockRequest:
     """A request to unblock a scope."""
 
-    gate: AnyGate
+    gate: AnyScope
     reason: Reason
 
 
 def unblock(caller: Caller, given: UnblockRequest) -> ClearLimitResponse:
     """Lift a block caused by responses such as 429, and close the scope's circuit breaker."""
 
-    def unblock_gate(gate: Gate) -> ClearLimitResponse:
-        caller.app.limits.unblock(gate, reason=given.reason, actor=caller.actor)
-        return ClearLimitResponse(gate.kind.label, gate.name)
+    def unblock_scope(scope: Gate) -> ClearLimitResponse:
+        caller.app.limits.unblock(scope, reason=given.reason, actor=caller.actor)
+        return ClearLimitResponse(scope.kind.label, scope.name)
 
-    return _apply_to_gate(caller, given.gate, unblock_gate)
+    return _apply_to_scope(caller, given.gate, unblock_scope)
 
 
 ROUTES: Final = (

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field, replace
 from typing import Annotated, Final
 
-from redrive.api.authorization import Caller, RedriveId
+from redrive.api.authorization import Caller, ReplayId
 from redrive.api.requests import field_doc
 from redrive.api.responses import PageResponse, TaggedResponse
 from redrive.api.route import service_route
@@ -14,7 +14,7 @@ from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, MAX_GENERATIONS
 from redrive.domain.recovery_rules import RecoveryRules, ReplayLimit
 from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT
 from redrive.errors import Conflict, Forbidden
-from redrive.ledger.tables.replay_plans import RedriveView
+from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.operations.replays.plans import DEFAULT_RATE, Pacing, Plans, ReplayItem
 from redrive.operations.replays.preview import PlanPreview, Selection
 from redrive.operations.replays.resend import Resend
@@ -29,7 +29,7 @@ Attempts = Annotated[int, field_doc("Maximum attempts per replayed delivery.", m
 Digest = Annotated[str | None, field_doc("The preview's digest. Returns 409 if the selection has changed.")]
 StartNow = Annotated[bool, field_doc("Start the replay immediately, unless it needs approval.")]
 Unpaused = Annotated[bool, field_doc("Preview as if nothing were paused.")]
-DoubtsSettled = Annotated[
+AllowInDoubt = Annotated[
     bool, field_doc("Include deliveries excluded because they may have taken effect. Check with the receiver first.")
 ]
 IncludeRetryable = Annotated[
@@ -50,7 +50,7 @@ Attended = Annotated[
 class ReplaySelectionParams(DeadLetterFilterParams):
     """The selection for a replay."""
 
-    doubts_settled: DoubtsSettled = False
+    allow_in_doubt: AllowInDoubt = False
     include_retryable: IncludeRetryable = False
     generations: Generations = MAX_GENERATIONS
     to: Annotated[
@@ -59,7 +59,7 @@ class ReplaySelectionParams(DeadLetterFilterParams):
 
 
 def _replay_selection(caller: Caller, given: ReplaySelectionParams) -> Selection:
-    dead_letters = selection(caller, given, doubts_settled=given.doubts_settled, generations=given.generations)
+    dead_letters = selection(caller, given, allow_in_doubt=given.allow_in_doubt, generations=given.generations)
     return replace(dead_letters, to=given.to, include_retryable=given.include_retryable)
 
 
@@ -76,7 +76,7 @@ def preview_redrive(caller: Caller, given: ReplayPreview) -> PlanPreview:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class NewRedrive(ReplaySelectionParams):
+class NewReplay(ReplaySelectionParams):
     """A request to create a replay plan."""
 
     reason: Annotated[Reason, field_doc("Description of the fix, for the audit log.", minLength=1, maxLength=4000)]
@@ -97,7 +97,7 @@ def verify_preview(caller: Caller, chosen: Selection | Resend, digest: str | Non
     return preview
 
 
-def plan_redrive(caller: Caller, given: NewRedrive) -> RedriveView:
+def plan_redrive(caller: Caller, given: NewReplay) -> ReplayView:
     """Create a replay plan from a fixed set of dead letters.
 
     Nothing is sent until the plan is started. If `awaits_approval` is true, a second person must approve it first.
@@ -119,7 +119,7 @@ def plan_redrive(caller: Caller, given: NewRedrive) -> RedriveView:
 class ReplayQuery:
     """Pagination for listing replays."""
 
-    after: Annotated[RedriveId | None, field_doc("Pagination cursor: the `next` value of the previous page.")] = None
+    after: Annotated[ReplayId | None, field_doc("Pagination cursor: the `next` value of the previous page.")] = None
     before: Annotated[
         int | None,
         field_doc("List only replays with a lower ledger-wide number. Requires an unrestricted token.", minimum=1),
@@ -127,7 +127,7 @@ class ReplayQuery:
     limit: Limit = 50
 
 
-def list_redrives(caller: Caller, given: ReplayQuery) -> PageResponse[RedriveView]:
+def list_redrives(caller: Caller, given: ReplayQuery) -> PageResponse[ReplayView]:
     """List replays, newest first."""
     if (
         given.before is not None and not caller.actor.is_unrestricted
@@ -141,7 +141,7 @@ def list_redrives(caller: Caller, given: ReplayQuery) -> PageResponse[RedriveVie
 class ReplayItemQuery:
     """Pagination for a replay's deliveries."""
 
-    redrive: RedriveId
+    redrive: ReplayId
     after: After = None
     limit: Limit = 50
 

@@ -24,7 +24,7 @@ from redrive.domain.text import tenants_text
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import ErrorGroup, format_span
-from redrive.ledger.tables.replay_plans import RedriveView, build_failed_command
+from redrive.ledger.tables.replay_plans import ReplayView, build_failed_command
 from redrive.operations.replays.evidence import CELERY_SENDER, ORIGIN_DEPTH
 from redrive.operations.replays.preview_text import checkpoint_text, chord_text, last_replay_text, retryable_text
 lazy from redrive.operations.replays.plans import Pacing
@@ -146,11 +146,10 @@ PACING: Final[Mapping[str, Any]] = {
         "Include the jobs excluded only because they raised an exception that their own policy retries",
         panel="Duplicate risk",
     ),
-    "doubts_settled": _replay_option(
+    "allow_in_doubt": _replay_option(
         bool,
-        "--doubts-settled",
-        "Include the deliveries excluded because they may already have taken effect. Check with the receiver first",
         "--allow-in-doubt",
+        "Include the deliveries excluded because they may already have taken effect. Check with the receiver first",
         panel="Duplicate risk",
     ),
     "generations": _replay_option(
@@ -165,7 +164,7 @@ TARGET: Final[Mapping[str, Any]] = {
         str | None, "--to", "Send imported messages to this configured queue instead of their origin", metavar="QUEUE"
     )
 }
-Redrive = Annotated[str, typer.Argument(help="Replay ID (rdr_...)", metavar="ID")]
+ReplayId = Annotated[str, typer.Argument(help="Replay ID (rdr_...)", metavar="ID")]
 Mended = Annotated[
     str | None,
     typer.Option("--reason", help="Description of your fix, for the audit log; omit for a preview", metavar="TEXT"),
@@ -196,7 +195,7 @@ def build_selection(
     return Selection(
         dead_filter(session, {**filter_values, "state": None}),
         **without_none(deliveries=read_ids(deliveries)),
-        doubts_settled=options["doubts_settled"],
+        allow_in_doubt=options["allow_in_doubt"],
         generations=MAX_GENERATIONS if options["generations"] is None else options["generations"],
         to=options.get("to"),
         include_retryable=options.get("include_retryable", False),
@@ -408,7 +407,7 @@ def show_sample(
         session.out.table(("SAMPLE", "TO", "LAST REASON", "FAILED", "VERDICT"), rows)
 
 
-def format_replay(view: RedriveView, now: int) -> str:
+def format_replay(view: ReplayView, now: int) -> str:
     """Summarize a replay's state in one line."""
     progress, state = view.progress, view.standing(now)
     subject = f"{view.id}: {plural(view.selected, 'delivery')}{target_text(view.target_queue)}"
@@ -425,7 +424,7 @@ def format_replay(view: RedriveView, now: int) -> str:
     return f"{subject}, {state}: {progress.remaining:,} not sent{plan_wording(view.selection).unsent_suffix}"
 
 
-def _status_text(session: CliSession, view: RedriveView) -> str:
+def _status_text(session: CliSession, view: ReplayView) -> str:
     """Summarize a replay like :func:`format_replay`, but name any obstacles instead of a rate that it cannot reach."""
     obstacles = session.backend().releases.obstacles(view.id)
     if not obstacles or view.state is not ReplayState.RELEASING:
@@ -435,7 +434,7 @@ def _status_text(session: CliSession, view: RedriveView) -> str:
     )
 
 
-def print_replay_change(session: CliSession, view: RedriveView, text: str | None = None) -> None:
+def print_replay_change(session: CliSession, view: ReplayView, text: str | None = None) -> None:
     """Report a change to a replay with ``text``, by default its status, or as a document in the JSON modes."""
     if session.out.is_table:
         session.out.print_stderr(text or _status_text(session, view))
@@ -443,7 +442,7 @@ def print_replay_change(session: CliSession, view: RedriveView, text: str | None
         session.out.document(replay_json(session, view))
 
 
-def print_approval_steps(session: CliSession, view: RedriveView) -> None:
+def print_approval_steps(session: CliSession, view: ReplayView) -> None:
     """Print the commands that approve and start a plan, if it awaits approval."""
     if view.awaits_approval and view.standing(session.now()) is ReplayState.PLANNED:
         session.out.note(
@@ -452,7 +451,7 @@ def print_approval_steps(session: CliSession, view: RedriveView) -> None:
         session.out.note(f"then start it: redrive replay start {view.id}")
 
 
-def format_totals(view: RedriveView) -> str:
+def format_totals(view: ReplayView) -> str:
     """Format a replay's counts as ``10 selected = 7 delivered + 1 failed again + ...``."""
     progress = view.progress
     return (
@@ -461,7 +460,7 @@ def format_totals(view: RedriveView) -> str:
     )
 
 
-def show_report(session: CliSession, view: RedriveView) -> None:
+def show_report(session: CliSession, view: ReplayView) -> None:
     """Print a replay's progress and the reasons for failed and skipped deliveries."""
     output, now = session.out, session.now()
     output.line(format_totals(view), style="bold")
@@ -504,7 +503,7 @@ def show_report(session: CliSession, view: RedriveView) -> None:
         )
 
 
-def _suggest_recover_failed(session: CliSession, view: RedriveView) -> None:
+def _suggest_recover_failed(session: CliSession, view: ReplayView) -> None:
     """Print the command for the deliveries that failed again, with the option that the newest of them needs."""
     option = RecoveryOption.NONE
     with suppress(InvalidInput):  # a token for several tenants can search only one at a time
@@ -515,7 +514,7 @@ def _suggest_recover_failed(session: CliSession, view: RedriveView) -> None:
     session.out.note(f"after fixing the cause{check}, recover the deliveries that failed again: {command}")
 
 
-def _show_order_after_halt(session: CliSession, view: RedriveView) -> None:
+def _show_order_after_halt(session: CliSession, view: ReplayView) -> None:
     """Say that resuming passes the sequenced dead letters that failed again, judging by the newest page of them."""
     if not view.failed or view.has_imports or view.creates_deliveries:
         return
@@ -527,7 +526,7 @@ def _show_order_after_halt(session: CliSession, view: RedriveView) -> None:
         )
 
 
-def _new_errors(session: CliSession, view: RedriveView) -> Sequence[ErrorGroup]:
+def _new_errors(session: CliSession, view: ReplayView) -> Sequence[ErrorGroup]:
     """Return the exceptions of the deliveries that failed again."""
     return session.backend().releases.errors(view.id) if view.failed else ()
 
@@ -536,7 +535,7 @@ def _reason_text(reason: str) -> str:
     return _SKIP_REASONS.get(reason, reason)
 
 
-def replay_json(session: CliSession, view: RedriveView) -> dict[str, Any]:
+def replay_json(session: CliSession, view: ReplayView) -> dict[str, Any]:
     """Return a replay and its report as a JSON object."""
     reasons = [reason.as_dict() for reason in session.backend().releases.reasons(view.id)]
     progress = view.progress
@@ -546,7 +545,7 @@ def replay_json(session: CliSession, view: RedriveView) -> dict[str, Any]:
     return {**view.as_dict(), "state": view.standing(session.now()).value, **progress_fields, **failures}
 
 
-def replay_exit_code(view: RedriveView) -> int:
+def replay_exit_code(view: ReplayView) -> int:
     """Return the exit code: 0 if all were delivered, 8 if unfinished, 5 for failures, skips or an automatic halt."""
     if view.failed or (view.state is ReplayState.HALTED and view.decided_by == "redrive"):
         return 5

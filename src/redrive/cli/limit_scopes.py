@@ -20,7 +20,7 @@ def _scope_option(annotation: Any, flag: str, text: str, *aliases: str, **option
     return Annotated[annotation, typer.Option(flag, *aliases, help=text, rich_help_panel=_PANEL, **option_kwargs)]
 
 
-GATE_OPTIONS: Final[Mapping[str, Any]] = {
+SCOPE_OPTIONS: Final[Mapping[str, Any]] = {
     "everything": _scope_option(bool, "--all", "Apply to all deliveries"),
     "handler": _scope_option(
         str | None, "--handler", "Apply to this handler", metavar="NAME", autocompletion=complete_handler
@@ -47,7 +47,7 @@ GATE_OPTIONS: Final[Mapping[str, Any]] = {
     ),
 }
 LIMIT_SCOPE_OPTIONS: Final[Mapping[str, Any]] = {
-    **GATE_OPTIONS,
+    **SCOPE_OPTIONS,
     "destination": _scope_option(
         str | None,
         "--destination",
@@ -65,17 +65,17 @@ LIMIT_SCOPE_OPTIONS: Final[Mapping[str, Any]] = {
 }
 
 
-def gate_from_options(session: CliSession, options: Mapping[str, Any], *, ahead: bool = False) -> tuple[Gate, bool]:
+def scope_from_options(session: CliSession, options: Mapping[str, Any], *, ahead: bool = False) -> tuple[Gate, bool]:
     """Return the limit scope that the options select, and whether its name is known."""
-    return scopes.select_gate(verb_context(session), options, ahead=ahead)
+    return scopes.select_limit_scope(verb_context(session), options, ahead=ahead)
 
 
-def apply_to_gate[T](session: CliSession, options: Mapping[str, Any], act: Callable[[Gate], T]) -> tuple[Gate, T]:
+def apply_to_scope[T](session: CliSession, options: Mapping[str, Any], act: Callable[[Gate], T]) -> tuple[Gate, T]:
     """Call ``act`` on the selected limit scope, and return the scope and the result."""
-    return scopes.apply_to_gate(verb_context(session), options, act)
+    return scopes.apply_to_scope(verb_context(session), options, act)
 
 
-def gate_text(kind: str, name: str, names: Mapping[str, str], handler: str | None = None) -> str:
+def limit_scope_text(kind: str, name: str, names: Mapping[str, str], handler: str | None = None) -> str:
     """Format a limit scope for display: ``destination acme``."""
     if handler is not None:
         return str(Gate.for_tenant(name, handler=handler))
@@ -83,7 +83,7 @@ def gate_text(kind: str, name: str, names: Mapping[str, str], handler: str | Non
     return "everything" if kind == "all" else f"{kind} {label}"
 
 
-def gate_options(kind: str, name: str, names: Mapping[str, str]) -> str:
+def limit_scope_options(kind: str, name: str, names: Mapping[str, str]) -> str:
     """Format the options that select a scope: ``--destination acme``. ``names`` maps destination IDs to names."""
     if kind == "all":
         return "--all"
@@ -97,7 +97,7 @@ def gate_options(kind: str, name: str, names: Mapping[str, str]) -> str:
     return f"--{kind} {shlex.quote(display_name)}{extra_flag}"
 
 
-def gates_json(session: CliSession, views: Iterable[Record]) -> Iterator[dict[str, Any]]:
+def scopes_json(session: CliSession, views: Iterable[Record]) -> Iterator[dict[str, Any]]:
     """Yield limits or pauses as JSON, adding the name and tenant of webhook destinations."""
     destinations = session.operations.naming.destinations()
     for view in views:
@@ -108,6 +108,6 @@ def gates_json(session: CliSession, views: Iterable[Record]) -> Iterator[dict[st
         yield {**document, "destination_name": name, "destination_tenant": tenant}
 
 
-def gate_json(session: CliSession, view: Record) -> dict[str, Any]:
-    """Convert one record like :func:`gates_json`."""
-    return next(gates_json(session, [view]))
+def scope_json(session: CliSession, view: Record) -> dict[str, Any]:
+    """Convert one record like :func:`scopes_json`."""
+    return next(scopes_json(session, [view]))
