@@ -16,10 +16,9 @@ from redrive.cli.values import read_instant
 from redrive.domain.timing import Cron
 from redrive.domain.values import utc_us
 from redrive.errors import Conflict, Forbidden, NotFound
-from redrive.jobs.schedules.service import MAX_DUE_TIMES, OccurrenceView, ScheduleView, backfill_times
+from redrive.jobs.schedules.service import MAX_DUE_TIMES, OccurrenceView, Schedules, ScheduleView, backfill_times
 from redrive.jobs.schedules.tenant_schedules import TenantSchedules, TenantScheduleView
 from redrive.ledger.tables.schedule_timing import read_timing
-lazy from redrive.client.protocols import SchedulesProtocol
 lazy from redrive.client.tenant_schedules import RemoteTenantSchedules
 
 group = typer.Typer(help="Inspect, trigger or pause scheduled jobs.", no_args_is_help=True)
@@ -31,7 +30,7 @@ Fail = Annotated[
 Limit = Annotated[int, typer.Option("--limit", "-n", help="Maximum number of results", min=1, max=1000, metavar="N")]
 
 
-def _schedules(session: CliSession) -> SchedulesProtocol:
+def _schedules(session: CliSession) -> Schedules:
     """Return the schedules, including the application's that no worker has registered in the ledger yet."""
     return session.backend(handlers=True).schedules
 
@@ -54,7 +53,7 @@ def _find_tenant_schedule(session: CliSession, name: str) -> TenantScheduleView 
     return None
 
 
-def _service_for(session: CliSession, name: str) -> SchedulesProtocol | TenantSchedules | RemoteTenantSchedules:
+def _service_for(session: CliSession, name: str) -> Schedules | TenantSchedules | RemoteTenantSchedules:
     """Return the service that has the named schedule."""
     return _schedules(session) if _find_tenant_schedule(session, name) is None else session.backend().tenant_schedules
 

@@ -33,13 +33,13 @@ from redrive.domain.selectors import without_none
 from redrive.errors import InvalidInput
 from redrive.ledger.records import format_span
 from redrive.process.dry_run import current_dry_run, describe_change
-lazy from redrive.client.protocols import SweepsProtocol
 lazy from redrive.sweeps.page import report as page
 lazy from redrive.sweeps.reports.forecast import Forecast
 lazy from redrive.sweeps.reports.report import SweepView, TenantView
 lazy from redrive.sweeps.runs.confirmation import SUPERSEDED_BY
 lazy from redrive.sweeps.runs.counting import TenantBacklog
 lazy from redrive.sweeps.selection.impact import Impact
+lazy from redrive.sweeps.service import Sweeps
 
 group = typer.Typer(help="Delete expired rows from your tables, and review the results.", no_args_is_help=True)
 Policy = Annotated[str, typer.Argument(help="Name of the cleanup policy", metavar="POLICY")]
@@ -57,7 +57,7 @@ EXIT_UNCONFIRMED = 5
 _NO_WORKER = "no running worker has policy {policy}: start one with redrive worker"
 
 
-def _sweeps(session: CliSession) -> SweepsProtocol:
+def _sweeps(session: CliSession) -> Sweeps:
     return session.backend(handlers=True).sweeps
 
 
