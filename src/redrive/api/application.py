@@ -288,8 +288,9 @@ class _PathHandler:
 
 def _success_response(result: Any) -> Response:
     headers = dict(_HEADERS)
+    if (etag := getattr(result, "etag", None)) is not None:
+        headers["etag"] = etag
     if isinstance(result, TaggedResponse):
-        headers["etag"] = result.etag
         result = result.value
     return _json_response(serialize_response(result), 200, headers)
 

@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from redrive.errors import (
-    Conflict,
     InvalidInput,
     LedgerError,
     LedgerUnavailable,
@@ -52,13 +51,6 @@ class MethodNotAllowed(InvalidInput):
 
     code = "no_such_method"
     http_status = 405
-
-
-class PreconditionFailed(Conflict):
-    """The resource no longer matches If-Match, so the update was rejected. Fetch the resource and try again."""
-
-    code = "changed"
-    http_status = 412
 
 
 class TooManyRequests(RedriveError):

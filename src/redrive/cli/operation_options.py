@@ -12,6 +12,7 @@ from redrive.access.request import RequestField, request_fields, to_markdown
 from redrive.cli.command import IF_SET
 from redrive.cli.filter_help import FILTER_PANEL
 from redrive.cli.values import complete_destination, complete_handler
+from redrive.domain.etags import ETag
 from redrive.domain.filters import FILTER_NAMES
 from redrive.domain.limits import Rate
 
@@ -37,7 +38,7 @@ def operation_options(
     return {
         name: _option(field, flag_names, is_filter=has_filters and name in FILTER_NAMES)
         for name, field in fields.items()
-        if name not in without
+        if name not in without and ETag not in field.types
     }
 
 

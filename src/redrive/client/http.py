@@ -102,7 +102,9 @@ class Http:
         """Send a GET request and return the decoded body. Query values of None are omitted."""
         query["restrict"] = self._restriction and json.dumps(self._restriction)
         query_string = urlencode([(name, text) for name, value in query.items() for text in _query_values(value)])
-        return self._request("GET", quote(path) + (f"?{query_string}" if query_string else ""), None, idempotent=True)
+        return self._request(
+            "GET", quote(path) + (f"?{query_string}" if query_string else ""), None, {}, idempotent=True
+        )
 
     def pages(self, path: str, after: str | None = None, **query: Any) -> Iterator[Any]:
         """Yield every item of a paginated list, optionally starting ``after`` a cursor."""
@@ -119,13 +121,22 @@ class Http:
             method, path, {name: value for name, value in body.items() if value is not None}, repeat=repeat
         )
 
-    def send(self, method: str, path: str, body: Mapping[str, Any], *, repeat: bool = False) -> Any:
+    def send(
+        self,
+        method: str,
+        path: str,
+        body: Mapping[str, Any],
+        *,
+        repeat: bool = False,
+        headers: Mapping[str, str] = frozendict(),
+    ) -> Any:
         """Send a JSON request and return the decoded body. ``repeat`` marks it as idempotent and safe to retry."""
         fields = dict(body) if self._restriction is None else {**body, "restrict": self._restriction}
         if (report := current_dry_run()) is None:
-            return self._request(method, quote(path), canonical_json(fields), idempotent=repeat)
+            return self._request(method, quote(path), canonical_json(fields), headers, idempotent=repeat)
         # A route without dry runs rejects an unknown field, whereas it would ignore a header and make the change.
-        document = self._request(method, quote(path), canonical_json({**fields, "dry_run": True}), idempotent=repeat)
+        fields["dry_run"] = True
+        document = self._request(method, quote(path), canonical_json(fields), headers, idempotent=repeat)
         if "audit_entries" in document:
             report.audit_entries += document["audit_entries"]
             stop_if_dry_run(*document["changes"])
@@ -135,11 +146,13 @@ class Http:
         """Close the idle connections. A later request opens a new one."""
         self._pool.close()
 
-    def _request(self, method: str, path: str, body: bytes | None, *, idempotent: bool) -> Any:
+    def _request(
+        self, method: str, path: str, body: bytes | None, headers: Mapping[str, str], *, idempotent: bool
+    ) -> Any:
         deadline = time.monotonic() + self._retry_timeout_s
         while True:
             try:
-                response = self._pool.request(method, self._base_path + path, body, self._headers)
+                response = self._pool.request(method, self._base_path + path, body, {**self._headers, **headers})
             except HTTPError as exc:
                 failure = exc.original_error if isinstance(exc, ProxyError) else exc
                 cause = failure.__cause__ or next((arg for arg in failure.args if isinstance(arg, Exception)), failure)

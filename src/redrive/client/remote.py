@@ -64,7 +64,8 @@ def _send(http: Http, request: RestRequest, arguments: Mapping[str, Any]) -> Any
     if route.method == "GET":
         response = http.get(path, **params)
     else:
-        response = http.send(route.method, path, params, repeat=request.is_safe_to_repeat(arguments))
+        repeat, headers = request.is_safe_to_repeat(arguments), request.headers(arguments)
+        response = http.send(route.method, path, params, repeat=repeat, headers=headers)
     if request.result_type is type(None):
         return None
     container = get_origin(request.result_type)

@@ -10,6 +10,7 @@ from pydantic import Field, with_config
 
 from redrive.access.declaration import declaration_of
 from redrive.access.request import RequestField, request_fields, to_markdown, type_hints
+from redrive.domain.etags import ETag, etag_of
 from redrive.domain.filters import FILTER_NAMES
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.wire.caller import Caller
@@ -54,6 +55,9 @@ class RestRequest:
         self.placeholders: list[str] = re.findall(r"{(\w+)}", self.route.path)
         """The names in the path, which stand for the method's first arguments."""
         fields = [field for field in request_fields(method).values() if field.name not in self.route.omits]
+        self.condition = next((field for field in fields if ETag in field.types), None)
+        """The argument that is sent as If-Match, if any."""
+        fields = [field for field in fields if field is not self.condition]
         self._forms: dict[str, ArgumentForm] = {
             field.name: _path_form(name, field) for name, field in zip(self.placeholders, fields, strict=False)
         }
@@ -89,11 +93,21 @@ class RestRequest:
 
     def read(self, sent: Mapping[str, Any], caller: Caller) -> dict[str, Any]:
         """Return the method's arguments from the result of :attr:`parser`."""
-        return read_arguments(self._forms, sent, caller)
+        arguments = read_arguments(self._forms, sent, caller)
+        if self.condition is not None and caller.if_match is not None:
+            arguments[self.condition.name] = ETag(caller.if_match)
+        return arguments
 
     def write(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """Return the JSON parameters that carry the method's arguments, including those of the path."""
         return write_arguments(self._forms, arguments)
+
+    def headers(self, arguments: Mapping[str, Any]) -> dict[str, str]:
+        """Return the headers that carry the method's arguments."""
+        if self.condition is None:
+            return {}
+        seen = arguments.get(self.condition.name, self.condition.default)
+        return {} if seen is self.condition.default else {"if-match": etag_of(seen)}
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

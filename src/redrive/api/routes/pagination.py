@@ -7,9 +7,9 @@ from typing import Annotated, Any, Final
 
 from redrive.api import responses
 from redrive.api.authorization import Caller, ReplayId, Whose
-from redrive.api.errors import PreconditionFailed
 from redrive.api.requests import FieldFormat, field_doc, read_text
 from redrive.api.responses import PageResponse
+from redrive.domain.etags import PreconditionFailed
 from redrive.domain.limits import Rate
 from redrive.domain.selectors import without_none
 from redrive.ledger.queries.criteria import (
