@@ -20,6 +20,7 @@ def ledger_id(url, environment="development"):
         return ledger.read_sync(read_ledger_id)
 
 
+@pytest.mark.critical
 def test_ledgers_created_at_the_same_time_have_different_ids(url, tmp_path):
     other_url = f"{url}{'&' if '?' in url else '?'}schema=other" if "postgres" in url else f"sqlite:///{tmp_path}/b.db"
     for each in (url, other_url):

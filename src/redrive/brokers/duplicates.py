@@ -42,7 +42,7 @@ def hash_metadata(queue: QueueSettings, metadata: str | None) -> str:
 def find_difference(tx: Tx, queue: QueueSettings, seq: int, duplicate: NewDelivery) -> str | None:
     """Describe why a message may be another event than the job ``seq``, which the ledger took it to duplicate."""
     for _, stored_hash in tx.rows(sql("identity_find"), (duplicate.delivery_id,)):
-        if bytes(stored_hash) != duplicate.payload_hash:  # the ledger does not compare a legacy job's payload
+        if bytes(stored_hash) != duplicate.payload_hash:  # the ledger accepted it as a legacy encoding
             return "a different payload"
     digest = hash_metadata(queue, (duplicate.options or NO_OPTIONS).message)
     if (stored := options_of(stored_options(tx, seq)).message) is not None:  # an enqueued job matches any message

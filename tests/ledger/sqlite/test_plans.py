@@ -126,8 +126,8 @@ def hot_statement_names() -> set[str]:
     return names - {"complete_in_handler"}  # only PostgreSQL has this one
 
 
-SMALL = {"ledger_time", "ledger", "worker", "rejection", "r", "sqlite_schema"}
-"""Tables of a few rows, or one: reading all of them is the plan."""
+SMALL = {"ledger_time", "ledger", "worker", "rejection", "r", "part", "sqlite_schema"}
+"""Tables of a few rows, and lists of a statement's own arguments: reading all of them is the plan."""
 
 
 @pytest.mark.slow

@@ -221,6 +221,7 @@ def test_ledger_copy_moves_an_original_and_leaves_a_copy_refused(file, database,
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_running_worker_stops_without_claiming_when_a_backup_replaces_its_ledger(url, request, tmp_path):
     backup, is_sqlite = tmp_path / "backup", url.startswith("sqlite")
     create_ledger(url)

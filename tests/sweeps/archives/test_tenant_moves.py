@@ -1,5 +1,6 @@
 """``move_tenant`` gives archives to a tenant's new key, and keeps the holds and pauses under its former ones."""
 
+import uuid
 from datetime import timedelta
 
 import pytest
@@ -214,3 +215,15 @@ def test_key_that_fits_two_kinds_of_tenant_needs_a_policy(swept: Swept) -> None:
             app.sweeps.move_tenant(ACME, NEW_NAME)
         assert refusal.value.param == "policies"
         assert app.sweeps.move_tenant(ACME, NEW_NAME, policies=("notes",)).records == {"notes": 1}
+
+
+def test_moved_uuid_is_restored_in_the_notation_of_its_column(swept: Swept) -> None:
+    old, new = uuid.UUID(int=2**127 + 10), uuid.UUID(int=2**127 + 11)
+    swept.make(tenant="CHAR(32)")
+    add_notes(swept, 1, tenant=old.hex)
+    with swept.app(notes=ARCHIVED) as app:
+        sweep = run_sweep(app)
+        app.sweeps.move_tenant(old, new)
+        app.sweeps.restore(sweep, reason="deleted by mistake")
+    with swept.engine.begin() as db:
+        assert list(db.exec_driver_sql("SELECT tenant FROM note").scalars()) == [new.hex]

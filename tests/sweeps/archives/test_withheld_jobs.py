@@ -247,11 +247,25 @@ def test_job_of_a_replaced_column_runs_only_if_the_policy_names_the_new_one(swep
         "ALTER TABLE note ADD location VARCHAR(9)", "UPDATE note SET location = path", "ALTER TABLE note DROP path"
     )
     job = {**JOB, "columns": ["bucket", "location"], "check_reuse": ["location"]}
-    with swept.app(notes={**FILES, "after_delete": job}) if is_declared else Redrive(swept.ledger) as app:
+    declaration = {"renamed_columns": {"path": "location"}} if is_declared else {}
+    with swept.app(notes={**FILES, "after_delete": {**job, **declaration}}) as app:
         removed = []
         app.handler("remove")(lambda context, payload: removed.append(payload["path"]))
         expire(swept, app)
         assert (removed, len(withheld(app))) == ((["f2"], 1) if is_declared else ([], 2))
+
+
+def test_job_is_still_checked_after_check_reuse_names_only_a_newer_column(swept: Swept) -> None:
+    add_files(swept)
+    upload_again(swept, 1)
+    with swept.app(notes=FILES) as app:
+        run_sweep(app)
+    swept.do("ALTER TABLE note ADD blob_id TEXT")
+    job = {**JOB, "columns": ["path", "blob_id"], "check_reuse": ["blob_id"]}
+    with swept.app(notes={**FILES, "after_delete": job}) as app:
+        removed = record_jobs(app)
+        expire(swept, app)
+        assert (removed, len(withheld(app))) == (["f2"], 1)
 
 
 def test_jobs_of_a_dropped_column_are_withheld(swept: Swept) -> None:

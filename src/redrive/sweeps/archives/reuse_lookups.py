@@ -100,15 +100,18 @@ class ReusePlanner:
     def plan_archived(self, job: AfterDelete, link: Sequence[str], names: Mapping[str, str]) -> list[ReuseLookup]:
         """Return the lookups for a job that was stored with archived rows, whose columns may have changed since.
 
-        Only the handler's present jobs declare which columns have replaced the stored ones. Otherwise the lookup of a
-        vanished column keeps its former name, so that the check withholds the job.
+        Only ``renamed_columns`` declares which column has replaced a stored one. Otherwise the lookup of a vanished
+        column keeps its former name, so that the check withholds the job.
         """
         present = [other for other in self.jobs if other.handler == job.handler]
         columns = {name for other in present for name in other.columns}
-        added, removed = sorted(columns.difference(job.columns)), [name for name in job.columns if name not in columns]
-        vanished = {} if added else {name: name for name in job.columns if name not in names.values()}
+        added = sorted(columns.difference(job.columns))
+        removed = [name for name in job.columns if name not in columns]
+        renamed = {old: new for other in present for old, new in other.renamed_columns if old in job.columns}
+        vanished = {name: name for name in job.columns if name not in names.values() and name not in renamed}
         lookups = self.plan(job.columns, link, {**vanished, **names})
-        for new, old in product(added, removed):
+        # While a column is being replaced, the values may be in either. Another lookup can only withhold a job.
+        for old, new in dict.fromkeys([*renamed.items(), *product(removed, added)]):
             lookups += self.plan(job.columns, link, {**names, new: old})
         if not (added or removed):
             return lookups
@@ -116,6 +119,9 @@ class ReusePlanner:
         compared = {*removed}
         for other in present:
             compared.update(other.columns if other.check_reuse is True else other.check_reuse or ())
+        is_checked = any(other.check_reuse for other in present)
+        if is_checked and compared.isdisjoint(job.columns):  # the setting names only columns that these jobs lack
+            return lookups
         return select_lookups(lookups, tuple(compared))
 
     def _key_lookup(

@@ -6,7 +6,9 @@ Expiry, erasure and restore lock a batch's row, which orders them with a move.
 
 from collections import Counter
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
+from uuid import UUID
 
 import sqlalchemy as sa
 
@@ -78,8 +80,9 @@ class TenantMove:
                 query = sa.select(ARCHIVE).where(*self._selected).order_by(ARCHIVE.c.number).with_for_update()
                 changes = []
                 for batch in db.execute(query).all():
-                    linked = sorted({batch.tenant, *batch.linked_tenants} - {self._new})
-                    changes.append({"batch": batch.id, "tenant": self._new, "linked_tenants": linked})
+                    new = _in_notation_of(batch.tenant, self._new)
+                    linked = sorted({batch.tenant, *batch.linked_tenants} - {new})
+                    changes.append({"batch": batch.id, "tenant": new, "linked_tenants": linked})
                     moved[batch.policy] += batch.records
                 if changes:
                     db.execute(sa.update(ARCHIVE).where(ARCHIVE.c.id == sa.bindparam("batch")), changes)
@@ -94,6 +97,14 @@ class TenantMove:
         with target.write_transaction(lock_ms=LONG_LOCK_TIMEOUT_MS, statement_ms=LONG_TIMEOUT_MS) as db:
             for sweep in sorted(set(db.scalars(sa.select(PARTITION.c.sweep).where(*unfinished)))):
                 stop_batches(db, sweep)
+
+
+def _in_notation_of(stored: str, key: str) -> str:
+    """Write a UUID without hyphens if the stored one has none, because a restore writes it to the same column."""
+    with suppress(ValueError):
+        if stored == UUID(stored).hex:
+            return UUID(key).hex
+    return key
 
 
 def _check_keys(old: str, new: str) -> None:

@@ -318,6 +318,7 @@ def _read_after_delete(raw: Any, option: str) -> tuple[AfterDelete, ...]:
     readers: dict[str, Reader] = {"handler": check_slug, "columns": _read_identifiers, "table": _read_identifier}
     readers["check_reuse"] = lambda value, name: value if isinstance(value, bool) else _read_identifiers(value, name)
     readers["skip_if_in_use"] = boolean
+    readers["renamed_columns"] = _read_renamed_columns
     parsed = tuple(AfterDelete(**_read_options(job, readers, option)) for job in jobs)
     if any(job.skip_if_in_use and not job.check_reuse for job in parsed):
         message = "skip_if_in_use needs the check that check_reuse = false turns off"
@@ -325,7 +326,17 @@ def _read_after_delete(raw: Any, option: str) -> tuple[AfterDelete, ...]:
     if any(isinstance(job.check_reuse, tuple) and not set(job.check_reuse) <= set(job.columns) for job in parsed):
         message = "check_reuse names a column that is not among the job's columns"
         raise InvalidInput(message, param=option, hint="use true, false, or some of the names in columns")
+    if any(new not in job.columns for job in parsed for _, new in job.renamed_columns):
+        message = "renamed_columns has a new name that is not among the job's columns"
+        raise InvalidInput(message, param=option, hint="add that name to columns")
     return parsed
+
+
+def _read_renamed_columns(raw: object, option: str) -> tuple[tuple[str, str], ...]:
+    if not isinstance(raw, Mapping):
+        hint = 'for example, renamed_columns = { path = "location" }'
+        raise InvalidInput("renamed_columns must map former names to present ones", param=option, hint=hint)
+    return tuple((_read_identifier(old, option), _read_identifier(new, option)) for old, new in raw.items())
 
 
 def _read_rate(raw: object, option: str) -> Rate:

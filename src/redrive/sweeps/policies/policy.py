@@ -181,6 +181,8 @@ class AfterDelete:
     """Whether a job is held if another row has its values, or the only ``columns`` to compare."""
     skip_if_in_use: bool = False
     """Whether a job is cancelled instead of held if one other row has all of its values, or all in ``check_reuse``."""
+    renamed_columns: tuple[tuple[str, str], ...] = ()
+    """The former and present name of each column that earlier archived rows passed to the job."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -300,13 +300,14 @@ $$;
 GRANT EXECUTE ON FUNCTION {schema}.current_location, {schema}.current_server, {schema}.is_copy TO PUBLIC;
 
 -- A restore into an existing ledger skips the tables whose keys conflict, but loads others, such as the destinations.
--- Switch to the dump's environment and location, so that nothing acts on those rows before they are adopted.
+-- Switch to the dump's environment, location and identity, so that nothing acts on those rows before they are adopted.
 CREATE OR REPLACE FUNCTION {schema}.set_restored_environment() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
   IF NOT EXISTS (SELECT FROM {schema}.ledger) THEN
     RETURN NEW;
   END IF;
-  UPDATE {schema}.ledger SET environment = NEW.environment, location = NEW.location, location_birth = NEW.location_birth
+  UPDATE {schema}.ledger SET environment = NEW.environment, location = NEW.location, location_birth = NEW.location_birth,
+                             id = NEW.id, legacy_seq = NEW.legacy_seq
   WHERE (environment, location, location_birth) IS DISTINCT FROM (NEW.environment, NEW.location, NEW.location_birth);
   RETURN CASE WHEN NOT FOUND THEN NEW END;
 END
