@@ -17,7 +17,7 @@ from redrive.access.request import request_fields, to_markdown
 from redrive.access.tokens import Tokens
 from redrive.api.descriptions import find_description
 from redrive.api.errors import non_idempotent_write
-from redrive.api.responses import PageResponse, paginate
+from redrive.api.responses import ChoiceResponse, PageResponse, paginate
 from redrive.api.route import ApiRoute, service_route
 from redrive.app import Redrive
 from redrive.health.failures.service import Failures
@@ -41,6 +41,7 @@ from redrive.sweeps.service import Sweeps
 from redrive.webhooks.destinations import Destinations
 from redrive.wire.caller import Caller
 from redrive.wire.request import DEFAULT_PAGE_SIZE, rest_request
+from redrive.wire.unions import record_choices
 
 SERVICES: Final[Mapping[str, type]] = {
     "": Redrive,
@@ -121,6 +122,8 @@ def response_class(result_type: Any, route: RouteDeclaration) -> Any:
         text = find_description(schema) or f"The response of {route.name}."
         field_type = bool if result_type is type(None) else result_type
         return make_dataclass(schema, [(name, field_type)], namespace={"__doc__": text})
+    if record_choices(result_type):
+        return ChoiceResponse[result_type]
     is_list = get_origin(result_type) in (Sequence, list, Iterator, Page)
     return PageResponse[get_args(result_type)[0]] if is_list else None  # type: ignore[misc]
 

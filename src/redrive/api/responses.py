@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, Union, get_args, get_orig
 from redrive.api import schemas
 from redrive.domain.limits import Rate
 from redrive.ledger.records import Record
+from redrive.wire.unions import TYPE_PROPERTY, record_choices, record_name
 
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance
@@ -33,6 +34,22 @@ class TaggedResponse[T]:
 
     value: T
     etag: str
+
+
+@dataclass(frozen=True, slots=True)
+class ChoiceResponse[T]:
+    """A result whose type is a union of records. See :mod:`redrive.wire.unions`."""
+
+    record: T
+
+    @property
+    def etag(self) -> str | None:
+        """The record's ETag, if it has one."""
+        return getattr(self.record, "etag", None)
+
+    def as_dict(self) -> dict[str, Any]:
+        """Return the record's JSON, with the name of its type."""
+        return {TYPE_PROPERTY: record_name(type(self.record)), **serialize_response(self.record)}
 
 
 def paginate[T](found: Iterable[T], after: str | None, limit: int, order: Callable[[T], str]) -> PageResponse[T]:
@@ -88,6 +105,8 @@ class ResponseSchemas:
             return {"anyOf": [self.of(part, name) for part in type_args]}
         if origin is TaggedResponse:
             return self.of(type_args[0])
+        if origin is ChoiceResponse:
+            return {"oneOf": [self._choice_schema(record) for record in record_choices(type_args[0]).values()]}
         if origin is PageResponse:
             return schemas.required_object(
                 {"items": schemas.array_schema(self.of(type_args[0])), "next": schemas.NULLABLE_TEXT}
@@ -106,9 +125,16 @@ class ResponseSchemas:
             return dict(schemas.TIME)
         return dict(_SIMPLE_SCHEMAS[hint])
 
+    def _choice_schema(self, cls: type) -> dict[str, Any]:
+        self._record_ref(cls)
+        name = self._names[cls]
+        schema = self.named[name]
+        properties = {TYPE_PROPERTY: {"type": "string", "enum": [name]}, **schema["properties"]}
+        return {**schema, "title": name, "properties": properties, "required": [TYPE_PROPERTY, *schema["required"]]}
+
     def _record_ref(self, cls: type) -> dict[str, Any]:
         if cls not in self._names:
-            schema_name = self._names[cls] = cls.__name__.removesuffix("View")
+            schema_name = self._names[cls] = record_name(cls)
             assert schema_name not in self.named, f"two records are called {schema_name}"
             self.named[schema_name] = {}  # placeholder for recursive records
             build_custom = schemas.CUSTOM_SCHEMAS.get(cls)

@@ -11,6 +11,7 @@ from typing import Any, Union, get_args, get_origin, get_type_hints
 from redrive.domain.limits import Rate
 from redrive.domain.units import Microseconds
 from redrive.domain.values import utc_us
+lazy from redrive.wire.unions import TYPE_PROPERTY, record_choices
 
 
 def decode_record[T](kind: Callable[..., T], shown: Mapping[str, Any]) -> T:
@@ -30,7 +31,9 @@ def decode_record[T](kind: Callable[..., T], shown: Mapping[str, Any]) -> T:
 
 
 def decode(hint: Any, shown: Any) -> Any:
-    """Decode a JSON value as the type ``hint``."""
+    """Decode a JSON value as the type ``hint``. The response names its type if ``hint`` is a union of records."""
+    if choices := record_choices(hint):
+        return decode_record(choices[shown[TYPE_PROPERTY]], shown)
     return _decode_value(hint, "", shown)
 
 
