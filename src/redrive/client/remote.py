@@ -9,7 +9,7 @@ from redrive.client.http import Http
 from redrive.client.records import decode
 from redrive.errors import ConfigError
 from redrive.process.argument_types import ReportsWrongTypes, read_signature, reports_wrong_types
-lazy from redrive.access.request import refuse_unknown_options
+lazy from redrive.access.request import refuse_unknown_options, type_hints
 lazy from redrive.ledger.queries.search import Page
 lazy from redrive.wire.paths import format_path
 lazy from redrive.wire.request import RestRequest, rest_request
@@ -32,7 +32,19 @@ def _remote_class(service: type) -> type[RemoteService]:
     methods: dict[str, Any] = {}
     for method in operations_of(service):
         methods[method.__name__] = method if declaration_of(method).composed else remote(method)
+    for name, member in vars(service).items():
+        if isinstance(member, property) and not name.startswith("_"):
+            methods[name] = _nested_service(member)
     return type(f"Remote{service.__name__}", (RemoteService,), methods)
+
+
+def _nested_service(getter: property) -> property:
+    """Derive the client's property from one that returns another service, such as ``operations.hangs``."""
+
+    def connect(self: RemoteService) -> Any:
+        return remote_service(type_hints(getter.fget)["return"], self._http)
+
+    return property(connect, doc=getter.__doc__)
 
 
 def remote[**P, R](method: Callable[Concatenate[Any, P], R]) -> Callable[Concatenate[Any, P], R]:
