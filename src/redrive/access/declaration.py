@@ -190,7 +190,8 @@ def operation[**P, R](
                 refuse_unknown_options(method, kwargs)
             declaration.authorize(arguments.get("actor"))
             declaration.check_selectors(arguments)
-            if changes and kwargs.get("idempotency_key") is None:  # the caller's retry finds a keyed creation again
+            is_keyed = kwargs.get("idempotency_key") is not None  # the caller's retry finds a keyed creation again
+            if changes and not is_keyed and not composed:  # a composed operation's steps make this check
                 require_no_transaction(action)
             if "tenant" in kwargs:
                 kwargs["tenant"] = tenant_name(kwargs["tenant"])

@@ -14,7 +14,7 @@ import re
 import sys
 import traceback
 from collections.abc import Callable, Mapping, Sequence
-from typing import Annotated, Any, Final, get_args
+from typing import Annotated, Any, Final, NamedTuple, get_args
 
 import typer
 from typer.core import TyperCommand, TyperGroup
@@ -35,7 +35,15 @@ lazy from redrive.ledger.queries.criteria import PARAMETERS
 EXIT_INTERRUPTED: Final = 130
 IF_SET: Final = sentinel("IF_SET")
 """Marks an option that is left out of a command's ``options`` unless the user sets it."""
+IS_REQUIRED: Final = sentinel("IS_REQUIRED")
+"""Marks one of a command's ``options`` that the user must set."""
 _FLAG_ALIASES: Final = {"--slots": ("--concurrency",)}
+
+
+class OptionReader(NamedTuple):
+    """In the annotation of one of a command's ``options``, the function that converts its value, if there is one."""
+
+    read: Callable[[Any], Any] | None
 
 
 def _setting_option(flag: str, text: str, metavar: str, cli_type: Any = str) -> Any:
@@ -211,7 +219,12 @@ def command(
                 }
 
             def call() -> int | None:
-                if function_params.keys() & {"reason", "yes"}:  # the options of commands that change state
+                if options is not None:  # here, so that an invalid value is reported like any other error
+                    arguments["options"] = _read_options(arguments["options"], options)
+                if {*function_params, *(options or ())} & {
+                    "reason",
+                    "yes",
+                }:  # the options of commands that change state
                     refuse_missing(without_none(**filters))
                 if is_dry_run:
                     return run_dry(session.out, lambda: function(session, **arguments))
@@ -225,6 +238,16 @@ def command(
         return run
 
     return attach
+
+
+def _read_options(values: Mapping[str, Any], annotations: Mapping[str, Any]) -> dict[str, Any]:
+    """Convert the values of the options that have an :class:`OptionReader`."""
+    converted = dict(values)
+    for name, value in values.items():
+        for marker in get_args(annotations[name]):
+            if isinstance(marker, OptionReader) and marker.read is not None:
+                converted[name] = marker.read(value)
+    return converted
 
 
 def default(group: typer.Typer, *, settings: Sequence[str] = ()) -> Callable[[Callable[..., int | None]], None]:
@@ -292,7 +315,7 @@ def _set_signature(
         inspect.Parameter(
             name,
             keyword,
-            default=None if IF_SET in get_args(annotation) else _FLAG_DEFAULTS.get(name),
+            default=_default_value(name, annotation),
             annotation=annotation,
         )
         for name, annotation in {**options, "help_all": HelpAll}.items()
@@ -301,6 +324,13 @@ def _set_signature(
         del function.__wrapped__
     function.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
     function.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
+
+
+def _default_value(name: str, annotation: Any) -> Any:
+    markers = get_args(annotation)
+    if IS_REQUIRED in markers:
+        return inspect.Parameter.empty
+    return None if IF_SET in markers else _FLAG_DEFAULTS.get(name)
 
 
 def _build_session(ctx: typer.Context, arguments: dict[str, Any], flags: Mapping[str, Any]) -> CliSession:

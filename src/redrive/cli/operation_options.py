@@ -8,16 +8,40 @@ from typing import Annotated, Any, Final, Literal, get_origin
 
 import typer
 
-from redrive.access.request import RequestField, request_fields, to_markdown
-from redrive.cli.command import IF_SET
+from redrive.access.declaration import declaration_of
+from redrive.access.request import REQUIRED, RequestField, request_fields, to_markdown
+from redrive.cli.command import IF_SET, IS_REQUIRED, OptionReader, command
 from redrive.cli.filter_help import FILTER_PANEL
+from redrive.cli.option_readers import find_reader, takes_pairs
 from redrive.cli.values import complete_destination, complete_handler
+from redrive.domain.actor import Role
 from redrive.domain.etags import ETag
 from redrive.domain.filters import FILTER_NAMES
 from redrive.domain.limits import Rate
+from redrive.process.argument_types import parameter_names
 
 _METAVARS: Final = {Rate: "RATE", datetime: "TIME", timedelta: "TIME", int: "N"}
 _COMPLETIONS: Final = {"destination": complete_destination, "handler": complete_handler}
+
+
+def operation_command(
+    group: typer.Typer,
+    name: str,
+    function: Callable[..., int | None],
+    *operations: Callable[..., Any],
+    without: Collection[str] = (),
+    flags: Mapping[str, str] = frozendict(),
+    settings: Collection[str] = (),
+    ledger_wide: bool = False,
+) -> None:
+    """Register a command whose ``options`` are the operations' arguments, except those that ``function`` takes itself.
+
+    If an operation changes state, the command gets ``--dry-run`` and the actor setting.
+    """
+    changes = any(declaration_of(method).changes for method in operations)
+    options = operation_options(*operations, without={*without, *parameter_names(function)}, flags=flags)
+    settings = ("actor", *settings) if changes else tuple(settings)
+    command(group, name, settings=settings, options=options, ledger_wide=ledger_wide, changes=changes)(function)
 
 
 def operation_options(
@@ -25,7 +49,8 @@ def operation_options(
 ) -> dict[str, Any]:
     """Return an option for each field of the operations or records, for the ``options`` argument of ``command``.
 
-    The command gets only the options that were set, and can pass them on as keyword arguments.
+    The command gets only the options that were set, and can pass them on as keyword arguments. An option is
+    required if every definition requires it, so ``--reason`` is optional in a command that also has a preview.
 
     Args:
         definitions: Methods of operations, or the records or ``TypedDict`` classes that they take.
@@ -33,16 +58,26 @@ def operation_options(
         flags: The flags that are not the field's name with hyphens, by field.
     """
     fields = {name: field for definition in definitions for name, field in request_fields(definition).items()}
-    flag_names = {name: flags.get(name, f"--{name.replace('_', '-')}") for name in fields}
+    flag_names = {name: flags.get(name, _default_flag(name)) for name in fields}
+    required = set(fields).intersection(*map(_required_names, definitions))
     has_filters = fields.keys() >= {"tenant", "since", "until"}
     return {
-        name: _option(field, flag_names, is_filter=has_filters and name in FILTER_NAMES)
+        name: _option(field, flag_names, is_filter=has_filters and name in FILTER_NAMES, is_required=name in required)
         for name, field in fields.items()
         if name not in without and ETag not in field.types
     }
 
 
-def _option(field: RequestField, flag_names: Mapping[str, str], *, is_filter: bool) -> Any:
+def _default_flag(name: str) -> str:
+    """A duration's flag has no unit, because its value has one."""
+    return "--" + name.removesuffix("_us").removesuffix("_s").replace("_", "-")
+
+
+def _required_names(definition: Callable[..., Any]) -> set[str]:
+    return {name for name, field in request_fields(definition).items() if field.default is REQUIRED}
+
+
+def _option(field: RequestField, flag_names: Mapping[str, str], *, is_filter: bool, is_required: bool) -> Any:
     flag, value_type = flag_names[field.name], _value_type(field)
     if value_type is bool and is_filter:
         flag = f"{flag}/--not-{flag.removeprefix('--')}"
@@ -53,11 +88,16 @@ def _option(field: RequestField, flag_names: Mapping[str, str], *, is_filter: bo
         rich_help_panel=FILTER_PANEL if is_filter else None,
         autocompletion=_COMPLETIONS.get(field.name),
     )
-    return Annotated[value_type | None, option, IF_SET]
+    reader = OptionReader(find_reader(field, flag))
+    if is_required:
+        return Annotated[value_type, option, IS_REQUIRED, reader]
+    return Annotated[value_type | None, option, IF_SET, reader]
 
 
 def _value_type(field: RequestField) -> Any:
     """Return the type that Typer parses. The operation parses durations, times and rates from their text."""
+    if field.name.endswith(("_us", "_s")) or field.types == (Role,):
+        return str
     for member in field.types:
         origin = get_origin(member)
         if origin is Literal or isinstance(member, enum.EnumType):
@@ -70,6 +110,10 @@ def _value_type(field: RequestField) -> Any:
 def _metavar(field: RequestField) -> str:
     if field.name in ("tenant", "lock", "sequence"):  # these also take an integer in Python
         return "TEXT"
+    if field.name.endswith(("_us", "_s")):
+        return "TIME"
+    if takes_pairs(field):
+        return "NAME=VALUE"
     if any(isinstance(member, enum.EnumType) for member in field.types):
         return field.name.upper()
     return next((metavar for member, metavar in _METAVARS.items() if member in field.types), "TEXT")
@@ -81,6 +125,7 @@ def _help_text(field: RequestField, flag_names: Mapping[str, str]) -> str:
     text = text.removesuffix(".")
     if get_origin(_value_type(field)) is list:
         text += "; repeatable"
-    if type(field.default) in (int, float, str, Rate):
+    is_described = "Defaults to" in text or field.name.endswith(("_us", "_s"))
+    if type(field.default) in (int, float, str, Rate) and not is_described:
         text += f" (default: {field.default})"
     return text
