@@ -520,7 +520,7 @@ class Redrive(
 
     @property
     def erasures(self) -> Erasures:
-        """API to preview, start and follow the erasure of a tenant. See also :meth:`erase_tenant`."""
+        """API to preview and follow the erasure of a tenant. See also :meth:`erase_tenant`."""
         return Erasures(self.cleanup_policies.tenant_eraser(), self.cleanup_policies.known)
 
     # Running workers.

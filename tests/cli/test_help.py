@@ -73,7 +73,6 @@ def test_every_example_parses() -> None:
     ("path", "required", "flag", "alias"),
     [
         ("redrive pause", "--reason x", "--as-is", "--literal-name"),
-        ("redrive token create", "--role viewer", "--only acme", "--only-tenant acme"),
     ],
 )
 def test_cli_option_alias_parses_the_same_as_the_original_option(

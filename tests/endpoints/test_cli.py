@@ -44,9 +44,9 @@ def browser(saas):
 @pytest.mark.promise("customer-role")
 def test_customer_token_needs_exactly_one_tenant(saas):
     create = ("token", "create", "--role", "customer", "-o", "json")
-    actor = saas.app.tokens.authenticate(ok(*create, "--tenant", "acme").json["token"])
+    actor = saas.app.tokens.authenticate(ok(*create, "--only", "acme").json["token"])
     assert (actor.role, actor.tenants) == (Role.CUSTOMER, {"acme"})
-    for options in ((), ("--tenant", "a", "--tenant", "b"), ("--tenant", "a", "--event-type", "order.*")):
+    for options in ((), ("--only", "a", "--only", "b"), ("--only", "a", "--event-type", "order.*")):
         assert run(*create, *options).code == 2
     assert "all work" not in ok("token", "list").out
 

@@ -273,7 +273,7 @@ def test_duty_that_keeps_failing_is_an_incident_until_it_succeeds(scene, work, r
     execute(app.url, "CREATE TRIGGER refuse BEFORE DELETE ON delivery BEGIN SELECT RAISE(ABORT, 'refused'); END")
     execute(app.url, "DELETE FROM maintenance WHERE job = 'retention'")
     if work == "erasure":
-        app.erasures.start("acme", reason="closed")
+        app.erase_tenant("acme", reason="closed", wait=None)
     scene.clock.advance("2h")
 
     def severities():

@@ -1,5 +1,6 @@
 """Arguments for every declared operation, built from one tenant's IDs and names."""
 
+import inspect
 import threading
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -9,6 +10,7 @@ from tests.support.world import dump
 
 from redrive.access.declaration import declaration_of, operations_of
 from redrive.api.derived import SERVICES
+from redrive.client import Client
 from redrive.domain.actor import Role
 from redrive.domain.limits import Gate, GateKind, Rate
 from redrive.errors import RedriveError
@@ -22,6 +24,7 @@ OPERATIONS = {
     f"{attribute}.{method.__name__}".removeprefix("."): declaration_of(method)
     for attribute, service in SERVICES.items()
     for method in operations_of(service)
+    if not method.__name__.startswith("_")  # a step of a composed operation
 }
 """Every declaration, by the method's attribute path on ``Redrive``."""
 PAST = datetime(2026, 8, 2, tzinfo=UTC)
@@ -289,20 +292,26 @@ def cases(world, tenant):
         "destinations.disable": destination(**REASON),
         "destinations.enable": destination(),
         "destinations.remove": destination(**REASON),
+        "declare_original": whole_ledger,
+        "adopt_ledger": whole_ledger,
+        "rename_environment": [{"from_environment": "staging"}],
         "erasures.preview": [{"tenant": tenant.name}],
         "erasures.advance": [{"tenant": tenant.name}],
-        "erasures.start": [{"tenant": tenant.name, **REASON}],
+        "erase_tenant": [{"tenant": tenant.name, "wait": None, **REASON}],
         "erasures.show": [{"tenant": tenant.name}],
         "erasures.unfinished": whole_ledger,
     }
 
 
 def find(backend, name):
-    """Return an operation's method on an application or client, or None if the backend lacks it."""
+    """Return an operation's method on an application or client, or None if the backend cannot run it."""
     try:
-        return attrgetter(name)(backend)
+        method = attrgetter(name)(backend)
     except AttributeError:
         return None
+    declaration = getattr(inspect.unwrap(method, stop=lambda inner: hasattr(inner, "operation")), "operation", None)
+    needs_database = declaration is not None and declaration.route is None and not declaration.composed
+    return None if needs_database and isinstance(backend, Client) else method
 
 
 def attempt(method, arguments):

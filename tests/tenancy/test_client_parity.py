@@ -21,7 +21,8 @@ LOCAL_ONLY = {
     *("operations.has_result", "operations.find_by_key", "operations.payload_size", "operations.policy"),
     *("operations.purge", "operations.repair_clock", "operations.verify", "releases.canary", "releases.list_running"),
     *("sweeps.explain", "sweeps.export", "sweeps.install", "sweeps.receipts", "sweeps.suggest"),
-    *("sweeps.install_sql", "sweeps.move_tenant", "sweeps.uninstall", "sweeps.uninstall_sql"),
+    *("sweeps.install_sql", "sweeps.uninstall", "sweeps.uninstall_sql"),
+    *("adopt_ledger", "declare_original", "rename_environment"),
     *("tokens.create", "tokens.list", "tokens.revoke", "destinations.rekey"),
 }
 """Operations that need direct database access."""
@@ -50,7 +51,7 @@ def test_the_client_has_every_operation_with_the_same_parameters(tmp_path):
 
 def differs_on_purpose(name, arguments, actor):
     """Return whether the manual lists this call as a difference between the client and the library."""
-    if name in RESOLVED_BY_THE_SERVER or name == "schedules.next":  # the client uses its own clock
+    if name in RESOLVED_BY_THE_SERVER:
         return True
     if name in ("operations.search", "operations.find", "operations.dead_letters") and "after" in arguments:
         return True  # the API signs its cursors

@@ -62,6 +62,7 @@ class RouteDeclaration:
         page_key: Function that returns an item's unique sort key. The API then splits the result into pages.
         cursor: For a method that takes ``after`` and returns a list or an iterator, the function that returns an item's
             value for ``after``.
+        page_size: Default ``limit`` of a route that splits a whole list or an iterator into pages.
         names: The parameter names of the arguments that are sent under another name.
         omits: The optional arguments that only the library accepts.
     """
@@ -73,6 +74,7 @@ class RouteDeclaration:
     idempotent_with: str | None = None
     page_key: Callable[[Any], str] | None = None
     cursor: Callable[[Any], str] | None = None
+    page_size: int = 50
     names: Mapping[str, str] = frozendict()
     omits: tuple[str, ...] = ()
 

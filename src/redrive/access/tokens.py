@@ -95,10 +95,11 @@ class Tokens:
 
         Args:
             name: Name under which the token's actions appear in the audit log.
-            role: Role to grant. The customer role requires exactly one tenant.
+            role: Role to grant: viewer, operator, approver, admin, portal, or customer, which requires exactly one
+                tenant.
             tenants: Tenants that the token may access. If omitted, it may access all tenants.
             event_types: Patterns such as ``order.**``. If set, the token cannot access other events or any jobs.
-            lasts_us: Lifetime in microseconds. Defaults to 90 days.
+            lasts_us: Lifetime of the token. Defaults to 90 days.
             actor: User who creates the token.
 
         Returns:
@@ -200,7 +201,7 @@ class Tokens:
             InvalidInput: Neither ``tenant`` nor ``user`` is set.
         """
         if tenant is None and user is None:
-            raise InvalidInput("set tenant, user or both to select the sessions to revoke", param="tenant")
+            raise InvalidInput("set `tenant`, `user` or both to select the sessions to revoke", param="tenant")
         if tenant is None:  # this would also end console sessions
             require_permission(actor, Role.ADMIN, "revoke sessions without naming a tenant")
         user = None if user is None else check_label(user, "user")

@@ -40,7 +40,7 @@ from redrive.operations.show.history import History
 from redrive.sweeps.service import Sweeps
 from redrive.webhooks.destinations import Destinations
 from redrive.wire.caller import Caller
-from redrive.wire.request import DEFAULT_PAGE_SIZE, rest_request
+from redrive.wire.request import rest_request
 from redrive.wire.unions import record_choices
 
 SERVICES: Final[Mapping[str, type]] = {
@@ -94,10 +94,10 @@ def _build_view(attribute: str, method: Callable[..., Any]) -> Callable[[Caller,
         with non_idempotent_write(repeatable=route.idempotent_with is None or request.is_safe_to_repeat(arguments)):
             result = method(service, **arguments, actor=caller.actor)
         if route.page_key is not None:
-            return paginate(result, sent.get("after"), sent.get("limit", DEFAULT_PAGE_SIZE), route.page_key)
+            return paginate(result, sent.get("after"), sent.get("limit", route.page_size), route.page_key)
         if route.cursor is not None:
             limit_field = request_fields(method).get("limit")
-            limit = sent.get("limit", DEFAULT_PAGE_SIZE if limit_field is None else limit_field.default)
+            limit = sent.get("limit", route.page_size if limit_field is None else limit_field.default)
             items = list(islice(result, limit))
             return PageResponse(items, route.cursor(items[-1]) if len(items) == limit else None)
         if isinstance(result, Page):

@@ -17,8 +17,6 @@ from redrive.api.routes import (
     limits,
     replays,
     resends,
-    schedules,
-    tenant_schedules,
     work,
 )
 
@@ -40,8 +38,6 @@ def routes() -> tuple[ApiRoute, ...]:
         resends,
         destinations,
         limits,
-        schedules,
-        tenant_schedules,
         fleet,
     )
     return (*(route for module in modules for route in module.ROUTES), *derived_routes(), *endpoint_routes())

@@ -1,34 +1,33 @@
 """``worker stacks`` and ``worker interrupt``: inspect and end hung attempts."""
 
 import shlex
-from typing import Annotated
+from typing import Any
 
 import typer
 
-from redrive.cli.command import Reason, UnusedYes, check_reason
+from redrive.cli.command import UnusedYes
+from redrive.cli.operation_options import operation_command
 from redrive.cli.output import format_time, plural
 from redrive.cli.session import CliSession
-from redrive.domain.selectors import without_none
+from redrive.operations.deliveries.hangs import Hangs
 lazy from redrive.cli.timeline_output import print_frames
 lazy from redrive.ledger.stats.hangs import end_command
 
-OnlyTenant = Annotated[str | None, typer.Option("--tenant", help="Only this tenant's attempts", metavar="NAME")]
+
+def register(group: typer.Typer) -> None:
+    """Add this module's commands to the ``worker`` group."""
+    operation_command(group, "stacks", stacks, Hangs.stacks)
+    operation_command(group, "interrupt", interrupt, Hangs.interrupt)
 
 
-def stacks(
-    session: CliSession,
-    handler: Annotated[
-        str | None, typer.Option("--handler", help="Only this handler's attempts", metavar="NAME")
-    ] = None,
-    tenant: OnlyTenant = None,
-) -> int | None:
+def stacks(session: CliSession, options: dict[str, Any]) -> int | None:
     """Show the live stacks of long-running and hung attempts.
 
     Lists the attempts that have run for 45 seconds or past their timeout, stalled ones first.
 
     Example: redrive worker stacks --handler export
     """
-    groups = session.operations.hangs.stacks(handler=handler, tenant=tenant)
+    groups = session.operations.hangs.stacks(**options)
     if not session.out.is_table:
         session.out.records(group.as_dict() for group in groups)
         return 0
@@ -49,22 +48,7 @@ def stacks(
     return 0
 
 
-def interrupt(
-    session: CliSession,
-    handler: Annotated[str, typer.Option("--handler", help="Handler whose attempts to end", metavar="NAME")],
-    reason: Reason,
-    tenant: OnlyTenant = None,
-    pause: Annotated[
-        bool, typer.Option("--pause", help="Also pause the handler or, with --tenant, all of that tenant's deliveries")
-    ] = False,
-    include_active: Annotated[
-        bool,
-        typer.Option(
-            "--include-active", help="Also end long-running attempts that are not stalled, such as busy loops"
-        ),
-    ] = False,
-    yes: UnusedYes = False,
-) -> int | None:
+def interrupt(session: CliSession, options: dict[str, Any], yes: UnusedYes = False) -> int | None:
     """End a hung handler's stalled attempts, without restarting workers.
 
     Each attempt counts, and has an unknown outcome to which the job's retry policy applies. Without --pause, the
@@ -72,15 +56,8 @@ def interrupt(
 
     Example: redrive worker interrupt --handler export --pause --reason hung
     """
-    check_reason(reason)
-    result = session.operations.hangs.interrupt(
-        handler,
-        reason=reason,
-        **without_none(tenant=tenant),
-        pause=pause,
-        include_active=include_active,
-        actor=session.actor,
-    )
+    handler, tenant = options["handler"], options.get("tenant")
+    result = session.operations.hangs.interrupt(**options, actor=session.actor)
     if not session.out.is_table:
         session.out.document(result.as_dict())
         return 0
@@ -92,8 +69,8 @@ def interrupt(
     if result.paused_name is not None:
         resume = shlex.join(["redrive", "resume", f"--{result.paused_kind}", result.paused_name, "--reason", "fixed"])
         session.out.note(f"{result.paused_kind} {result.paused_name} is paused. After the fix, resume with: {resume}")
-    elif pause:
+    elif options.get("pause"):
         scope = ["--handler", handler] if tenant is None else ["--tenant", tenant]
-        pause_command = shlex.join(["redrive", "pause", *scope, "--reason", reason])
+        pause_command = shlex.join(["redrive", "pause", *scope, "--reason", options["reason"]])
         session.out.note(f"nothing was paused; to pause anyway, run: {pause_command}")
     return 0

@@ -5,24 +5,13 @@ from typing import Any
 
 from redrive.client.http import Http
 from redrive.client.records import decode_record
-from redrive.client.remote import RemoteService, remote
+from redrive.client.remote import remote_service
 from redrive.jobs.batches import Batches
 from redrive.jobs.producer.batch_results import return_values
 from redrive.jobs.producer.job_spec import JobSpec
 from redrive.ledger.tables.batches import BatchMember, BatchView, MemberResult
 from redrive.process.argument_types import ReportsWrongTypes
 from redrive.wire.paths import format_path
-
-
-class RemoteBatches(RemoteService):
-    """Blocking client for :class:`~redrive.jobs.batches.Batches`, which documents the arguments."""
-
-    list = remote(Batches.list)
-    show = remote(Batches.show)
-    members = remote(Batches.members)
-    results = remote(Batches.results)
-    of_delivery = remote(Batches.of_delivery)
-    cancel = remote(Batches.cancel)
 
 
 class RemoteBatch(ReportsWrongTypes):
@@ -35,6 +24,7 @@ class RemoteBatch(ReportsWrongTypes):
         self.tenant = tenant
         self.created = created
         self._http = http
+        self._batches = remote_service(Batches, http)
         self._encode = encode
 
     def add(self, specs: Iterable[JobSpec], *, allow_unknown: bool = False) -> int:
@@ -44,11 +34,11 @@ class RemoteBatch(ReportsWrongTypes):
 
     def status(self) -> BatchView:
         """Return the batch's state, its callbacks and the number of members in each state."""
-        return RemoteBatches(self._http).show(self.id)
+        return self._batches.show(self.id)
 
     def cancel(self, *, reason: str) -> BatchView:
         """Cancel the batch and its unfinished members, and return its status."""
-        return RemoteBatches(self._http).cancel(self.id, reason=reason)
+        return self._batches.cancel(self.id, reason=reason)
 
     def members(self, state: str | None = None) -> Iterator[BatchMember]:
         """Yield the members in the order in which they were added, or only those in a ``state``."""
@@ -61,7 +51,7 @@ class RemoteBatch(ReportsWrongTypes):
     def _read_results(self) -> Iterator[MemberResult]:
         after = None
         while True:
-            page = RemoteBatches(self._http).results(self.id, after=after, limit=100)
+            page = self._batches.results(self.id, after=after, limit=100)
             yield from page.items
             if (after := page.next) is None:
                 return

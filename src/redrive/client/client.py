@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 from typing import Any, Self
 
 from redrive.client.http import Http
-from redrive.client.remote import remote
+from redrive.client.remote import remote, remote_service
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.channels import read_channels
 from redrive.domain.identity import UNIQUE, Key, Unique
@@ -31,19 +31,21 @@ from redrive.operations.erasure.entry import EraseTenantMixin
 from redrive.operations.recover.entry import RecoverMixin
 from redrive.process.argument_types import constructor_reports_wrong_types
 from redrive.worker.parent_tenant import parent_tenant, require_tenant
+lazy from redrive.access.tokens import Tokens
 lazy from redrive.client.audit import RemoteAudit
-lazy from redrive.client.batches import RemoteBatch, RemoteBatches
+lazy from redrive.client.batches import RemoteBatch
 lazy from redrive.client.bulk import RemoteBulk
 lazy from redrive.client.destinations import RemoteDestinations
 lazy from redrive.client.endpoints import RemoteEndpoints
-lazy from redrive.client.erasures import RemoteErasures
 lazy from redrive.client.insight import RemoteFailures, RemoteHistory, RemoteInsight, fetch_diagnosis
-lazy from redrive.client.limits import RemoteLimits, RemoteSchedules
+lazy from redrive.client.limits import RemoteLimits
 lazy from redrive.client.operations import RemoteOperations
 lazy from redrive.client.recovery import RemoteDeadLetters, RemotePlans, RemoteReleases
-lazy from redrive.client.sweeps import RemoteSweeps
-lazy from redrive.client.tenant_schedules import RemoteTenantSchedules
-lazy from redrive.client.tokens import RemoteTokens
+lazy from redrive.jobs.batches import Batches
+lazy from redrive.jobs.schedules.service import Schedules
+lazy from redrive.jobs.schedules.tenant_schedules import TenantSchedules
+lazy from redrive.operations.erasure.service import Erasures
+lazy from redrive.sweeps.service import Sweeps
 lazy from redrive.tuning.doctor.diagnosis import Diagnosis
 lazy from redrive.webhooks.proxy_setting import ProxySetting
 lazy from redrive.webhooks.publish import Event
@@ -295,9 +297,9 @@ class Client(EraseTenantMixin, VerbsMixin):
         return RemoteBatch(self._http, _encode_member, view.id, view.tenant)
 
     @property
-    def batches(self) -> RemoteBatches:
+    def batches(self) -> Batches:
         """The interface for listing, inspecting and cancelling batches."""
-        return RemoteBatches(self._http)
+        return remote_service(Batches, self._http)
 
     # Operator interfaces
 
@@ -344,29 +346,29 @@ class Client(EraseTenantMixin, VerbsMixin):
         return RemoteLimits(self._http)
 
     @property
-    def schedules(self) -> RemoteSchedules:
+    def schedules(self) -> Schedules:
         """The interface for listing, running and pausing schedules."""
-        return RemoteSchedules(self._http)
+        return remote_service(Schedules, self._http)
 
     @property
-    def tenant_schedules(self) -> RemoteTenantSchedules:
+    def tenant_schedules(self) -> TenantSchedules:
         """The interface for creating, changing, listing and deleting each tenant's schedules."""
-        return RemoteTenantSchedules(self._http)
+        return remote_service(TenantSchedules, self._http)
 
     @property
-    def erasures(self) -> RemoteErasures:
-        """The interface for previewing, starting and following the erasure of a tenant."""
-        return RemoteErasures(self._http)
+    def erasures(self) -> Erasures:
+        """The interface for previewing and following the erasure of a tenant."""
+        return remote_service(Erasures, self._http)
 
     @property
-    def tokens(self) -> RemoteTokens:
+    def tokens(self) -> Tokens:
         """The interface for revoking sign-in links and sessions."""
-        return RemoteTokens(self._http)
+        return remote_service(Tokens, self._http)
 
     @property
-    def sweeps(self) -> RemoteSweeps:
+    def sweeps(self) -> Sweeps:
         """The interface for previewing, running and inspecting cleanup sweeps."""
-        return RemoteSweeps(self._http)
+        return remote_service(Sweeps, self._http)
 
     @property
     def insight(self) -> RemoteInsight:

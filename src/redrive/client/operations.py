@@ -8,7 +8,7 @@ from itertools import chain
 from typing import Any
 
 from redrive.client.records import decode_record
-from redrive.client.remote import RemoteService, remote
+from redrive.client.remote import RemoteService, remote, remote_service
 from redrive.domain.delivery import Disposition
 from redrive.domain.identity import Key
 from redrive.domain.limits import Gate, GateKind, LiteralGate
@@ -191,9 +191,9 @@ class RemoteOperations(RemoteService):
         return RemoteNaming(self._http)
 
     @property
-    def hangs(self) -> RemoteHangs:
+    def hangs(self) -> Hangs:
         """The interface for inspecting and interrupting hung attempts."""
-        return RemoteHangs(self._http)
+        return remote_service(Hangs, self._http)
 
     @property
     def pausing(self) -> RemotePausing:
@@ -244,13 +244,6 @@ class RemoteNaming(RemoteService):
     ) -> str:
         """Convert a destination that a user entered to a filter value. The server resolves names in filters itself."""
         return NO_DESTINATION if name == NO_DESTINATION_LABEL else name
-
-
-class RemoteHangs(RemoteService):
-    """Blocking client for :class:`~redrive.operations.deliveries.hangs.Hangs`, which documents the arguments."""
-
-    stacks = remote(Hangs.stacks)
-    interrupt = remote(Hangs.interrupt)
 
 
 class RemotePausing(RemoteService):

@@ -7,7 +7,8 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
-from typing import Any
+from operator import attrgetter
+from typing import Any, Unpack
 from uuid import UUID
 
 from redrive.access import lookup
@@ -15,6 +16,7 @@ from redrive.access.declaration import get, operation, post
 from redrive.domain.actor import Role
 from redrive.domain.handlers import OWN_RETENTION
 from redrive.domain.metrics import SweepBacklog
+from redrive.domain.selectors import without_none
 from redrive.domain.units import SECOND, TEN_YEARS
 from redrive.domain.values import check_reason, tenant_name, utc_us
 from redrive.errors import Conflict, InvalidInput, NotFound, RedriveError
@@ -30,7 +32,7 @@ from redrive.sweeps.archives import archive_report
 from redrive.sweeps.archives.expiry import extend_undo_period
 from redrive.sweeps.archives.former_databases import find_abandoned_archives, forget_former_databases
 from redrive.sweeps.archives.known_policies import KnownPolicies, unknown_policy
-from redrive.sweeps.archives.requested_erasure import ArchiveErasure, ArchiveErasureReport
+from redrive.sweeps.archives.requested_erasure import ArchiveErasure, ArchiveErasureReport, ArchiveSelection
 from redrive.sweeps.archives.stranded_archives import find_stranded_archives
 from redrive.sweeps.archives.tenant_moves import TenantMove, TenantMoveReport
 from redrive.sweeps.checks.check import PolicyFinding, by_severity
@@ -58,7 +60,7 @@ from redrive.sweeps.reports.report import (
     load_sweep,
 )
 from redrive.sweeps.restores.restore import Restore, RestoreReport, stop_partitions
-from redrive.sweeps.restores.restore_options import RestoreOptions
+from redrive.sweeps.restores.restore_options import RestoreChoices, RestoreOptions
 from redrive.sweeps.runs import confirmation
 from redrive.sweeps.runs.admission import Queue, admit_sweep, sweep_id
 from redrive.sweeps.runs.assessment import assess_sweep, find_exposed_tenants
@@ -292,11 +294,22 @@ class Sweeps:
     def _measure_impact(self, policy: RetentionPolicy, due_at: int) -> Impact:
         return count_by_table(self._targets.for_policy(policy), policy, due_at)
 
-    @operation(Role.VIEWER, "view sweeps")
+    @operation(
+        Role.VIEWER,
+        "view sweeps",
+        route=get("/sweeps/preview", "preview_sweep", cursor=attrgetter("tenant"), page_size=1000),
+    )
     def plan(
         self, policy: str, at: datetime | None = None, after: str | None = None, *, actor: str = "library"
     ) -> Iterator[TenantBacklog]:
-        """Count each tenant's expired rows, optionally starting ``after`` a tenant. Deletes and locks no rows."""
+        """Count each tenant's expired rows, and those under a legal hold. Deletes and locks no rows.
+
+        Args:
+            policy: Name of the cleanup policy.
+            at: Time from which the rows' ages are measured. Defaults to now.
+            after: The tenant after which to start.
+            actor: The caller's name.
+        """
         cleanup_policy = self._cleanup_policy(policy)
         target = self._targets.for_policy(cleanup_policy)
         with translate_errors():
@@ -329,9 +342,16 @@ class Sweeps:
     def run(self, policy: str, at: datetime | None = None, *, actor: str | None = None) -> SweepView:
         """Start a sweep, which workers then carry out. Idempotent for the same ``at``.
 
-        ``at`` names the sweep and is the time from which ages are counted, by default now. A sweep that exceeds
-        ``max_share``, or a large first sweep without an archive, is returned with ``awaits_confirmation`` set. If it
-        has ``unconfirmed_tenants``, only they wait. Raises :class:`ConfigError` if :meth:`check` fails.
+        A sweep that exceeds ``max_share``, or a large first sweep without an archive, is returned with
+        ``awaits_confirmation`` set. If it has ``unconfirmed_tenants``, only they wait.
+
+        Args:
+            policy: Name of the cleanup policy.
+            at: Time from which the rows' ages are measured, which also identifies the sweep. Defaults to now.
+            actor: Who starts the sweep.
+
+        Raises:
+            ConfigError: :meth:`check` reports an error.
         """
         require_original(self._ledger())
         cleanup_policy, due_at = self._cleanup_policy(policy), self._resolve_due_at(at)
@@ -426,35 +446,21 @@ class Sweeps:
     @operation(Role.ADMIN, "restore sweeps", route=get("/sweeps/{sweep}/restore", "preview_sweep_restore"))
     @translate_errors()
     def preview_restore(
-        self,
-        sweep: str,
-        *,
-        tenant: str | None = None,
-        discard_dropped_columns: bool = False,
-        allow_cross_tenant: bool = False,
-        allow_incomplete: bool = False,
-        triggers: str | None = None,
-        values: Mapping[str, Any] | None = None,
-        rename_tables: Mapping[str, str] | None = None,
-        rename_columns: Mapping[str, str] | None = None,
-        actor: str = "library",
+        self, sweep: str, *, tenant: str | None = None, actor: str = "library", **options: Unpack[RestoreChoices]
     ) -> RestoreReport:
         """Report what :meth:`restore` would do, by restoring each batch and rolling it back.
 
         The report names the application's triggers. They fire in the preview unless ``triggers`` is ``skip``.
+
+        Args:
+            sweep: ID of a sweep whose policy had ``archive``.
+            tenant: Include only this tenant's rows. Defaults to the selected tenant, or else all tenants.
+            actor: The caller's name.
         """
         policy, target, tenants = self._archive_of(sweep, tenant, actor)
-        options = RestoreOptions(
-            discard_dropped_columns=discard_dropped_columns,
-            allow_cross_tenant=allow_cross_tenant,
-            allow_incomplete=allow_incomplete,
-            triggers=triggers,
-            values=values or {},
-            rename_tables=rename_tables or {},
-            rename_columns=rename_columns or {},
-        )
+        choices = RestoreOptions(**without_none(**options))
         with target.read_transaction() as db:
-            preview = Restore(db, policy, sweep, tenants, options, preview=True)
+            preview = Restore(db, policy, sweep, tenants, choices, preview=True)
         return preview.run(target)
 
     @operation(Role.ADMIN, "restore sweeps", route=post("/sweeps/{sweep}/restore", "restore_sweep"))
@@ -465,14 +471,8 @@ class Sweeps:
         *,
         reason: str,
         tenant: str | None = None,
-        discard_dropped_columns: bool = False,
-        allow_cross_tenant: bool = False,
-        allow_incomplete: bool = False,
-        triggers: str | None = None,
-        values: Mapping[str, Any] | None = None,
-        rename_tables: Mapping[str, str] | None = None,
-        rename_columns: Mapping[str, str] | None = None,
         actor: str = "library",
+        **options: Unpack[RestoreChoices],
     ) -> RestoreReport:
         """Put a sweep's archived rows back exactly. Records with a conflict stay in the archive. Safe to repeat.
 
@@ -483,15 +483,6 @@ class Sweeps:
             sweep: ID of a sweep whose policy had ``archive``.
             reason: Reason to record in the audit log.
             tenant: Restore only this tenant's rows. Defaults to the selected tenant, or else all tenants.
-            discard_dropped_columns: Restore rows without the values of columns that have been dropped since.
-            allow_cross_tenant: Restore references between rows of different tenants. By default they are treated
-                as a sign that a key was reused.
-            allow_incomplete: Restore although a trigger deletes rows of a table that the sweep did not archive, or a
-                parent is neither live nor archived. A validated, nullable foreign key to that parent is cleared.
-            triggers: Whether to ``fire`` or ``skip`` the application's triggers and rules. Required if there are any.
-            values: Values for columns that were added since, such as ``{"note.rank": 0}``.
-            rename_tables: New names of renamed tables, such as ``{"memo": "note"}``.
-            rename_columns: New names of renamed columns, under the table's current name: ``{"note.text": "body"}``.
             actor: Who restores the rows.
 
         Raises:
@@ -502,19 +493,11 @@ class Sweeps:
         check_reason(reason)
         policy, target, tenants = self._archive_of(sweep, tenant, actor)
         scope = {"tenants": None if tenants is None else sorted(tenants)}
-        options = RestoreOptions(
-            discard_dropped_columns=discard_dropped_columns,
-            allow_cross_tenant=allow_cross_tenant,
-            allow_incomplete=allow_incomplete,
-            triggers=triggers,
-            values=values or {},
-            rename_tables=rename_tables or {},
-            rename_columns=rename_columns or {},
-        )
+        choices = RestoreOptions(**without_none(**options))
         with target.read_transaction() as db:
-            restore = Restore(db, policy, sweep, tenants, options, preview=False)
+            restore = Restore(db, policy, sweep, tenants, choices, preview=False)
         # The ledger may be another database. Write to it first, so that no restored row lacks an audit entry.
-        self._audit("sweep.restore", sweep, reason, actor, json.dumps(scope | options.audit_details()))
+        self._audit("sweep.restore", sweep, reason, actor, json.dumps(scope | choices.audit_details()))
         if version := restore.earlier_version:
             affected = tenants if policy.has_rules_of(version) else None
             self._ledger().transact_sync(
@@ -561,7 +544,12 @@ class Sweeps:
             archive_report.require_archive(db, sweep, tenants)  # a worker may have erased it meanwhile
         return self.show(sweep)
 
-    @operation(Role.ADMIN, "move tenants' archives", selectors=("policies",))
+    @operation(
+        Role.ADMIN,
+        "move tenants' archives",
+        route=post("/archives/move-tenant", "move_tenant_archives"),
+        selectors=("policies",),
+    )
     @translate_errors()
     def move_tenant(
         self,
@@ -635,23 +623,16 @@ class Sweeps:
         self,
         tenant: str,
         *,
-        table: str | None = None,
-        key: Mapping[str, Any] | None = None,
-        policies: tuple[str, ...] | None = None,
         actor: str = "library",
+        **options: Unpack[ArchiveSelection],
     ) -> ArchiveErasureReport:
         """Count the archived records that an erasure would delete, and those that legal holds would keep.
 
         Args:
             tenant: The tenant of the rows, or ``all`` for policies with ``tenant = false``.
-            table: The table of the row that ``key`` identifies. It need not have a policy.
-            key: Values by column, such as ``{"id": 42}``. Selects only the records that contain such a row, or a row
-                that refers to it. ``payload.user_id`` names a field in a JSON column. The values are never stored.
-            policies: Select only these policies' archives. Required if the policies' tenant columns have different
-                names, and no reference shows that they identify the same tenants.
             actor: The caller's name.
         """
-        return self._select_for_erasure(tenant, table, key, policies, actor).run(preview=True)
+        return self._select_for_erasure(tenant, options, actor).run(preview=True)
 
     @operation(
         Role.ADMIN,
@@ -664,20 +645,13 @@ class Sweeps:
         tenant: str,
         *,
         reason: str,
-        table: str | None = None,
-        key: Mapping[str, Any] | None = None,
-        policies: tuple[str, ...] | None = None,
         actor: str = "library",
+        **options: Unpack[ArchiveSelection],
     ) -> ArchiveErasureReport:
         """Permanently delete a tenant's or a person's archived records, except for held ones. Safe to repeat.
 
         Args:
             tenant: The tenant of the rows, or ``all`` for policies with ``tenant = false``.
-            table: The table of the row that ``key`` identifies. It need not have a policy.
-            key: Values by column, such as ``{"id": 42}``. Selects only the records that contain such a row, or a row
-                that refers to it. ``payload.user_id`` names a field in a JSON column. The values are never stored.
-            policies: Select only these policies' archives. Required if the policies' tenant columns have different
-                names, and no reference shows that they identify the same tenants.
             reason: Reason to record in the audit log. It should not identify the person.
             actor: Who erases the records.
 
@@ -686,9 +660,10 @@ class Sweeps:
         """
         check_reason(reason)
         require_original(self._ledger())
-        erasure = self._select_for_erasure(tenant, table, key, policies, actor)
-        scope = {"tenants": [tenant], "table": table, "columns": sorted(key or ())}
-        scope |= {"policies": sorted(policies)} if policies else {}
+        erasure = self._select_for_erasure(tenant, options, actor)
+        scope = {"tenants": [tenant], "table": options.get("table"), "columns": sorted(options.get("key") or ())}
+        if policies := options.get("policies"):
+            scope["policies"] = sorted(policies)
         # The ledger may be another database. Write to it first, so that no erased row lacks an audit entry.
         self._audit("sweep.erase", "archives", reason, actor, json.dumps(scope))
         report = erasure.run(preview=False)
@@ -696,28 +671,28 @@ class Sweeps:
         self._audit("sweep.erased", "archives", reason, actor, json.dumps(scope | counts))
         return report
 
-    def _select_for_erasure(
-        self,
-        tenant: str,
-        table: str | None,
-        key: Mapping[str, Any] | None,
-        policies: tuple[str, ...] | None,
-        actor: str,
-    ) -> ArchiveErasure:
+    def _select_for_erasure(self, tenant: str, selection: ArchiveSelection, actor: str) -> ArchiveErasure:
         name = tenant if isinstance(tenant, str) else tenant_name(tenant)
         lookup.resolve_tenants(actor, name)
         erasure = ArchiveErasure(self._known, name)
-        erasure.select(table, key, policies)
+        erasure.select(selection.get("table"), selection.get("key"), selection.get("policies"))
         return erasure
 
     # Reporting.
 
-    @operation(Role.VIEWER, "view sweeps")
+    @operation(Role.VIEWER, "view sweeps", route=get("/sweeps", "list_sweeps", cursor=attrgetter("id")))
     @translate_errors()
     def latest(
         self, policy: str | None = None, limit: int = 100, *, after: str | None = None, actor: str = "library"
     ) -> Sequence[SweepView]:
-        """List sweeps and ledger purges, newest first. ``after`` is the last ID of the previous page."""
+        """List sweeps and ledger purges, newest first.
+
+        Args:
+            policy: List only this cleanup policy's sweeps.
+            limit: Maximum number of sweeps to return.
+            after: The last ID of the previous page.
+            actor: The caller's name.
+        """
         try:
             cursor = None if after is None else listing.sort_key(self.show(after))
         except NotFound:
@@ -779,9 +754,13 @@ class Sweeps:
         cleanup_policy, target = self._policy_and_target(policy)
         return count_overdue(target, cleanup_policy, self._resolve_due_at(None))
 
-    @operation(Role.VIEWER, "view sweeps")
+    @operation(
+        Role.VIEWER,
+        "view sweeps",
+        route=get("/sweeps/{sweep}/tenants", "list_sweep_tenants", cursor=attrgetter("tenant")),
+    )
     def tenants(self, sweep: str, after: str | None = None, *, actor: str = "library") -> Iterator[TenantView]:
-        """Yield each tenant's result, optionally starting ``after`` a tenant. Ledger purges are grouped by state."""
+        """List a sweep's results by tenant, optionally starting ``after`` one. Ledger purges are grouped by state."""
         if ledger_retention.is_retention_run(sweep):
             state_counts = list(ledger_retention.counts_by_state(self._ledger(), sweep))
             yield from state_counts[

@@ -27,7 +27,6 @@ from redrive.wire.forms import (
 from redrive.wire.parser import REQUEST_CONFIG, RequestParser
 from redrive.wire.paths import PLACEHOLDER_DESCRIPTIONS, PLACEHOLDER_TYPES
 
-DEFAULT_PAGE_SIZE: Final = 50
 _CUSTOM_FORMS: Final[Mapping[type, Callable[[RequestField], ArgumentForm]]] = {
     DeadLetterFilter: FilterForm,
     DeliveryFilter: FilterForm,
@@ -75,8 +74,9 @@ class RestRequest:
         """The parser of the route's parameters. It returns a dictionary of those that were sent."""
         fields = {name: field for form in self._forms.values() for name, field in form.fields.items()}
         if self.returns_all_pages:
-            for paging_field in request_fields(PageOptions).values():
-                fields |= ValueForm(paging_field).fields
+            paging = request_fields(PageOptions)
+            limit = dataclasses.replace(paging["limit"], default=self.route.page_size)
+            fields |= {**ValueForm(paging["after"]).fields, **ValueForm(limit).fields}
         # A request that can list deliveries is an action or its preview, which a null filter must not widen.
         selectors = {"tenant", *self._operation.selectors, *(FILTER_NAMES if "deliveries" in fields else ())}
         annotations = {
@@ -114,8 +114,8 @@ class RestRequest:
 class PageOptions:
     """The parameters that a route adds if it splits its method's result into pages."""
 
+    limit: int
     after: str | None = None
-    limit: int = DEFAULT_PAGE_SIZE
 
 
 def _path_form(placeholder: str, field: RequestField) -> ValueForm:

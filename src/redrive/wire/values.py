@@ -1,7 +1,7 @@
 """The JSON form of each type of value that an operation takes.
 
-As in records, an integer's name gives its unit: ``since``, ``until`` and ``at`` end the names of timestamps, and
-``_us`` those of durations. Both are sent as text, because a number does not show its unit.
+As in records, an integer's name gives its unit: ``since``, ``until``, ``before`` and ``at`` end the names of
+timestamps, and ``_us`` those of durations. Both are sent as text, because a number does not show its unit.
 """
 
 import base64
@@ -10,6 +10,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime, timedelta
 from typing import Annotated, Any, Final, Literal, NamedTuple, get_args, get_origin
+from uuid import UUID
 
 from pydantic import AfterValidator, Field, WithJsonSchema
 
@@ -28,7 +29,7 @@ _MAX_TEXT_LENGTH: Final = 10_000
 _MAX_DURATION_LENGTH: Final = 100
 _MAX_SAFE_INTEGER: Final = 2**53 - 1
 _UNSTORABLE_CHARACTERS: Final = re.compile("[\x00\ud800-\udfff]")
-_TIMESTAMP_NAME: Final = re.compile(r"(^|_)(since|until|at)$")
+_TIMESTAMP_NAME: Final = re.compile(r"(^|_)(since|until|before|at)$")
 _STRING_SCHEMA: Final = WithJsonSchema({"type": "string"})
 
 
@@ -135,6 +136,7 @@ _BY_NAME: Final[Mapping[str, JsonType]] = {
     "sequence": JsonType(Text, lambda key: key_name(key, "sequence")),
 }
 _BY_TYPE: Final[Mapping[Any, JsonType]] = {
+    UUID: JsonType(Text, lambda key: str(key) if isinstance(key, str | UUID) else tenant_name(key)),
     str: JsonType(Text, _encode_text),
     datetime: JsonType(Instant, _encode_text),
     Rate: JsonType(Annotated[Text, converted_by(lambda text, name, caller: Rate.parse(text))], str),

@@ -83,7 +83,7 @@ def leave_work_unfinished(saas, files, elsewhere):
     saas.publish(tenant="zenith")
     saas.publish(tenant="zenith", delay="1h")
     app.tenant_schedules.set("digest", "job", every="1m", tenant="zenith")
-    app.erasures.start("leaving", reason="account closed")
+    app.erase_tenant("leaving", reason="account closed", wait=None)
     return crm.destination_id
 
 

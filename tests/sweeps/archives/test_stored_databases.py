@@ -44,7 +44,7 @@ def assert_production_is_not_reached(swept: Swept, ledger: str, sweep: str) -> N
         with pytest.raises(ConfigError, match="did not connect"):
             staging.sweeps.restore(sweep, reason="test")
         assert "did not connect" in staging.sweeps.erase("acme", reason="test").problems[0]
-        staging.erasures.start("acme", reason="test")
+        staging.erase_tenant("acme", reason="test", wait=None)
         erasure = staging.erasures.advance("acme")
         assert (erasure.state, "did not connect" in erasure.waiting_for) == ("running", True)
         assert [finding.policy for finding in staging.sweeps.check() if finding.stops] == ["notes"]

@@ -2,31 +2,14 @@
 
 from collections.abc import Callable
 from functools import partial
-from typing import Annotated, Final
+from typing import Any, Final
 
-import typer
-
-from redrive.cli.command import WhyNot, Yes, check_reason
+from redrive.cli.command import Yes
 from redrive.cli.output import Output, plural
 from redrive.cli.session import CliSession
 from redrive.process.dry_run import describe_change
 lazy from redrive.operations.adoption.records import EnvironmentChange
 
-FromEnvironment = Annotated[
-    str, typer.Option("--from", help="Environment to which the ledger belongs now, such as production", metavar="NAME")
-]
-CopiedFrom = Annotated[
-    str | None,
-    typer.Option(
-        "--from", help="Environment from which the ledger was copied (default: the configured one)", metavar="NAME"
-    ),
-]
-Force = Annotated[
-    bool, typer.Option("--force", help="Accept a database that is not known to be a copy, such as a physical clone")
-]
-ForceRename = Annotated[
-    bool, typer.Option("--force", help="Accept a ledger that is or may be a copy, and declare it the original")
-]
 _RECORDS: Final = {
     "deliveries": ("unfinished deliveries", "cancel"),
     "batches": ("open batches", "cancel without callbacks"),
@@ -41,13 +24,7 @@ _RECORDS: Final = {
 """The label of each kind of record, and what an adoption does with it."""
 
 
-def adopt(
-    session: CliSession,
-    from_environment: CopiedFrom = None,
-    reason: WhyNot = None,
-    yes: Yes = False,
-    force: Force = False,
-) -> int | None:
+def adopt(session: CliSession, options: dict[str, Any], yes: Yes = False) -> int | None:
     """Give a copied ledger the configured environment, and stop its inherited work. Without --reason, only previews.
 
     Run this on a restored dump or a copied file, with the copy's own configuration. It cancels unfinished work, removes
@@ -56,12 +33,12 @@ def adopt(
 
     Example: redrive ledger adopt --from production --environment staging --reason "weekly refresh"
     """
-    change = partial(session.app(handlers=True).adopt_ledger, from_environment, force=force)
+    change = session.app(handlers=True).adopt_ledger
     question = "adopt ledger {}, and permanently cancel its work and remove its destinations?"
-    return _preview_and_change(session, change, reason, question, yes=yes, keeps_work=False)
+    return _preview_and_change(session, change, options, question, yes=yes, keeps_work=False)
 
 
-def declare_original(session: CliSession, reason: WhyNot = None, yes: Yes = False) -> int | None:
+def declare_original(session: CliSession, options: dict[str, Any], yes: Yes = False) -> int | None:
     """Let workers run on a restored or moved ledger, and keep its work. Without --reason, only previews.
 
     Run this after a restore, a major upgrade of PostgreSQL or a move, once nothing uses the old database. Deliveries
@@ -71,16 +48,10 @@ def declare_original(session: CliSession, reason: WhyNot = None, yes: Yes = Fals
     Example: redrive ledger declare-original --reason "restored last night's backup"
     """
     question = "declare ledger {} the original? If the old database is still in use, its work will run twice."
-    return _preview_and_change(session, session.app().declare_original, reason, question, yes=yes, keeps_work=True)
+    return _preview_and_change(session, session.app().declare_original, options, question, yes=yes, keeps_work=True)
 
 
-def rename_environment(
-    session: CliSession,
-    from_environment: FromEnvironment,
-    reason: WhyNot = None,
-    yes: Yes = False,
-    force: ForceRename = False,
-) -> int | None:
+def rename_environment(session: CliSession, options: dict[str, Any], yes: Yes = False) -> int | None:
     """Give the ledger the configured environment, and keep its work. Without --reason, only previews.
 
     Stop the workers first. Never use this on a copy, which would repeat the original's jobs and webhooks. For a copy,
@@ -88,24 +59,23 @@ def rename_environment(
 
     Example: redrive ledger rename-environment --from development --environment production --reason "first release"
     """
-    change = partial(session.app().rename_environment, from_environment, force=force)
+    change = session.app().rename_environment
     question = "rename the environment of ledger {}? If this is a copy, its work will run twice."
-    return _preview_and_change(session, change, reason, question, yes=yes, keeps_work=True)
+    return _preview_and_change(session, change, options, question, yes=yes, keeps_work=True)
 
 
 def _preview_and_change(
     session: CliSession,
     change: Callable[..., EnvironmentChange],
-    reason: str | None,
+    options: dict[str, Any],
     question: str,
     *,
     yes: bool,
     keeps_work: bool,
 ) -> int:
-    output = session.out
-    if reason is not None:
-        check_reason(reason)
-    preview = change(progress=output.note, actor=session.actor)
+    output, reason = session.out, options.pop("reason", None)
+    change = partial(change, **options, progress=output.note, actor=session.actor)
+    preview = change()
     if preview.state == "unchanged":
         _print_change(output, preview, keeps_work=keeps_work)
         return 0
@@ -116,7 +86,7 @@ def _preview_and_change(
         return 0
     describe_change(preview=preview.as_dict())
     output.confirm(question.format(preview.ledger), yes=yes)
-    _print_change(output, change(reason=reason, progress=output.note, actor=session.actor), keeps_work=keeps_work)
+    _print_change(output, change(reason=reason), keeps_work=keeps_work)
     return 0
 
 

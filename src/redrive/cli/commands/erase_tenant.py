@@ -1,6 +1,6 @@
 """``ledger erase-tenant`` and ``ledger erasures``."""
 
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -16,12 +16,9 @@ EXIT_UNFINISHED = 5
 def erase_tenant(
     session: CliSession,
     name: Annotated[str, typer.Argument(help="The tenant's exact name", metavar="TENANT")],
+    options: dict[str, Any],
     reason: WhyNot = None,
     yes: Yes = False,
-    missing_ok: Annotated[bool, typer.Option("--missing-ok", help="Accept a tenant that has no data")] = False,
-    wait: Annotated[
-        str, typer.Option("--wait", help="How long to wait for running jobs and swept databases", metavar="TIME")
-    ] = "1m",
 ) -> int | None:
     """Delete a tenant's jobs, events, endpoints, schedules and archives. Without --reason, only shows a preview.
 
@@ -33,7 +30,7 @@ def erase_tenant(
     output, backend = session.out, session.backend(handlers=True)
     if reason is not None:
         check_reason(reason)
-    preview = backend.erasures.preview(name, missing_ok=missing_ok)
+    preview = backend.erasures.preview(name, missing_ok=options.pop("missing_ok", False))
     if reason is None or (output.is_table and not yes):
         _print_erasure(output, preview)
     if reason is None:
@@ -45,8 +42,8 @@ def erase_tenant(
         erasure = backend.erase_tenant(
             name,
             reason=reason,
+            **options,
             missing_ok=True,  # the preview has checked the name
-            wait=wait,
             progress=lambda state: show_progress(sum(state.counts.values())),
             actor=session.actor,
         )

@@ -9,9 +9,12 @@ from redrive.cli.command import Reason, WhyNot, Yes, check_reason, command
 from redrive.cli.commands.adopt import adopt, declare_original, rename_environment
 from redrive.cli.commands.erase_tenant import erase_tenant, erasures
 from redrive.cli.commands.verify import print_report
+from redrive.cli.operation_options import operation_command
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.ledger import opening
+from redrive.operations.adoption.entry import AdoptionMixin
+from redrive.operations.erasure.entry import EraseTenantMixin
 lazy from redrive.ledger.integrity.verify import verify
 lazy from redrive.ledger.transfer import source
 lazy from redrive.ledger.transfer.copy import copy_ledger
@@ -122,9 +125,12 @@ def rekey(session: CliSession, reason: WhyNot = None) -> int | None:
 
 command(group, "copy", settings=("actor",), changes=True)(copy)
 command(group, "reopen", settings=("actor",), changes=True)(reopen)
-command(group, "adopt", settings=("actor",), ledger_wide=True, changes=True)(adopt)
-command(group, "declare-original", settings=("actor",), ledger_wide=True, changes=True)(declare_original)
-command(group, "rename-environment", settings=("actor",), ledger_wide=True, changes=True)(rename_environment)
+_FROM = {"from_environment": "--from"}
+operation_command(group, "adopt", adopt, AdoptionMixin.adopt_ledger, flags=_FROM, ledger_wide=True)
+operation_command(group, "declare-original", declare_original, AdoptionMixin.declare_original, ledger_wide=True)
+operation_command(
+    group, "rename-environment", rename_environment, AdoptionMixin.rename_environment, flags=_FROM, ledger_wide=True
+)
 command(group, "rekey", settings=("actor",), ledger_wide=True, changes=True)(rekey)
-command(group, "erase-tenant", settings=("actor",), changes=True)(erase_tenant)
+operation_command(group, "erase-tenant", erase_tenant, EraseTenantMixin.erase_tenant, without=("tenant",))
 command(group, "erasures")(erasures)

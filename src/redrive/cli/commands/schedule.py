@@ -5,21 +5,20 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from itertools import islice
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
-from redrive.cli.command import Reason, WhyNot, check_reason, command
+from redrive.cli.command import command
+from redrive.cli.operation_options import operation_command
 from redrive.cli.output import Cell, format_time, format_utc, plural
 from redrive.cli.session import CliSession
-from redrive.cli.values import read_instant
 from redrive.domain.timing import Cron
 from redrive.domain.values import utc_us
 from redrive.errors import Conflict, Forbidden, NotFound
 from redrive.jobs.schedules.service import MAX_DUE_TIMES, OccurrenceView, Schedules, ScheduleView, backfill_times
 from redrive.jobs.schedules.tenant_schedules import TenantSchedules, TenantScheduleView
 from redrive.ledger.tables.schedule_timing import read_timing
-lazy from redrive.client.tenant_schedules import RemoteTenantSchedules
 
 group = typer.Typer(help="Inspect, trigger or pause scheduled jobs.", no_args_is_help=True)
 Name = Annotated[str, typer.Argument(help="Schedule name", metavar="NAME")]
@@ -53,7 +52,7 @@ def _find_tenant_schedule(session: CliSession, name: str) -> TenantScheduleView 
     return None
 
 
-def _service_for(session: CliSession, name: str) -> Schedules | TenantSchedules | RemoteTenantSchedules:
+def _service_for(session: CliSession, name: str) -> Schedules | TenantSchedules:
     """Return the service that has the named schedule."""
     return _schedules(session) if _find_tenant_schedule(session, name) is None else session.backend().tenant_schedules
 
@@ -140,17 +139,7 @@ def next_(session: CliSession, name: Name, limit: Limit = 10) -> int | None:
     return 0
 
 
-def run(
-    session: CliSession,
-    name: Name,
-    at: Annotated[
-        str | None,
-        typer.Option(
-            "--at", help="Due time that the run is for, such as 2026-08-21T02:00Z (default: now)", metavar="TIME"
-        ),
-    ] = None,
-    reason: WhyNot = None,
-) -> int | None:
+def run(session: CliSession, name: Name, options: dict[str, Any]) -> int | None:
     """Trigger one run of a schedule, even if it is paused.
 
     A worker starts the run within seconds, or after the previous run if runs may not overlap. With --at, the command is
@@ -159,8 +148,7 @@ def run(
 
     Example: redrive schedule run report --at 2026-08-21T02:00Z
     """
-    due_time = None if at is None else read_instant(at, "at")
-    occurrence = _service_for(session, name).run(name, due_time, reason=reason, actor=session.actor)
+    occurrence = _service_for(session, name).run(name, **options, actor=session.actor)
     if not session.out.is_table:
         session.out.document(occurrence.as_dict())
     elif occurrence.delivery is None:
@@ -173,28 +161,17 @@ def run(
     return 0
 
 
-def backfill(
-    session: CliSession,
-    name: Name,
-    since: Annotated[
-        str, typer.Option("--from", help="Start of the period to backfill, as a timestamp", metavar="TIME")
-    ],
-    until: Annotated[
-        str, typer.Option("--to", help="End of the period to backfill, as a timestamp (exclusive)", metavar="TIME")
-    ],
-    reason: WhyNot = None,
-) -> int | None:
+def backfill(session: CliSession, name: Name, options: dict[str, Any]) -> int | None:
     """Run a schedule for the due times that it missed in a past period, oldest first.
 
     A tenant's schedule (--tenant) stops with exit code 6 at a run that would have to wait. Repeat the command later.
 
     Example: redrive schedule backfill report --from 2026-08-01T00:00Z --to 2026-08-08T00:00Z
     """
-    begin, end = read_instant(since, "from"), read_instant(until, "to")
     if (view := _find_tenant_schedule(session, name)) is None:
-        run_count = _schedules(session).backfill(name, begin, end, reason=reason, actor=session.actor)
+        run_count = _schedules(session).backfill(name, **options, actor=session.actor)
     else:
-        run_count = _backfill_tenant(session, view, begin, end, reason)
+        run_count = _backfill_tenant(session, view, **options)
     if session.out.is_table:
         session.out.line(f"{plural(run_count, 'run')} of {name} requested")
     else:
@@ -203,7 +180,7 @@ def backfill(
 
 
 def _backfill_tenant(
-    session: CliSession, view: TenantScheduleView, since: datetime, until: datetime, reason: str | None
+    session: CliSession, view: TenantScheduleView, since: datetime, until: datetime, reason: str | None = None
 ) -> int:
     """Enqueue the runs that a tenant's schedule missed, and return their number."""
     schedules = session.backend().tenant_schedules
@@ -220,36 +197,34 @@ def _backfill_tenant(
     return len(missed)
 
 
-def pause(session: CliSession, name: Name, reason: Reason) -> int | None:
+def pause(session: CliSession, name: Name, options: dict[str, Any]) -> int | None:
     """Pause a schedule. A run in progress is allowed to finish.
 
     Example: redrive schedule pause report --reason maintenance
     """
-    check_reason(reason)
-    _print_state(session, _service_for(session, name).pause(name, reason=reason, actor=session.actor))
+    _print_state(session, _service_for(session, name).pause(name, **options, actor=session.actor))
     return 0
 
 
-def resume(session: CliSession, name: Name, reason: WhyNot = None) -> int | None:
+def resume(session: CliSession, name: Name, options: dict[str, Any]) -> int | None:
     """Resume a paused schedule. To run the times skipped during the pause, use schedule backfill.
 
     Example: redrive schedule resume report
     """
-    _print_state(session, _service_for(session, name).resume(name, reason=reason, actor=session.actor))
+    _print_state(session, _service_for(session, name).resume(name, **options, actor=session.actor))
     return 0
 
 
-def remove(session: CliSession, name: Name, reason: Reason) -> int | None:
+def remove(session: CliSession, name: Name, options: dict[str, Any]) -> int | None:
     """Remove a schedule that the application no longer defines. Its history and deliveries are kept.
 
     With --tenant, this deletes that tenant's schedule.
 
     Example: redrive schedule remove report --reason retired
     """
-    check_reason(reason)
     is_declared = _find_tenant_schedule(session, name) is None
     delete = _schedules(session).remove if is_declared else session.backend().tenant_schedules.delete
-    removed = delete(name, reason=reason, actor=session.actor)
+    removed = delete(name, **options, actor=session.actor)
     if session.out.is_table:
         session.out.line(f"removed schedule {name}")
     else:
@@ -257,22 +232,12 @@ def remove(session: CliSession, name: Name, reason: Reason) -> int | None:
     return 0
 
 
-def history(
-    session: CliSession,
-    name: Name,
-    decision: Annotated[
-        str | None,
-        typer.Option(
-            "--decision", help="Filter by the scheduler's decision, such as run, superseded or paused", metavar="WORD"
-        ),
-    ] = None,
-    limit: Limit = 20,
-) -> int | None:
+def history(session: CliSession, name: Name, options: dict[str, Any], limit: Limit = 20) -> int | None:
     """Show a schedule's past due times, newest first, with each run's result or the reason for skipping it.
 
     Example: redrive schedule history report --limit 5
     """
-    occurrences = _service_for(session, name).history(name, decision=decision, limit=limit)
+    occurrences = _service_for(session, name).history(name, **options, limit=limit)
     if not session.out.is_table:
         session.out.records(view.as_dict() for view in occurrences)
         return 0
@@ -315,9 +280,11 @@ def _state_text(view: ScheduleView | TenantScheduleView, now: int) -> str:
 
 command(group, "list", settings=("tenant",))(list_)
 command(group, "next", settings=("tenant",))(next_)
-command(group, "run", settings=("actor", "tenant"), changes=True)(run)
-command(group, "backfill", settings=("actor", "tenant"), changes=True)(backfill)
-command(group, "pause", settings=("actor", "tenant"), changes=True)(pause)
-command(group, "resume", settings=("actor", "tenant"), changes=True)(resume)
-command(group, "remove", settings=("actor", "tenant"), changes=True)(remove)
-command(group, "history", settings=("tenant",))(history)
+operation_command(group, "run", run, Schedules.run, settings=("tenant",))
+operation_command(
+    group, "backfill", backfill, Schedules.backfill, flags={"since": "--from", "until": "--to"}, settings=("tenant",)
+)
+operation_command(group, "pause", pause, Schedules.pause, settings=("tenant",))
+operation_command(group, "resume", resume, Schedules.resume, settings=("tenant",))
+operation_command(group, "remove", remove, Schedules.remove, settings=("tenant",))
+operation_command(group, "history", history, Schedules.history, without=("before",), settings=("tenant",))

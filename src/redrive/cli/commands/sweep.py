@@ -1,19 +1,17 @@
 """``sweep``: plan, run and inspect cleanup sweeps."""
 
 import heapq
-import shlex
 from collections.abc import Iterable
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
-from redrive.cli.command import Reason, UnusedYes, WhyNot, check_reason, command
+from redrive.cli.command import UnusedYes, command
 from redrive.cli.commands.sweep_archive import (
     Sweep,
-    Tenant,
     explain_policy_name,
     export,
     move_tenant,
@@ -24,27 +22,27 @@ from redrive.cli.commands.sweep_archive import (
 from redrive.cli.commands.sweep_erase import erase
 from redrive.cli.commands.sweep_output import describe_cutoff, describe_held, print_impact, print_impact_counts
 from redrive.cli.delivery_rows import print_filled_columns
+from redrive.cli.operation_options import operation_command
 from redrive.cli.output import Cell, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_instant
 from redrive.domain.handlers import OWN_RETENTION
 from redrive.domain.quantities import check_period, is_bare_number
-from redrive.domain.selectors import without_none
 from redrive.errors import InvalidInput
 from redrive.ledger.records import format_span
 from redrive.process.dry_run import current_dry_run, describe_change
+from redrive.sweeps.service import Sweeps
 lazy from redrive.sweeps.page import report as page
 lazy from redrive.sweeps.reports.forecast import Forecast
 lazy from redrive.sweeps.reports.report import SweepView, TenantView
 lazy from redrive.sweeps.runs.confirmation import SUPERSEDED_BY
 lazy from redrive.sweeps.runs.counting import TenantBacklog
 lazy from redrive.sweeps.selection.impact import Impact
-lazy from redrive.sweeps.service import Sweeps
 
 group = typer.Typer(help="Delete expired rows from your tables, and review the results.", no_args_is_help=True)
 Policy = Annotated[str, typer.Argument(help="Name of the cleanup policy", metavar="POLICY")]
-At = Annotated[
-    str | None, typer.Option("--at", help="Timestamp at which row ages are measured (default: now)", metavar="TIME")
+Until = Annotated[
+    str, typer.Option("--until", help="Timestamp before which the archived rows do not expire", metavar="TIME")
 ]
 NoCounts = Annotated[
     bool, typer.Option("--no-counts", help="Skip the printed row counts; a large sweep still needs confirmation")
@@ -75,7 +73,7 @@ def _of_selected_tenant[Result: (TenantBacklog, TenantView)](
 def plan(
     session: CliSession,
     policy: Policy,
-    at: At = None,
+    options: dict[str, Any],
     explain: Annotated[
         bool, typer.Option("--explain", help="Show the database's query plan instead of row counts")
     ] = False,
@@ -84,15 +82,12 @@ def plan(
 
     Example: redrive sweep plan notes
     """
-    as_of = None if at is None else read_instant(at, "at")
     if explain:
-        lines = session.app(handlers=True).sweeps.explain(policy, as_of)
+        lines = session.app(handlers=True).sweeps.explain(policy, **options)
         session.out.raw("\n".join(lines)) if session.out.is_table else session.out.document({"plan": list(lines)})
         return 0
-    impact, tenant_counts = (
-        _sweeps(session).impact(policy, as_of),
-        _of_selected_tenant(session, _sweeps(session).plan(policy, as_of)),
-    )
+    impact = _sweeps(session).impact(policy, **options)
+    tenant_counts = _of_selected_tenant(session, _sweeps(session).plan(policy, **options))
     if not session.out.is_table:
         session.out.records((due.as_dict() for due in tenant_counts), {"impact": impact.as_dict()})
         return 0
@@ -122,19 +117,19 @@ def plan(
     if impact.refusal:
         session.out.warn(f"the sweep would be refused: {impact.refusal}")
     elif removable and session.selected_tenant is None:
-        at_option = "" if at is None else f" --at {shlex.quote(at)}"
+        at_option = f" --at {options['at'].isoformat().replace('+00:00', 'Z')}" if "at" in options else ""
         session.out.note(f"to start the sweep, run: redrive sweep run {impact.policy}{at_option}")
     return 0
 
 
-def run(session: CliSession, policy: Policy, at: At = None, no_counts: NoCounts = False) -> int | None:
+def run(session: CliSession, policy: Policy, options: dict[str, Any], no_counts: NoCounts = False) -> int | None:
     """Start a sweep, in which workers delete the expired rows. Idempotent for the same --at.
 
     Exits with 5 if the sweep would delete so many rows that it waits for confirmation.
 
     Example: redrive sweep run notes
     """
-    sweeps, as_of = _sweeps(session), None if at is None else read_instant(at, "at")
+    sweeps, as_of = _sweeps(session), options.get("at")
     _refuse_other_tenants(session, policy, as_of)
     should_count = session.out.is_table and not no_counts and not any(finding.stops for finding in sweeps.check(policy))
     impact = sweeps.impact(policy, as_of) if should_count else None
@@ -143,7 +138,7 @@ def run(session: CliSession, policy: Policy, at: At = None, no_counts: NoCounts 
     elif not no_counts and not session.out.is_table and current_dry_run() is not None:
         describe_change(impact=sweeps.impact(policy, as_of).as_dict())
     describe_change(f"start a sweep of {policy}")
-    sweep = sweeps.run(policy, as_of, actor=session.actor)
+    sweep = sweeps.run(policy, **options, actor=session.actor)
     if session.out.is_table:
         _print_start(session, sweep, impact and replace(impact, cutoff_at=sweep.cutoff_at))
     else:
@@ -183,14 +178,13 @@ def _refuse_other_tenants(session: CliSession, policy: str, at: datetime | None 
     )
 
 
-def confirm(session: CliSession, sweep: Sweep, reason: Reason, yes: UnusedYes = False) -> int | None:
+def confirm(session: CliSession, sweep: Sweep, options: dict[str, Any], yes: UnusedYes = False) -> int | None:
     """Allow a sweep that awaits confirmation to delete its rows. Recorded in the audit log.
 
     Example: redrive sweep confirm notes:2026-08-21T02:00Z --reason reviewed
     """
-    check_reason(reason)
     _refuse_other_tenants(session, sweep.partition(":")[0])
-    _print_summary(session, _sweeps(session).confirm(sweep, reason=reason, actor=session.actor))
+    _print_summary(session, _sweeps(session).confirm(sweep, **options, actor=session.actor))
     return 0
 
 
@@ -335,49 +329,37 @@ def verify(session: CliSession, sweep: Sweep) -> int | None:
     return 1 if proof.problems else 0
 
 
-def cancel(session: CliSession, sweep: Sweep, reason: Reason) -> int | None:
+def cancel(session: CliSession, sweep: Sweep, options: dict[str, Any]) -> int | None:
     """Cancel a sweep. It deletes nothing after this command returns.
 
     Example: redrive sweep cancel notes:2026-08-21T02:00Z --reason 'wrong period'
     """
-    check_reason(reason)
     describe_change(f"cancel sweep {sweep}")
-    _print_summary(session, _sweeps(session).cancel(sweep, reason=reason, actor=session.actor))
+    _print_summary(session, _sweeps(session).cancel(sweep, **options, actor=session.actor))
     return 0
 
 
-def resume(session: CliSession, sweep: Sweep, reason: WhyNot = None) -> int | None:
+def resume(session: CliSession, sweep: Sweep, options: dict[str, Any]) -> int | None:
     """Resume a sweep that was cancelled, or interrupted while starting.
 
     Example: redrive sweep resume notes:2026-08-21T02:00Z
     """
     _refuse_other_tenants(session, sweep.partition(":")[0])
     describe_change(f"resume sweep {sweep}")
-    view = _sweeps(session).resume(sweep, reason=reason, actor=session.actor)
+    view = _sweeps(session).resume(sweep, **options, actor=session.actor)
     _print_summary(session, view)
     return EXIT_UNCONFIRMED if view.awaits_confirmation else 0
 
 
-def extend(
-    session: CliSession,
-    sweep: Sweep,
-    until: Annotated[
-        str, typer.Option("--until", help="Timestamp before which the archived rows do not expire", metavar="TIME")
-    ],
-    reason: Reason,
-    tenant: Tenant = None,
-) -> int | None:
+def extend(session: CliSession, sweep: Sweep, until: Until, options: dict[str, Any]) -> int | None:
     """Extend the undo period of a sweep's archived rows. Never shortens it.
 
     Example: redrive sweep extend notes:2026-08-21T02:00Z --until 2027-06-01T00:00Z --reason "under review"
     """
-    check_reason(reason)
     if not is_bare_number(until):  # a Unix time
         check_period(until, "until")
     describe_change(f"keep the archive of {sweep} until {until}")
-    view = _sweeps(session).extend(
-        sweep, until=read_instant(until, "until"), reason=reason, **without_none(tenant=tenant), actor=session.actor
-    )
+    view = _sweeps(session).extend(sweep, until=read_instant(until, "until"), **options, actor=session.actor)
     _print_summary(session, view)
     if view.ended_at is None and view.cancelled_at is None:
         session.out.warn("the sweep is unfinished; repeat this command for the rows that it archives from now on")
@@ -447,17 +429,19 @@ def _forecast_text(estimate: Forecast) -> str:
     return text
 
 
-command(group, "plan")(plan)
-command(group, "run", settings=("actor",), changes=True)(run)
-command(group, "confirm", settings=("actor",), changes=True)(confirm)
+_RESTORE_FLAGS = {"values": "--value", "rename_tables": "--rename-table", "rename_columns": "--rename-column"}
+_POLICY_FLAG = {"policies": "--policy"}
+operation_command(group, "plan", plan, Sweeps.plan, without=("after",))
+operation_command(group, "run", run, Sweeps.run)
+operation_command(group, "confirm", confirm, Sweeps.confirm)
 command(group, "forecast")(forecast)
 command(group, "list")(list_)
 command(group, "report")(report)
 command(group, "verify")(verify)
-command(group, "cancel", settings=("actor",), changes=True)(cancel)
-command(group, "resume", settings=("actor",), changes=True)(resume)
-command(group, "restore", settings=("actor",), changes=True)(restore)
-command(group, "extend", settings=("actor",), changes=True)(extend)
-command(group, "move-tenant", settings=("actor",), changes=True)(move_tenant)
-command(group, "erase", settings=("actor",), changes=True)(erase)
-command(group, "export", settings=("actor",))(export)
+operation_command(group, "cancel", cancel, Sweeps.cancel)
+operation_command(group, "resume", resume, Sweeps.resume)
+operation_command(group, "restore", restore, Sweeps.restore, Sweeps.preview_restore, flags=_RESTORE_FLAGS)
+operation_command(group, "extend", extend, Sweeps.extend)
+operation_command(group, "move-tenant", move_tenant, Sweeps.move_tenant, flags=_POLICY_FLAG)
+operation_command(group, "erase", erase, Sweeps.erase, Sweeps.preview_erase, without=("tenant",), flags=_POLICY_FLAG)
+operation_command(group, "export", export, Sweeps.export, settings=("actor",))

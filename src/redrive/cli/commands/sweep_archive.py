@@ -7,11 +7,10 @@ from typing import Annotated, Any
 
 import typer
 
-from redrive.cli.command import WhyNot, Yes, check_reason
+from redrive.cli.command import Yes
 from redrive.cli.output import Cell, Output, format_utc, plural
 from redrive.cli.session import CliSession
-from redrive.domain.selectors import without_none
-from redrive.errors import InvalidInput, NotFound, RedriveError
+from redrive.errors import NotFound, RedriveError
 from redrive.ledger.times import format_span
 from redrive.process.dry_run import current_dry_run, describe_change
 lazy from redrive.sweeps.archives.archive_report import ArchiveView
@@ -20,64 +19,12 @@ lazy from redrive.sweeps.restores.restore import RestoreReport
 lazy from redrive.sweeps.selection.impact import Impact
 
 Sweep = Annotated[str, typer.Argument(help="Sweep ID, such as notes:2026-08-21T02:00Z", metavar="SWEEP")]
-Tenant = Annotated[str | None, typer.Option("--tenant", help="Include only this tenant's rows", metavar="TENANT")]
-AllowCrossTenant = Annotated[
-    bool, typer.Option("--allow-cross-tenant", help="Restore references between rows of different tenants")
-]
-DiscardDropped = Annotated[
-    bool,
-    typer.Option("--discard-dropped-columns", help="Restore rows without the values of columns that no longer exist"),
-]
-AllowIncomplete = Annotated[
-    bool,
-    typer.Option("--allow-incomplete", help="Restore even if a parent is missing, or triggers deleted other rows"),
-]
-Triggers = Annotated[
-    str | None,
-    typer.Option(
-        "--triggers",
-        help="Whether to fire or skip the tables' triggers and rules; required if there are any",
-        metavar="CHOICE",
-    ),
-]
-Values = Annotated[
-    list[str] | None,
-    typer.Option(
-        "--value",
-        help="Value for an added column: text, a number, true, false or null. Repeatable",
-        metavar="TABLE.COLUMN=VALUE",
-    ),
-]
-TableRenames = Annotated[
-    list[str] | None, typer.Option("--rename-table", help="New name of a renamed table. Repeatable", metavar="OLD=NEW")
-]
-ColumnRenames = Annotated[
-    list[str] | None,
-    typer.Option(
-        "--rename-column",
-        help="New name of a renamed column, under the table's current name. Repeatable",
-        metavar="TABLE.OLD=NEW",
-    ),
-]
 EXIT_CONFLICTS = 5
 """The exit status if a restore leaves records in the archive."""
 _LITERALS = {"true": True, "false": False, "null": None}
 
 
-def restore(
-    session: CliSession,
-    sweep: Sweep,
-    tenant: Tenant = None,
-    reason: WhyNot = None,
-    yes: Yes = False,
-    discard_dropped_columns: DiscardDropped = False,
-    allow_cross_tenant: AllowCrossTenant = False,
-    allow_incomplete: AllowIncomplete = False,
-    triggers: Triggers = None,
-    values: Values = None,
-    rename_tables: TableRenames = None,
-    rename_columns: ColumnRenames = None,
-) -> int | None:
+def restore(session: CliSession, sweep: Sweep, options: dict[str, Any], yes: Yes = False) -> int | None:
     """Put back the rows that a sweep archived. Without --reason, only shows a preview.
 
     Exits with 5 if conflicts keep some records in the archive. Safe to repeat.
@@ -85,18 +32,9 @@ def restore(
     Example: redrive sweep restore notes:2026-08-21T02:00Z --tenant acme --reason "wrong retention period"
     """
     output, sweeps = session.out, session.backend(handlers=True).sweeps
-    options: dict[str, Any] = {
-        **without_none(tenant=tenant),
-        "discard_dropped_columns": discard_dropped_columns,
-        "allow_cross_tenant": allow_cross_tenant,
-        "allow_incomplete": allow_incomplete,
-        "triggers": triggers,
-        "values": {name: _LITERALS.get(text, text) for name, text in _parse_pairs(values, "--value").items()} or None,
-        "rename_tables": _parse_pairs(rename_tables, "--rename-table") or None,
-        "rename_columns": _parse_pairs(rename_columns, "--rename-column") or None,
-    }
-    if reason is not None:
-        check_reason(reason)
+    reason, triggers = options.pop("reason", None), options.get("triggers")
+    if "values" in options:
+        options["values"] = {name: _LITERALS.get(text, text) for name, text in options["values"].items()}
     if reason is None or not yes or current_dry_run() is not None:
         with explain_policy_name(session, sweep, "restore"):
             report = sweeps.preview_restore(sweep, **options)
@@ -117,15 +55,13 @@ def restore(
     return EXIT_CONFLICTS if report.conflicted else 0
 
 
-def export(session: CliSession, sweep: Sweep, tenant: Tenant = None, reason: WhyNot = None) -> int | None:
+def export(session: CliSession, sweep: Sweep, options: dict[str, Any]) -> int | None:
     """Write the rows in a sweep's archive to stdout as JSON Lines. Recorded in the audit log.
 
     Example: redrive sweep export notes:2026-08-21T02:00Z --tenant acme --reason 'request 4711'
     """
     with explain_policy_name(session, sweep, "export"):
-        rows = session.app(handlers=True).sweeps.export(
-            sweep, **without_none(tenant=tenant), reason=reason, actor=session.actor
-        )
+        rows = session.app(handlers=True).sweeps.export(sweep, **options, actor=session.actor)
     if session.out.is_table:
         for row in rows:
             session.out.raw(json.dumps(row))
@@ -138,11 +74,7 @@ def move_tenant(
     session: CliSession,
     old: Annotated[str, typer.Argument(help="Key that the tenant had in the swept tables", metavar="OLD")],
     new: Annotated[str, typer.Argument(help="Its new key, or the tenant that it was merged into", metavar="NEW")],
-    policy: Annotated[
-        list[str] | None,
-        typer.Option("--policy", help="Move only this policy's archives; repeat for several", metavar="POLICY"),
-    ] = None,
-    reason: WhyNot = None,
+    options: dict[str, Any],
 ) -> int | None:
     """Record in the archives that a tenant was renamed or merged. Run it once your own change has committed.
 
@@ -150,8 +82,7 @@ def move_tenant(
 
     Example: redrive sweep move-tenant acme acme-inc --reason renamed
     """
-    selectors = without_none(policies=tuple(policy) if policy else None)
-    report = session.app(handlers=True).sweeps.move_tenant(old, new, **selectors, reason=reason, actor=session.actor)
+    report = session.backend(handlers=True).sweeps.move_tenant(old, new, **options, actor=session.actor)
     if not session.out.is_table:
         session.out.document(report.as_dict())
     elif report.records:
@@ -175,18 +106,6 @@ def explain_policy_name(session: CliSession, name: str, command_name: str) -> It
         if latest:
             hint = f"for its latest sweep, run: redrive sweep {command_name} {latest[0].id}"
         raise NotFound(f"{name!r} is a policy, but this command needs a sweep ID", param="sweep", hint=hint) from None
-
-
-def _parse_pairs(arguments: list[str] | None, flag: str) -> dict[str, str]:
-    pairs = {}
-    for argument in arguments or ():
-        name, separator, value = argument.partition("=")
-        if not separator:
-            raise InvalidInput(f"{flag} needs an equals sign, as in {flag} {argument}=...")
-        if name in pairs:
-            raise InvalidInput(f"{flag} names {name} twice")
-        pairs[name] = value
-    return pairs
 
 
 def _print_report(output: Output, report: RestoreReport) -> None:

@@ -1,13 +1,12 @@
 """``sweep erase``: erase a tenant's or a person's archived rows."""
 
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
-from redrive.cli.command import WhyNot, Yes, check_reason
+from redrive.cli.command import Yes
 from redrive.cli.output import Output, plural
 from redrive.cli.session import CliSession
-from redrive.domain.selectors import without_none
 from redrive.errors import InvalidInput
 from redrive.process.dry_run import current_dry_run, describe_change
 lazy from redrive.sweeps.archives.requested_erasure import ArchiveErasureReport
@@ -21,23 +20,8 @@ def erase(
     name: Annotated[
         str, typer.Argument(help="Tenant of the rows, or all for policies without tenants", metavar="TENANT")
     ],
-    table: Annotated[
-        str | None, typer.Option("--table", help="Table of the row that --key identifies", metavar="TABLE")
-    ] = None,
-    key: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--key",
-            help="Erase only the rows with this value, and rows that refer to them; repeat for a composite key",
-            metavar="COLUMN=VALUE",
-        ),
-    ] = None,
-    reason: WhyNot = None,
+    options: dict[str, Any],
     yes: Yes = False,
-    policy: Annotated[
-        list[str] | None,
-        typer.Option("--policy", help="Erase only from this policy's archives; repeat for several", metavar="POLICY"),
-    ] = None,
 ) -> int | None:
     """Delete a tenant's or a person's archived rows permanently. Without --reason, only shows a preview.
 
@@ -45,12 +29,12 @@ def erase(
 
     Example: redrive sweep erase acme --table users --key id=42 --reason "request 4711"
     """
-    output, sweeps, values = session.out, session.backend(handlers=True).sweeps, _parse_key(key) if key else None
-    selectors = without_none(table=table, key=values, policies=tuple(policy) if policy else None)
-    if reason is not None:
-        check_reason(reason)
+    output, sweeps = session.out, session.backend(handlers=True).sweeps
+    reason = options.pop("reason", None)
+    if "" in options.get("key", {}).values():
+        raise InvalidInput("each --key needs a value", param="key", hint="for example: --key id=42")
     if reason is None or not yes or current_dry_run() is not None:
-        report = sweeps.preview_erase(name, **selectors)
+        report = sweeps.preview_erase(name, **options)
         if output.is_table or reason is None:
             _print_report(output, report)
         if reason is None:
@@ -58,18 +42,9 @@ def erase(
             return 0
         describe_change(preview=report.as_dict())
         output.confirm(f"delete {plural(report.erased, 'archived record')} of tenant {name} permanently?", yes=yes)
-    report = sweeps.erase(name, **selectors, reason=reason, actor=session.actor)
+    report = sweeps.erase(name, **options, reason=reason, actor=session.actor)
     _print_report(output, report)
     return EXIT_REMAINING if report.remaining or report.problems else 0
-
-
-def _parse_key(pairs: list[str]) -> dict[str, str]:
-    values = {column: value for column, _, value in (pair.partition("=") for pair in pairs) if value}
-    if len(values) < len(pairs):
-        raise InvalidInput(
-            "each --key needs a different column and a value", param="key", hint="for example: --key id=42"
-        )
-    return values
 
 
 def _print_report(output: Output, report: ArchiveErasureReport) -> None:

@@ -1,56 +1,31 @@
 """``token``: manage access tokens for the console and the API."""
 
 from collections.abc import Sequence
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
-from redrive.cli.command import WhyNot, command
+from redrive.access.tokens import Tokens, TokenView
+from redrive.cli.command import command
+from redrive.cli.operation_options import operation_command
 from redrive.cli.output import format_time
 from redrive.cli.session import CliSession
 from redrive.domain.actor import Role
-from redrive.domain.selectors import without_none
 from redrive.domain.text import plural
-from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
-lazy from redrive.access.tokens import TokenView
 
 group = typer.Typer(help="Manage access tokens for the console and the API.", no_args_is_help=True)
 
 
 def create(
     session: CliSession,
-    role: Annotated[
-        str,
-        typer.Option(
-            "--role", help="Role to grant: viewer, operator, approver, admin, customer or portal", metavar="ROLE"
-        ),
-    ],
+    options: dict[str, Any],
     name: Annotated[
         str | None,
         typer.Option(
             "--name", help="Name under which the token's actions are audited (default: your actor name)", metavar="NAME"
         ),
     ] = None,
-    only: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--only",
-            "--only-tenant",
-            "--tenant",
-            help="Restrict the token to this tenant; repeatable (default: all)",
-            metavar="TENANT",
-        ),
-    ] = None,
-    event_type: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--event-type",
-            help="Restrict the token to event types, such as order.paid or order.**; repeatable (default: all)",
-            metavar="FILTER",
-        ),
-    ] = None,
-    lasts: Annotated[str, typer.Option("--for", help="Lifetime of the token", metavar="TIME")] = "90d",
 ) -> int | None:
     """Create an access token and print it.
 
@@ -58,21 +33,15 @@ def create(
 
     A viewer has read-only access. An operator can also pause deliveries and run replays. An approver can also approve
     other people's replay plans. An admin can do everything. A customer can only manage the webhook endpoints of the
-    one tenant in --tenant. The portal role can only create and revoke portal links.
+    one tenant in --only. The portal role can only create and revoke portal links.
 
     Example: redrive token create --role viewer --name dashboard --for 30d
     """
-    if Role.read(role) is Role.CUSTOMER and len(set(only or ())) != 1:
+    if options["role"] is Role.CUSTOMER and len(set(options.get("tenants", ()))) != 1:
         raise InvalidInput(
-            "the customer role requires exactly one tenant", param="tenant", hint="pass --tenant NAME once"
+            "the customer role requires exactly one tenant", param="tenant", hint="pass --only NAME once"
         )
-    secret, view = session.app().tokens.create(
-        name or session.settings.actor,
-        Role.read(role),
-        **without_none(tenants=only or None, event_types=event_type or None),
-        lasts_us=duration_us(lasts, "for"),
-        actor=session.actor,
-    )
+    secret, view = session.app().tokens.create(name or session.settings.actor, **options, actor=session.actor)
     if not session.out.is_table:
         session.out.document({"token": secret, **view.as_dict()})
         return 0
@@ -127,13 +96,13 @@ def _describe_work(token: TokenView) -> str:
 def revoke(
     session: CliSession,
     token: Annotated[str, typer.Argument(help="Token ID (tok_...)", metavar="ID")],
-    reason: WhyNot = None,
+    options: dict[str, Any],
 ) -> int | None:
     """Revoke a token and end its console sessions immediately.
 
     Example: redrive token revoke tok_01j9x6m2q8r4t7v0 --reason leaked
     """
-    view = session.app().tokens.revoke(token, reason=reason, actor=session.actor)
+    view = session.app().tokens.revoke(token, **options, actor=session.actor)
     if not session.out.is_table:
         session.out.document(view.as_dict())
         return 0
@@ -168,22 +137,7 @@ def portal_link(
     return 0
 
 
-def revoke_sessions(
-    session: CliSession,
-    tenant: Annotated[
-        str | None,
-        typer.Option(
-            "--tenant",
-            help="Tenant whose portal links and sessions to revoke (default: the tenant setting, or all tenants)",
-            metavar="TENANT",
-        ),
-    ] = None,
-    user: Annotated[
-        str | None,
-        typer.Option("--user", help="User whose links and sessions to revoke (default: all users)", metavar="NAME"),
-    ] = None,
-    reason: WhyNot = None,
-) -> int | None:
+def revoke_sessions(session: CliSession, options: dict[str, Any]) -> int | None:
     """Revoke the sign-in links and end the sessions of a tenant or a user.
 
     Pass --tenant, --user or both. Without a tenant, the user is signed out of every tenant's portal and the console.
@@ -191,10 +145,7 @@ def revoke_sessions(
 
     Example: redrive token revoke-sessions --tenant acme --user user-17 --reason "left the company"
     """
-    if tenant is None and user is None:
-        raise InvalidInput("pass --tenant, --user or both to select the sessions to revoke", param="tenant")
-    selectors = without_none(tenant=tenant, user=user)
-    revocation = session.backend().tokens.revoke_sessions(**selectors, reason=reason, actor=session.actor)
+    revocation = session.backend().tokens.revoke_sessions(**options, actor=session.actor)
     if not session.out.is_table:
         session.out.document(revocation.as_dict())
         return 0
@@ -203,8 +154,9 @@ def revoke_sessions(
     return 0
 
 
-command(group, "create", settings=("actor",), changes=True)(create)
+_CREATE_FLAGS = {"tenants": "--only", "event_types": "--event-type", "lasts_us": "--for"}
+operation_command(group, "create", create, Tokens.create, flags=_CREATE_FLAGS)
 command(group, "list")(list_)
-command(group, "revoke", settings=("actor",), changes=True)(revoke)
+operation_command(group, "revoke", revoke, Tokens.revoke, without=("token_id",))
 command(group, "portal-link", settings=("actor",), changes=True)(portal_link)
-command(group, "revoke-sessions", settings=("actor",), changes=True)(revoke_sessions)
+operation_command(group, "revoke-sessions", revoke_sessions, Tokens.revoke_sessions)

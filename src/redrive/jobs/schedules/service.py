@@ -7,7 +7,7 @@ from datetime import datetime
 from itertools import islice
 from typing import Final
 
-from redrive.access.declaration import BY_TENANT, get, operation, post
+from redrive.access.declaration import BY_TENANT, RouteDeclaration, get, operation, post
 from redrive.domain.actor import Role, can_access, has_limited_scope, require_permission, require_work_permission
 from redrive.domain.delivery import Disposition
 from redrive.domain.handlers import SWEEP, SWEEPS
@@ -36,6 +36,7 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.deployments import find_conflicts
 from redrive.ledger.tables.schedule_timing import read_timing
 from redrive.ledger.tables.schedules import Occurrence, ScheduleState
+from redrive.ledger.times import format_iso
 from redrive.ledger.tx import Tx
 
 MAX_DUE_TIMES: Final = 1000
@@ -92,6 +93,19 @@ class ScheduleView(Record):
         if self.next_at < now - MAX_START_DELAY:
             return "late" if self.live else "late: no worker defines this schedule"
         return "the last run is a dead letter" if self.last is not None and self.last.disposition == "dead" else None
+
+
+@dataclass(frozen=True, slots=True)
+class ScheduleTiming(Record):
+    """A schedule's timing, and the ledger's time at which it was read."""
+
+    timing: str
+    read_at: int
+
+
+def history_route(path: str, name: str) -> RouteDeclaration:
+    """Declare the route of a schedule's history, whose pages are sorted by due time."""
+    return get(path, name, cursor=lambda occurrence: format_iso(occurrence.due_at), names={"before": "after"})
 
 
 class Schedules:
@@ -155,7 +169,7 @@ class Schedules:
         """Return this application's definition of the named schedule, or None if it has none."""
         return self._definitions.get(name)
 
-    @operation(Role.VIEWER, "view schedules")
+    @operation(Role.VIEWER, "view schedules", composed=True)
     def next(self, name: str, count: int = 10, *, actor: str = "library") -> Sequence[int]:
         """Return upcoming due times, in microseconds since the Unix epoch.
 
@@ -163,14 +177,19 @@ class Schedules:
             name: The schedule's name.
             count: Number of times to return. Defaults to 10 and is capped at 1,000.
         """
-        return list(islice(self.timing(name).after(self._ledger.estimate()), min(count, MAX_DUE_TIMES)))
+        current = self._current_timing(name, actor=actor)
+        return list(islice(read_timing(current.timing).after(current.read_at), min(count, MAX_DUE_TIMES)))
 
-    @operation(Role.VIEWER, "view schedules")
+    @operation(Role.VIEWER, "view schedules", composed=True)
     def timing(self, name: str, *, actor: str = "library") -> Timing:
         """Return the named schedule's timing from this application's definition, or else from the ledger."""
-        if name in self._definitions:
-            return self._definitions[name].timing
-        return read_timing(self._stored_state(name).timing)
+        return read_timing(self._current_timing(name, actor=actor).timing)
+
+    @operation(Role.VIEWER, "view schedules", route=get("/schedules/{schedule}/timing", "get_schedule_timing"))
+    def _current_timing(self, name: str, *, actor: str = "library") -> ScheduleTiming:
+        """Return a schedule's cron expression or interval, and the ledger's current time."""
+        schedule = self._definitions.get(name) or self._stored_state(name)
+        return ScheduleTiming(str(schedule.timing), self._ledger.estimate())
 
     def _stored_state(self, name: str) -> ScheduleState:
         states = self._ledger.read_sync(lambda tx: schedules.list_schedules(tx, 0, name))
@@ -178,7 +197,7 @@ class Schedules:
             raise _not_found_error(name)
         return states[0]
 
-    @operation(Role.VIEWER, "view schedules")
+    @operation(Role.VIEWER, "view schedules", route=history_route("/schedules/{schedule}/runs", "list_schedule_runs"))
     def history(
         self,
         name: str,
@@ -227,8 +246,8 @@ class Schedules:
 
         Args:
             name: The schedule's name.
-            at: The run's due time, timezone-aware and truncated to the second. Defaults to now. It need not match the
-                schedule's timing. Each due time runs once, so a call with ``at`` is idempotent.
+            at: The run's due time, with a time zone. Defaults to now. It is truncated to the second, and need not match
+                the schedule's timing. Each due time runs once, so a call with ``at`` is idempotent.
             reason: Explanation for the audit log.
             actor: Name recorded in the audit log.
 
@@ -270,8 +289,8 @@ class Schedules:
 
         Args:
             name: The schedule's name.
-            since: Start of the range, inclusive and timezone-aware.
-            until: End of the range, exclusive and timezone-aware.
+            since: Inclusive start of the period to backfill, with a time zone.
+            until: Exclusive end of the period to backfill, with a time zone.
             reason: Explanation for the audit log.
             actor: Name recorded in the audit log.
 

@@ -26,7 +26,7 @@ from redrive.domain.values import check_label, check_reason, utc_us
 from redrive.errors import Conflict, InvalidInput, NotFound, PayloadTooLarge, UnknownHandler
 from redrive.jobs.schedules.definition import build
 from redrive.jobs.schedules.runs import PrepareRuns, ScheduledRun, with_tenant_keys
-from redrive.jobs.schedules.service import MAX_DUE_TIMES, OccurrenceView, _occurrence_view
+from redrive.jobs.schedules.service import MAX_DUE_TIMES, OccurrenceView, _occurrence_view, history_route
 from redrive.ledger.base import Ledger
 from redrive.ledger.queries.search import Page
 from redrive.ledger.records import Record
@@ -43,6 +43,9 @@ MAX_PAYLOAD_BYTES: Final = 64 * 1024
 _MAX_PAGE_SIZE: Final = 1000
 _MAX_TIMESTAMP: Final = 2**62
 _PATH: Final = "/tenant-schedules/{schedule}"
+# Inside the class, the method get hides the function.
+_LIST_ROUTE: Final = get("/tenant-schedules", "list_tenant_schedules")
+_PAYLOAD_ROUTE: Final = get(f"{_PATH}/payload", "get_tenant_schedule_payload", wrapper="SchedulePayload.payload")
 _AUDITED_FIELDS: Final = ("handler", "timing", "catch_up", "window_us", "overlap", "jitter_us")
 
 
@@ -253,7 +256,7 @@ class TenantSchedules:
         """
         return self._ledger.read_sync(lambda tx: _view(tx, _resolve(tx, actor, tenant, name)))
 
-    @operation(Role.OPERATOR, "view payloads", BY_TENANT, changes=False)
+    @operation(Role.OPERATOR, "view payloads", BY_TENANT, _PAYLOAD_ROUTE)
     def payload(self, name: str, *, tenant: str = DEFAULT_TENANT, actor: str = "library") -> dict[str, Any]:
         """Return the payload of a tenant's schedule.
 
@@ -263,7 +266,7 @@ class TenantSchedules:
         """
         return dict(json.loads(self._ledger.read_sync(lambda tx: _resolve(tx, actor, tenant, name)).payload))
 
-    @operation(Role.VIEWER, "view schedules", BY_TENANT)
+    @operation(Role.VIEWER, "view schedules", BY_TENANT, _LIST_ROUTE)
     def list(
         self, *, tenant: str | None = None, after: str | None = None, limit: int = 100, actor: str = "library"
     ) -> Page[TenantScheduleView]:
@@ -271,7 +274,6 @@ class TenantSchedules:
 
         Args:
             tenant: Include only this tenant's schedules. Defaults to all of the caller's tenants.
-            after: ``Page.next`` of the previous page.
             limit: Maximum number of schedules, from 1 to 1,000. Defaults to 100.
         """
         tenants = lookup.resolve_tenants(actor, None if tenant is None else check_label(tenant, "tenant"))
@@ -292,7 +294,7 @@ class TenantSchedules:
 
         return self._ledger.read_sync(query)
 
-    @operation(Role.VIEWER, "view schedules", BY_TENANT)
+    @operation(Role.VIEWER, "view schedules", BY_TENANT, history_route(f"{_PATH}/runs", "list_tenant_schedule_runs"))
     def history(
         self,
         name: str,

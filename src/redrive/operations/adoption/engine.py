@@ -10,7 +10,6 @@ from contextlib import closing
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from redrive.domain.actor import Role, require_permission
 from redrive.domain.values import check_label, check_reason, check_slug
 from redrive.errors import Conflict
 from redrive.ledger import opening
@@ -122,7 +121,6 @@ class EnvironmentChanger:
     def _check_request(self) -> int:
         """Validate the arguments against the ledger, and return the number of its pending migrations."""
         check_label(self.actor, "actor")
-        require_permission(self.actor, Role.ADMIN, "change the ledger's environment", None)
         check_slug(self.previous_environment, "from_environment")
         if self.reason is not None:
             check_reason(self.reason)

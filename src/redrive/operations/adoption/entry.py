@@ -3,13 +3,15 @@
 import logging
 from collections.abc import Callable, Mapping
 from dataclasses import replace
-from typing import Any
+from typing import Any, Final
 
-from redrive.access.transactions import require_no_transaction
+from redrive.access.declaration import operation
+from redrive.domain.actor import Role
 from redrive.jobs.producer.producer import Producer
 lazy from redrive.operations.adoption.engine import EnvironmentChanger
 lazy from redrive.operations.adoption.records import EnvironmentChange
 
+_ACTION: Final = "change the ledger's environment"
 _log = logging.getLogger("redrive.ledger")
 
 
@@ -23,6 +25,7 @@ class AdoptionMixin(Producer):
         """The application's cleanup policies."""
         raise NotImplementedError
 
+    @operation(Role.ADMIN, _ACTION)
     def adopt_ledger(
         self,
         from_environment: str | None = None,
@@ -40,7 +43,7 @@ class AdoptionMixin(Producer):
         Args:
             from_environment: The environment from which the ledger was copied, such as ``production``. Defaults to this
                 application's environment.
-            reason: Reason to record in the audit log. Without it, the call only returns a preview.
+            reason: Reason to record in the audit log. Without it, the result is only a preview.
             force: Accept a database that is not known to be a copy, such as a physical clone or a disk snapshot.
             progress: Called with a line of text for each step. By default, these lines are logged at the INFO level.
             actor: Who adopts the ledger. An ``Actor`` must be an admin of all tenants.
@@ -52,6 +55,7 @@ class AdoptionMixin(Producer):
         changer = self._environment_changer(from_environment, reason, progress, actor)
         return replace(changer.adopt(self.cleanup_policies.known, force=force), queues=tuple(sorted(self.queues)))
 
+    @operation(Role.ADMIN, _ACTION)
     def declare_original(
         self, *, reason: str | None = None, progress: Callable[[str], None] | None = None, actor: str = "library"
     ) -> EnvironmentChange:
@@ -61,7 +65,7 @@ class AdoptionMixin(Producer):
         ledger that already is the original, this changes nothing.
 
         Args:
-            reason: Reason to record in the audit log. Without it, the call only returns a preview.
+            reason: Reason to record in the audit log. Without it, the result is only a preview.
             progress: Called with a line of text for each step. By default, these lines are logged at the INFO level.
             actor: Who makes the declaration. An ``Actor`` must be an admin of all tenants.
 
@@ -70,6 +74,7 @@ class AdoptionMixin(Producer):
         """
         return self._environment_changer(None, reason, progress, actor).declare_original()
 
+    @operation(Role.ADMIN, _ACTION)
     def rename_environment(
         self,
         from_environment: str,
@@ -83,7 +88,7 @@ class AdoptionMixin(Producer):
 
         Args:
             from_environment: The ledger's current environment, such as ``development``.
-            reason: Reason to record in the audit log. Without it, the call only returns a preview.
+            reason: Reason to record in the audit log. Without it, the result is only a preview.
             force: Accept a ledger that is or may be a copy, and declare it the original.
             progress: Called with a line of text for each step. By default, these lines are logged at the INFO level.
             actor: Who renames the environment. An ``Actor`` must be an admin of all tenants.
@@ -96,7 +101,6 @@ class AdoptionMixin(Producer):
     def _environment_changer(
         self, from_environment: str | None, reason: str | None, progress: Callable[[str], None] | None, actor: str
     ) -> EnvironmentChanger:
-        require_no_transaction("change the ledger's environment")
         return EnvironmentChanger(
             url=self.place,
             previous_environment=self.environment if from_environment is None else from_environment,

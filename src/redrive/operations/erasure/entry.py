@@ -5,12 +5,15 @@ import math
 import time
 from collections.abc import Callable
 from datetime import timedelta
-from typing import Any, Final
+from typing import Final
 
+from redrive.access.declaration import operation
+from redrive.domain.actor import Role
 from redrive.domain.units import SECOND
 from redrive.domain.values import duration_us, tenant_name
 from redrive.process.argument_types import ReportsWrongTypes
 lazy from redrive.operations.erasure.records import TenantErasure
+lazy from redrive.operations.erasure.service import Erasures
 
 _POLL_S: Final = 1.0
 _log = logging.getLogger("redrive.erasure")
@@ -20,23 +23,25 @@ class EraseTenantMixin(ReportsWrongTypes):
     """Adds :meth:`erase_tenant` to a class that has the ``erasures`` service."""
 
     @property
-    def erasures(self) -> Any:
+    def erasures(self) -> Erasures:
         """The local or remote service."""
         raise NotImplementedError
 
+    @operation(Role.ADMIN, "erase tenants", composed=True)
     def erase_tenant(
         self,
         tenant: str | int,
         *,
         reason: str,
         missing_ok: bool = False,
-        wait: float | timedelta | str = "1m",
+        wait: float | timedelta | str | None = "1m",
         progress: Callable[[TenantErasure], object] | None = None,
         actor: str = "library",
     ) -> TenantErasure:
         """Permanently delete a tenant's data from the ledger and from sweep archives. Call it again to resume.
 
-        Your application's live tables are not changed. To count the data first, call ``erasures.preview``.
+        Your application's live tables are not changed. To count the data first, call ``erasures.preview``. With
+        ``wait=None``, the call only starts the erasure, and workers delete the data.
 
         Args:
             tenant: The tenant's exact name.
@@ -52,10 +57,10 @@ class EraseTenantMixin(ReportsWrongTypes):
         Raises:
             NotFound: The tenant has no data, and has never been erased.
         """
-        name, wait_s, deadline = tenant_name(tenant), duration_us(wait, "wait") / SECOND, math.inf
-        erasures = self.erasures
-        erasure: TenantErasure = erasures.start(name, reason=reason, missing_ok=missing_ok, actor=actor)
-        while erasure.state != "done":
+        name, erasures, deadline = tenant_name(tenant), self.erasures, math.inf
+        wait_s = None if wait is None else duration_us(wait, "wait") / SECOND
+        erasure = erasures._start(name, reason=reason, missing_ok=missing_ok, actor=actor)
+        while wait_s is not None and erasure.state != "done":
             erasure = erasures.advance(name, actor=actor)
             if progress is not None:
                 progress(erasure)

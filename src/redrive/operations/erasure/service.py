@@ -19,7 +19,7 @@ _ADVANCE_S: Final = 2.0
 
 
 class Erasures:
-    """The steps of :meth:`~redrive.Redrive.erase_tenant`, for callers that must not wait for it. Methods block."""
+    """Previews and follows the erasures that :meth:`~redrive.Redrive.erase_tenant` starts. Methods block."""
 
     def __init__(self, eraser: TenantEraser, policies: KnownPolicies) -> None:
         self._eraser, self._policies = eraser, policies
@@ -42,12 +42,12 @@ class Erasures:
         has_traces = any(entry.kind in traces and entry.count for entry in preview.remaining)
         if not (missing_ok or has_traces or any(preview.counts.values()) or self._eraser.status(tenant)):
             unchecked = f", but could not check {preview.waiting_for}" if preview.waiting_for else ""
-            hint = "check the name and its case; to accept a tenant without data, pass missing_ok or --missing-ok"
+            hint = "check the name and its case; to accept a tenant without data, pass `missing_ok`"
             raise NotFound(f"found no data of tenant {tenant!r}{unchecked}", param="tenant", hint=hint)
         return preview
 
     @operation(Role.ADMIN, "erase tenants", route=post("/erasures", "start_erasure", idempotent_with="tenant"))
-    def start(self, tenant: str, *, reason: str, missing_ok: bool = False, actor: str = "library") -> TenantErasure:
+    def _start(self, tenant: str, *, reason: str, missing_ok: bool = False, actor: str = "library") -> TenantErasure:
         """Revoke a tenant's access, pause its work and start deleting its data permanently. Workers finish the erasure.
 
         If an erasure of the tenant is already running, it is returned.

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import cached_property, partial
-from typing import Any, Final
+from typing import Any, Final, TypedDict
 from uuid import UUID
 
 import sqlalchemy as sa
@@ -76,6 +76,22 @@ class ArchiveErasureReport(Record):
     """Policies that may have archived the tenant's rows under a project or another key. Erase those separately."""
     ambiguous_policies: tuple[str, ...] = ()
     """Policies whose records stay because the name may fit several kinds of tenant. Select them with ``policies``."""
+
+
+class ArchiveSelection(TypedDict, total=False):
+    """The options that narrow an erasure of archived records, and its preview.
+
+    Attributes:
+        table: The table of the row that ``key`` identifies. It need not have a policy.
+        key: Values by column, such as 42 for the column ``id``. Selects only the records that contain such a row, or a
+            row that refers to it. ``payload.user_id`` names a field in a JSON column. The values are never stored.
+        policies: Select only these policies' archives. Required if the policies' tenant columns have different names,
+            and no reference shows that they identify the same tenants.
+    """
+
+    table: str | None
+    key: Mapping[str, Any] | None
+    policies: tuple[str, ...] | None
 
 
 class ArchiveErasure:

@@ -4,7 +4,7 @@ import json
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, Final
+from typing import Any, Final, TypedDict
 
 from sqlalchemy import Connection
 
@@ -17,9 +17,34 @@ NOT_ARCHIVED: Final = "?"
 """The archived type of a column whose value comes from the ``values`` option."""
 
 
+class RestoreChoices(TypedDict, total=False):
+    """The options of a restore and of its preview, which resolve conflicts.
+
+    Attributes:
+        discard_dropped_columns: Restore rows without the values of columns that have been dropped since.
+        allow_cross_tenant: Restore references between rows of different tenants. By default they are treated as a sign
+            that a key was reused.
+        allow_incomplete: Restore although a trigger deletes rows of a table that the sweep did not archive, or a parent
+            is neither live nor archived. A validated, nullable foreign key to that parent is cleared.
+        triggers: Whether to ``fire`` or ``skip`` the application's triggers and rules. A restore requires this choice
+            if there are any.
+        values: Values for columns that were added since, by ``TABLE.COLUMN``: text, a number, true, false or null.
+        rename_tables: New names of renamed tables, by their old names.
+        rename_columns: New names of renamed columns, by ``TABLE.OLD_NAME``, with the table's current name.
+    """
+
+    discard_dropped_columns: bool
+    allow_cross_tenant: bool
+    allow_incomplete: bool
+    triggers: str | None
+    values: Mapping[str, Any] | None
+    rename_tables: Mapping[str, str] | None
+    rename_columns: Mapping[str, str] | None
+
+
 @dataclass(frozen=True)
 class RestoreOptions:
-    """The arguments of :meth:`redrive.sweeps.service.Sweeps.restore` that resolve conflicts."""
+    """Applies :class:`RestoreChoices` to archived rows."""
 
     discard_dropped_columns: bool = False
     allow_cross_tenant: bool = False
