@@ -24,7 +24,6 @@ from manual_lists import manual_list  # noqa: F401 (render looks it up by name)
 from tree import report
 
 from redrive.api.openapi import format_document
-from redrive.app import _PLUMBING
 from redrive.brokers import settings as queue_settings
 from redrive.cli.command import COMMON_SETTINGS, GLOBAL_OPTIONS
 from redrive.cli.main import application
@@ -72,7 +71,6 @@ INTERNAL = {
     "EndpointTemplate": "apply digest spec",
     "Limits": "apply",
     "Operations": "cursor decode_cursor exceeded_limits has_result naming",
-    "Redrive": _PLUMBING,
     "Releases": "run step",
     "Schedules": "rules timing",
     "SignatureFormat": "key",

@@ -1,44 +1,31 @@
 """The ``Redrive`` application object."""
 
 import asyncio
-import json
-import logging
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import timedelta
-from functools import partial
 from typing import Any
 
 from redrive.config import parsers as setting_parsers
-from redrive.domain.identity import is_id
 from redrive.domain.limits import Gate, Limit
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.schedule import Schedule
 from redrive.domain.values import DEFAULT_APPLICATION, check_slug
-from redrive.errors import LedgerVersion, NotFound
 from redrive.jobs.producer.job_spec import JobSpec
 from redrive.jobs.producer.producer import MIB
 from redrive.jobs.producer.results import Job, Publication
-from redrive.jobs.tasks.lazy_imports import calling_module, import_lazy_modules
-from redrive.ledger.base import PublishRequest
-from redrive.ledger.statements import sql
-from redrive.ledger.tables.retention import RetentionRules, read_default_rules
+from redrive.jobs.tasks.lazy_imports import calling_module
+from redrive.ledger.tables.retention import RetentionRules
 from redrive.log_redaction import redact_own_logs
 from redrive.operations.adoption.entry import AdoptionMixin
 from redrive.operations.entry import VerbsMixin
 from redrive.operations.erasure.entry import EraseTenantMixin
 from redrive.operations.recover.entry import RecoverMixin
 from redrive.process.argument_types import constructor_reports_wrong_types, require_type
-from redrive.process.fork import FORK_LOCK
-from redrive.runtime.batch_registry import BatchRegistry
-from redrive.runtime.configuration import Configured
+from redrive.runtime.app_state import AppState
 from redrive.runtime.engine_binding import UNSPECIFIED_LEDGER, sharing_engine
 from redrive.runtime.pools import selecting_pools
-from redrive.runtime.queue_registry import QueueRegistry
 from redrive.runtime.task_defaults import TaskDefaults, check_task_defaults
-from redrive.runtime.task_registry import TaskRegistry
-from redrive.runtime.webhook_registry import WebhookRegistry
 from redrive.worker.context import Context
-from redrive.worker.error_details import package_of
 from redrive.worker.queues.url import DATABASE, check_mechanism
 from redrive.worker.settings import WorkerSettings
 lazy from redrive.access.audit import Audit
@@ -65,7 +52,6 @@ lazy from redrive.operations.show.history import History
 lazy from redrive.runtime import embedded, runner
 lazy from redrive.runtime.backlog import BurstResult
 lazy from redrive.runtime.runner import run
-lazy from redrive.runtime.sweep_handlers import CleanupPolicies
 lazy from redrive.sweeps.archives.stranded_archives import find_stranded_archives
 lazy from redrive.sweeps.policies.policy import RetentionPolicy
 lazy from redrive.sweeps.service import Sweeps
@@ -75,29 +61,14 @@ lazy from redrive.webhooks.catalog import DestinationCache
 lazy from redrive.webhooks.destinations import Destinations
 lazy from redrive.webhooks.endpoint_template import EndpointTemplate
 lazy from redrive.webhooks.guard import AddressPolicy
-lazy from redrive.webhooks.publish import Event
 
 __all__ = ["Context", "Job", "JobSpec", "Publication", "Redrive"]
-_RETENTION_NOTE = (
-    "the new ledger keeps every delivery unless you set retention, for example to "
-    '{"delivered": "30d", "no_op": "30d", "cancelled": "30d", "dead": "90d"}'
-)
-_PLUMBING = (
-    "accept attributed_to configured_limits configured_schedules confirms correction has_explicit_retention hurry "
-    "is_sandboxed job_handlers known_schedules path place producer publish_system_event random recovery rejections "
-    "signing"
-)
-"""Members for redrive's own packages. They keep working, but completion and the reference omit them."""
 redact_own_logs()
 
 
 @constructor_reports_wrong_types
 class Redrive(
-    TaskRegistry,
-    QueueRegistry,
-    WebhookRegistry,
-    BatchRegistry,
-    Configured,
+    AppState,
     EraseTenantMixin,
     RecoverMixin,
     VerbsMixin,
@@ -176,14 +147,6 @@ class Redrive(
             different ledger or environment is reported at first use.
     """
 
-    _flask_app: object = None
-    """The Flask application in whose contexts jobs and hooks run. The Flask extension sets this."""
-    _is_hidden_from_alembic: Callable[[], bool] | None = None
-    """Returns whether autogenerate ignores the ledger's tables. The Flask extension sets this."""
-    _cleanup_policies: CleanupPolicies | None = None
-    _pending_policies: Mapping[str, RetentionPolicy] = {}
-    """The configured cleanup policies, until they are used. A process that only enqueues does not load their code."""
-
     def __init__(
         self,
         ledger: str = UNSPECIFIED_LEDGER,
@@ -241,10 +204,10 @@ class Redrive(
         self.log_url = None if log_url is None else setting_parsers.LOG_URL.read(log_url, "log_url")
         self._retention = None if retention is None else RetentionRules.parse(retention)
         self._default_retention: tuple[RetentionRules, int] | None = None
-        self.configured_limits: Mapping[Gate, Limit] | None = (
+        self._configured_limits: Mapping[Gate, Limit] | None = (
             None if limits is None else limit_settings.validate_limits(limits)
         )
-        self.recovery = RecoveryRules.parse(recovery or {})
+        self._recovery = RecoveryRules.parse(recovery or {})
         self._address_policy: AddressPolicy | None = None
         if address_policy is not None:
             self.address_policy = address_policy
@@ -278,104 +241,12 @@ class Redrive(
             proxy_by_name=proxy_by_name,
         )
 
-    def __dir__(self) -> list[str]:
-        return [name for name in super().__dir__() if name not in _PLUMBING.split()]
-
-    @property
-    def retention(self) -> RetentionRules | None:
-        """The periods for which the ledger keeps finished deliveries, or None if it keeps them all.
-
-        Unless you set them, they are read from the ledger, where ``redrive init`` may have stored a default.
-        """
-        if self._retention is not None:
-            return self._retention
-        rules, since = self._default_retention or (None, 0)
-        try:
-            # Not cached, because a worker with explicit rules may start later.
-            return self.ledger.read_sync(partial(read_default_rules, configured=rules, since=since))
-        except NotFound, LedgerVersion:  # the ledger has yet to be created or migrated
-            return None
-
-    @retention.setter
-    def retention(self, rules: RetentionRules | None) -> None:
-        self._retention = rules
-
-    @property
-    def has_explicit_retention(self) -> bool:
-        """Whether :attr:`retention` was set, rather than taken from ``default_retention`` or the ledger."""
-        return self._retention is not None
-
-    def _report_new_ledger(self, progress: Callable[[str], None] | None) -> None:
-        if self._retention is None and self._default_retention is None:
-            (progress or logging.getLogger("redrive.ledger").info)(_RETENTION_NOTE)
-
-    def _reset_after_fork(self) -> None:
-        """Reset state in a forked child, including the cache of event schemas."""
-        super()._reset_after_fork()
-        self._embedded_workers = set()
-        self._schema_catalog = None
-
-    def close(self) -> None:
-        """Finish queued writes and close the ledger. The object can be used again afterwards."""
-        self._schema_catalog = None
-        if self._cleanup_policies is not None:
-            self._cleanup_policies.close()
-        super().close()
-
-    def _move_ledger(self, url: str) -> None:
-        super()._move_ledger(url)
-        if self._cleanup_policies is not None:
-            self._cleanup_policies._recreate_services()
-
-    def _check_webhook_targets(self, targets: set[tuple[str, str]]) -> None:
-        """Refuse a job that names another tenant's webhook destination, against which its failures would count."""
-        if not targets:
-            return
-        destination_ids = json.dumps([destination for destination, _ in targets])
-        owned_targets = self.ledger.lookup_sync(lambda tx: tx.rows(sql("destination_owners"), (destination_ids,)))
-        for destination, tenant in targets.difference(owned_targets):
-            if is_id(destination):
-                self.rejections.count_error(partial(self.destinations.get, destination, tenant=tenant))
-
-    def _event_request(self, events: Iterable[Event], connection: Any) -> PublishRequest:
-        """Build a publish request. With ``check_schemas``, reject payloads that do not match their event's schema."""
-        request = self._with_catalog(super()._event_request(events, connection))
-        if self.check_schemas:
-            catalog = self._schema_catalog = self._schema_catalog or DestinationCache(self.ledger, self.address_policy)
-            self.rejections.count_error(lambda: catalog.schemas().refuse_invalid(request.events))
-        return request
-
     # Management APIs.
-
-    @property
-    def address_policy(self) -> AddressPolicy:
-        """The SSRF policy: the addresses and ports that webhooks may reach."""
-        if self._address_policy is None:
-            self._address_policy = AddressPolicy()
-        return self._address_policy
-
-    @address_policy.setter
-    def address_policy(self, allowed: AddressPolicy) -> None:
-        """Set the SSRF policy. Running workers keep the policy that they started with."""
-        if allowed is not None:
-            require_type(allowed, AddressPolicy, "address_policy")
-        self._address_policy = allowed
-
-    @property
-    def endpoint_address_policy(self) -> AddressPolicy | None:
-        """The SSRF policy of customers' endpoints, or None for public HTTPS on port 443."""
-        return self._endpoint_address_policy
-
-    @endpoint_address_policy.setter
-    def endpoint_address_policy(self, allowed: AddressPolicy | None) -> None:
-        if allowed is not None:
-            require_type(allowed, AddressPolicy, "endpoint_address_policy")
-        self._endpoint_address_policy = allowed
 
     @property
     def destinations(self) -> Destinations:
         """The registry of webhook destinations."""
-        return Destinations(self.ledger, self.address_policy, self.signing, self.endpoint_address_policy)
+        return Destinations(self.ledger, self.address_policy, self._signing, self.endpoint_address_policy)
 
     def endpoints(self, tenant: str | int) -> Endpoints:
         """Return the API with which one tenant manages its own webhook endpoints. It requires ``secret_keys``."""
@@ -383,7 +254,7 @@ class Redrive(
         def read_config() -> EndpointsConfig:
             return EndpointsConfig(
                 self.ledger,
-                self.signing,
+                self._signing,
                 self.endpoint_template,
                 lambda event: self._event_request([event], None),
                 self.endpoint_address_policy,
@@ -394,12 +265,12 @@ class Redrive(
     @property
     def limits(self) -> Limits:
         """API to set, clear and list rate, concurrency and queue depth limits."""
-        return Limits(self.ledger, self.configured_limits)
+        return Limits(self.ledger, self._configured_limits)
 
     @property
     def operations(self) -> Operations:
         """Operator API to search, inspect and cancel deliveries, get status and verify the ledger."""
-        return Operations(self.ledger, self.recovery)
+        return Operations(self.ledger, self._recovery)
 
     @property
     def audit(self) -> Audit:
@@ -449,12 +320,12 @@ class Redrive(
     @property
     def bulk(self) -> Bulk:
         """API to retry or cancel many unfinished deliveries at once."""
-        return Bulk(self.ledger, self.recovery)
+        return Bulk(self.ledger, self._recovery)
 
     @property
     def plans(self) -> Plans:
         """API to plan and approve replays of dead letters."""
-        return Plans(self.ledger, self.recovery, queues=self._describe_queues)
+        return Plans(self.ledger, self._recovery, queues=self._describe_queues)
 
     @property
     def releases(self) -> Releases:
@@ -465,12 +336,12 @@ class Redrive(
     def schedules(self) -> Schedules:
         """API to list, trigger and pause schedules, and to view their history."""
         self._register_policies()
-        return Schedules(self.ledger, self.known_schedules, lambda policy: self.sweeps.describe_problem(policy))
+        return Schedules(self.ledger, self._known_schedules, lambda policy: self.sweeps.describe_problem(policy))
 
     @property
     def dead_letters(self) -> DeadLetters:
         """API to list, discard or export dead letters, or resend them with a corrected payload."""
-        return DeadLetters(self.ledger, self.correction, self.recovery, queues=self._describe_queues)
+        return DeadLetters(self.ledger, self._correction, self._recovery, queues=self._describe_queues)
 
     @property
     def tenant_schedules(self) -> TenantSchedules:
@@ -483,37 +354,6 @@ class Redrive(
         return TenantSchedules(self.ledger, check_job, self._prepare_runs, self._time_zone)
 
     @property
-    def cleanup_policies(self) -> CleanupPolicies:
-        """The application's cleanup policies."""
-        if self._original is not None:
-            return self._original.cleanup_policies
-        if self._cleanup_policies is None:
-            with FORK_LOCK, self._open_lock:  # two threads must not both register the handlers
-                from redrive.runtime.sweep_handlers import CleanupPolicies
-
-                if self._cleanup_policies is None:
-                    policies = CleanupPolicies(self)
-                    policies._replace(self._pending_policies)
-                    self._cleanup_policies = policies
-        return self._cleanup_policies
-
-    @property
-    def _declared_policies(self) -> Mapping[str, RetentionPolicy]:
-        return self._pending_policies if self._cleanup_policies is None else self._cleanup_policies._declared
-
-    @_declared_policies.setter
-    def _declared_policies(self, policies: Mapping[str, RetentionPolicy]) -> None:
-        if self._cleanup_policies is None:
-            self._pending_policies = policies
-        else:
-            self._cleanup_policies._replace(policies)
-
-    def _register_policies(self) -> None:
-        """Register the handlers of the configured cleanup policies, which workers and schedules need."""
-        if self._pending_policies:
-            _ = self.cleanup_policies
-
-    @property
     def sweeps(self) -> Sweeps:
         """API to install cleanup policies, and to plan, run and report on their sweeps."""
         return self.cleanup_policies.sweeps
@@ -524,17 +364,6 @@ class Redrive(
         return Erasures(self.cleanup_policies.tenant_eraser(), self.cleanup_policies.known)
 
     # Running workers.
-
-    def _import_lazy_modules(self, *modules: str) -> None:
-        """Register the tasks, hooks and schedules behind lazy imports. ``modules`` belong to the application."""
-
-        def application_modules() -> list[str]:
-            hooks = self.hooks.registered
-            functions = [job.function for job in self.job_handlers.values()]
-            functions += hooks.enqueue + hooks.job + hooks.dead_letter + hooks.start + hooks.stop
-            return [self._home_module, *modules, *map(package_of, functions)]
-
-        import_lazy_modules(application_modules)
 
     def run(
         self,
@@ -562,7 +391,7 @@ class Redrive(
         self._refuse_conflicts()
         self._register_policies()
         with selecting_pools(self, pool):
-            return run(self, until_idle=until_idle, burst=burst, linger=linger)
+            return run(self._internals, until_idle=until_idle, burst=burst, linger=linger)
 
     async def work(
         self,
@@ -593,7 +422,7 @@ class Redrive(
 
         async def work(stop: asyncio.Event | None) -> BurstResult | None:
             self._refuse_conflicts()
-            return await runner.work(self, until_idle=until_idle, burst=burst, linger=linger, stop=stop)
+            return await runner.work(self._internals, until_idle=until_idle, burst=burst, linger=linger, stop=stop)
 
         with embedded.logging_failure(), selecting_pools(self, pool), sharing_engine():
             self._import_lazy_modules()

@@ -225,7 +225,7 @@ def test_workers_share_surveys_and_rest_after_slow_ones(app, clock, monkeypatch,
         return young_report(now, [])
 
     async def main():
-        duties = [duty.AlertDuty(app.ledger, app.alerts, app.random, NoticeSettings()) for _ in range(3)]
+        duties = [duty.AlertDuty(app.ledger, app.alerts, app._random, NoticeSettings()) for _ in range(3)]
         for _ in range(60):
             for worker_duty in duties:
                 await worker_duty.run_once()
@@ -313,7 +313,7 @@ def test_failed_search_stops_no_other_notice_and_is_reported_until_one_succeeds(
         stop_sequence(app)
         app.run(burst=True)
         monkeypatch.setattr(Redrive, "__init__", partialmethod(Redrive.__init__, clock=clock))  # for the CLI
-        worker_duty = duty.AlertDuty(app.ledger, app.alerts, app.random, NoticeSettings())
+        worker_duty = duty.AlertDuty(app.ledger, app.alerts, app._random, NoticeSettings())
         with monkeypatch.context() as patch:
             patch.setattr(*target, fail(error))
             clock.advance("1m")

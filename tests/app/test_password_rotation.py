@@ -124,7 +124,7 @@ def execute(shell: subprocess.Popen[str], code: str) -> str:
 def test_django_process_uses_the_backends_current_password(login: Login, tmp_path: Path) -> None:
     project = Project(tmp_path, login)
     with project.manage("shell", "-v0", "-c", SCRIPT) as shell:
-        assert execute(shell, "assert app.place.startswith('postgresql://')") == "ok"
+        assert execute(shell, "assert app._location.startswith('postgresql://')") == "ok"
         assert execute(shell, "app.init(); create_group.enqueue('first')") == "ok"
         password = login.change_password()
         assert execute(shell, "create_group.enqueue('rejected')") == "unavailable"

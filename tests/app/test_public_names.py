@@ -1,5 +1,6 @@
 """What ``from redrive import ...`` gives, and what its errors carry along."""
 
+import annotationlib
 import ast
 import inspect
 import pickle
@@ -10,7 +11,7 @@ import pytest
 
 import redrive
 from redrive import errors
-from redrive.app import _PLUMBING
+from redrive.runtime.internals import AppInternals
 
 
 @pytest.mark.promise("package-names")
@@ -66,10 +67,13 @@ def test_errors_and_handler_control_flow_exceptions_survive_pickling(error: Exce
     assert (str(restored), vars(restored)) == (str(error), vars(error))
 
 
-def test_completion_shows_the_core_and_omits_plumbing_that_still_works(tmp_path: Path) -> None:
+def test_application_exposes_none_of_the_internals_that_workers_use(tmp_path: Path) -> None:
     with redrive.Redrive(f"sqlite:///{tmp_path}/ledger.db") as app:
         app.init()
         assert [name for name in dir(app) if name.startswith("recover")] == ["recover"]
         assert {"task", "publish", "limits"} <= set(dir(app))
-        assert [name for name in _PLUMBING.split() if name in dir(app) or not hasattr(app, name)] == []
+        private = [name for name, member in vars(AppInternals).items() if isinstance(member, property)]
+        assert [name for name in private if hasattr(app, name)] == []
+        members = annotationlib.get_annotations(AppInternals, format=annotationlib.Format.STRING)
+        assert [name for name in members if not hasattr(AppInternals(app), name)] == []
     assert {"Actor", "Role"} <= set(dir(redrive))

@@ -31,7 +31,6 @@ from redrive.portal import Portal
 
 WRONG_VALUES = (None, 1.5, "text", b"text", {"name": 1.5}, [1.5])
 SECRET = "whsec_" + "A" * 32
-INTERNAL = {"accept", "correction", "publish_system_event"}
 
 
 @pytest.fixture
@@ -139,7 +138,7 @@ def test_methods_of_the_application_and_of_its_results(world, interface):
     if backend is app:
         instances = [task, job, app.results, *instances, Redrive().hooks, app.cleanup_policies]
     never_return = {"run", "work", "wait", "wait_async"}
-    assert_no_attribute_errors((method, valid) for method in methods(*instances, without=INTERNAL | never_return))
+    assert_no_attribute_errors((method, valid) for method in methods(*instances, without=never_return))
 
 
 @pytest.mark.slow

@@ -22,6 +22,7 @@ from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.policy import JOBS
 from redrive.runtime.deployment import start_deployment
+from redrive.runtime.internals import AppInternals
 
 READ_ONLY: Final = {
     *("check", "config", "config version", "doctor", "show", "why", "failures", "policy simulate", "policy tune"),
@@ -288,7 +289,7 @@ def check_administration(cli: Operator) -> None:
     for line in ("init", "ledger migrate", "ledger verify", "ledger purge --retention delivered=1d"):
         cli.dry(line)
     with Redrive(cli.shop.url, name="billing") as retired:
-        start_deployment(retired, is_burst=True)
+        start_deployment(AppInternals(retired), is_burst=True)
     cli("ledger forget-application billing --reason retired")
     cli.fails("ledger forget-application billing --reason retired")
     cli.fails("ledger migrate --environment production")

@@ -64,7 +64,7 @@ def test_advice_for_the_tenant_limit_gives_the_limits_of_the_checklist():
     for command in item["advice"].splitlines()[1:]:
         ok(*shlex.split(command)[1:])
     (settings,) = examples("operate/production", "toml")
-    checklist = Redrive(limits=tomllib.loads(settings)["limits"]).configured_limits
+    checklist = Redrive(limits=tomllib.loads(settings)["limits"])._configured_limits
     with Redrive("sqlite:///redrive.db", environment="production") as app:
         limits = {view.gate: view.limit for view in app.limits.list()}
     assert (len(limits), limits.items() <= checklist.items()) == (2, True)

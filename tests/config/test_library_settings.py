@@ -167,8 +167,8 @@ def test_sandbox_skips_the_configuration_and_restores_it() -> None:
     task = app.task(name="forward")(lambda: app.send("orders", "A-1").delivery_id)
 
     def configured() -> tuple[object, ...]:
-        stores = app.job_handlers["forward"]._store_error_message
-        return app.worker_settings.handlers, bool(app.configured_limits), list(app._declared_policies), stores
+        stores = app._handlers["forward"]._store_error_message
+        return app.worker_settings.handlers, bool(app._configured_limits), list(app._declared_policies), stores
 
     assert configured() == (("other",), True, ["notes"], True)
     with Sandbox(app) as sandbox:

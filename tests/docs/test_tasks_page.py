@@ -92,7 +92,7 @@ def test_task_can_have_several_schedules_and_omit_the_due_parameter():
         with pytest.raises(ConfigError):
             app.schedule("invalid", every="1h", **options)(report)
     with Sandbox(app) as sandbox:
-        for name in app.known_schedules:
+        for name in app._known_schedules:
             app.schedules.run(name)
         sandbox.drain()
     assert sorted(received_days) == [1, 7, 30]

@@ -144,7 +144,7 @@ def test_open_connection_is_not_reused_after_an_internal_destination_moves_to_it
     async def scenario(jobs):
         endpoint = saas.acme.create(f"http://alias.test:{saas.hooks.port}/acme")
         policy, sender = saas.app.address_policy, Sender()
-        cache = DestinationCache(saas.app.ledger, policy, signing=saas.app.signing, endpoint_policy=policy)
+        cache = DestinationCache(saas.app.ledger, policy, signing=saas.app._signing, endpoint_policy=policy)
 
         async def send():
             cache.invalidate()

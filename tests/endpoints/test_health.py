@@ -34,7 +34,7 @@ def respond(saas, *statuses):
 
 def check_destinations(saas, after_s):
     AutoDisabler(
-        saas.app.ledger, saas.app.destinations, saas.app.publish_system_event, after_us=after_s * 10**6
+        saas.app.ledger, saas.app.destinations, saas.app._publish_system_event, after_us=after_s * 10**6
     ).run_once()
 
 
@@ -97,7 +97,7 @@ def test_several_workers_enqueue_one_durable_notice_for_a_typed_task(saas):
     endpoints = [saas.acme.create(saas.hooks.url("/acme").replace("//", "//user:password@")) for _ in range(5)]
     for endpoint in endpoints:
         saas.app.destinations.disable_gone(endpoint.id)
-    handlers = [saas.app.job_handlers, {}] * 2  # a relay may lack the handler
+    handlers = [saas.app._handlers, {}] * 2  # a relay may lack the handler
     results = concurrently(*(partial(upkeep.maintain, saas.app.ledger, known, threading.Event()) for known in handlers))
     assert set(results) <= {True, False}
     assert notices == []
@@ -163,6 +163,6 @@ def test_retention_deletes_the_failures_of_an_abandoned_endpoint(saas):
 @on_sqlite_by_default
 def test_stored_disabled_event_is_not_sent_to_an_endpoint(saas):
     saas.acme.create(saas.hooks.url("/catch-all"))
-    saas.app.publish_system_event(DISABLED, {}, [DISABLED, 1], "acme")
+    saas.app._publish_system_event(DISABLED, {}, [DISABLED, 1], "acme")
     saas.work()
     assert saas.received() == []

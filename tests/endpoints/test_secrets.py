@@ -104,7 +104,7 @@ def test_no_secret_is_in_a_dump_log_audit_entry_error_or_repr(saas, caplog):
                 with pytest.raises(InvalidInput) as raised:
                     mistake()
                 results.append((raised.value, str(raised.value)))
-            results += [acme.list(), app.destinations.list(), app.audit.list(limit=100), app.signing, vars(app)]
+            results += [acme.list(), app.destinations.list(), app.audit.list(limit=100), app._signing, vars(app)]
             output = dump(saas.url) + repr(results).encode() + caplog.text.encode()
     assert endpoint.id.encode() in dump(saas.url)
     planted = ("plover", "walrus", "heron", "otter", "badger", "marten", basic, KEY[:31])
@@ -251,7 +251,7 @@ def test_changes_lock_the_registry_before_any_secret_so_that_they_cannot_deadloc
 def test_rekey_keeps_a_secret_that_replaced_the_one_that_it_read(saas, monkeypatch):
     endpoint = saas.acme.create(saas.hooks.url("/"), headers={"X-A": "old"})
     with saas.application(secret_keys=[NEW_KEY, KEY]) as app:
-        encrypt = app.signing.keys.encrypt
+        encrypt = app._signing.keys.encrypt
 
         def encrypt_after_a_change(value, context):
             if value == b"old":  # the new value gets the same number
@@ -259,7 +259,7 @@ def test_rekey_keeps_a_secret_that_replaced_the_one_that_it_read(saas, monkeypat
                     app.endpoints("acme").update(endpoint, headers=headers)
             return encrypt(value, context)
 
-        monkeypatch.setattr(app.signing.keys, "encrypt", encrypt_after_a_change)
+        monkeypatch.setattr(app._signing.keys, "encrypt", encrypt_after_a_change)
         assert app.destinations.rekey().encrypted == 1
     saas.publish()
     work_with(saas, [NEW_KEY])

@@ -95,7 +95,7 @@ def test_sandbox_needs_no_production_key_and_restores_the_setting():
         sandbox.drain()
         assert [request.signed for request in inbox.requests] == [True]
     with pytest.raises(SecretUnavailable):
-        app.signing.keys.encrypt(b"", b"")
+        app._signing.keys.encrypt(b"", b"")
 
 
 @pytest.mark.full
@@ -128,7 +128,7 @@ def test_mistyped_reference_is_not_used_as_the_key(prefix):
 
 def test_base64_key_may_start_with_a_slash():
     with Redrive(secret_keys="/q3Zx/8mPq1vN0aYt5Lk2Jd9Hs7Rw4Ec6Ub+Xo1Gf0I=") as app:
-        assert app.signing.keys.current_id
+        assert app._signing.keys.current_id
 
 
 @pytest.mark.slow

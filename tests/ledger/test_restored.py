@@ -30,6 +30,7 @@ from redrive.errors import Conflict, EnvironmentMismatch, LedgerVersion
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.operations.bulk import actions
 from redrive.operations.replays.preview import Selection
+from redrive.runtime.internals import AppInternals
 from redrive.runtime.job_control import LedgerJobControl
 from redrive.runtime.job_ledger import JobLedger
 from redrive.runtime.job_process import _ChildLeaseGuard
@@ -173,7 +174,7 @@ def test_attempt_started_before_a_database_restore_ignores_cancellation_of_a_job
 @pytest.mark.promise("unknown-lease")
 def test_job_in_a_subprocess_detects_that_a_database_restore_erased_its_lease(reissued: Reissued) -> None:
     guards = [
-        _ChildLeaseGuard(reissued.app, lease, None, threading.Event())
+        _ChildLeaseGuard(AppInternals(reissued.app), lease, None, threading.Event())
         for lease in (reissued.stale[0], reissued.running)
     ]
     for guard in guards:

@@ -36,6 +36,8 @@ import time  # noqa: E402
 
 import gevent  # noqa: E402
 
+from redrive.runtime.internals import AppInternals  # noqa: E402
+
 GREENLETS = 40
 
 
@@ -131,7 +133,7 @@ input()
 
 def loops():
     """Make blocking calls that use an event loop. No other greenlet may see that loop."""
-    greenlets = [gevent.spawn(is_idle, app) for _ in range(10)]
+    greenlets = [gevent.spawn(is_idle, AppInternals(app)) for _ in range(10)]
     while not all(greenlet.ready() for greenlet in greenlets):
         assert asyncio._get_running_loop() is None
         time.sleep(0)

@@ -14,6 +14,7 @@ from redrive.ledger import opening
 from redrive.ledger.maintenance.shared_retention import read_periods
 from redrive.ledger.tables.subscriptions import read_catalog
 from redrive.runtime.deployment import describe_deployment, forget_application, refresh_deployment, start_deployment
+from redrive.runtime.internals import AppInternals
 from redrive.testing import Clock
 
 pytestmark = pytest.mark.slow
@@ -53,12 +54,12 @@ class Fleet:
 
     def start(self, app):
         """Register a worker that stays running."""
-        start_deployment(app, is_burst=False)
+        start_deployment(AppInternals(app), is_burst=False)
         columns = "name, host, pid, version, routes, started_at, seen_at"
         values = f"'{app.name} {id(app)}', 'host', 1, '1', '[]', {self.clock()}, {self.clock()}"
         execute(self.url, f"INSERT INTO {{s}}worker ({columns}) VALUES ({values})")
         worker = execute(self.url, "SELECT max(worker) FROM {s}worker")[0][0]
-        refresh_deployment(app.ledger, describe_deployment(app), worker)
+        refresh_deployment(app.ledger, describe_deployment(AppInternals(app)), worker)
 
 
 @pytest.fixture
@@ -86,7 +87,7 @@ def test_worker_with_another_applications_schedule_name_is_refused_and_changes_n
 def test_one_of_two_applications_that_start_together_is_refused(fleet):
     apps = [fleet.app(name, "bill", HOURLY) for name in ("billing", "shop")]
     with ThreadPoolExecutor(2) as pool:
-        starts = [pool.submit(start_deployment, app, is_burst=False) for app in apps]
+        starts = [pool.submit(start_deployment, AppInternals(app), is_burst=False) for app in apps]
     assert {type(start.exception()) for start in starts} == {ConfigError, type(None)}
 
 
@@ -170,5 +171,5 @@ def test_upgrade_keeps_periods_that_differ_until_they_are_forgotten(url, other_d
         assert {rules.delivered // DAY for rules in read_periods(app.ledger)} == {90, other_days}
         for handler in ("bill", "ship"):
             app.handler(handler)(lambda context, payload: None)
-        start_deployment(app, is_burst=False)
+        start_deployment(AppInternals(app), is_burst=False)
         assert {rules.delivered // DAY for rules in read_periods(app.ledger)} == kept_days

@@ -28,6 +28,7 @@ from redrive.contrib.flask import FlaskRedrive
 from redrive.errors import ConfigError, Conflict
 from redrive.ledger import opening
 from redrive.ledger.postgres.connect import PostgresUrl, url_sources
+from redrive.runtime.internals import AppInternals
 from redrive.runtime.isolation import build_launch
 from redrive.testing import Sandbox
 
@@ -152,7 +153,7 @@ def test_moving_an_open_ledger_takes_effect(app, move):
         with Redrive(f"sqlite:///{name}.db", address_policy=loopback_policy(1)) as other:
             other.init()
             other.destinations.add(name, DestinationSettings("http://127.0.0.1:1/", (name,), allow_http=True))
-            stale_copy = app.attributed_to("api", "caller") if name == "second" else None
+            stale_copy = app._attributed_to("api", "caller") if name == "second" else None
             move(app, other.url)
             assert other.operations.show(app.enqueue("job").delivery_id)
             assert len(app.publish(name, {}, event_id=1).deliveries) == 1
@@ -301,7 +302,8 @@ def test_isolated_process_connects_like_its_parent_or_not_at_all(app, monkeypatc
         sa.event.listen(engine, "do_connect", lambda dialect, record, args, kwargs: kwargs.update(sslmode="require"))
     app.bind(engine)
     app.worker_settings = WorkerSettings(solo_app="bound_shop:jobs")
-    startup_message = json.loads(build_launch(app, None, 1).hello)  # as from a release that names no databases
+    launch = build_launch(AppInternals(app), None, 1)
+    startup_message = json.loads(launch.hello)  # as from a release that names no databases
 
     url_sources.clear()
     child.bind(engine_for(PSYCOPG.replace(":1/", ":2/")))
@@ -316,7 +318,7 @@ def test_isolated_process_connects_like_its_parent_or_not_at_all(app, monkeypatc
 
 def load_child(parent, child, monkeypatch, **module_globals):
     parent.worker_settings = WorkerSettings(solo_app="bound_shop:jobs")
-    launch = build_launch(parent, None, 1)
+    launch = build_launch(AppInternals(parent), None, 1)
     assert "hunter" not in repr([launch.command(3), launch.environment])
     monkeypatch.setitem(sys.modules, "bound_shop", SimpleNamespace(jobs=child, **module_globals))
     monkeypatch.setattr(sys, "path", sys.path.copy())
@@ -346,7 +348,7 @@ def test_child_needs_its_parents_application_database(
     if is_bound:
         child.bind(engine)
     if matches:
-        assert load_child(app, child, monkeypatch, engine=engine).url == app.place
+        assert load_child(app, child, monkeypatch, engine=engine).url == app._location
     else:
         with pytest.raises(ConfigError) as raised:
             load_child(app, child, monkeypatch, engine=engine)
@@ -370,7 +372,7 @@ def test_child_with_a_separate_ledger_needs_its_parents_flask_database(app, tmp_
 
 def test_unbound_child_may_name_its_parents_database_as_its_ledger(app, monkeypatch):
     app.bind(engine_for("sqlite:///shop.db"))
-    assert load_child(app, Redrive("sqlite:///shop.db"), monkeypatch).url == app.place
+    assert load_child(app, Redrive("sqlite:///shop.db"), monkeypatch).url == app._location
 
 
 FACTORY = """

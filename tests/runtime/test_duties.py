@@ -21,6 +21,7 @@ from redrive.operations.replays.driver import ReplayDriver
 from redrive.operations.replays.plans import Pacing
 from redrive.operations.replays.preview import Selection
 from redrive.runtime import dedicated_relay, periodic, relay_role, runner
+from redrive.runtime.internals import AppInternals
 from redrive.runtime.turn_keeper import TurnKeeper
 from redrive.worker import maintenance
 from redrive.worker.duties import Duties, Duty
@@ -52,7 +53,7 @@ def run_to_exit(scene, longest_wait_s=None, **options):
             hurry_duties(patch, longest_wait_s or 0.02)
         else:
             patch.setattr(maintenance, "_wait", lambda seconds, urgent: wait(3600, None))
-        return asyncio.run(asyncio.wait_for(runner.work(scene.app, **options), DEADLINE_S))
+        return asyncio.run(asyncio.wait_for(runner.work(AppInternals(scene.app), **options), DEADLINE_S))
 
 
 def use_broker(scene):
@@ -71,7 +72,7 @@ def service_with_broker(scene, is_done):
 
 def relay(scene, is_done):
     use_broker(scene)
-    run_until(scene, is_done, lambda stop: dedicated_relay.relay(scene.app, stop))
+    run_until(scene, is_done, lambda stop: dedicated_relay.relay(AppInternals(scene.app), stop))
 
 
 def burst(scene, is_done):

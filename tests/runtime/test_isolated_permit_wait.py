@@ -45,14 +45,14 @@ def test_isolated_worker_outlasts_its_idle_time_while_it_waits_for_a_permit(url:
         child = Worker(
             app.ledger,
             mechanism,
-            dict(app.job_handlers),
+            dict(app._handlers),
             name="wrk_solo",
             settings=WorkerSettings(slots=1),
-            random=app.random,
+            random=app._random,
             sync_extend=app.ledger.extend_sync,
             solo=True,
         )
-        running = asyncio.create_task(child.run(Maintenance([], app.random), linger_s=0))
+        running = asyncio.create_task(child.run(Maintenance([], app._random), linger_s=0))
         await until_async(lambda: mechanism.claim_count > 3 or running.done())
         await asyncio.to_thread(app.limits.set, Gate(GateKind.HANDLER, "job"), concurrency=2)
         await asyncio.wait_for(running, DEADLINE_S)

@@ -346,7 +346,7 @@ def test_subprocess_for_crash_retries_stores_each_outcome_before_claiming_the_ne
         worker = Worker(
             slow,
             DatabaseMechanism(slow),
-            dict(app.job_handlers),
+            dict(app._handlers),
             name="wrk_solo",
             settings=WorkerSettings(slots=1, lease_s=0.3, reap_s=0.05, poll_s=0.05),
             random=lambda: 0.5,

@@ -141,7 +141,7 @@ class LivenessMachine(Machine):
         """Change the payload version of new jobs and events."""
         self.version = self._pick(version for version in VERSIONS if version != self.version)
         for handler in HANDLERS:
-            self.app.job_handlers[handler].write_version = self.version
+            self.app._handlers[handler].write_version = self.version
 
     def publish(self) -> None:
         tenant, event_type, key = self._pick(TENANTS[:2]), self._pick(EVENT_TYPES), next(self.keys)

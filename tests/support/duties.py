@@ -3,6 +3,7 @@
 import asyncio
 
 from redrive.ledger.stats.duties import DutyRole
+from redrive.runtime.internals import AppInternals
 from redrive.runtime.periodic import DutyHost, create_duties
 from redrive.worker import maintenance
 
@@ -25,7 +26,7 @@ def run_duties(app, *kinds):
     async def main():
         host = DutyHost(DutyRole.WORKER | DutyRole.RELAY, lambda: 0, nothing, nothing, exits_when_idle=True)
         worked = False
-        for duty in create_duties(app, host):
+        for duty in create_duties(AppInternals(app), host):
             if not kinds or duty.kind in kinds:
                 try:
                     worked |= (await duty.run_once(final=True)).worked

@@ -13,6 +13,7 @@ from tests.support.waiting import until
 
 from redrive import Context, Policy, Redrive, Retry, WorkerSettings
 from redrive.runtime.dedicated_relay import relay
+from redrive.runtime.internals import AppInternals
 from redrive.worker.queues.broker import TicketBroker
 
 BROKERS = ("redis", "rabbitmq", "sqs")
@@ -113,7 +114,7 @@ class Fleet:
         async def main() -> None:
             loop, stop = asyncio.get_running_loop(), asyncio.Event()
             stopper.set_result(lambda: stop.is_set() or loop.is_closed() or loop.call_soon_threadsafe(stop.set))
-            await (relay(app, stop) if as_relay else app.work(stop=stop))
+            await (relay(AppInternals(app), stop) if as_relay else app.work(stop=stop))
 
         before = rows(self.producer, "SELECT count(*) FROM @worker")
         with app, ThreadPoolExecutor(1) as thread:

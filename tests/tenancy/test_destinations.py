@@ -57,7 +57,7 @@ def test_destination_named_like_another_tenants_id_resolves_within_its_own_tenan
     backend.destinations.disable(target, tenant="acme", reason="testing")
     assert world.snapshot(world.other) == before
     world.app.limits.clear(Gate(GateKind.DESTINATION, target))
-    world.app.configured_limits = {Gate(GateKind.DESTINATION, target): Limit(concurrency=3)}
+    world.app._configured_limits = {Gate(GateKind.DESTINATION, target): Limit(concurrency=3)}
     world.app.limits.apply()
     assert [view.name for view in world.app.limits.list() if view.concurrency == 3] == [target]
 
@@ -108,9 +108,9 @@ def test_api_client_can_set_a_destinations_boolean_retry_option_back_to_false(wo
 
 def test_client_returns_the_servers_replay_rules_and_rejects_stale_updates(world):
     rules = {"proof_for": ["permanent"], "good_for": "5m", "operator": {"deliveries": 7, "rate": "2/s"}}
-    world.app.recovery = RecoveryRules.parse(rules)
+    world.app._recovery = RecoveryRules.parse(rules)
     client, gate = world.client(), Gate(GateKind.TENANT, "acme")
-    assert client.plans.rules() == world.app.recovery
+    assert client.plans.rules() == world.app._recovery
     for call in (
         lambda: client.plans.set_approval_threshold(1, reason="testing", seen=RecoveryRules(approve_over=2)),
         lambda: client.limits.set(gate, rate="1/s", seen=Limit(concurrency=2)),

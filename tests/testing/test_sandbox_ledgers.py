@@ -69,4 +69,4 @@ def test_failed_start_leaves_the_application_unchanged(tmp_path, monkeypatch):
     monkeypatch.setattr(Sandbox, "_stop_schedules", lambda *_: 1 / 0)  # the last step
     with pytest.raises(ZeroDivisionError), Sandbox(app):
         pass
-    assert (app.url, app.environment, app.is_sandboxed) == (url, "development", False)
+    assert (app.url, app.environment, app._is_sandboxed) == (url, "development", False)

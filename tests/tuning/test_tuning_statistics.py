@@ -197,5 +197,5 @@ def test_suggested_code_and_config_preserve_the_other_retry_policy_fields():
     assert JOBS.overlay(names["policy"]) == policy
     setting = tomllib.loads(change.for_handler("queue.orders", ["orders"], policy).text)
     queue = {"kind": "rabbitmq", "url": "env:ORDERS_URL", **setting}
-    assert Redrive(queues={"orders": queue}).job_handlers["queue.orders"].policy == policy
+    assert Redrive(queues={"orders": queue})._handlers["queue.orders"].policy == policy
     assert change.for_handler("cleanup", ["notes"], policy).kind == "none"

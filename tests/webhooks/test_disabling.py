@@ -80,7 +80,7 @@ def history(app: Redrive, gate: Gate) -> list[str]:
 
 
 def run_disabling(app: Redrive, after_us: int | None = None) -> None:
-    AutoDisabler(app.ledger, app.destinations, app.publish_system_event, after_us=after_us).run_once()
+    AutoDisabler(app.ledger, app.destinations, app._publish_system_event, after_us=after_us).run_once()
 
 
 def work(app: Redrive, clock: ManualClock, after_s: float = 0) -> None:
@@ -401,7 +401,7 @@ def test_disabled_event_is_sent_once_despite_a_crash(url: str) -> None:
         execute(url, "UPDATE {s}destination SET announced_at = NULL")  # a worker may have told it by now
 
         def publish(*args: Any) -> None:
-            app.publish_system_event(*args)
+            app._publish_system_event(*args)
             raise Crashed("after the event, before the mark")
 
         AutoDisabler(app.ledger, app.destinations, publish, after_us=None).run_once()

@@ -252,7 +252,7 @@ def test_defaults_limit_concurrency_and_retry_certificate_errors(saas):
     gate = Gate(GateKind.DESTINATION, jobs.destination_id)
 
     def limit_with(configured):
-        saas.app.configured_limits = {Gate(GateKind.DESTINATION, "jobs"): configured}
+        saas.app._configured_limits = {Gate(GateKind.DESTINATION, "jobs"): configured}
         saas.app.limits.apply()
         return next(view for view in saas.app.limits.list() if view.gate == gate)
 

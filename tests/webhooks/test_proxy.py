@@ -75,7 +75,7 @@ def test_webhooks_endpoints_and_test_requests_use_the_proxy(saas, proxy, caplog)
     assert saas.app.destinations.test("orders").delivered
     assert len(saas.received()) == 3
     assert [TOKEN in request for request in proxy.requests] == [True] * 3
-    visible = f"{caplog.text} {saas.app.signing} {saas.hooks.seen} {list(saas.app.audit.export())}"
+    visible = f"{caplog.text} {saas.app._signing} {saas.hooks.seen} {list(saas.app.audit.export())}"
     assert "hunter2" not in visible
     assert TOKEN.decode() not in visible
 

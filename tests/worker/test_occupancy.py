@@ -53,14 +53,14 @@ class Rig(DatabaseMechanism):
             worker = Worker(
                 self.app.ledger,
                 self,
-                {**self.app.job_handlers, WEBHOOK: webhooks},
+                {**self.app._handlers, WEBHOOK: webhooks},
                 name="wrk_test",
                 settings=SETTINGS,
-                random=self.app.random,
+                random=self.app._random,
                 sync_extend=self.app.ledger.extend_sync,
                 webhook_slots=SETTINGS.webhook_limit,
             )
-            await worker.run(Maintenance([], self.app.random), until_idle=True)
+            await worker.run(Maintenance([], self.app._random), until_idle=True)
 
         enqueue_jobs(self.app, JOB_COUNT)
         virtual_time.run(self.loop, asyncio.wait_for(main(), 30))

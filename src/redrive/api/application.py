@@ -42,6 +42,7 @@ from redrive.errors import (
 )
 from redrive.process.argument_types import constructor_reports_wrong_types
 from redrive.process.dry_run import dry_run
+from redrive.runtime.internals import AppInternals
 from redrive.wire.caller import RESTRICT_PARAMETER, Caller
 lazy from redrive.app import Redrive
 
@@ -182,7 +183,8 @@ class Api:
         if app is None or app.url != self._app.url or app.ledger is not self._app.ledger:
             if len(self._apps_by_actor) >= 1_000:
                 self._apps_by_actor.clear()
-            app = self._apps_by_actor[str(actor)] = self._app.attributed_to("api", f"api:{actor}"[:200].rstrip())
+            app = AppInternals(self._app).attributed_to("api", f"api:{actor}"[:200].rstrip())
+            self._apps_by_actor[str(actor)] = app
         return Caller(app, actor, request.headers.get("if-match"))
 
     def _audit_denial(self, caller: Caller, action: str, exc: Forbidden) -> None:

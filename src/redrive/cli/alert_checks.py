@@ -13,6 +13,7 @@ from redrive.domain.outcome import SUCCESS
 from redrive.errors import ConfigError, RedriveError
 from redrive.ledger.checks import CheckResult
 from redrive.runtime.periodic import alert_receiver
+lazy from redrive.runtime.internals import AppInternals
 
 _MAX_RESPONSE_CHARS: Final = 500
 
@@ -20,7 +21,7 @@ _MAX_RESPONSE_CHARS: Final = 500
 def check_alerts(session: CliSession, *, has_schema: bool) -> list[CheckResult]:
     """Check the setting, and look for refused notices even if only the workers have the setting."""
     app = session.app()
-    results = [] if app.alerts is None else [check_alert_target(app.alerts, app.job_handlers)]
+    results = [] if app.alerts is None else [check_alert_target(app.alerts, AppInternals(app).job_handlers)]
     if has_schema and session.selected_tenant is None:
         with suppress(RedriveError):  # other checks explain why the ledger cannot be read
             if refused := check_refused_notices(app.operations):
@@ -33,7 +34,7 @@ def send_test_alert(session: CliSession) -> int:
     app, output = session.app(handlers=True), session.out
     if app.alerts is None:
         raise ConfigError("alerts is not set", param="alerts", hint="set alerts in redrive.toml, or REDRIVE_ALERTS")
-    target = alert_receiver(app, app.alerts)
+    target = alert_receiver(AppInternals(app), app.alerts)
     outcome, body, hint = asyncio.run(send_test_notice(app.ledger, target, app.public_url))
     if isinstance(target, AlertWebhook):
         receiver, response = str(target), target.redact(body.decode(errors="replace"))[:_MAX_RESPONSE_CHARS]

@@ -2,13 +2,14 @@
 
 from redrive.ledger.checks import CheckResult, warning
 lazy from redrive.cli.session import CliSession
+lazy from redrive.runtime.internals import AppInternals
 
 
 def check_binding(session: CliSession) -> list[CheckResult]:
     """Return a warning if neither the application nor a setting has chosen a ledger."""
     app = session.app()
     name = f"app {session.settings.app}"
-    if not (app._has_default_ledger and session.settings.origin("ledger") == name):
+    if not (AppInternals(app).has_default_ledger and session.settings.origin("ledger") == name):
         return []
     return [
         warning(

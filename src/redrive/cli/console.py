@@ -12,6 +12,7 @@ from redrive.config.portal import DEFAULT_NAME
 from redrive.domain.actor import Role
 from redrive.domain.options import errors_at
 from redrive.errors import ConfigError
+lazy from redrive.runtime.internals import AppInternals
 
 _REQUIRED_PACKAGES: Final = ("starlette", "jinja2", "uvicorn")
 
@@ -70,7 +71,8 @@ def _serve_portal(session: CliSession) -> Iterator[None]:
     from redrive.portal import Portal
 
     app = session.app()
-    _ = app.signing.keys.current_id  # raises without a readable key, which customers need to add endpoints
+    # Raises without a readable key, which customers need to add endpoints.
+    _ = AppInternals(app).signing.keys.current_id
     origin, prefix = _split_url(settings.portal_url)
     with errors_at("portal_options", param="portal_options", kind=ConfigError):
         portal = Portal(app, origin=origin, **(settings.portal_options or {"name": DEFAULT_NAME}))

@@ -16,6 +16,7 @@ lazy from redrive.ledger.limits.scope_names import ScopeFormatter, pattern_error
 lazy from redrive.ledger.limits.stored_scopes import load_rows
 lazy from redrive.ledger.queries.criteria import DeliveryFilter
 lazy from redrive.operations.limits.service import Limits, list_overridden, read_limits
+lazy from redrive.runtime.internals import AppInternals
 
 _SAMPLE_SIZE: Final = 200
 """The number of the newest deliveries to examine."""
@@ -27,14 +28,14 @@ def check_templates(session: CliSession) -> Iterator[CheckResult]:
     app = session.app()
     rows = app.ledger.read_sync(lambda tx: load_rows(tx, list_templates(tx)))
     templates = sorted(scope for scope, row in rows.items() if not row.limit.empty)
-    if Gate.for_tenant(EACH) in (*templates, *(app.configured_limits or session.settings.limits or ())):
+    if Gate.for_tenant(EACH) in (*templates, *(AppInternals(app).configured_limits or session.settings.limits or ())):
         yield from check_tenant_use(session)
 
 
 def check_overrides(session: CliSession) -> Iterator[CheckResult]:
     """Warn of each configured limit that does not apply, because an operator has overridden it."""
     app = session.app()
-    limits = Limits(app.ledger, app.configured_limits or session.settings.limits)
+    limits = Limits(app.ledger, AppInternals(app).configured_limits or session.settings.limits)
 
     def query(tx: Tx) -> list[CheckResult]:
         names = ScopeFormatter(tx)
@@ -55,7 +56,8 @@ def check_limits(session: CliSession) -> Iterator[CheckResult]:
     app = session.app()
 
     def query(tx: Tx) -> list[CheckResult]:
-        limits, configured = read_limits(tx, Limits(app.ledger, app.configured_limits or session.settings.limits))
+        declared = AppInternals(app).configured_limits or session.settings.limits
+        limits, configured = read_limits(tx, Limits(app.ledger, declared))
         errors = {scope: error for scope in limits if (error := pattern_error(tx, scope))}
         findings = []
         for scope, error in errors.items():

@@ -15,6 +15,7 @@ from redrive.ledger.limits.stored_scopes import load_rows
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.duties import ALERT_SURVEY
 from redrive.ledger.tables.retention import RetentionRules
+lazy from redrive.runtime.internals import AppInternals
 
 CHECKLIST: Final = "docs/operate/production.md"
 NOT_PRODUCTION: Final = ("development", "test")
@@ -58,7 +59,7 @@ def _check_retention(retention: RetentionRules | None) -> CheckResult:
 def _check_tenant_limit(session: CliSession) -> CheckResult:
     app, each_tenant = session.app(), Gate.for_tenant(EACH)
     stored = app.ledger.read_sync(lambda tx: load_rows(tx, [each_tenant])).get(each_tenant)
-    if (stored and not stored.limit.empty) or each_tenant in (app.configured_limits or ()):
+    if (stored and not stored.limit.empty) or each_tenant in (AppInternals(app).configured_limits or ()):
         return ok("tenant limit", "set for every tenant")
     if set(newest_tenants(session)) <= {DEFAULT_TENANT}:
         return ok("tenant limit", "not needed while the work has no tenants")

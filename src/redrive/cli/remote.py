@@ -28,8 +28,8 @@ class RemoteApp(Client):
         if actor is not None and actor.selected_tenant == "default":
             self._http = self._http.acting_as(actor)
         self.max_payload_bytes = settings.max_payload
-        self.rejections = RejectionCounter()
-        self.job_handlers: Mapping[str, JobHandler] = {}
+        self._rejections = RejectionCounter()
+        self._handlers: Mapping[str, JobHandler] = {}
 
     @property
     def retention(self) -> RetentionRules | None:

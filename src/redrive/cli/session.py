@@ -25,6 +25,7 @@ lazy from redrive.health.why import Insight
 lazy from redrive.jobs.tasks.lazy_imports import describe_import_error, import_lazy_modules
 lazy from redrive.operations.deliveries.service import Operations
 lazy from redrive.operations.show.history import History
+lazy from redrive.runtime.internals import AppInternals
 lazy from redrive.worker.parent_tenant import require_tenant
 
 LAUNCHER_VARIABLE: Final = "_REDRIVE_LAUNCHER"
@@ -121,11 +122,12 @@ class CliSession:
         is_framework = (settings.app or "").startswith("redrive.contrib.")  # already loaded, and perhaps under test
         if settings.app is not None and (needs_app or has_default_retention or is_framework):
             app, self._is_app_imported = self.load_app(settings.app), True
-            app._apply_settings(self._share_settings())  # a framework creates it before the options are known
+            # A framework creates it before the options are known.
+            AppInternals(app).apply_settings(self._share_settings())
             opening.check_url(app.url)
             with errors_at(f"app {settings.app}", kind=ConfigError):
-                app._refuse_conflicts()
-            if has_default_retention and app.has_explicit_retention:
+                AppInternals(app).refuse_conflicts()
+            if has_default_retention and AppInternals(app).has_explicit_retention:
                 self.out.note(
                     f"warning: the application sets retention; remove default_retention from "
                     f"{settings.origin('default_retention')}, because it does not apply"
@@ -134,9 +136,8 @@ class CliSession:
         else:
             self._share_settings()
             app = Redrive(settings.ledger)
-        app._register_policies()
-        app.path = "cli"
-        app.producer = f"cli:{settings.actor}"[:200]
+        AppInternals(app).register_policies()
+        AppInternals(app).attribute_to("cli", f"cli:{settings.actor}"[:200])
         self._app = app
         return app
 

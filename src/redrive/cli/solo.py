@@ -24,6 +24,7 @@ from redrive.runtime.runner import run
 from redrive.runtime.supervisor import stop_with_parent
 from redrive.worker.settings import WorkerSettings
 lazy from redrive.app import Redrive
+lazy from redrive.runtime.internals import AppInternals
 
 _SCRIPT_MODULE: Final = "__redrive_main__"
 """Module name for the parent's script. It must not be ``__main__`` or collide with a real module."""
@@ -47,7 +48,7 @@ def main(fd: int) -> int:
         with use_settings(Settings() if directory is None else load(cwd=Path(directory), resolve=())):
             app = _load_application(startup_message)
             app.worker_settings = settings
-            run(app, burst=True, linger=startup_message["idle_s"], solo=fd, owned=True)
+            run(AppInternals(app), burst=True, linger=startup_message["idle_s"], solo=fd, owned=True)
     except (RedriveError, ImportError) as exc:
         sys.stderr.write(f"redrive: {exc}\n")
         return 2
@@ -77,12 +78,13 @@ def _load_application(startup_message: dict[str, Any]) -> Any:
     import_path = f"{startup_message['module'] or startup_message['file']}:{startup_message['name']}"
     if not isinstance(app, Redrive):
         raise ConfigError(f"{import_path} is a {type(app).__name__}, not a Redrive", param="solo_app")
-    app._import_lazy_modules(startup_message["module"] or _SCRIPT_MODULE)
-    app._keep_settings()  # the parent has checked them, and sends its own ledger and worker settings
-    app._register_policies()
-    check_parent(app, adopts_ledger=True)
+    internals = AppInternals(app)
+    internals.import_lazy_modules(startup_message["module"] or _SCRIPT_MODULE)
+    internals.keep_settings()  # the parent has checked them, and sends its own ledger and worker settings
+    internals.register_policies()
+    check_parent(internals, adopts_ledger=True)
     for name, versions in startup_message["routes"]:
-        job = app.job_handlers.get(name)
+        job = internals.job_handlers.get(name)
         if job is None or not job.envelope_versions.issuperset(versions):
             raise ConfigError(
                 f"importing {import_path} registers no handler {name!r} that decodes versions {versions}",
@@ -96,7 +98,7 @@ def _load_application(startup_message: dict[str, Any]) -> Any:
             hint="set WorkerSettings(solo_app=...) to a module that calls the application's factory",
         )
     # An engine that the import has bound may be on another server than the parent's.
-    source = opening.get_url_source(app.url) if app._bound_engine is None else None
+    source = opening.get_url_source(app.url) if internals.bound_engine is None else None
     if startup_message["has_url_source"] and source:
         opening.set_url_source(startup_message["ledger"], source)  # the password in the parent's URL may have expired
     app.url, app.environment = startup_message["ledger"], startup_message["environment"]

@@ -13,6 +13,7 @@ from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, PayloadTooLarge
 from redrive.ledger import times
 lazy from redrive.cli.session import CliSession
+lazy from redrive.runtime.internals import AppInternals
 lazy from redrive.webhooks.publish import is_json_type
 
 _JSON_START: Final = re.compile(
@@ -99,7 +100,7 @@ def _completion_names(kind: str) -> list[str]:
     session = CliSession({})
     try:
         if kind == "handlers":
-            return sorted(session.app(handlers=True).job_handlers)
+            return sorted(AppInternals(session.app(handlers=True)).job_handlers)
         return sorted({destination.name for destination in session.backend().destinations.list()})
     except Exception:
         return []  # Shell completion cannot display errors.

@@ -12,6 +12,7 @@ from redrive.domain.redaction import redact_credentials
 from redrive.domain.signals import Signal
 from redrive.worker.context import HANDLER, Context
 lazy from redrive.ledger.records import DeadLetterView
+lazy from redrive.runtime.internals import AppInternals
 
 if TYPE_CHECKING:  # defining a field would trigger a lazy import
     from redrive.app import Redrive
@@ -57,7 +58,7 @@ class _JobReporter:
             try:
                 yield
             except (Exception, SystemExit) as exc:
-                job = self.app.job_handlers[context.handler]
+                job = AppInternals(self.app).job_handlers[context.handler]
                 max_attempts = job.policy.max_attempts if job.is_interrupted(context, exc) else context.max_attempts
                 is_expected = isinstance(exc, (Signal, job.mapped_exceptions))
                 if not is_expected and (self.report_retries or context.attempt >= max_attempts):

@@ -9,6 +9,7 @@ from redrive.rehearsal.report import Inconclusive, RehearsalReport, RehearsalRes
 from redrive.webhooks import probe
 from redrive.webhooks.model import Destination
 from redrive.webhooks.observation import Response
+lazy from redrive.runtime.internals import AppInternals
 
 
 def send_twice(
@@ -28,7 +29,7 @@ def send_twice(
             actor,
             reason,
             request,
-            app.signing,
+            AppInternals(app).signing,
             app.endpoint_address_policy,
         )
         responses.append(probe_result)

@@ -26,6 +26,7 @@ from redrive.webhooks.publish import Event, fan_out_callback, prepare_event
 from redrive.webhooks.sender.request import Timeouts
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 from redrive.worker.queues.url import DATABASE
+lazy from redrive.runtime.internals import AppInternals
 
 TIMEOUT_S: Final = 120.0
 """The limit on every wait. No check has a tighter deadline, so a busy machine only slows the rehearsal down."""
@@ -107,7 +108,9 @@ class RehearsalHarness:
         env_vars = {_SIGNING_KEY: canary_secrets.signing_key, _AUTHORIZATION: canary_secrets.authorization_header}
         for _ in range(count - len(self._running_workers)):
             name = f"rehearsal_{self._run_id}_{len(self.workers) + 1}"
-            launch = WorkerLaunch(name, app.place, app.environment, self.mechanism, self.receiver.port, lease_s)
+            launch = WorkerLaunch(
+                name, AppInternals(app).place, app.environment, self.mechanism, self.receiver.port, lease_s
+            )
             self.workers.append(WorkerProcess(launch, env_vars))
         names = {worker.name for worker in self._running_workers}
         self.wait("the workers to start", lambda: names <= {worker.name for worker in app.operations.workers()})

@@ -10,7 +10,7 @@ from redrive.ledger.tx import Tx
 from redrive.process.event_loops import run_coroutine
 from redrive.webhooks.handler import WebhookHandler
 from redrive.worker.pool_routes import PoolRoutes
-lazy from redrive.runtime.application import Application
+lazy from redrive.runtime.internals import AppInternals
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +27,7 @@ class BurstResult(Record):
     """Due deliveries for this worker's handlers that a pause, block, circuit breaker or rate limit delays."""
 
 
-def build_burst_result(app: Application, next_due_at: int | None, kept: Count) -> BurstResult:
+def build_burst_result(app: AppInternals, next_due_at: int | None, kept: Count) -> BurstResult:
     """Report when work is next due, including background duties, after a burst run (which exits once nothing is due).
 
     ``kept`` counts the due deliveries that a pause, circuit breaker or rate limit delays.
@@ -41,7 +41,7 @@ def build_burst_result(app: Application, next_due_at: int | None, kept: Count) -
 
     def query(tx: Tx) -> duties.DutyDue | None:
         prefer_index_scans(tx)
-        return duties.next_due(tx, now, served, recurring=app._runs_schedules)
+        return duties.next_due(tx, now, served, recurring=app.runs_schedules)
 
     if duty_due := app.ledger.read_sync(query):
         next_due_at = min(duty_due.at, next_due_at or duty_due.at)
@@ -49,24 +49,24 @@ def build_burst_result(app: Application, next_due_at: int | None, kept: Count) -
     return BurstResult(next_due_at, next_due_us, due_elsewhere(app), kept)
 
 
-def due_elsewhere(app: Application) -> Count:
+def due_elsewhere(app: AppInternals) -> Count:
     """Count due deliveries that this application has no handler for."""
     ledger, routes = app.ledger, _claimed_routes(app)
     return ledger.read_sync(lambda tx: fleet.due_elsewhere(tx, ledger.estimate(), routes))
 
 
-def count_throttled(app: Application) -> tuple[Count, int | None]:
+def count_throttled(app: AppInternals) -> tuple[Count, int | None]:
     """Return the count of this application's due but blocked deliveries, and when the first is unblocked."""
     ledger, routes = app.ledger, _claimed_routes(app)
     return ledger.read_sync(lambda tx: fleet.count_throttled(tx, ledger.estimate(), routes))
 
 
-def is_idle(app: Application) -> bool:
+def is_idle(app: AppInternals) -> bool:
     """Return whether this application's handlers have no waiting or running deliveries."""
     return not run_coroutine(app.ledger.outstanding(_claimed_routes(app)))
 
 
-def worker_routes(app: Application) -> list[fleet.Route]:
+def worker_routes(app: AppInternals) -> list[fleet.Route]:
     """Return the ``(handler, envelope version)`` pairs that this application's workers run."""
     runs = app.worker_settings.runs
     jobs = [job for job in app.job_handlers.values() if runs(job.name, job.django_queues)]
@@ -74,20 +74,20 @@ def worker_routes(app: Application) -> list[fleet.Route]:
     return [*routes, (WebhookHandler.name, CURRENT_VERSION)] if runs(WebhookHandler.name) else routes
 
 
-def pool_routes(app: Application) -> PoolRoutes:
+def pool_routes(app: AppInternals) -> PoolRoutes:
     """Return the routes of the pools that this application's workers run."""
     declared = {job.name: job.pool for job in app.job_handlers.values() if job.pool is not None}
     priorities = {job.name: job.priority for job in app.job_handlers.values() if job.django_queues and job.pool}
     return PoolRoutes(app.ledger, worker_routes(app), declared, app.worker_settings.pools, priorities)
 
 
-def _claimed_routes(app: Application) -> list[fleet.Route]:
+def _claimed_routes(app: AppInternals) -> list[fleet.Route]:
     pools = pool_routes(app)
     pools.learn(pools.read_waiting())
     return pools.routes
 
 
-def next_due(app: Application) -> BurstResult:
+def next_due(app: AppInternals) -> BurstResult:
     """Report when this application next has work to do."""
     blocked_count, unblocked_at = count_throttled(app)
     # Blocked deliveries are already due, so use their unblock time or the next future due time.

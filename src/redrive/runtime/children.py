@@ -12,7 +12,7 @@ from redrive.errors import LedgerError
 from redrive.ledger.stats.startable import is_isolated_work_paused
 from redrive.process.threads import to_daemon_thread
 from redrive.runtime import isolation
-lazy from redrive.runtime.application import Application
+lazy from redrive.runtime.internals import AppInternals
 lazy from redrive.worker.engine import Worker
 
 _PAUSE_CHECK_S: Final = 1.0
@@ -23,7 +23,7 @@ class WorkerChildren:
     """Starts children for the deliveries that need isolation, if the application allows it, and stops them."""
 
     def __init__(
-        self, app: Application, command: Sequence[str] | None, wake: Callable[[], None], *, burst: bool
+        self, app: AppInternals, command: Sequence[str] | None, wake: Callable[[], None], *, burst: bool
     ) -> None:
         self._app, self._wake = app, wake
         self._pause_check: asyncio.Task[None] | None = None

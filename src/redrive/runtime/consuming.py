@@ -21,7 +21,7 @@ from redrive.ledger.maintenance.queue_stops import StopRecorder
 from redrive.process.threads import to_daemon_thread
 from redrive.worker.jobs import JobHandler
 from redrive.worker.registration import run_unless_stopped
-lazy from redrive.runtime.application import Application
+lazy from redrive.runtime.internals import AppInternals
 
 _WAIT_S: Final = 20.0
 """Seconds that a receive waits for a message. This is the longest poll that SQS allows."""
@@ -42,7 +42,7 @@ class Consumers:
 
     def __init__(
         self,
-        app: Application,
+        app: AppInternals,
         queues: Iterable[QueueSettings],
         more: Callable[[], Awaitable[bool]] | None,
         *,
@@ -65,7 +65,7 @@ class Consumers:
             elif has_reports_queue(queue):
                 self._read_queues.append(queue)
 
-    def _create_consumer(self, app: Application, queue: QueueSettings, handler: JobHandler, wait_s: float) -> Consumer:
+    def _create_consumer(self, app: AppInternals, queue: QueueSettings, handler: JobHandler, wait_s: float) -> Consumer:
         ledger, max_bytes = app.ledger, app.max_payload_bytes
         reader = MessageReader(queue, max_bytes)
 

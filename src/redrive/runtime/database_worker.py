@@ -8,7 +8,7 @@ from redrive.ledger.maintenance.signals import read_signals
 from redrive.ledger.opening import is_postgres
 from redrive.worker.maintenance import MaintenanceTask, on_signals
 from redrive.worker.queues.database import DatabaseMechanism
-lazy from redrive.runtime.application import Application
+lazy from redrive.runtime.internals import AppInternals
 lazy from redrive.worker.engine import Worker
 
 
@@ -17,7 +17,7 @@ class DatabaseWorker:
 
     uses_tickets = False
 
-    def __init__(self, app: Application) -> None:
+    def __init__(self, app: AppInternals) -> None:
         self._app = app
         self.mechanism = DatabaseMechanism(app.ledger, app.random)
 

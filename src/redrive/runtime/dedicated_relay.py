@@ -9,8 +9,8 @@ from redrive.errors import ConfigError, LedgerError, RedriveError
 from redrive.ledger.stats.duties import DutyRole
 from redrive.ledger.tables.location import check_still_usable
 from redrive.process.threads import to_daemon_thread
-from redrive.runtime.application import Application
 from redrive.runtime.hook_runner import HookRunner
+from redrive.runtime.internals import AppInternals
 from redrive.runtime.periodic import DutyHost, check_schedules, create_duties
 from redrive.runtime.probe_reports import ProbeReporter
 from redrive.runtime.relay_role import RelayRole
@@ -27,7 +27,7 @@ from redrive.worker.registration import Registration
 from redrive.worker.tally import WorkerStatistics
 
 
-def run(app: Application, probe_fd: int | None = None) -> None:
+def run(app: AppInternals, probe_fd: int | None = None) -> None:
     """Run a relay until SIGTERM or SIGINT. ``probe_fd`` is the probe server's pipe for progress reports."""
 
     async def main(signals: StopSignals) -> None:
@@ -40,7 +40,7 @@ def run(app: Application, probe_fd: int | None = None) -> None:
         run_loop(main(signals))
 
 
-async def relay(app: Application, stop: asyncio.Event, reporter: ProbeReporter | None = None) -> None:
+async def relay(app: AppInternals, stop: asyncio.Event, reporter: ProbeReporter | None = None) -> None:
     """Send wake-up messages to workers, run schedules and maintain the ledger until ``stop`` is set.
 
     Raises:
@@ -73,7 +73,7 @@ async def relay(app: Application, stop: asyncio.Event, reporter: ProbeReporter |
 
 
 async def _serve(
-    app: Application,
+    app: AppInternals,
     role: RelayRole,
     registration: Registration,
     stop: asyncio.Event,
@@ -121,7 +121,7 @@ async def _serve(
 
 
 def _create_relay_duties(
-    app: Application, role: RelayRole, registration: Registration, heartbeat: Heartbeat
+    app: AppInternals, role: RelayRole, registration: Registration, heartbeat: Heartbeat
 ) -> list[Duty]:
     """Return the relay's duties. Its statistics are the lost attempts that it reaps."""
     ledger, statistics = app.ledger, WorkerStatistics()

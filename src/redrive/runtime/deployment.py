@@ -13,12 +13,12 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.deployments import Deployment
 from redrive.ledger.tx import Tx
 lazy from redrive.endpoints import upkeep
-lazy from redrive.runtime.application import Application
+lazy from redrive.runtime.internals import AppInternals
 
 _SET_NAMES: Final = 'give each application its own name, as in Redrive(name="billing"), and its own schedule names'
 
 
-def describe_deployment(app: Application) -> Deployment:
+def describe_deployment(app: AppInternals) -> Deployment:
     """Return what the application's workers declare."""
     return Deployment(
         app.name,
@@ -29,7 +29,7 @@ def describe_deployment(app: Application) -> Deployment:
     )
 
 
-def start_deployment(app: Application, *, is_burst: bool) -> None:
+def start_deployment(app: AppInternals, *, is_burst: bool) -> None:
     """Record a starting worker's deployment and claim its schedules, or raise :class:`ConfigError`. Blocks."""
     own = describe_deployment(app)
 
@@ -56,7 +56,7 @@ def refresh_deployment(ledger: Ledger, own: Deployment, worker: int) -> None:
     ledger.transact_sync(write, "maintenance")
 
 
-def declare_catalog(app: Application) -> None:
+def declare_catalog(app: AppInternals) -> None:
     """Store the application's event catalog, so that SQL can publish a new type before a worker with it starts."""
     own = describe_deployment(app)._replace(schedules=None, retention=None)
 

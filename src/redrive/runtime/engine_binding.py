@@ -76,7 +76,7 @@ class EngineBinding(HandlerRegistry):
         database = read_engine(engine, self._initial_url, ledger_parameters or {})
         if database.url_source is not None:
             opening.set_url_source(database.url, database.url_source)
-        if self.is_sandboxed:
+        if self._is_sandboxed:
             self._pending_url = database.url
         else:
             previous_url, self.url = self.url, database.url
@@ -98,7 +98,7 @@ class EngineBinding(HandlerRegistry):
         if self._needs_sandbox:
             _log.warning("the worker is idle: on in-memory SQLite, jobs run only in a redrive.testing.Sandbox")
             return True
-        if self.is_sandboxed and self._bound_engine is not None:
+        if self._is_sandboxed and self._bound_engine is not None:
             _log.info("the worker is idle: call the sandbox's drain() to run jobs")
             return True
         return False

@@ -20,7 +20,7 @@ from redrive.webhooks.sender.sender import Sender
 from redrive.worker.jobs import JobHandler
 from redrive.worker.middleware import with_middleware
 from redrive.worker.settings import WorkerSettings
-lazy from redrive.runtime.application import Application
+lazy from redrive.runtime.internals import AppInternals
 
 
 class WorkerHandlers(NamedTuple):
@@ -36,14 +36,14 @@ class WorkerHandlers(NamedTuple):
         return lease.destination
 
 
-def wrap_jobs(app: Application) -> dict[str, JobHandler]:
+def wrap_jobs(app: AppInternals) -> dict[str, JobHandler]:
     """Return the application's job handlers inside its middleware."""
     return {name: with_middleware(job, app.hooks.registered.job) for name, job in app.job_handlers.items()}
 
 
 @contextlib.asynccontextmanager
 async def open_handlers(
-    app: Application, webhook_slots: int, child_command: Sequence[str] | None
+    app: AppInternals, webhook_slots: int, child_command: Sequence[str] | None
 ) -> AsyncIterator[WorkerHandlers]:
     """Open the handlers of jobs, sent messages and webhooks that the worker's settings select."""
     jobs = wrap_jobs(app)
@@ -81,7 +81,7 @@ async def _open_sender(settings: WorkerSettings, webhook_slots: int) -> AsyncIte
         await sender.close(grace_s=0.2)
 
 
-def _webhook_handler(app: Application, destination_cache: DestinationCache, sender: Sender) -> WebhookHandler:
+def _webhook_handler(app: AppInternals, destination_cache: DestinationCache, sender: Sender) -> WebhookHandler:
     """Create the webhook handler, with callbacks that disable or enable destinations based on their responses."""
     breaker_rules, auto_disabler = app.worker_settings.breaker, create_auto_disabler(app)
 

@@ -25,7 +25,7 @@ from redrive.worker.middleware import name_of
 from redrive.worker.registration import run_unless_stopped
 lazy from redrive.ledger.queries.criteria import DeadLetterFilter
 lazy from redrive.ledger.records import DeadLetterView
-lazy from redrive.runtime.application import Application
+lazy from redrive.runtime.internals import AppInternals
 
 TIMEOUT_S: Final = 30.0
 """Seconds after which a dead-letter hook is abandoned, so that later calls can proceed."""
@@ -38,7 +38,7 @@ _log = logging.getLogger("redrive.hooks")
 class HookRunner:
     """The hooks of one worker or relay."""
 
-    def __init__(self, app: Application) -> None:
+    def __init__(self, app: AppInternals) -> None:
         self._app = app
         self._hooks = app.hooks.registered
         self._loop = asyncio.get_running_loop()
@@ -55,7 +55,7 @@ class HookRunner:
     @contextlib.asynccontextmanager
     async def running(self, stop: asyncio.Event) -> AsyncIterator[None]:
         """Call the start hooks, then dead-letter hooks during the block, then the stop hooks."""
-        with scopes.worker_scope(self._app._flask_app):
+        with scopes.worker_scope(self._app.flask_app):
             async with self._calling_hooks(stop):
                 yield
 

@@ -28,7 +28,7 @@ from redrive.worker.outcomes import TIMED_OUT
 from redrive.worker.recycling import recycle_reason
 from redrive.worker.settings import WorkerSettings
 from redrive.worker.slot import RunningAttempt
-lazy from redrive.runtime.application import Application
+lazy from redrive.runtime.internals import AppInternals
 
 _EXIT_S: Final = 5.0
 """Seconds that an idle child gets to run its shutdown code."""
@@ -45,7 +45,7 @@ _log = logging.getLogger("redrive.jobs")
 
 @contextlib.asynccontextmanager
 async def isolated_handlers(
-    app: Application, jobs: Mapping[str, JobHandler], command: Sequence[str] | None
+    app: AppInternals, jobs: Mapping[str, JobHandler], command: Sequence[str] | None
 ) -> AsyncIterator[dict[str, Handler]]:
     """Yield a replacement for each of ``jobs`` that sets ``isolate``, and stop their processes on exit.
 

@@ -31,7 +31,7 @@ from redrive.runtime.child_leases import keep_child_leases
 from redrive.runtime.parent_check import child_environment
 from redrive.runtime.probe_reports import longest_handler_s
 from redrive.worker.loop_watchdog import DEFAULT_BLOCK_LIMIT_S
-lazy from redrive.runtime.application import Application
+lazy from redrive.runtime.internals import AppInternals
 
 IDLE_TIMEOUT_S: Final = 10.0
 """Idle seconds after which a child exits."""
@@ -314,7 +314,7 @@ def locate_app(application: object) -> AppLocation | None:
 
 
 def create_pool(
-    app: Application, command: Sequence[str] | None, told: Callable[[], None], idle_s: float
+    app: AppInternals, command: Sequence[str] | None, told: Callable[[], None], idle_s: float
 ) -> IsolatedProcessPool | None:
     """Create the pool of isolated processes.
 
@@ -339,7 +339,7 @@ def create_pool(
     )
 
 
-def build_launch(app: Application, command: Sequence[str] | None, idle_s: float) -> ChildLaunch | None:
+def build_launch(app: AppInternals, command: Sequence[str] | None, idle_s: float) -> ChildLaunch | None:
     """Return how to start a child, or None if it could not safely import the application.
 
     Use ``command`` if given. A process that is itself a child reuses its own command. Otherwise the child is sent a
@@ -358,7 +358,7 @@ def build_launch(app: Application, command: Sequence[str] | None, idle_s: float)
     )
     module_names = {str(getattr(function, "__module__", "")) for function in functions} & sys.modules.keys()
     if settings.solo_app is None:
-        location = locate_app(app)
+        location = locate_app(app.application)
     else:
         module, _, name = settings.solo_app.partition(":")
         location, module_names = AppLocation(module, None, name), set()
@@ -376,9 +376,9 @@ def build_launch(app: Application, command: Sequence[str] | None, idle_s: float)
         "path": path,
         "ledger": app.place,
         "has_url_source": opening.get_url_source(app.place) is not None,
-        "needs_binding": app._has_connect_listeners,
+        "needs_binding": app.has_connect_listeners,
         "environment": app.environment,
-        "settings_directory": app._directory_for_children,
+        "settings_directory": app.directory_for_children,
         "max_payload_bytes": app.max_payload_bytes,
         "worker": asdict(settings),
         "routes": [[job.name, sorted(job.envelope_versions)] for job in jobs],
@@ -391,7 +391,7 @@ def build_launch(app: Application, command: Sequence[str] | None, idle_s: float)
     )
 
 
-def warn_isolation_unavailable(app: Application) -> Callable[[], bool]:
+def warn_isolation_unavailable(app: AppInternals) -> Callable[[], bool]:
     """Return a callback (``on_solo``) that warns once that isolated processes are unavailable."""
     has_warned = False
 
@@ -399,7 +399,7 @@ def warn_isolation_unavailable(app: Application) -> Callable[[], bool]:
         nonlocal has_warned
         if not has_warned:
             has_warned = True
-            unsafe_reason = main_guard.unsafe_import_reason() if locate_app(app) else None
+            unsafe_reason = main_guard.unsafe_import_reason() if locate_app(app.application) else None
             _log.warning(
                 "a delivery needs an isolated process, but a child process cannot %s. This worker will run such "
                 "deliveries itself, one at a time. %s",

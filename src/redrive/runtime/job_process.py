@@ -37,7 +37,7 @@ from redrive.worker import children, scopes
 from redrive.worker.jobs import JobHandler
 from redrive.worker.live_stack import StackSample, calls_by_guard, sample_attempt
 from redrive.worker.text_log import has_text_log
-lazy from redrive.runtime.application import Application
+lazy from redrive.runtime.internals import AppInternals
 
 _CHANNEL_FD: Final = "_REDRIVE_JOB_CHANNEL"
 _SAMPLES_FD: Final = "_REDRIVE_JOB_SAMPLES"
@@ -55,7 +55,7 @@ class JobProcess:
     """
 
     def __init__(
-        self, app: Application, jobs: Mapping[str, JobHandler], launch: ChildLaunch | None, worker_name: str | None
+        self, app: AppInternals, jobs: Mapping[str, JobHandler], launch: ChildLaunch | None, worker_name: str | None
     ) -> None:
         """Start the child in the process group of a watchdog, which kills the group if this process dies."""
         self.job_count = 0
@@ -178,7 +178,7 @@ def inherited_channel() -> socket.socket | None:
 
 
 async def serve(
-    app: Application, jobs: Mapping[str, JobHandler], sock: socket.socket, samples: socket.socket | None = None
+    app: AppInternals, jobs: Mapping[str, JobHandler], sock: socket.socket, samples: socket.socket | None = None
 ) -> None:
     """In the child, run the attempts that the worker sends until it closes the socket."""
     channel, loop_thread, stopping = JobChannel(sock), ThreadHandle(), threading.Event()
@@ -198,7 +198,7 @@ async def serve(
         return sample_attempt(task, calls_by_guard().get(guard, ()), loop_thread, job.package, guard.progress_reports)
 
     # A forked child has none of its worker's context variables.
-    with sock, scopes.worker_scope(app._flask_app), contextlib.suppress(ConnectionError):
+    with sock, scopes.worker_scope(app.flask_app), contextlib.suppress(ConnectionError):
         await channel.send("ready")
         while True:
             lease = await channel.receive_lease()
@@ -210,7 +210,9 @@ async def serve(
             running.clear()
 
 
-async def _run_attempt(app: Application, job: JobHandler, lease: Lease, guard: LeaseGuard, channel: JobChannel) -> None:
+async def _run_attempt(
+    app: AppInternals, job: JobHandler, lease: Lease, guard: LeaseGuard, channel: JobChannel
+) -> None:
     job.timeout_s, job.enforces_timeouts = None, False  # the worker enforces it
     logs.set_log_context(lease)
     scopes.copy_decimal_context()
@@ -225,7 +227,7 @@ class _ChildLeaseGuard(LeaseGuard):
 
     worker_name: str | None = None
 
-    def __init__(self, app: Application, lease: Lease, worker_name: str | None, stopping: threading.Event) -> None:
+    def __init__(self, app: AppInternals, lease: Lease, worker_name: str | None, stopping: threading.Event) -> None:
         self._stopping = stopping
         self.worker_name = worker_name
         self._app = app

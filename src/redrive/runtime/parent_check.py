@@ -13,7 +13,7 @@ from redrive.errors import ConfigError
 from redrive.ledger import opening
 from redrive.runtime.engine_binding import BOUND_DATABASE
 lazy from redrive.config.sqlalchemy_engine import is_engine, locate_database
-lazy from redrive.runtime.application import Application
+lazy from redrive.runtime.internals import AppInternals
 
 _LEDGER: Final = "ledger"
 _VARIABLE: Final = "_REDRIVE_PARENT_DATABASES"
@@ -24,12 +24,12 @@ _MISMATCH_HINT: Final = (
 _UNBOUND_HINT: Final = "set WorkerSettings(solo_app='module:object') to a module that calls the application's factory"
 
 
-def child_environment(app: Application) -> dict[str, str]:
+def child_environment(app: AppInternals) -> dict[str, str]:
     """Return the environment variables that a child needs for :func:`check_parent`."""
     return {_VARIABLE: json.dumps(_locations(app))}
 
 
-def check_parent(app: Application, *, adopts_ledger: bool = False) -> None:
+def check_parent(app: AppInternals, *, adopts_ledger: bool = False) -> None:
     """In a child, raise :class:`ConfigError` unless ``app`` has the databases that the parent named. Does not connect.
 
     Set ``adopts_ledger`` if the child is about to replace its ledger URL with the parent's.
@@ -53,10 +53,10 @@ def check_parent(app: Application, *, adopts_ledger: bool = False) -> None:
         )
 
 
-def _locations(app: Application) -> dict[str, str]:
+def _locations(app: AppInternals) -> dict[str, str]:
     url = app.place
     ledger = url if url == opening.IN_MEMORY_URL else opening.canonical_location(url)
-    return {**app._database_locations(), _LEDGER: ledger}
+    return {**app.database_locations(), _LEDGER: ledger}
 
 
 def _module_engine_locations() -> set[str]:

@@ -54,7 +54,7 @@ lazy from redrive.brokers.dead_letters.background import import_duties
 lazy from redrive.endpoints.upkeep import maintain
 lazy from redrive.operations.erasure.engine import erase_late_publishes
 lazy from redrive.operations.replays.driver import ReplayDriver
-lazy from redrive.runtime.application import Application
+lazy from redrive.runtime.internals import AppInternals
 
 ARCHIVE_INTERVAL_S: Final = 10.0
 BREAKERS_INTERVAL_S: Final = 10.0
@@ -91,7 +91,7 @@ class DutyHost:
     is_draining: Callable[[], bool] = lambda: False
 
 
-def create_duties(app: Application, host: DutyHost) -> list[Duty]:
+def create_duties(app: AppInternals, host: DutyHost) -> list[Duty]:
     """Return the duties of a process, in the registry's order."""
     candidates = (*_job_duties(app, host), *_ledger_duties(app, host))
     duties = [duty for duty in candidates if duty.kind.roles & host.roles]
@@ -102,7 +102,7 @@ def create_duties(app: Application, host: DutyHost) -> list[Duty]:
     return sorted(duties, key=lambda duty: list(DutyKind).index(duty.kind))
 
 
-def _ledger_duties(app: Application, host: DutyHost) -> list[Duty]:
+def _ledger_duties(app: AppInternals, host: DutyHost) -> list[Duty]:
     """Return the duties that every application has."""
     ledger = app.ledger
     return [
@@ -129,14 +129,14 @@ def _ledger_duties(app: Application, host: DutyHost) -> list[Duty]:
     ]
 
 
-def _job_duties(app: Application, host: DutyHost) -> Iterator[Duty]:
+def _job_duties(app: AppInternals, host: DutyHost) -> Iterator[Duty]:
     """Yield the duties that depend on the application's handlers and settings."""
     if host.discover_pools is not None:
         yield pool_discovery(host.discover_pools)
     if app.known_schedules:
         yield _Schedules(create_scheduler(app, host.number))
-    if app._runs_schedules:
-        tick = in_thread(TenantScheduler(app.ledger, {*app.job_handlers, WEBHOOK}, app._prepare_runs).tick)
+    if app.runs_schedules:
+        tick = in_thread(TenantScheduler(app.ledger, {*app.job_handlers, WEBHOOK}, app.prepare_runs).tick)
         yield FunctionDuty(
             DutyKind.TENANT_SCHEDULES, TENANT_SCHEDULES_INTERVAL_S, tick, signal=WorkSignal.TENANT_SCHEDULES
         )
@@ -154,7 +154,7 @@ def _job_duties(app: Application, host: DutyHost) -> Iterator[Duty]:
         yield create_alert_duty()
 
 
-def _deployment_duty(app: Application, host: DutyHost) -> Duty:
+def _deployment_duty(app: AppInternals, host: DutyHost) -> Duty:
     def refresh(stop: threading.Event) -> None:
         if not host.is_draining():  # a worker that drains for hours is not in conflict with its successor
             refresh_deployment(app.ledger, describe_deployment(app), host.number())
@@ -165,21 +165,21 @@ def _deployment_duty(app: Application, host: DutyHost) -> Duty:
     return FunctionDuty(DutyKind.DEPLOYMENT, REFRESH_US / SECOND, _housekeeping(refresh), urgent=first_run)
 
 
-def alert_standby(app: Application) -> Callable[[], None]:
+def alert_standby(app: AppInternals) -> Callable[[], None]:
     """Return a function that sends the application's due alerts in the background, without the worker's event loop."""
     if (create_alert_duty := _alert_duty_factory(app)) is None:
         return lambda: None
     return AlertStandby(create_alert_duty).request_run
 
 
-def _alert_duty_factory(app: Application) -> Callable[[], Duty] | None:
+def _alert_duty_factory(app: AppInternals) -> Callable[[], Duty] | None:
     if app.alerts is None or app.is_sandboxed:
         return None
     settings = NoticeSettings(app.public_url, app.alert_error_message)
     return partial(AlertDuty, app.ledger, alert_receiver(app, app.alerts), app.random, settings)
 
 
-def alert_receiver(app: Application, setting: AlertTarget) -> JobHandler | AlertWebhook:
+def alert_receiver(app: AppInternals, setting: AlertTarget) -> JobHandler | AlertWebhook:
     """Return the URL that receives notices, or the handler with the application's middleware."""
     target, middleware = resolve_alert_target(setting, app.job_handlers), app.hooks.registered.job
     if isinstance(target, str):
@@ -187,19 +187,19 @@ def alert_receiver(app: Application, setting: AlertTarget) -> JobHandler | Alert
     return replace(target, proxy=app.signing.proxy)
 
 
-def _service_duty(app: Application) -> Duty:
-    services = None if app._services is None else DeclaredServices(app.ledger, app._services, app.address_policy)
+def _service_duty(app: AppInternals) -> Duty:
+    services = None if app.services is None else DeclaredServices(app.ledger, app.services, app.address_policy)
     return FunctionDuty(DutyKind.SERVICES, RENEW_S, in_thread(partial(_maintain_services, app, services), reuse=True))
 
 
-def _maintain_services(app: Application, services: DeclaredServices | None, stop: threading.Event) -> bool:
+def _maintain_services(app: AppInternals, services: DeclaredServices | None, stop: threading.Event) -> bool:
     """Keep this worker's services in effect, if it declares any, and tell every service about its dead jobs."""
     for change in services.apply(is_worker=True) if services else ():
         _log.warning("applied the configuration of service %s", change)  # info is hidden by default
     return announce_deaths(app.ledger, app.publish_system_event, stop)
 
 
-def _reconcile_deliveries(app: Application, stop: threading.Event) -> None:
+def _reconcile_deliveries(app: AppInternals, stop: threading.Event) -> None:
     """Hold, release or delete the deliveries that missed a change to their destination."""
     app.destinations.reconcile(stop)
     erased_after = app.ledger.estimate() - _LATE_PUBLISH_US
@@ -208,12 +208,12 @@ def _reconcile_deliveries(app: Application, stop: threading.Event) -> None:
             erase_late_publishes(app.ledger, tenant)
 
 
-def _maintain_archives(app: Application, stop: threading.Event) -> bool:
+def _maintain_archives(app: AppInternals, stop: threading.Event) -> bool:
     require_original(app.ledger)
     return app.cleanup_policies.upkeep(stop)
 
 
-def _expire_leftover_archives(app: Application, stop: threading.Event) -> bool:
+def _expire_leftover_archives(app: AppInternals, stop: threading.Event) -> bool:
     """Look after the archives of removed policies, unless a worker with policies does. It may know newer holds."""
     return not has_cleanup_worker(app.ledger) and _maintain_archives(app, stop)
 
@@ -223,7 +223,7 @@ def pool_discovery(discover: Callable[[], Awaitable[bool]]) -> Duty:
     return FunctionDuty(DutyKind.POOLS, DISCOVERY_INTERVAL_S, discover, signal=WorkSignal.POOLS)
 
 
-def create_auto_disabler(app: Application) -> AutoDisabler:
+def create_auto_disabler(app: AppInternals) -> AutoDisabler:
     """Create the object that disables and probes the application's failing destinations."""
     rules = app.worker_settings.breaker
     after_us = rules.disable_us if rules.enabled else None
@@ -232,16 +232,16 @@ def create_auto_disabler(app: Application) -> AutoDisabler:
     )
 
 
-def create_scheduler(app: Application, number: Callable[[], int]) -> Scheduler:
+def create_scheduler(app: AppInternals, number: Callable[[], int]) -> Scheduler:
     """Create the scheduler. ``number()`` returns the worker's ID in the ledger."""
     check_schedules(app)
     enqueue = partial(prepare_scheduled_job, app.job_handlers, app.max_payload_bytes)
     has_events = any(schedule.event_type for schedule in app.known_schedules.values())
-    prepare = app._prepare_runs if has_events or app.hooks.registered.enqueue else None
+    prepare = app.prepare_runs if has_events or app.hooks.registered.enqueue else None
     return Scheduler(app.ledger, app.known_schedules.values(), enqueue, number, prepare=prepare, application=app.name)
 
 
-def schedules_retention(app: Application) -> bool:
+def schedules_retention(app: AppInternals) -> bool:
     """Return whether a schedule runs ledger retention. Otherwise, one worker runs it about once an hour."""
     policies = [
         schedule.payload.get("policy") for schedule in app.known_schedules.values() if schedule.handler == SWEEP
@@ -249,7 +249,7 @@ def schedules_retention(app: Application) -> bool:
     return OWN_RETENTION in policies
 
 
-def check_schedules(app: Application) -> None:
+def check_schedules(app: AppInternals) -> None:
     """Raise :class:`ConfigError` if a schedule's handler or setting is missing, and warn of an invalid payload."""
     for schedule in app.known_schedules.values():
         if schedule.event_type is None and schedule.handler not in app.job_handlers:
@@ -271,7 +271,7 @@ def check_schedules(app: Application) -> None:
         )
 
 
-def _has_retention_period(app: Application) -> bool:
+def _has_retention_period(app: AppInternals) -> bool:
     return app.retention is not None and app.retention.shortest is not None
 
 
@@ -301,7 +301,7 @@ class _Schedules(Duty):
 class _Endpoints(Duty):
     """Sends the endpoints' health notices and applies their template, in one worker at a time."""
 
-    def __init__(self, app: Application) -> None:
+    def __init__(self, app: AppInternals) -> None:
         super().__init__(DutyKind.ENDPOINTS, AUTO_DISABLE_INTERVAL_S)
         self._ledger, self._handlers = app.ledger, app.job_handlers
 
@@ -339,7 +339,7 @@ class _Replays(Duty):
 class _Erasures(Duty):
     """Continues the erasures of tenants that no caller is advancing. It rests for as long as each run took."""
 
-    def __init__(self, app: Application) -> None:
+    def __init__(self, app: AppInternals) -> None:
         super().__init__(DutyKind.ERASURES, ERASURES_INTERVAL_S, signal=WorkSignal.ERASURES)
         self._app = app
 
@@ -358,7 +358,7 @@ class _Erasures(Duty):
 class _Retention(Duty):
     """Deletes expired ledger rows, in one worker about once an hour. It rests for as long as each run took."""
 
-    def __init__(self, app: Application) -> None:
+    def __init__(self, app: AppInternals) -> None:
         super().__init__(DutyKind.RETENTION, RETENTION_INTERVAL_S)
         self._app = app
         self._purge: Generator[None] | None = None

@@ -11,7 +11,7 @@ from enum import IntEnum
 from typing import Final, Self
 
 from redrive.worker.loop_watchdog import DEFAULT_BLOCK_LIMIT_S
-lazy from redrive.runtime.application import Application
+lazy from redrive.runtime.internals import AppInternals
 lazy from redrive.worker.engine import Worker
 lazy from redrive.worker.heartbeat import Heartbeat
 
@@ -36,7 +36,7 @@ class ProbeState(IntEnum):
     """The process is frozen, or its event loop has been blocked for so long that it no longer extends leases."""
 
 
-def longest_handler_s(app: Application) -> float:
+def longest_handler_s(app: AppInternals) -> float:
     """Return the seconds for which one of the application's handlers may block the event loop."""
     return max((job.timeout_s or DEFAULT_BLOCK_LIMIT_S for job in app.job_handlers.values()), default=0.0)
 
@@ -47,7 +47,7 @@ class ProbeReporter:
     Enter it in the event loop. A thread sends the reports, so they distinguish a blocked loop from a frozen process.
     """
 
-    def __init__(self, fd: int | None, app: Application, stop: asyncio.Event) -> None:
+    def __init__(self, fd: int | None, app: AppInternals, stop: asyncio.Event) -> None:
         self._read_state: Callable[[], ProbeState] = lambda: ProbeState.STARTING
         self._fd = fd
         self._stop = stop

@@ -79,7 +79,7 @@ class QueueRegistry(HandlerRegistry):
         if (
             name != handler
             and not is_unrestricted_actor(actor)
-            and (name in self.queues or handler not in self.job_handlers)
+            and (name in self.queues or handler not in self._handlers)
         ):
             require_message_permission(actor, self._describe_queues().get(name), QueueMessage(canonical_json(payload)))
 
@@ -184,9 +184,9 @@ class QueueRegistry(HandlerRegistry):
             check_message(settings, message)
             return with_message(delivery, message, self.max_payload_bytes)
 
-        return replace(request, items=[self.rejections.count_error(prepare)])
+        return replace(request, items=[self._rejections.count_error(prepare)])
 
-    def correction(self, view: DeliveryView, payload: Any, policy: ResolvedPolicy) -> EnqueueRequest | PublishRequest:
+    def _correction(self, view: DeliveryView, payload: Any, policy: ResolvedPolicy) -> EnqueueRequest | PublishRequest:
         """Build the write that corrects a dead letter, unless a JSON payload cannot represent its message."""
         if view.event_type is None and view.content_type == CONTENT_TYPE:
             raise InvalidInput(
@@ -200,4 +200,4 @@ class QueueRegistry(HandlerRegistry):
                 param="payload",
                 hint="publish a corrected message to the broker, then discard this dead letter",
             )
-        return super().correction(view, payload, policy)
+        return super()._correction(view, payload, policy)

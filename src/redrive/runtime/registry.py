@@ -83,9 +83,9 @@ class HandlerRegistry(Producer):
         )
         self._worker = worker or WorkerSettings()
         require_type(self._worker, WorkerSettings, "worker")
-        self.configured_schedules: Mapping[str, Schedule] = {}
+        self._configured_schedules: Mapping[str, Schedule] = {}
         if schedules:
-            self.configured_schedules = parse_schedules(schedules)
+            self._configured_schedules = parse_schedules(schedules)
         self._random = random or _new_random_source()
         self._uses_default_random = random is None
         self._runs_schedules = True
@@ -396,7 +396,7 @@ class HandlerRegistry(Producer):
         return results
 
     @property
-    def is_sandboxed(self) -> bool:
+    def _is_sandboxed(self) -> bool:
         """Whether the application is inside a test ``Sandbox``."""
         return self._drain_sandbox is not None
 
@@ -406,30 +406,15 @@ class HandlerRegistry(Producer):
         return (*sorted(self._handlers), WEBHOOK)
 
     @property
-    def job_handlers(self) -> Mapping[str, JobHandler]:
-        """The Python handlers, by name."""
-        return self._handlers
-
-    @property
-    def known_schedules(self) -> Mapping[str, Schedule]:
+    def _known_schedules(self) -> Mapping[str, Schedule]:
         """All schedules, from decorators and configuration, by name."""
-        schedules = {**self._schedules, **self.configured_schedules}
+        schedules = {**self._schedules, **self._configured_schedules}
         return frozendict({name: entry.with_default_zone(self._time_zone) for name, entry in schedules.items()})
 
     @property
     def _time_zone(self) -> tzinfo:
         """The zone of the cron expressions that name none."""
         return UTC
-
-    @property
-    def confirms(self) -> Mapping[str, Confirm]:
-        """The confirm functions that destinations can refer to, by name."""
-        return self._confirms
-
-    @property
-    def random(self) -> Callable[[], float]:
-        """The random source for retry jitter, which returns a float in [0, 1)."""
-        return self._random
 
     def _threads(self) -> Threads:
         if self._pool is None:

@@ -18,7 +18,7 @@ from redrive.worker.maintenance import Maintenance, MaintenanceTask
 from redrive.worker.queues.broker import TicketBroker
 from redrive.worker.queues.relay import Relay
 from redrive.worker.queues.tickets import subscribe
-lazy from redrive.runtime.application import Application
+lazy from redrive.runtime.internals import AppInternals
 
 RENEW_S: Final = 3.0
 EXPIRY_S: Final = 10.0
@@ -31,7 +31,7 @@ class RelayRole:
     """One process's part in the election of a relay. Two holders at once are harmless, and one soon steps down."""
 
     def __init__(
-        self, app: Application, broker: TicketBroker, claim_locally: Callable[[], None] = lambda: None
+        self, app: AppInternals, broker: TicketBroker, claim_locally: Callable[[], None] = lambda: None
     ) -> None:
         """Prepare to compete for the relay role, whose holder sends wake-up messages to workers through ``broker``."""
         self._ledger = app.ledger

@@ -27,7 +27,6 @@ from redrive.process.preload import preload_modules
 from redrive.process.threads import to_daemon_thread
 from redrive.process.unix import require_unix
 from redrive.runtime import isolation, open_files
-from redrive.runtime.application import Application
 from redrive.runtime.backlog import BurstResult, build_burst_result, count_throttled, pool_routes
 from redrive.runtime.children import WorkerChildren
 from redrive.runtime.consuming import Consumers
@@ -36,6 +35,7 @@ from redrive.runtime.deployment import start_deployment
 from redrive.runtime.gc_tuning import reduce_gc_frequency
 from redrive.runtime.handlers import WorkerHandlers, open_handlers, wrap_jobs
 from redrive.runtime.hook_runner import HookRunner
+from redrive.runtime.internals import AppInternals
 from redrive.runtime.job_process import inherited_channel, is_job_process, serve
 from redrive.runtime.main_thread import MainThread
 from redrive.runtime.parent_reports import ReportingMechanism, notify_parent
@@ -73,7 +73,7 @@ def run_loop[T](main: Coroutine[Any, Any, T]) -> T:
 
 
 def run(
-    app: Application,
+    app: AppInternals,
     *,
     until_idle: bool = False,
     burst: bool = False,
@@ -145,7 +145,7 @@ def enable_logs() -> None:
 
 
 async def work(
-    app: Application,
+    app: AppInternals,
     *,
     until_idle: bool = False,
     burst: bool = False,
@@ -178,7 +178,7 @@ async def work(
         isolation.check_not_in_child()
     stop, hooks = stop or asyncio.Event(), HookRunner(app)
     async with contextlib.AsyncExitStack() as stack:
-        stack.enter_context(app._pinning_ledger())
+        stack.enter_context(app.pinning_ledger())
         await stack.enter_async_context(hooks.running(stop))
         if stop.is_set():
             return None  # the start hooks may not have finished
@@ -197,7 +197,7 @@ async def work(
 
 
 async def _work(
-    app: Application,
+    app: AppInternals,
     hooks: HookRunner,
     stop: asyncio.Event,
     until_idle: bool,
@@ -255,12 +255,12 @@ async def _work(
                 await worker.run(Maintenance(tasks, app.random), until_idle=until_idle, linger_s=linger_s)
             finally:
                 if not app.is_sandboxed:
-                    worker.keep_leftover_leases(partial(open_ledger, app.place, app.environment, app._clock))
+                    worker.keep_leftover_leases(partial(open_ledger, app.place, app.environment, app.clock))
     return worker
 
 
 async def _work_in_child(
-    app: Application, hooks: HookRunner, stop: asyncio.Event, parent_fd: int, linger_s: float
+    app: AppInternals, hooks: HookRunner, stop: asyncio.Event, parent_fd: int, linger_s: float
 ) -> Worker:
     """Assemble and run the worker of an isolated child process, which has one slot and no schedules or consumers."""
     worker: Worker
@@ -292,7 +292,7 @@ async def _work_in_child(
 
 
 def _create_worker(
-    app: Application, mechanism: Mechanism, handlers: WorkerHandlers, *, solo: bool = False, **options: Any
+    app: AppInternals, mechanism: Mechanism, handlers: WorkerHandlers, *, solo: bool = False, **options: Any
 ) -> Worker:
     ledger = app.ledger
     return Worker(
@@ -337,7 +337,7 @@ def _from_any_thread(*callbacks: Callable[[], object]) -> Callable[[], None]:
 
 
 @contextlib.asynccontextmanager
-async def _supervising(app: Application, worker: Worker, stop: asyncio.Event) -> AsyncIterator[None]:
+async def _supervising(app: AppInternals, worker: Worker, stop: asyncio.Event) -> AsyncIterator[None]:
     """Stop the worker when ``stop`` is set. If it cannot record its shutdown, keep ``app.close()`` from waiting."""
     stopped = asyncio.create_task(stop.wait())
     stopped.add_done_callback(lambda _: worker.stop())
@@ -360,7 +360,7 @@ def _linger_s(linger: float | timedelta | str, *, until_idle: bool, burst: bool)
     return linger_s
 
 
-async def prepare_ledger(app: Application, stopping: asyncio.Event, *, is_burst: bool = False) -> None:
+async def prepare_ledger(app: AppInternals, stopping: asyncio.Event, *, is_burst: bool = False) -> None:
     """Refuse a copy, finish interrupted enabling or disabling of destinations, and store the configured settings."""
     if app.endpoint_template is not None:
         upkeep.check_template(app.endpoint_template, app.signing.schemes, app.job_handlers)
@@ -374,8 +374,8 @@ async def prepare_ledger(app: Application, stopping: asyncio.Event, *, is_burst:
     await register_with_retry(partial(to_daemon_thread, announce), stopping, app.random)
     with contextlib.suppress(LedgerBusy):  # a maintenance task retries this
         await run_unless_stopped(stopping, to_daemon_thread(app.destinations.reconcile))
-    if app._services is not None:
-        services = DeclaredServices(app.ledger, app._services, app.address_policy)
+    if app.services is not None:
+        services = DeclaredServices(app.ledger, app.services, app.address_policy)
         await run_unless_stopped(stopping, to_daemon_thread(_apply_services, services))
     if app.configured_limits is not None:
         await run_unless_stopped(stopping, to_daemon_thread(app.limits.apply))
@@ -393,7 +393,7 @@ def _apply_services(services: DeclaredServices) -> None:
             _log.warning("%s; %s", finding.value, finding.advice)
 
 
-def _record_retention(app: Application) -> None:
+def _record_retention(app: AppInternals) -> None:
     """Keep processes that lack this worker's retention settings from deleting deliveries that this worker keeps."""
     rules = app.retention
     if rules is not None and app.has_explicit_retention:

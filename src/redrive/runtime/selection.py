@@ -7,12 +7,12 @@ from redrive.domain.handlers import WEBHOOK
 from redrive.domain.pools import DEFAULT_POOL, is_django_queue
 from redrive.domain.spelling import did_you_mean
 from redrive.errors import ConfigError
-from redrive.runtime.application import Application
 from redrive.runtime.backlog import pool_routes
+from redrive.runtime.internals import AppInternals
 from redrive.runtime.periodic import schedules_retention
 
 
-def select_handlers(app: Application) -> list[str]:
+def select_handlers(app: AppInternals) -> list[str]:
     """Register the built-in handlers that schedules need, and return the names of the handlers that workers run.
 
     Raises:
@@ -37,7 +37,7 @@ def select_handlers(app: Application) -> list[str]:
     raise ConfigError("exclude_handler leaves no handler to run", param="exclude_handler", hint="remove an exclusion")
 
 
-def unknown_pool_warnings(app: Application) -> list[str]:
+def unknown_pool_warnings(app: AppInternals) -> list[str]:
     """Describe each selected pool that may be misspelled. That is not an error, because any call can name a pool."""
     known = {DEFAULT_POOL}
     for job in app.job_handlers.values():

@@ -36,7 +36,7 @@ from redrive.sweeps.upkeep import SweepMaintenance
 from redrive.worker.context import Context
 lazy from redrive.operations.erasure.archives import TenantArchives
 lazy from redrive.operations.erasure.engine import TenantEraser
-lazy from redrive.runtime.application import Application
+lazy from redrive.runtime.internals import AppInternals
 
 SWEEP_RETRY_POLICY: Final = JOBS.overlay(Policy(max_age="365d"))
 """Retry policy for sweeps, which can take months if they are large, rate limited or paused.
@@ -65,7 +65,7 @@ class CleanupPolicies(ReportsWrongTypes):
     """The policies as they were registered, without the legal holds that they share."""
     _has_cleanup_handler = False
 
-    def __init__(self, app: Application) -> None:
+    def __init__(self, app: AppInternals) -> None:
         self._app = app
         self._policies: dict[str, RetentionPolicy] = {}
         self._has_sweep_handler = False

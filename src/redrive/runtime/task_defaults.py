@@ -14,6 +14,7 @@ from redrive.domain.values import duration_us
 from redrive.errors import ConfigError
 from redrive.process.argument_types import require_type
 from redrive.worker.outcomes import check_outcomes
+lazy from redrive.runtime.internals import AppInternals
 
 
 class TaskDefaults(TypedDict, total=False):
@@ -105,11 +106,11 @@ def with_task_defaults[F: Callable[..., Any]](handler: F) -> F:
     return cast("F", register)
 
 
-def stores_error_messages(app: Any) -> bool:
+def stores_error_messages(app: AppInternals) -> bool:
     """Return whether error messages are stored for jobs without an option of their own, such as HTTP jobs."""
-    return bool(app._task_defaults.get("store_error_message", app._stores_error_messages))
+    return bool(app.task_defaults.get("store_error_message", app.stores_error_messages))
 
 
-def register_built_in(app: Any, name: str, policy: ResolvedPolicy, function: Callable[..., Any]) -> None:
+def register_built_in(app: AppInternals, name: str, policy: ResolvedPolicy, function: Callable[..., Any]) -> None:
     """Register one of redrive's own handlers, to which the application's defaults do not apply."""
     app.handler(name, policy=policy, **_BUILT_IN)(function)

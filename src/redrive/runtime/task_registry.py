@@ -83,11 +83,11 @@ class TaskRegistry(HandlerRegistry):
         def register(function: Callable[..., Any], /) -> Task[..., Any]:
             _check_function(function)
             task: Task[..., Any] = Task(self, default_name(function) if name is None else name, function, results)
-            existing = self.job_handlers.get(task.name)
+            existing = self._handlers.get(task.name)
             if existing is None or not _is_imported_twice(existing.function, function):
                 self.handler(task.name, **options)(build_handler(task))
-                self.job_handlers[task.name].dump_result = task._returns.dump
-                self.job_handlers[task.name].check_arguments = task._arguments.load
+                self._handlers[task.name].dump_result = task._returns.dump
+                self._handlers[task.name].check_arguments = task._arguments.load
             return task
 
         return cast("TaskDecorator", register) if function is None else register(function)
@@ -95,10 +95,10 @@ class TaskRegistry(HandlerRegistry):
     def _dump_object(self, value: object) -> object:
         return dump_object(value)
 
-    def correction(self, view: DeliveryView, payload: Any, policy: ResolvedPolicy) -> EnqueueRequest | PublishRequest:
+    def _correction(self, view: DeliveryView, payload: Any, policy: ResolvedPolicy) -> EnqueueRequest | PublishRequest:
         """Build the write that corrects a dead letter, unless the payload does not match its task's parameters."""
-        request = super().correction(view, payload, policy)
-        handler = self.job_handlers.get(view.handler)
+        request = super()._correction(view, payload, policy)
+        handler = self._handlers.get(view.handler)
         if handler is not None and handler.check_arguments is not None and isinstance(request, EnqueueRequest):
             (job,), decoders = request.items, handler.decoders
             if job.envelope_version in decoders.versions:  # otherwise another release of the application runs it
@@ -118,7 +118,7 @@ class TaskRegistry(HandlerRegistry):
             request = self._event_request([scheduled_event(schedule, 0)], None)
             self.ledger.read_sync(lambda tx: resolve_destinations(tx, request.events))
             return
-        handler = self.job_handlers.get(schedule.handler)
+        handler = self._handlers.get(schedule.handler)
         if handler is None:
             if allow_unknown:
                 return

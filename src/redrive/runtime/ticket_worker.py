@@ -14,7 +14,7 @@ from redrive.runtime.relay_role import EXPIRY_S, RelayRole
 from redrive.worker.maintenance import MaintenanceTask
 from redrive.worker.queues.broker import MAX_DEPTH, TicketBroker
 from redrive.worker.queues.tickets import TicketMechanism
-lazy from redrive.runtime.application import Application
+lazy from redrive.runtime.internals import AppInternals
 lazy from redrive.worker.engine import Worker
 
 IDLE_S: Final = 5.0
@@ -28,7 +28,7 @@ _NO_DELAY_S: Final = 0.001
 class TicketWorker:
     """Connects a worker to the ticket queue. A ``temporary`` worker exits when idle, and never becomes the relay."""
 
-    def __init__(self, app: Application, *, temporary: bool) -> None:
+    def __init__(self, app: AppInternals, *, temporary: bool) -> None:
         """Set up the broker queue of tickets, which are messages that each wake one idle worker.
 
         One elected worker, the relay, watches the ledger and sends the tickets. A ``temporary`` worker exits when idle

@@ -84,7 +84,7 @@ class WebhookRegistry(HandlerRegistry):
         return register
 
     @property
-    def signing(self) -> SigningConfig:
+    def _signing(self) -> SigningConfig:
         """The secret keys, the signature formats and functions by name, and the proxy, which a sandbox does not use."""
-        proxy = ProxyConfig(None if self.is_sandboxed else self._proxy, self._proxy_by_name)
+        proxy = ProxyConfig(None if self._is_sandboxed else self._proxy, self._proxy_by_name)
         return SigningConfig(self._secret_keys or SecretKeys(), {**PRESETS, **self._schemes}, proxy)

@@ -21,6 +21,7 @@ from redrive.ledger.tx import Tx
 from redrive.process.running_job import RUNNING_HOOK, running_job
 from redrive.process.shared_loop import run_in_shared_loop
 from redrive.runtime.backlog import count_throttled
+lazy from redrive.runtime.internals import AppInternals
 
 if TYPE_CHECKING:  # defining a field would trigger a lazy import
     from redrive.app import Redrive
@@ -105,7 +106,7 @@ def next_due_without_repeats(app: Redrive, now: int, next_due_at: int) -> int | 
     if None not in due_times:
         return next_due_at
     if any(at is not None and at <= now for at in due_times):
-        due_times.append(count_throttled(app)[1])
+        due_times.append(count_throttled(AppInternals(app))[1])
     return min((at for at in due_times if at is not None and at > now), default=None)
 
 

@@ -21,6 +21,7 @@ from redrive.process.shared_loop import run_in_shared_loop
 from redrive.testing import open_connections as tracked
 from redrive.testing.serial_jobs import one_job_at_a_time
 lazy from redrive.app import Redrive
+lazy from redrive.runtime.internals import AppInternals
 
 _READ: Final = re.compile(r"\s*(SELECT|SHOW|PRAGMA)\b", re.IGNORECASE)
 _BEGIN: Final = re.compile(r"\s*BEGIN\b", re.IGNORECASE)
@@ -103,7 +104,7 @@ def _taking_turns(app: Redrive) -> Iterator[None]:
         if shared := _shared_resources(app):
             stack.enter_context(one_job_at_a_time(app))
         if any(isinstance(resource, SingletonThreadPool) for resource in shared):
-            for job in app.job_handlers.values():
+            for job in AppInternals(app).job_handlers.values():
                 stack.enter_context(patch.object(job, "_threads", _CurrentThread))
         yield
 

@@ -47,6 +47,7 @@ from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 from redrive.worker.queues.url import DATABASE
 lazy from redrive.app import Redrive
+lazy from redrive.runtime.internals import AppInternals
 lazy from redrive.testing import job_connections, open_connections
 lazy from redrive.testing.eager_commits import CommitWatcher
 lazy from redrive.testing.mirror import SessionMirror
@@ -202,7 +203,7 @@ class Sandbox(ReportsWrongTypes):
         app._random = lambda: 0.5
         app._drain_sandbox = self._drain_for_result
         self._follow_sessions(stack, is_temporary=is_temporary)
-        self._stop_schedules(app.known_schedules)
+        self._stop_schedules(AppInternals(app).known_schedules)
         stack.callback(embedded_workers.retire, app)
         self.eager = self._is_eager
 
@@ -368,7 +369,9 @@ class Sandbox(ReportsWrongTypes):
         """Name the handlers with a timeout whose attempts outlived the worker."""
         leased = DeliveryFilter(dispositions=[Disposition.LEASED])
         views = self.app.ledger.read_sync(lambda tx: search_deliveries(tx, leased, None, MAX_ITEMS)).items
-        timeout_handlers = {name for name, job in self.app.job_handlers.items() if job.timeout_s is not None}
+        timeout_handlers = {
+            name for name, job in AppInternals(self.app).job_handlers.items() if job.timeout_s is not None
+        }
         return sorted(timeout_handlers & {view.handler for view in views})
 
     # Inspection.

@@ -29,7 +29,7 @@ for name, options in {"declared": {}, "explicit": {"timezone": "UTC"}}.items():
     app.schedule(name, cron="0 2 * * *", **options)(lambda context, payload: None)
 app.schedule("interval", every="1h")(lambda context, payload: None)
 for name in ("declared", "explicit", "interval", "sweep", "suffixed"):
-    print(app.known_schedules[name].timing)
+    print(app._known_schedules[name].timing)
 print(app.tenant_schedules.set("digest", "declared", cron="0 8 * * *").timing)
 """
 

@@ -360,7 +360,7 @@ def test_timeout_is_paused_while_a_job_waits_for_a_session(tmp_path: Path, conne
             pids.append(await aquery(connection, PID))
             await asyncio.Event().wait()  # only the resumed timeout ends this
 
-        stuck = StuckAttempts(app.job_handlers, 1)
+        stuck = StuckAttempts(app._handlers, 1)
         job = app.enqueue("slow", key=1)
         drain(app)
         assert (attempt_outcomes(app, job.delivery_id), len(pids)) == (OK, 1)

@@ -11,6 +11,7 @@ from flask import Flask, current_app, g, has_app_context
 from redrive import Permanent, Redrive, WorkerSettings
 from redrive.contrib.flask import FlaskRedrive
 from redrive.errors import ConfigError, RedriveError
+from redrive.runtime.internals import AppInternals
 from redrive.runtime.parent_check import check_parent, child_environment
 from redrive.testing import Sandbox
 
@@ -56,12 +57,12 @@ def test_child_with_a_different_bind_is_refused(shop, monkeypatch):
         shop.flask_redrive.init_app(app)
         return shop.jobs
 
-    ((name, value),) = child_environment(configure("sqlite:///a.db")).items()
+    ((name, value),) = child_environment(AppInternals(configure("sqlite:///a.db"))).items()
     monkeypatch.setenv(name, value)
-    check_parent(configure("sqlite:///a.db"))
+    check_parent(AppInternals(configure("sqlite:///a.db")))
     monkeypatch.setenv(name, value)
     with pytest.raises(ConfigError, match="billing"):
-        check_parent(configure("sqlite:///b.db"))
+        check_parent(AppInternals(configure("sqlite:///b.db")))
 
 
 @pytest.mark.promise("job-flask-contexts")

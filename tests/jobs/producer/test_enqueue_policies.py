@@ -111,7 +111,7 @@ def test_policies_of_webhooks_and_queues_overlay_their_own_defaults() -> None:
     assert EndpointTemplate(policy=policy).policy == replace(WEBHOOKS, max_attempts=50)
     queues = {"orders": {"kind": "redis-stream", "url": "env:ORDERS_URL", "policy": policy}}
     app = Redrive(task_defaults={"policy": UNUSUAL}, queues=queues)
-    assert app.job_handlers["queue.orders"].policy == replace(JOBS, max_attempts=50)
+    assert app._handlers["queue.orders"].policy == replace(JOBS, max_attempts=50)
 
 
 @pytest.mark.promise("policy-overlay")
@@ -155,7 +155,7 @@ def test_job_for_another_application_gets_the_policy_that_its_worker_registered(
         job = producer.enqueue("pay", "last", policy=longer, allow_unknown=True)
         drain(worker)
         assert sorted(charges) == sorted([*calls, "complete", "last"])
-        assert producer.operations.policy(job.delivery_id) == worker.job_handlers["pay"].policy.overlay(longer)
+        assert producer.operations.policy(job.delivery_id) == worker._handlers["pay"].policy.overlay(longer)
 
 
 @pytest.mark.parametrize("policy", ["hold", 5, {"max_attempts": 2}, JOBS.spec()])

@@ -159,8 +159,8 @@ def test_sweeps_job_for_an_ambiguous_tenant_must_name_its_childs(app, sandbox, t
             app.enqueue("child")
         app.enqueue("child", tenant="acme")
 
-    job = prepare_job(JobSpec("parent", tenant=tenant), app.job_handlers["parent"], False, 100, sandbox.clock)
-    app.accept([job._replace(options=NO_OPTIONS._replace(swept_tenant=swept_tenant)) if swept_tenant else job])
+    job = prepare_job(JobSpec("parent", tenant=tenant), app._handlers["parent"], False, 100, sandbox.clock)
+    app._accept([job._replace(options=NO_OPTIONS._replace(swept_tenant=swept_tenant)) if swept_tenant else job])
     sandbox.drain()
     assert child_tenants(sandbox) == ["acme"]
 

@@ -64,14 +64,14 @@ def test_task_overrides_the_defaults_and_call_overrides_the_task(tmp_path: Path)
         own.using(pool="fast", priority=2, policy=Policy(max_attempts=7)).enqueue("call")
         run(app)
         assert sorted(seen) == [("call", "fast", 2, 7), ("defaults", "bulk", 3, 2), ("task", "default", 1, 5)]
-        assert [(job.timeout_s, job.store_result) for job in app.job_handlers.values()] == [(300, False), (None, False)]
+        assert [(job.timeout_s, job.store_result) for job in app._handlers.values()] == [(300, False), (None, False)]
 
 
 def test_defaults_do_not_apply_to_built_in_handlers() -> None:
     queues = {"orders": {"kind": "redis-stream", "url": "env:ORDERS_URL"}}
     app = Redrive(task_defaults={"pool": "bulk", "isolate": True, "timeout": 1}, queues=queues)
     app.cleanup_policies.serve_schedules()
-    assert [(job.pool, job.isolate, job.timeout_s) for job in app.job_handlers.values()] == [(None, False, None)] * 2
+    assert [(job.pool, job.isolate, job.timeout_s) for job in app._handlers.values()] == [(None, False, None)] * 2
 
 
 @pytest.mark.parametrize(
@@ -230,6 +230,6 @@ def test_default_max_attempts_yields_to_a_handlers_own_option_or_policy() -> Non
     app.handler("default")(lambda ctx, payload: None)
     app.handler("option", max_attempts=2)(lambda ctx, payload: None)
     app.handler("policy", policy=Policy(max_attempts=3))(lambda ctx, payload: None)
-    assert [app.job_handlers[name].policy.max_attempts for name in ("default", "option", "policy")] == [1, 2, 3]
+    assert [app._handlers[name].policy.max_attempts for name in ("default", "option", "policy")] == [1, 2, 3]
     with pytest.raises(InvalidInput):
         Redrive(task_defaults={"max_attempts": 0})

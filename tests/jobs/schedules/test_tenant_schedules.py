@@ -32,6 +32,7 @@ from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.tables import tenant_schedules
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.operations.adoption.steps import stop_schedules
+from redrive.runtime.internals import AppInternals
 from redrive.runtime.periodic import create_scheduler
 from redrive.testing import Sandbox
 
@@ -207,7 +208,7 @@ def test_middleware_changes_scheduled_runs_and_a_rejection_delays_only_that_run(
         specs[:] = [replace(spec, scope="hooked") for spec in specs]
         enqueued.extend(job.delivery_id for job in (yield))
 
-    declared = create_scheduler(app, lambda: 1)
+    declared = create_scheduler(AppInternals(app), lambda: 1)
     declared.tick_now()
     shop.tick(HOUR)
     declared.tick_now()

@@ -161,7 +161,7 @@ def test_documented_python_and_toml_schedules_are_equivalent(tmp_path: Path, mon
     (code, *_), (table, *_) = (re.findall(rf"```{kind}\n(.*?)```", page, re.DOTALL) for kind in ("python", "toml"))
     namespace: dict[str, Any] = {"__name__": "shop"}
     exec(code, namespace)
-    report = namespace["app"].known_schedules["report"]
+    report = namespace["app"]._known_schedules["report"]
     toml_schedule = parse_schedules(tomllib.loads(table)["schedules"])["report"]
     assert str(report.timing) == str(toml_schedule.timing) == "0 2 * * * Europe/Berlin"
     assert (report.handler, report.catch_up, report.overlap) == (

@@ -118,7 +118,7 @@ def test_sandbox_registers_everything_behind_lazy_imports(project, style, direct
             app.enqueue("send", {"order": order}, key=order)
         box.drain()
     assert count_effects() == EFFECTS
-    assert "nightly" in app.known_schedules
+    assert "nightly" in app._known_schedules
 
 
 @pytest.mark.slow

@@ -266,7 +266,7 @@ def test_unsupported_callables_and_duplicate_task_names_are_rejected_at_registra
     for function in (generator, method, late_context, model, unsupported, lambda: None, "name", Line):
         with pytest.raises(ConfigError):
             app.task(function)
-    assert not app.job_handlers
+    assert not app._handlers
     app.task(name="taken")(lambda: 1)
     with pytest.raises(ConfigError):
         app.task(name="taken")(lambda: 2)

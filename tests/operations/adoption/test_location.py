@@ -23,6 +23,7 @@ from redrive.ledger.tables.ledger_id import read_ledger_id
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.transfer.copy import copy_ledger
 from redrive.runtime.dedicated_relay import relay
+from redrive.runtime.internals import AppInternals
 
 pytestmark = pytest.mark.promise("copies-do-nothing")
 
@@ -118,7 +119,7 @@ def test_operator_cannot_send_or_delete_from_a_copy(tmp_path, request):
             lambda: copy.sweeps.erase("acme", reason="request"),
             lambda: copy.erase_tenant("acme", reason="request", missing_ok=True),
             lambda: copy.operations.purge(RetentionRules(delivered="1d"), actor="ann"),
-            lambda: asyncio.run(send_test_notice(copy.ledger, copy.job_handlers["charge"], None)),
+            lambda: asyncio.run(send_test_notice(copy.ledger, copy._handlers["charge"], None)),
             lambda: asyncio.run(copy.work(burst=True)),
         ):
             with pytest.raises(LedgerCopied):
@@ -144,7 +145,7 @@ def test_copy_leaves_the_broker_and_the_receivers_alone(file, redis_url, request
         copy.publish("order.paid", {}, event_id=1)
         for action in (
             lambda: copy.run(burst=True),
-            lambda: asyncio.run(relay(copy, asyncio.Event())),
+            lambda: asyncio.run(relay(AppInternals(copy), asyncio.Event())),
             lambda: copy.destinations.test("orders"),
         ):
             with pytest.raises(LedgerCopied):

@@ -46,7 +46,7 @@ def create_dead_letter(harness: LedgerHarness, key: str, outcome: Outcome = REFU
 
 
 def dead_letter_api(harness: LedgerHarness) -> DeadLetters:
-    return DeadLetters(harness.ledger, Redrive(harness.url, environment="test").correction)
+    return DeadLetters(harness.ledger, Redrive(harness.url, environment="test")._correction)
 
 
 @pytest.mark.slow

@@ -173,7 +173,7 @@ def test_client_matches_the_library(rig):
 def test_application_accepts_the_tables_of_the_configuration_file():
     tables = {"tenant": {"gold": {"exempt": True}}, "handler": {"export": {"tenant": {"*": {"concurrency": 1}}}}}
     with Redrive("sqlite:///unused.db", limits=tables) as app:
-        assert app.configured_limits == {GOLD: Limit(exempt=True), EACH_EXPORTER: Limit(concurrency=1)}
+        assert app._configured_limits == {GOLD: Limit(exempt=True), EACH_EXPORTER: Limit(concurrency=1)}
 
 
 def test_rehearsal_is_exempt_until_its_cleanup(rig):

@@ -325,7 +325,7 @@ def test_limits_passed_to_the_application_are_enforced(ledger: str) -> None:
 def test_invalid_limits_are_rejected_by_the_constructor(limits: Any) -> None:
     with pytest.raises(InvalidInput):
         Redrive(limits=limits)
-    assert Redrive(limits={ACME: Limit(Rate(1, per_us=1_000_000))}).configured_limits == {
+    assert Redrive(limits={ACME: Limit(Rate(1, per_us=1_000_000))})._configured_limits == {
         ACME: Limit(Rate(1, per_us=1_000_000))
     }
 

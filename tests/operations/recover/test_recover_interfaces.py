@@ -83,7 +83,7 @@ def test_console_replays_jobs_that_raised_only_with_consent(testbed: ConsoleRig)
 
 def test_console_offers_no_confirmation_that_would_be_refused(testbed: ConsoleRig) -> None:
     fail_webhooks(testbed)
-    testbed.app.recovery = RecoveryRules.parse({"operator": {"deliveries": 1, "rate": "10/s"}})
+    testbed.app._recovery = RecoveryRules.parse({"operator": {"deliveries": 1, "rate": "10/s"}})
     browser = testbed.browser("ann", Role.OPERATOR)
     page = browser.get("/recover?tenant=acme").text
     assert ('name="reason"' in page, "/bulk/retry" in page) == (False, True)
@@ -146,7 +146,7 @@ def test_failure_list_suggests_a_command_that_recovers_jobs_with_one_attempt(tes
 @pytest.mark.parametrize("rules", [{"operator": {"deliveries": 1, "rate": "10/s"}}, {"proof_for": ["permanent"]}])
 def test_dry_run_is_refused_like_the_recovery(testbed: ConsoleRig, rules: dict[str, Any]) -> None:
     fail_webhooks(testbed)
-    testbed.app.recovery = RecoveryRules.parse(rules)
+    testbed.app._recovery = RecoveryRules.parse(rules)
     command, env = ("recover", "--destination", "crm"), {"REDRIVE_TOKEN": testbed.token("eve", Role.OPERATOR)}
     real = run(*command, *CONFIRM, "-o", "json", env=env)
     assert real.code != 0

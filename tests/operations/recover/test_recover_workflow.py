@@ -155,7 +155,7 @@ def test_refused_replay_or_newer_pause_changes_nothing(rig: ConsoleRig) -> None:
         ({"operator": {"deliveries": 1, "rate": "10/s"}}, Forbidden),
         ({"proof_for": ["permanent"]}, Conflict),
     ):
-        rig.app.recovery = RecoveryRules.parse(rules)
+        rig.app._recovery = RecoveryRules.parse(rules)
         preview = rig.app.preview_recovery(**selection, resume=True, actor=OPERATOR)
         assert preview.refusal is not None
         with pytest.raises(error):

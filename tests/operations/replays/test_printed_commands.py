@@ -106,7 +106,7 @@ def test_printed_commands_recover_each_kind_of_failed_job(testbed: ConsoleRig, p
     errors = {name: list(sequence) for name, sequence in FAILURES.items()}
     register(testbed, errors, **options)
     if policy == "django":  # as for a task of django.tasks that has no policy
-        app.job_handlers["charge"].no_retry_policy = TWICE.version
+        app._handlers["charge"].no_retry_policy = TWICE.version
     batches = {}
     for tenant in FAILURES:
         member = JobSpec("charge", {}, "first", tenant, sequence="account", on_dead="block")

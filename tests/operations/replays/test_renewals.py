@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.promise("renewals-bounded")]
 
 def in_job(saas, function):
     """Call a function in a job, ignoring a refusal, and run the work that it starts."""
-    if "nightly" not in saas.app.job_handlers:
+    if "nightly" not in saas.app._handlers:
         saas.calls = []
 
         @saas.app.handler("nightly")

@@ -56,7 +56,7 @@ def test_only_exceptions_that_the_policy_retries_are_included(rig: ConsoleRig) -
             raise errors.pop(0)
         effects.append(payload["case"])
 
-    app.job_handlers["charge"].no_retry_policy = cases["django"][1]["policy"].version
+    app._handlers["charge"].no_retry_policy = cases["django"][1]["policy"].version
     for name, (_, options) in cases.items():
         app.enqueue("charge", {"case": name}, key=name, tenant="acme", **options)
     exhaust_attempts(rig)

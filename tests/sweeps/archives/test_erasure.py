@@ -204,13 +204,13 @@ def test_after_delete_jobs_are_enqueued_exactly_when_the_deletion_commits(swept:
     # That process ended between the commit and the relay. The next one dies after enqueuing its first jobs.
     with swept.app(notes=PLAIN | AFTER_DELETE) as app:
         record_jobs(app)
-        accept = app.accept
+        accept = app._accept
 
         def accept_and_crash(prepared: Any) -> None:
             accept(prepared)
             raise Crash
 
-        monkeypatch.setattr(app, "accept", accept_and_crash)
+        monkeypatch.setattr(app, "_accept", accept_and_crash)
         with pytest.raises(Crash):
             upkeep(app)
     end_undo_period(swept)

@@ -29,6 +29,7 @@ from redrive.errors import ConfigError, InvalidInput
 from redrive.jobs.producer.job_spec import JobSpec, prepare_job
 from redrive.ledger.tx import Tx
 from redrive.webhooks.publish import Event, is_json_type, prepare_event
+lazy from redrive.runtime.internals import AppInternals
 
 MAX_BATCH_SIZE: Final = 500
 KEY_FORMAT: Final = FieldFormat(
@@ -325,7 +326,7 @@ async def enqueue_jobs(caller: Caller, given: NewJobs) -> PageResponse[EnqueuedJ
         allow_unknown, max_bytes = given.allow_unknown, app.max_payload_bytes
 
         def check(job: JobSpec) -> object:
-            handler = app.job_handlers.get(job.handler)
+            handler = AppInternals(app).job_handlers.get(job.handler)
             return prepare_job(job, handler, allow_unknown, max_bytes, lambda: caller.now, app._registered_policy)
 
         raise _with_index(exc, jobs, "jobs", check) from None

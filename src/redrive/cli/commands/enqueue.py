@@ -31,6 +31,7 @@ from redrive.errors import InvalidInput, PayloadInvalid, RedriveError, UnknownHa
 from redrive.jobs.producer.producer import Producer
 from redrive.jobs.producer.results import Job
 from redrive.process.dry_run import stop_if_dry_run
+lazy from redrive.runtime.internals import AppInternals
 lazy from redrive.webhooks.publish import is_json_type
 
 Scope = Annotated[
@@ -174,7 +175,7 @@ def enqueue(
     identity = _read_job_key(key, key_json, unique=unique)
     app = session.backend(handlers=not allow_unknown)
     max_bytes = app.max_payload_bytes
-    body = app.rejections.count_error(
+    body = AppInternals(app).rejections.count_error(
         lambda: parse_json_bytes(strip_bom(read_payload(payload, max_bytes)), unique_keys=True)
     )
     policy = with_options(_default_policy(app, handler, allow_unknown) if default_policy else Policy(), options)
@@ -206,10 +207,10 @@ def enqueue(
         raise UnknownHandler(
             f"unknown handler {handler!r}",
             param="handler",
-            hint=_handler_hint(session, list(app.job_handlers)),
+            hint=_handler_hint(session, list(AppInternals(app).job_handlers)),
         ) from exc
     except InvalidInput as exc:
-        if exc.param == "policy" and handler not in app.job_handlers:
+        if exc.param == "policy" and handler not in AppInternals(app).job_handlers:
             exc.hint = "check the name, start a worker that has this handler, or pass --default-policy"
         raise
     changes = [f"enqueue a {handler} job for tenant {session.tenant}"] if job.created else []
@@ -380,7 +381,7 @@ def publish(
     elif event_id is not None:
         identity = event_id
     app = session.backend()
-    body = app.rejections.count_error(lambda: read_event(payload, app.max_payload_bytes, content_type))
+    body = AppInternals(app).rejections.count_error(lambda: read_event(payload, app.max_payload_bytes, content_type))
     if identity is not UNIQUE:
         body = _as_published(session, identity, body, content_type)
     try:

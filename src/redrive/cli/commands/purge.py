@@ -12,6 +12,7 @@ from redrive.ledger.limits import scope_names
 from redrive.ledger.maintenance.shared_retention import check_periods, read_periods
 from redrive.ledger.tables.retention import FINAL_STATES, PurgeCounts, RetentionRules, longest_periods
 lazy from redrive.runtime.deployment import describe_deployment
+lazy from redrive.runtime.internals import AppInternals
 
 DryRun = Annotated[
     bool, typer.Option("--dry-run", help="Count the deliveries that would be deleted, without deleting them")
@@ -66,7 +67,9 @@ def _with_other_applications(session: CliSession, rules: RetentionRules) -> Rete
     if longest_periods(rules, read_periods(session.app().ledger)) == rules:
         return rules
     session.import_app()  # the longer periods may be this application's earlier ones
-    others = read_periods(session.app().ledger, describe_deployment(session.app())._replace(retention=rules))
+    others = read_periods(
+        session.app().ledger, describe_deployment(AppInternals(session.app()))._replace(retention=rules)
+    )
     for finding in check_periods(rules, others):
         session.out.note(f"warning: {finding.value}; to override them, pass --retention")
     return longest_periods(rules, others)

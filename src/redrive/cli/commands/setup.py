@@ -39,6 +39,7 @@ lazy from redrive.health.storage import check_storage, read_retention
 lazy from redrive.ledger.maintenance.shared_retention import check_periods, read_periods
 lazy from redrive.ledger.sqlite.connect import wal_defect
 lazy from redrive.runtime.deployment import declare_catalog
+lazy from redrive.runtime.internals import AppInternals
 lazy from redrive.webhooks.proxy_setting import proxy_variable
 lazy from redrive.webhooks.secret_checks import check_expiry
 lazy from redrive.webhooks.sender.tls import has_authorities
@@ -111,7 +112,7 @@ def init(
     created = any(migration.version == 1 for migration in migrations)
     is_new_project = created and _is_new_project(session)
     default_rules = None
-    if created and not app.has_explicit_retention:
+    if created and not AppInternals(app).has_explicit_retention:
         default_rules = STARTER_RETENTION if is_new_project else app.retention
     if default_rules is not None:
         app.ledger.transact_sync(partial(store_default_rules, rules=default_rules))
@@ -119,7 +120,7 @@ def init(
     has_recorded = options.record(created=created)
     changed_services = _apply_services(session, force=force_services)
     if app.endpoint_template is not None:
-        declare_catalog(app)
+        declare_catalog(AppInternals(app))
     if not session.out.is_table:
         session.out.document(
             {
@@ -149,7 +150,7 @@ def init(
         session.out.note("stored in the ledger: finished deliveries are deleted after 30 days, or 90 if dead-lettered")
     elif default_rules is not None:
         session.out.note(f"stored in the ledger: the retention periods {default_rules}")
-    elif created and not app.has_explicit_retention:
+    elif created and not AppInternals(app).has_explicit_retention:
         session.out.note(
             f"the ledger keeps every delivery; to limit its size, add this at the top of {FILE}: "
             'retention = { delivered = "30d", no_op = "30d", cancelled = "30d", dead = "90d" }'
@@ -161,7 +162,8 @@ def init(
 
 
 def _declared_services(app: Redrive) -> DeclaredServices | None:
-    return None if app._services is None else DeclaredServices(app.ledger, app._services, app.address_policy)
+    services = AppInternals(app).services
+    return None if services is None else DeclaredServices(app.ledger, services, app.address_policy)
 
 
 def _apply_services(session: CliSession, *, force: bool) -> list[str]:
@@ -258,7 +260,7 @@ def migrate(
 
 def _is_new_project(session: CliSession) -> bool:
     """Return whether the project has neither a configuration file nor any retention setting."""
-    has_retention = session.app().has_explicit_retention or session.settings.default_retention is not None
+    has_retention = AppInternals(session.app()).has_explicit_retention or session.settings.default_retention is not None
     return not (has_retention or has_config_file(session.settings) or Path(FILE).exists())
 
 
@@ -268,7 +270,7 @@ def _describe_init(session: CliSession, options: InitOptions, *, allow_published
     if opening.check_creation(app.url, app.environment, allow_published=allow_published):
         if options.should_record(created=False):
             describe_change(f"write {options.file}")
-        if app._services is not None:
+        if AppInternals(app).services is not None:
             describe_change("apply any changes to the declared services")
         _describe_migrations(app.url, app.environment, allow_published=allow_published)
     changes = [f"create ledger {opening.path(app.url) or opening.redact_url(app.url)} for {app.environment!r}"]
@@ -326,10 +328,10 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
         if session.selected_tenant is None:
             findings += check_storage(app.ledger, retention)
             findings += check_pools(app.ledger)
-        if not app.signing.keys and check_keys(app.ledger, app.signing.keys):
+        if not AppInternals(app).signing.keys and check_keys(app.ledger, AppInternals(app).signing.keys):
             session.import_app()  # secrets are stored, and the application may have their keys
             app = session.app()
-        findings += [*check_expiry(app.ledger), *check_keys(app.ledger, app.signing.keys)]
+        findings += [*check_expiry(app.ledger), *check_keys(app.ledger, AppInternals(app).signing.keys)]
     else:
         session.out.note("size and secrets were not checked; fix the failures and run redrive check again")
     if has_schema:
@@ -346,7 +348,7 @@ def check(session: CliSession, test_alert: TestAlert = False) -> int | None:
     if app.mechanism != DATABASE:
         findings.append(asyncio.run(broker.check(app.mechanism, app.environment)))
     if app.queues:
-        handlers = app.job_handlers if session.settings.app else None
+        handlers = AppInternals(app).job_handlers if session.settings.app else None
         findings += health.check(app.queues.values(), handlers, ledger=app.ledger if has_schema else None)
     findings += _check_proxy(session)
     is_development = app.environment in NOT_PRODUCTION
@@ -416,7 +418,7 @@ def _check_proxy(session: CliSession) -> list[CheckResult]:
     if variable := proxy_variable():
         load_proxy(session)
     try:
-        proxy = session.app().signing.proxy.choose()
+        proxy = AppInternals(session.app()).signing.proxy.choose()
     except RedriveError as exc:
         return [warning("proxy", exc.message, exc.hint or "set the proxy's URL wherever workers run")]
     if proxy is not None:

@@ -31,6 +31,7 @@ from redrive.ledger.stats.status import MAX_DISABLED
 from redrive.ledger.tables.retention import RetentionView
 lazy from redrive.cli.commands.replay_output import format_replay
 lazy from redrive.cli.commands.worker import next_due
+lazy from redrive.runtime.internals import AppInternals
 
 Due = Annotated[
     bool, typer.Option("--due", help="Show only the number of due deliveries and the next due time (a cheap query)")
@@ -189,7 +190,7 @@ def _retention_rows(session: CliSession, view: StatusView, retention: RetentionV
 
 def _sweep_history_rows(session: CliSession) -> list[tuple[str, Any]]:
     """Return a row that names the cleanup policies whose reports and receipts are kept forever."""
-    if session.api_client is not None or CLEANUP not in session.app().job_handlers:
+    if session.api_client is not None or CLEANUP not in AppInternals(session.app()).job_handlers:
         return []
     policies = session.app().cleanup_policies.known.configured.values()
     names = sorted(policy.name for policy in policies if policy.enabled and policy.history_us is None)

@@ -27,6 +27,7 @@ lazy from redrive.cli.launcher import loaded_apps
 lazy from redrive.runtime.backlog import BurstResult, due_elsewhere, is_idle
 lazy from redrive.runtime.backlog import next_due as query_next_due
 lazy from redrive.runtime.dedicated_relay import run
+lazy from redrive.runtime.internals import AppInternals
 lazy from redrive.runtime.isolation import BURST_IDLE_S, mark_as_child
 lazy from redrive.runtime.open_files import describe_slots
 lazy from redrive.runtime.parent_check import check_parent, child_environment
@@ -179,7 +180,7 @@ def relay(session: CliSession) -> int | None:
         f"redrive worker relay: {app.ledger.where} ({app.environment}), mechanism {redacted(app.mechanism)}"
     )
     with _application_logs(session, app), _serve_probes(session) as probe_fd:
-        run(app, probe_fd)
+        run(AppInternals(app), probe_fd)
     return 0
 
 
@@ -201,7 +202,7 @@ def _drain_on_parent_exit(session: CliSession, pipe: int | None) -> None:
 
 def _check_parent(session: CliSession) -> None:
     """In a child process, load the application and raise unless it has the parent's databases."""
-    check_parent(session.app(handlers=True))
+    check_parent(AppInternals(session.app(handlers=True)))
 
 
 def _reload(session: CliSession, name: str, *, exits_when_idle: bool) -> int:
@@ -210,7 +211,7 @@ def _reload(session: CliSession, name: str, *, exits_when_idle: bool) -> int:
     arguments = _command_line(session, name)
     config = session.config or os.environ.get("REDRIVE_CONFIG")
     app = loaded_apps.get(session.flags.get("app", ""))
-    environment = {} if app is None else child_environment(app)
+    environment = {} if app is None else child_environment(AppInternals(app))
     return run_with_reload(
         lambda fd: [*arguments, "--reloader-pipe", str(fd)], config, session.out.print_stderr, environment
     )
@@ -220,7 +221,7 @@ def _application_logs(session: CliSession, app: Redrive) -> contextlib.AbstractC
     """Return a context in which the logs of the application's and its handlers' packages join the worker's log."""
     app_package = (session.settings.app or "").partition(":")[0].partition(".")[0]
     return application_logs(
-        session.out, [app_package, *(package_of(job.function) for job in app.job_handlers.values())]
+        session.out, [app_package, *(package_of(job.function) for job in AppInternals(app).job_handlers.values())]
     )
 
 
@@ -232,11 +233,16 @@ def _open_app(session: CliSession, *, announce: bool = True) -> Redrive:
     try:
         _ = app.ledger
     except NotFound:
-        if session.settings.app and app._has_default_ledger and session.out.is_table and not check_binding(session):
+        if (
+            session.settings.app
+            and AppInternals(app).has_default_ledger
+            and session.out.is_table
+            and not check_binding(session)
+        ):
             session.out.note("if a factory or lifespan calls bind(), point --app at a module that binds on import")
         raise
     if announce:
-        for warning in unknown_pool_warnings(app):
+        for warning in unknown_pool_warnings(AppInternals(app)):
             session.out.warn(warning)
     return app
 
@@ -265,7 +271,7 @@ def _run_worker(
         command = [*child_arguments(session, False, None if linger_s is None else BURST_IDLE_S), "--solo"]
     with _application_logs(session, app), server_context or contextlib.nullcontext():
         burst_result = run(
-            app,
+            AppInternals(app),
             until_idle=until_idle,
             burst=linger_s is not None,
             linger=linger_s or 0.0,
@@ -307,11 +313,11 @@ def _print_burst_result(session: CliSession, burst_result: BurstResult | None) -
 
 def _exit_reason(app: Redrive, burst_result: BurstResult | None, until_idle: bool) -> str:
     """Describe why the worker exited, and any due deliveries that are blocked or need another worker."""
-    if burst_result is None and not (until_idle and is_idle(app)):
+    if burst_result is None and not (until_idle and is_idle(AppInternals(app))):
         return "drained and stopped"
     if burst_result is not None and burst_result.kept_back.count:
         return f"nothing can start: {burst_result.kept_back} due but paused or throttled (see redrive why)"
-    other_due = due_elsewhere(app) if burst_result is None else burst_result.due_elsewhere
+    other_due = due_elsewhere(AppInternals(app)) if burst_result is None else burst_result.due_elsewhere
     if other_due.count:
         return f"nothing that this worker executes is {'left to do' if until_idle else 'due'} ({other_due} due for " + (
             "other pools or handlers: redrive status)"
@@ -342,7 +348,7 @@ def next_due(at: int | None, us: int | None, nothing: str = "no pending deliveri
 
 
 def _startup_summary(session: CliSession, app: Redrive) -> str:
-    names = list(select_handlers(app))
+    names = list(select_handlers(AppInternals(app)))
     handlers = ", ".join(names)
     if len(names) > _MAX_LISTED_HANDLERS and session.settings.log_format == "text" and session.out.verbosity < 1:
         handlers = f"{', '.join(names[:3])} and {len(names) - 3:,} more (-v lists them)"
@@ -367,7 +373,7 @@ def _supervise(session: CliSession, until_idle: bool, linger_s: float | None) ->
         TicketBroker(app.mechanism, app.environment)  # fail now for a missing client library
     count = session.settings.processes
     session.out.note(f"redrive worker: {count} process{'es, each' * (count > 1)}: {_startup_summary(session, app)}")
-    drain_s, environment = app.worker_settings.drain_s, child_environment(app)
+    drain_s, environment = app.worker_settings.drain_s, child_environment(AppInternals(app))
     app.close()
     arguments = child_arguments(session, until_idle, linger_s)
     supervisor: Supervisor | None = None
@@ -385,7 +391,7 @@ def _supervise(session: CliSession, until_idle: bool, linger_s: float | None) ->
         )
         status = supervisor.run()
     if linger_s is not None and status == 0:
-        _print_burst_result(session, None if supervisor.was_stopped else query_next_due(app))
+        _print_burst_result(session, None if supervisor.was_stopped else query_next_due(AppInternals(app)))
     return status
 
 

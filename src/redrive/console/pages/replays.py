@@ -22,6 +22,7 @@ from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.operations.replays.evidence import CELERY_SENDER, ORIGIN_DEPTH
 from redrive.operations.replays.preview import PlanPreview, PreviewGroup
 from redrive.operations.replays.preview_text import checkpoint_text, chord_text, last_replay_text, retryable_text
+lazy from redrive.runtime.internals import AppInternals
 
 _PAGE_SIZE: Final = 50
 _MAX_CHECKED: Final = 20
@@ -176,7 +177,7 @@ def limit_checks(visit: UserContext, tenants: Sequence[str], selected: int) -> I
         if len(tenants) == 1
         else PreflightCheck("warn", "warn", "Several tenants", tenant_text)
     )
-    role_limit = visit.app.recovery.ceiling(visit.actor.role)
+    role_limit = AppInternals(visit.app).recovery.ceiling(visit.actor.role)
     if role_limit is not None:
         is_allowed = selected <= role_limit.deliveries
         text = (

@@ -23,6 +23,7 @@ from redrive.process.event_loops import run_coroutine
 from redrive.process.greenlets import halt_if_forked
 from redrive.process.threads import start_thread
 from redrive.worker.failures import FailureStreak
+lazy from redrive.runtime.internals import AppInternals
 
 _LINGER_S: Final = 0.05
 """Time to collect a batch."""
@@ -109,7 +110,7 @@ def refuse_collision(app: Redrive, queue: QueueSettings) -> None:
 @contextlib.contextmanager
 def open_own_ledger(app: Redrive) -> Iterator[Ledger]:
     """Open a ledger for this thread alone. ``app.ledger`` would delay the pool's forks while it connects."""
-    url = app.place
+    url = AppInternals(app).place
     if opening.is_postgres(url):
         with fork.FORK_LOCK:  # a fork must not interrupt an import
             opening.check_url(url)

@@ -102,7 +102,7 @@ class DjangoRedrive(Redrive):
         """Configure Django's database connections for the number of job threads that this worker will use."""
         if not is_testing():
             settings = self.worker_settings
-            jobs = [job for job in self.job_handlers.values() if settings.runs(job.name, job.django_queues)]
+            jobs = [job for job in self._handlers.values() if settings.runs(job.name, job.django_queues)]
             has_threads = any(not (job.is_async or job.isolate) for job in jobs)
             prepare_connections(settings.thread_limit if has_threads else 0, reuse=self.config.reuse_connections)
 
@@ -127,16 +127,16 @@ class DjangoRedrive(Redrive):
         self._change_url(url)
 
     @property
-    def place(self) -> str:
+    def _location(self) -> str:
         """The ledger's URL with a relative SQLite path made absolute."""
         self._follow_database()
-        return super().place
+        return super()._location
 
     @property
     def ledger(self) -> Ledger:
         """The ledger, opened on first access."""
         self._follow_database()
-        self.was_used |= not self.is_sandboxed
+        self.was_used |= not self._is_sandboxed
         try:
             return super().ledger
         except RedriveError as exc:
@@ -220,7 +220,7 @@ class DjangoRedrive(Redrive):
 
     def _submit[T](self, order: WriteRequest[T], connection: Any) -> T:
         """Write jobs or events, in Django's current transaction unless the caller passed a connection."""
-        if connection is None and (connection := self.current_transaction()) is not None and order.path == self.path:
+        if connection is None and (connection := self.current_transaction()) is not None and order.path == self._path:
             order = replace(order, path=self._path_of(connection))
         return super()._submit(order, connection)
 

@@ -26,6 +26,7 @@ from redrive.ledger.migrate import environment_mismatch
 from redrive.ledger.sqlite.connect import wal_defect
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.retention import RetentionRules
+lazy from redrive.runtime.internals import AppInternals
 
 
 class RedriveConfig(AppConfig):  # type: ignore[misc]
@@ -166,4 +167,6 @@ def _check_retention(**_: object) -> list[Any]:
 
 def _retention_of_workers() -> RetentionRules | None:
     """Return the periods that workers would use. Unlike ``app.retention``, a configured default needs no ledger."""
-    return app.retention if app.has_explicit_retention else app._settings.default_retention or app.retention
+    return (
+        app.retention if AppInternals(app).has_explicit_retention else app._settings.default_retention or app.retention
+    )

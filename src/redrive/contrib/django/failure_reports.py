@@ -10,6 +10,7 @@ from redrive.errors import RedriveError
 from redrive.ledger.maintenance.election import try_win_election
 from redrive.ledger.records import DeadLetterView
 from redrive.log_redaction import redact_record
+lazy from redrive.runtime.internals import AppInternals
 
 QUIET_S: Final = 15 * 60
 """Seconds after an error record in which all workers log the same task's same exception class as a warning."""
@@ -32,7 +33,7 @@ class FailureReports:
         app.hooks.on_dead_letter(self._report)
 
     def _watch_handlers(self) -> None:
-        for job in self._app.job_handlers.values():
+        for job in AppInternals(self._app).job_handlers.values():
             job.on_final_error = self._keep
 
     def _keep(self, delivery_id: str, exc: BaseException) -> None:
@@ -46,7 +47,7 @@ class FailureReports:
             self._exceptions[delivery_id] = now, exc
 
     def _report(self, letter: DeadLetterView) -> None:
-        if letter.handler not in self._app.job_handlers:
+        if letter.handler not in AppInternals(self._app).job_handlers:
             return
         _, exc = self._exceptions.pop(letter.delivery, (0.0, None))
         self._log(letter, exc)

@@ -39,6 +39,7 @@ from redrive.worker.context import HANDLER, Context
 from redrive.worker.jobs import Function, JobHandler
 from redrive.worker.middleware import with_middleware
 from redrive.worker.outcomes import error_name, invalid_result_error
+lazy from redrive.runtime.internals import AppInternals
 
 _GUARD: Final = cast("LeaseGuard", SimpleNamespace(holds=lambda: True, is_stopping=False))
 _log = logging.getLogger("redrive.django")
@@ -55,7 +56,7 @@ class ImmediateJobs:
     @property
     def is_enabled(self) -> bool:
         """Whether a test has selected ``ImmediateBackend``. It is also Django's default, which does not count."""
-        if not is_testing() or self._app.is_sandboxed or not settings.is_overridden("TASKS"):
+        if not is_testing() or AppInternals(self._app).is_sandboxed or not settings.is_overridden("TASKS"):
             return False
         return str(settings.TASKS.get("default", {}).get("BACKEND")).endswith(".ImmediateBackend")
 
@@ -69,7 +70,7 @@ class ImmediateJobs:
             if job.created:
                 self._outcomes.pop(job.delivery_id, None)  # an earlier test may have used its key
                 lease, is_due = self._read(job.delivery_id)
-                handler = self._app.job_handlers.get(lease.handler)
+                handler = AppInternals(self._app).job_handlers.get(lease.handler)
                 if is_due and handler and handler.dump_result and inspect.isfunction(handler.function):
                     owner, attempt = WorkOwner(customer_tenant(lease.tenant)), partial(self._attempt, handler, lease)
                     with marking_subprocesses():

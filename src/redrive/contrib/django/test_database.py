@@ -12,6 +12,7 @@ from redrive.contrib.django.databases import is_testing, temporary_database
 from redrive.errors import RedriveError
 from redrive.ledger import opening
 from redrive.ledger.tables.location import record_location
+lazy from redrive.runtime.internals import AppInternals
 
 
 def default_to_file() -> None:
@@ -91,7 +92,12 @@ def _flush_and_empty(flush_tables: Callable[[list[str]], None], alias: str, stat
 def empty_after_flush(using: str, plan: object = None, **_: object) -> None:
     """Empty a test ledger that was used when ``TransactionTestCase`` flushes its database. A ``plan`` is no flush."""
     is_flush = using == app.config.database and plan is None
-    if is_flush and app.has_test_database and app.was_used and not (app.is_sandboxed or app.current_transaction()):
+    if (
+        is_flush
+        and app.has_test_database
+        and app.was_used
+        and not (AppInternals(app).is_sandboxed or app.current_transaction())
+    ):
         app.close()
         opening.drop(app.url)
         app.init()

@@ -38,12 +38,12 @@ class RedriveCommand(click.Command):
     def invoke(self, ctx: click.Context) -> None:
         """Run the command, and exit with its status."""
         prepare_child_processes(self._jobs)  # a custom script may have created the application before Click started
-        attribution = self._jobs.path, self._jobs.producer
+        attribution = self._jobs._path, self._jobs._producer_name
         try:
             with ctx.ensure_object(ScriptInfo).load_app().app_context():
                 launch(ctx.args, app=WORKER_APP, program=_program(ctx), loaded_app=self._jobs)
         finally:  # the CLI marks new jobs as its own, but a test continues after the command
-            self._jobs.path, self._jobs.producer = attribution
+            self._jobs._path, self._jobs._producer_name = attribution
 
 
 def _program(ctx: click.Context) -> str:

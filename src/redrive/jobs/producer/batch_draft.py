@@ -313,7 +313,7 @@ class BatchDraft:
     def commit(self, operation: Operation[int]) -> int:
         """Run :meth:`create`'s operation or :meth:`extend`, in the caller's transaction if there is one."""
         self._producer._check_webhook_targets(self._webhook_targets)
-        with self._producer.rejections:
+        with self._producer._rejections:
             connection = self._transaction()
             if request := self._as_one_request(operation, connection):
                 ledger = self._ledger
@@ -331,7 +331,7 @@ class BatchDraft:
             return await self._producer._call_in_thread(self.commit, operation)
         if self._webhook_targets:
             await asyncio.to_thread(self._producer._check_webhook_targets, self._webhook_targets)
-        with self._producer.rejections:
+        with self._producer._rejections:
             if request := self._as_one_request(operation, self._connection):
                 stored = await self._ledger.submit_in_async(self._connection, request)
                 if stored is not None:
@@ -351,7 +351,7 @@ class BatchDraft:
         if self._chunk_count > 1 and (connection is None or self._spool.tell() > _MAX_JOINED_MIB * MIB):
             return None
         items = [item for request in self._requests() for item in request.items]
-        path, producer = self._producer._path_of(self._connection), self._producer.producer
+        path, producer = self._producer._path_of(self._connection), self._producer._producer_name
         return BatchRequest(
             path=path,
             producer=producer,

@@ -136,10 +136,10 @@ class Producer(ReportsWrongTypes):
         """One entry for each running worker."""
         self.environment = environment
         self.max_payload_bytes = max_payload_bytes
-        self.path = check_slug(path, "path")  # the interface recorded for enqueues, such as "api"
+        self._path = check_slug(path, "path")  # the interface recorded for enqueues, such as "api"
         self._process_name = _process_name()
-        self.producer = producer or self._process_name  # the caller name recorded for enqueues
-        self.rejections = RejectionCounter()
+        self._producer_name = producer or self._process_name  # the caller name recorded for enqueues
+        self._rejections = RejectionCounter()
         self._hooks = Hooks()
         self._known_handlers = handlers
         self._clock = clock
@@ -157,13 +157,13 @@ class Producer(ReportsWrongTypes):
     def _reset_after_fork(self) -> None:
         """Reset state in a forked child. Rejection counts stay with the parent."""
         self._open_lock = PatchSafeLock()
-        self.rejections = RejectionCounter()
+        self._rejections = RejectionCounter()
         self._ledger_pins = set()
         opening.reset_after_fork(self._locate())
-        if self.producer == self._process_name:
-            self.producer = self._process_name = _process_name()
+        if self._producer_name == self._process_name:
+            self._producer_name = self._process_name = _process_name()
 
-    def attributed_to(self, path: str, producer: str) -> Self:
+    def _attributed_to(self, path: str, producer: str) -> Self:
         """Return a copy of this producer that attributes its enqueues to a different interface and caller.
 
         The copy shares this producer's ledger. Close the original, not the copy.
@@ -175,7 +175,7 @@ class Producer(ReportsWrongTypes):
         _ = self.ledger
         clone = copy.copy(self)
         clone._original = self._original or self
-        clone.path, clone.producer = check_slug(path, "path"), check_label(producer, "producer")
+        clone._path, clone._producer_name = check_slug(path, "path"), check_label(producer, "producer")
         return clone
 
     @property
@@ -216,7 +216,7 @@ class Producer(ReportsWrongTypes):
 
     def _move_ledger(self, url: str) -> None:
         """Close the ledger, drop everything cached from it, and use ``url`` from now on."""
-        self.rejections = RejectionCounter()  # or close() would open the previous ledger to write their counts
+        self._rejections = RejectionCounter()  # or close() would open the previous ledger to write their counts
         self.close()
         with self._open_lock:
             self._set_url(url)
@@ -230,7 +230,7 @@ class Producer(ReportsWrongTypes):
         self._place, self._in_use = opening.with_absolute_path(url), False
 
     @property
-    def place(self) -> str:
+    def _location(self) -> str:
         """The ledger's URL with a relative SQLite path made absolute. Fixed from first use until :meth:`close`.
 
         The path is resolved against the working directory. If a daemon has changed to ``/`` and the file is not there,
@@ -239,7 +239,7 @@ class Producer(ReportsWrongTypes):
         return self._locate()
 
     def _locate(self) -> str:
-        """Compute :attr:`place` from the URL as it is now. Unlike a subclass's ``place``, this takes no lock."""
+        """Compute :attr:`_location` from the current URL. Unlike a subclass's ``_location``, this takes no lock."""
         return self._place if self._in_use else opening.locate_ledger(self._url, self._place)
 
     def init(self, *, progress: Callable[[str], None] | None = None) -> list[str]:
@@ -287,7 +287,7 @@ class Producer(ReportsWrongTypes):
         fork.check()
         if self._original is not None and self._original._url != self._url:
             raise Conflict(
-                "the application has changed its ledger since this copy was made", hint="call attributed_to() again"
+                "the application has changed its ledger since this copy was made", hint="restart the API server"
             )
         ledger = self._ledger
         if ledger is None:
@@ -308,7 +308,7 @@ class Producer(ReportsWrongTypes):
 
     def close(self) -> None:
         """Finish queued writes and close the ledger. The object can be used again afterwards."""
-        if self.rejections:
+        if self._rejections:
             # Calls were rejected before reaching the ledger. Try to open it to record their counts.
             with contextlib.suppress(RedriveError):
                 _ = self.ledger
@@ -318,14 +318,14 @@ class Producer(ReportsWrongTypes):
             try:
                 # Keep the counts on failure. An error here must not mask one raised in a ``with`` block.
                 with contextlib.suppress(RedriveError):
-                    if self.rejections:
-                        with self.rejections.drain_counts() as counts:
-                            ledger.submit(EnqueueRequest(self.path, self.producer, ()), counts)
+                    if self._rejections:
+                        with self._rejections.drain_counts() as counts:
+                            ledger.submit(EnqueueRequest(self._path, self._producer_name, ()), counts)
             finally:
                 call_within(self._close_within_s, ledger.close)
                 self._close_within_s = None
 
-    def hurry(self) -> None:
+    def _hurry(self) -> None:
         """Limit the next :meth:`close` to 0.5 seconds, for an unresponsive database. A thread finishes closing."""
         self._close_within_s = FAST_CLOSE_TIMEOUT_S
 
@@ -473,7 +473,7 @@ class Producer(ReportsWrongTypes):
             if batch.store(self.ledger):
                 if not batch.duplicates and tracing.active is None:
                     return with_state_reader(batch.created, self._read_state)
-                request = EnqueueRequest(self.path, self.producer, batch.items)
+                request = EnqueueRequest(self._path, self._producer_name, batch.items)
                 return self._to_jobs(request.items, _emit_spans(request, batch.results(), started_ns))
         request = self._job_request(specs, allow_unknown, connection)
         return self._to_jobs(request.items, self._submit(request, connection))
@@ -540,7 +540,7 @@ class Producer(ReportsWrongTypes):
         """Validate jobs and build their request, without writing to the ledger."""
         clock, max_bytes, handlers = self._clock or wall_us, self.max_payload_bytes, self._known_handlers
         lookup, has_legacy_ids = self._registered_policy, self._may_have_legacy_ids()
-        items = self.rejections.count_error(
+        items = self._rejections.count_error(
             lambda: [
                 prepare_job(spec, handlers.get(spec.handler), allow_unknown, max_bytes, clock, lookup, has_legacy_ids)
                 for spec in specs
@@ -552,11 +552,13 @@ class Producer(ReportsWrongTypes):
             if self._write_observer is not None:
                 items = list(map(self._write_observer.adjust_child, items))
         request_type = MergingEnqueueRequest if any(item.merge for item in items) else EnqueueRequest
-        return request_type(self._path_of(connection), self.producer, items, is_ordered=any(map(_ORDERING, items)))
+        return request_type(
+            self._path_of(connection), self._producer_name, items, is_ordered=any(map(_ORDERING, items))
+        )
 
-    def accept(self, items: Sequence[NewDelivery]) -> list[Job]:
+    def _accept(self, items: Sequence[NewDelivery]) -> list[Job]:
         """Enqueue deliveries prepared by redrive itself, bypassing queue depth limits."""
-        return to_jobs(items, self._submit(EnqueueRequest(ENGINES_PATH, self.producer, items), None))
+        return to_jobs(items, self._submit(EnqueueRequest(ENGINES_PATH, self._producer_name, items), None))
 
     # Publish.
 
@@ -652,7 +654,7 @@ class Producer(ReportsWrongTypes):
         request = self._event_request(events, connection)
         return self._after_write(self._report(request, self._submit(request, connection)), connection)
 
-    def publish_system_event(
+    def _publish_system_event(
         self, event_type: str, payload: Any, event_id: Any, tenant: str, destination: str | None = None
     ) -> Publication:
         """Publish one of redrive's own events, bypassing queue depth limits."""
@@ -696,10 +698,10 @@ class Producer(ReportsWrongTypes):
                 event, self.max_payload_bytes, dump_object=self._dump_object, has_legacy_ids=self._may_have_legacy_ids()
             )
 
-        prepared = self.rejections.count_error(lambda: [prepare(event) for event in events])
+        prepared = self._rejections.count_error(lambda: [prepare(event) for event in events])
         return PublishRequest(
             self._path_of(connection),
-            self.producer,
+            self._producer_name,
             prepared,
             fan_out,
             is_ordered=any(map(_ORDERING, prepared)),
@@ -710,7 +712,7 @@ class Producer(ReportsWrongTypes):
         """Return the JSON form of an object in an event's payload, in an application that has tasks."""
         return value
 
-    def correction(self, view: DeliveryView, payload: Any, policy: ResolvedPolicy) -> EnqueueRequest | PublishRequest:
+    def _correction(self, view: DeliveryView, payload: Any, policy: ResolvedPolicy) -> EnqueueRequest | PublishRequest:
         """Build the enqueue or publish request that resends a dead letter with a corrected payload.
 
         A corrected webhook goes only to the dead letter's destination.
@@ -737,22 +739,22 @@ class Producer(ReportsWrongTypes):
         transaction, where no rollback by the caller can lose them.
         """
         started_ns = time.time_ns()
-        with self.rejections:
+        with self._rejections:
             if connection is not None:
                 return _emit_spans(
-                    request, self.rejections.count_refusal(self.ledger.submit_in(connection, request)), started_ns
+                    request, self._rejections.count_refusal(self.ledger.submit_in(connection, request)), started_ns
                 )
-            with self.rejections.drain_counts() as counts:
+            with self._rejections.drain_counts() as counts:
                 return _emit_spans(request, self.ledger.submit(request, counts), started_ns)
 
     async def _submit_async[T](self, request: WriteRequest[T], connection: Any) -> T:
         """Write a request to the ledger and count rejected calls, like :meth:`_submit` but without blocking."""
         started_ns = time.time_ns()
-        with self.rejections:
+        with self._rejections:
             if connection is not None:
-                results = self.rejections.count_refusal(await self.ledger.submit_in_async(connection, request))
+                results = self._rejections.count_refusal(await self.ledger.submit_in_async(connection, request))
                 return _emit_spans(request, results, started_ns)
-            with self.rejections.drain_counts() as counts:
+            with self._rejections.drain_counts() as counts:
                 return _emit_spans(request, await self.ledger.submit_async(request, counts), started_ns)
 
     def _after_write[T](self, result: T, connection: Any) -> T:
@@ -776,4 +778,4 @@ class Producer(ReportsWrongTypes):
 
     def _path_of(self, connection: Any) -> str:
         """Return the label that records how a call was made: ``connection`` if in the caller's transaction."""
-        return self.path if connection is None else "connection"
+        return self._path if connection is None else "connection"

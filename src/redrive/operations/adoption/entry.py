@@ -102,7 +102,7 @@ class AdoptionMixin(Producer):
         self, from_environment: str | None, reason: str | None, progress: Callable[[str], None] | None, actor: str
     ) -> EnvironmentChanger:
         return EnvironmentChanger(
-            url=self.place,
+            url=self._location,
             previous_environment=self.environment if from_environment is None else from_environment,
             environment=self.environment,
             reason=reason,

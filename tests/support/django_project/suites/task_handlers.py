@@ -160,7 +160,7 @@ class Options(SandboxCase):
         with with_task_options(options):
             purged, failed = purge.enqueue(), flaky.enqueue(1)
             self.box.drain(may_die=True)
-            timeouts = [app.job_handlers[task.module_path].timeout_s for task in (purge, reindex, echo)]
+            timeouts = [app._handlers[task.module_path].timeout_s for task in (purge, reindex, echo)]
         assert [default_task_backend.get_result(result.id).attempts for result in (purged, failed)] == [2, 1]
         assert timeouts == [300, 300, 3600]
 
@@ -170,7 +170,7 @@ class Options(SandboxCase):
         with with_task_options(options):
             purged, failed = purge.enqueue(), flaky.enqueue(1)
             self.box.drain(may_die=True)
-            ages = {app.job_handlers[task.module_path].policy.max_age for task in (purge, flaky)}
+            ages = {app._handlers[task.module_path].policy.max_age for task in (purge, flaky)}
         assert [default_task_backend.get_result(result.id).attempts for result in (purged, failed)] == [2, 1]
         assert ages == {Policy(max_age="7d").max_age}
 

@@ -25,6 +25,7 @@ from redrive.domain.limits import Gate, GateKind, Rate
 from redrive.domain.ports import LaneDemand
 from redrive.domain.units import HOUR
 from redrive.runtime.backlog import pool_routes, worker_routes
+from redrive.runtime.internals import AppInternals
 
 successes = []
 
@@ -134,7 +135,7 @@ class KindTests:
 
     def blockers(self):
         """Return the blockers of a fleet with one idle worker, by code."""
-        async_to_sync(app.ledger.register_worker)("worker", worker_routes(app), (), 4, None, 0, ())
+        async_to_sync(app.ledger.register_worker)("worker", worker_routes(AppInternals(app)), (), 4, None, 0, ())
         return {blocker.code: blocker for blocker in app.insight.health().blockers}
 
     def execute(self, command, *options):
@@ -189,8 +190,8 @@ class KindTests:
     def test_hang_is_named_and_its_command_stops_only_this_work(self):
         self.kind.enqueue()
         self.kind.enqueue()
-        worker = async_to_sync(app.ledger.register_worker)("hung", worker_routes(app), (), 4, None, 0, ())
-        pools = pool_routes(app)
+        worker = async_to_sync(app.ledger.register_worker)("hung", worker_routes(AppInternals(app)), (), 4, None, 0, ())
+        pools = pool_routes(AppInternals(app))
         pools.learn(pools.read_waiting())
         claimed = async_to_sync(app.ledger.claim)(worker, pools.routes, LaneDemand(2), HOUR)
         self.box.clock.advance("1m")
@@ -204,7 +205,7 @@ class KindTests:
 
     def test_work_that_no_worker_has_loaded_is_named(self):
         self.kind.enqueue()
-        routes = [route for route in worker_routes(app) if route[0] != executor_of(self.kind.handler)]
+        routes = [route for route in worker_routes(AppInternals(app)) if route[0] != executor_of(self.kind.handler)]
         async_to_sync(app.ledger.register_worker)("older", routes, (), 4, None, 0, ())
         (blocker,) = app.insight.health().blockers
         assert (blocker.code, blocker.scope, blocker.name) == ("unserved", "handler", self.kind.handler)

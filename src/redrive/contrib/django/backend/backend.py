@@ -23,6 +23,7 @@ from redrive.errors import InvalidInput, NotFound, UnknownHandler
 from redrive.ledger.records import DeadLetterView
 from redrive.ledger.tx import Tx
 from redrive.worker.context import direct_call
+lazy from redrive.runtime.internals import AppInternals
 
 _IS_LOGGED: Final = ContextVar("redrive_failure_is_logged", default=False)
 """Set while Django's receiver would log a failure again, and send a mail for each job."""
@@ -120,7 +121,7 @@ class RedriveBackend(BaseTaskBackend):  # type: ignore[misc]
 
 def _send_failure_signal(letter: DeadLetterView) -> None:
     """Send ``task_finished`` for a final failure, including a timeout or the loss of another worker."""
-    job = app.job_handlers.get(letter.handler)
+    job = AppInternals(app).job_handlers.get(letter.handler)
     if job is not None and isinstance(job.function, QueueHandler):
         with contextlib.suppress(TaskResultDoesNotExist):
             result = task_backends[job.function.alias].get_result(letter.delivery)

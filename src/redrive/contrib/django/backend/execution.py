@@ -29,6 +29,7 @@ from redrive.worker.context import Context
 from redrive.worker.error_details import InvalidArguments
 from redrive.worker.outcomes import invalid_result_error
 from redrive.worker.scopes.django import session_wait_s
+lazy from redrive.runtime.internals import AppInternals
 
 _MAX_LOOKUPS: Final = 20
 _LOOKUP_INTERVAL: Final = "30s"
@@ -51,7 +52,7 @@ class QueueHandler:
 
     def __call__(self, context: Context, payload: object) -> object:
         """Run a Django task and send its signals. A return after the timeout is not signalled as a success."""
-        deadline = time.monotonic() + (app.job_handlers[context.handler].timeout_s or math.inf)
+        deadline = time.monotonic() + (AppInternals(app).job_handlers[context.handler].timeout_s or math.inf)
         result = self._load_task(context, payload)
         if inspect.iscoroutinefunction(result.task.func):
             return self._finish_async(context, result, self._call_async(result), deadline)

@@ -28,6 +28,7 @@ from redrive.domain.values import check_slug
 from redrive.errors import ConfigError, InvalidInput, PayloadInvalid, RedriveError
 from redrive.process.running_job import running_job
 from redrive.runtime.task_defaults import policy_of_options
+lazy from redrive.runtime.internals import AppInternals
 
 _OPTIONS: Final = ("policy", "timeout", "unknown", "idempotent", "isolate", "store_error_message")
 _NO_RETRIES: Final = Policy(
@@ -124,7 +125,7 @@ def declare(task: Task) -> None:
 def route_of(backend: BackendSettings, task: Task) -> tuple[str, str | None]:
     """Return the handler and the pool for a new job of a task."""
     queue, name = backend.queue_handler(task.queue_name), backend.with_alias(task.module_path)
-    job = app.job_handlers.get(name)
+    job = AppInternals(app).job_handlers.get(name)
     return (name, queue) if job is not None and queue in job.django_queues else (queue, None)
 
 
@@ -172,9 +173,11 @@ def _policy_of(options: Mapping[str, Any]) -> Policy:
 def _register_task(backend: BackendSettings, task: Task) -> None:
     """Register a task's handler, unless its name is invalid or taken, or no queue can be its pool."""
     name = backend.with_alias(task.module_path)
-    existing = app.job_handlers.get(name)
+    existing = AppInternals(app).job_handlers.get(name)
     queues = {  # task_defaults may have put the queues in a pool, which the workers select
-        queue for queue in backend.queue_handlers if len(queue) <= MAX_POOL_NAME and not app.job_handlers[queue].pool
+        queue
+        for queue in backend.queue_handlers
+        if len(queue) <= MAX_POOL_NAME and not AppInternals(app).job_handlers[queue].pool
     }
     with suppress(InvalidInput):
         check_slug(name, "task")
@@ -186,12 +189,12 @@ def _register_task(backend: BackendSettings, task: Task) -> None:
                 pool=usual_queue if task.backend == backend.alias and usual_queue in queues else None,
                 priority=priority_level(task.priority),
             )
-            app.job_handlers[name].django_queues = queues
-            app.job_handlers[name].check_arguments = partial(TaskCall.check_for, task)
+            AppInternals(app).job_handlers[name].django_queues = queues
+            AppInternals(app).job_handlers[name].check_arguments = partial(TaskCall.check_for, task)
 
 
 def _register(name: str, handler: QueueHandler, **routing: Any) -> None:
-    existing = app.job_handlers.get(name)
+    existing = AppInternals(app).job_handlers.get(name)
     if existing is not None and isinstance(existing.function, QueueHandler):
         app.remove_handler(name)
     try:
@@ -201,7 +204,7 @@ def _register(name: str, handler: QueueHandler, **routing: Any) -> None:
         app.handler(name, store_result=True, **options)(handler)
     except RedriveError as exc:
         raise ImproperlyConfigured(f"TASKS[{handler.alias!r}] cannot register the handler {name!r}: {exc}") from exc
-    job = app.job_handlers[name]
+    job = AppInternals(app).job_handlers[name]
     job.dump_result = plain
     job.is_dispatcher = is_django_queue(name)
     if not is_retried:

@@ -26,6 +26,7 @@ from redrive.ledger.records import AttemptView, DeliveryView
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 from redrive.worker.error_details import without_code
+lazy from redrive.runtime.internals import AppInternals
 
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 _STATUS: Final = {
@@ -107,7 +108,7 @@ def new_key(task: Task) -> str:
 
     The key ends with the time, so that ``enqueue`` can report the same ``enqueued_at`` as later reads without a query.
     """
-    now = app.ledger.estimate() if app.is_sandboxed else time.time_ns() // 1000
+    now = app.ledger.estimate() if AppInternals(app).is_sandboxed else time.time_ns() // 1000
     return f"{task.name[:100]}:{secrets.token_urlsafe(16)}@{now}"
 
 

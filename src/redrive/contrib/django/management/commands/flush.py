@@ -22,6 +22,7 @@ from redrive.ledger.tables.deployments import binding, list_deployments
 from redrive.ledger.tx import Tx
 from redrive.operations.erasure.flush import flush_ledger
 from redrive.runtime.deployment import describe_deployment
+lazy from redrive.runtime.internals import AppInternals
 
 
 class Command(flush.Command):  # type: ignore[misc]
@@ -82,7 +83,7 @@ class Command(flush.Command):  # type: ignore[misc]
 
 def _refuse_other_applications(tx: Tx) -> None:
     """Refuse to empty a ledger that is shared with another application, whose tables Django does not flush."""
-    own, now = describe_deployment(app), app.ledger.estimate()
+    own, now = describe_deployment(AppInternals(app)), app.ledger.estimate()
     for other in binding(list_deployments(tx, now), now):
         if not own.includes(other):
             raise Conflict(

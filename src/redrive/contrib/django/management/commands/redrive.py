@@ -35,7 +35,7 @@ class Command(BaseCommand):  # type: ignore[misc]
     def handle(self, *args: str, **options: Any) -> None:
         """Run a command for ``call_command``, raising ``CommandError`` instead of exiting."""
         # The CLI marks new jobs as its own. Restore the application's values afterwards.
-        attribution = app.path, app.producer
+        attribution = app._path, app._producer_name
         try:
             with (
                 contextlib.redirect_stdout(options.get("stdout") or sys.stdout),
@@ -46,7 +46,7 @@ class Command(BaseCommand):  # type: ignore[misc]
             if exc.code:
                 raise CommandError(f"redrive exited with status {exc.code}", returncode=exc.code) from None
         finally:
-            app.path, app.producer = attribution
+            app._path, app._producer_name = attribution
 
 
 def _launcher(script: str) -> list[str]:
