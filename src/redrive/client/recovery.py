@@ -19,7 +19,8 @@ from redrive.ledger.records import DeadLetterView
 from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.times import format_iso
 from redrive.operations.dead_letters.export import ExportPage, iter_export
-from redrive.operations.dead_letters.service import DeadLetters, DiscardPreview
+from redrive.operations.dead_letters.selected import DiscardPreview
+from redrive.operations.dead_letters.service import DeadLetters
 from redrive.operations.replays.plans import Pacing, Plans, ReplayItem
 from redrive.operations.replays.preview import PlanPreview, Selection
 from redrive.operations.replays.releases import Releases

@@ -17,7 +17,8 @@ from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter
 from redrive.ledger.records import DeadLetterCount, DeadLetterView, ErrorGroup
 from redrive.operations.dead_letters.export import ExportPage
-from redrive.operations.dead_letters.service import DeadLetters, DiscardPreview
+from redrive.operations.dead_letters.selected import DiscardPreview
+from redrive.operations.dead_letters.service import DeadLetters
 from redrive.operations.deliveries.service import Operations
 from redrive.operations.replays.preview import Selection
 

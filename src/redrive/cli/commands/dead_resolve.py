@@ -26,7 +26,7 @@ from redrive.ledger.queries.timeline import result_text
 from redrive.ledger.records import DeliveryView
 from redrive.process.dry_run import describe_change
 lazy from redrive.ledger.lifecycle.expected_causes import ExpectedCause
-lazy from redrive.operations.dead_letters.service import DiscardPreview
+lazy from redrive.operations.dead_letters.selected import DiscardPreview
 lazy from redrive.operations.replays.preview import Selection
 
 Id = Annotated[str, typer.Argument(help="Delivery ID (dlv_...)", metavar="ID")]

@@ -24,7 +24,7 @@ from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.times import format_iso
 from redrive.operations.bulk.candidates import Deliveries
 from redrive.operations.bulk.report import BulkReport
-from redrive.operations.dead_letters.service import DiscardPreview
+from redrive.operations.dead_letters.selected import DiscardPreview
 from redrive.operations.replays.preview import Selection
 
 _PREVIEW_PATHS: Final = {

@@ -1,25 +1,23 @@
 """Handling dead letters without a replay: acknowledging, discarding, correcting and exporting them."""
 
 import json
-from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from functools import partial
-from itertools import batched, zip_longest
 from typing import Any, Final
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, Operation, get, operation, post
 from redrive.access.messages import require_message_permission
 from redrive.domain.actor import Role, require_work_permission
-from redrive.domain.delivery import AcceptResult, DeadLetterState, EnqueueResult, EventToInsert, NewDelivery
+from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, NewDelivery
 from redrive.domain.effect import Ambiguity, EffectVerdict
 from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.identity import to_text
 from redrive.domain.message import decode
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.recovery import CHECKPOINT_DROPPED, ExclusionReason
-from redrive.domain.recovery_rules import RecoveryRules, is_same_person
+from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.text import plural
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, NotFound
@@ -33,61 +31,30 @@ from redrive.ledger.queries import timeline
 from redrive.ledger.queries.ambiguity import CONFIRMED
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import DeadLetterView, DeliveryView
-from redrive.ledger.statements import ledger_now, sql
+from redrive.ledger.statements import ledger_now
 from redrive.ledger.tables import message_copies
 from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.tables.audit_tenants import tenant_of_deliveries
 from redrive.ledger.tables.policies import load_policy
-from redrive.ledger.tables.replay_plans import lock_dead_letters
-from redrive.ledger.tx import Tx, int_array
+from redrive.ledger.tx import Tx
 from redrive.operations.correct.messages import enqueue_corrected_message
 from redrive.operations.dead_letters import export
+from redrive.operations.dead_letters.approval import APPROVED, require_approval, with_approval
 from redrive.operations.dead_letters.export import ExportPage
+from redrive.operations.dead_letters.selected import DiscardPreview, change_audited, preview_selected
 from redrive.operations.replays.copy_plans import FindQueues
 from redrive.operations.replays.preview import (
     Selection,
-    check_names,
     non_dead_deliveries,
-    restrict_selection,
-    selected_pages,
-    selection_digest,
 )
 from redrive.operations.replays.renewals import automatic_caller, count_correction
 lazy from redrive.ledger.queries import search
 
 DISCARDED: Final = "discarded"
 CORRECTED: Final = "corrected"
-_APPROVED: Final = "dead.discard_approved"
-"""Action of the audit entry that stores an approval. Its target is the selection's digest."""
 _MARKING: Final = Operation(Role.OPERATOR, "mark causes as expected", BY_TENANT)
 """A mark covers every event type."""
-_BATCH_SIZE: Final = 500
-"""Number of dead letters changed per transaction."""
 WorkOf = Callable[[DeliveryView, Any, ResolvedPolicy], EnqueueRequest | PublishRequest]
 """Function that builds a request to enqueue a delivery again with a new payload, for the same destination only."""
-
-
-@dataclass(frozen=True, slots=True)
-class DiscardPreview:
-    """A preview of the dead letters that a discard would close."""
-
-    count: int
-    digest: str
-    """Hash of the selected dead letters, used to detect a change in the selection."""
-    numbers: tuple[int, ...] = ()
-    """Internal dead letter numbers, newest first. The REST API does not return them."""
-    needs_approval: bool = False
-    """Whether ``count`` exceeds the ``approve_discard_over`` rule."""
-    approver: str | None = None
-    """The user whose approval of exactly these dead letters is still valid."""
-    tenants: Mapping[str, int] = field(default_factory=dict, hash=False)
-    """``count`` by tenant."""
-    deliveries: tuple[str, ...] = field(default=(), repr=False)
-    """The delivery ID for each of ``numbers``. The REST API does not return them."""
-    event_types: Mapping[str, int] = field(default_factory=dict, hash=False)
-    """``count`` by event type, without the jobs that have none."""
-    checkpoints: int = 0
-    """Number of the jobs that have saved a checkpoint."""
 
 
 class DeadLetters:
@@ -142,17 +109,12 @@ class DeadLetters:
         Raises:
             NotFound: None of the listed deliveries is a dead letter, or a filter contains an unknown name.
         """
-        return self._ledger.read_sync(lambda tx: self._with_approval(tx, _preview(tx, selection, actor)))
 
-    def _with_approval(self, tx: Tx, preview: DiscardPreview) -> DiscardPreview:
-        """Mark a discard preview as needing approval if it exceeds the threshold, and add any recent approver."""
-        if not self._rules.discard_needs_approval(preview.count):
-            return preview
-        since = ledger_now(tx, self._ledger.estimate()) - self._rules.good_for
-        entries = tx.rows(sql("audit_newest"), (preview.digest, _APPROVED, since))
-        return replace(
-            preview, needs_approval=True, approver=json.loads(entries[0][1])["approver"] if entries else None
-        )
+        def query(tx: Tx) -> DiscardPreview:
+            now = ledger_now(tx, self._ledger.estimate())
+            return with_approval(tx, now, self._rules, preview_selected(tx, selection, actor))
+
+        return self._ledger.read_sync(query)
 
     @operation(Role.APPROVER, "approve a discard", BY_EVENT_TYPE)
     def approve_discard(
@@ -175,19 +137,9 @@ class DeadLetters:
             raise Conflict("the selection has changed since the preview", param="digest", hint="review it again")
         after = json.dumps({"dead_letters": preview.count, "approver": actor, "asked": selection.as_dict()})
         self._ledger.transact_sync(
-            lambda tx, now: append_audit(tx, now, actor, _APPROVED, preview.digest, reason, None, after)
+            lambda tx, now: append_audit(tx, now, actor, APPROVED, preview.digest, reason, None, after)
         )
         return replace(preview, approver=str(actor))
-
-    def _check_approval(self, preview: DiscardPreview, actor: str) -> None:
-        preview = self._ledger.read_sync(lambda tx: self._with_approval(tx, preview))
-        if preview.needs_approval and (preview.approver is None or is_same_person(actor, preview.approver)):
-            raise Conflict(
-                f"discarding {preview.count:,} dead letters needs a second person's approval",
-                param="approval",
-                hint="ask an approver to run redrive dead approve-discard with the same IDs or filters; "
-                "if new dead letters keep arriving, both of you must pass the same --until timestamp",
-            )
 
     @operation(Role.OPERATOR, "close dead letters", BY_EVENT_TYPE)
     def discard(
@@ -221,12 +173,19 @@ class DeadLetters:
         check_label(actor, "actor")
         kind = CONFIRMED if applied else DISCARDED
         current = self.preview(selection, actor=actor)
-        self._check_approval(seen or current, actor)
+        require_approval(
+            self._ledger.read_sync(
+                lambda tx: with_approval(tx, ledger_now(tx, self._ledger.estimate()), self._rules, seen or current)
+            ),
+            actor,
+        )
 
         def close(tx: Tx, now: int, numbers: Sequence[int]) -> int:
             return close_dead_letters(tx, numbers, (kind, now, None, str(actor), reason))
 
-        count = self._change_audited(f"dead.{kind}", close, selection, current, seen, actor=actor, reason=reason)
+        count = change_audited(
+            self._ledger, f"dead.{kind}", close, selection, current, seen, actor=actor, reason=reason
+        )
         if applied and self._ledger.read_sync(
             lambda tx: ExclusionReason.UNDER_WAY in dict(non_dead_deliveries(tx, selection, ()))
         ):
@@ -276,7 +235,9 @@ class DeadLetters:
                 mark_causes(tx, now, numbers, all_tenants=all_tenants, actor=actor, reason=reason)
             return count
 
-        return self._change_audited("dead.acknowledged", change, selection, current, seen, actor=actor, reason=reason)
+        return change_audited(
+            self._ledger, "dead.acknowledged", change, selection, current, seen, actor=actor, reason=reason
+        )
 
     @operation(Role.VIEWER, "view expected causes", BY_TENANT, get("/expected-causes", "list_expected_causes"))
     def list_expected(self, *, tenant: str | None = None, actor: str = "library") -> Sequence[ExpectedCause]:
@@ -319,51 +280,6 @@ class DeadLetters:
             pass
         return mark
 
-    def _change_audited(
-        self,
-        action: str,
-        change: Callable[[Tx, int, Sequence[int]], int],
-        selection: Selection,
-        current: DiscardPreview,
-        seen: DiscardPreview | None,
-        *,
-        actor: str,
-        reason: str,
-    ) -> int:
-        """Apply ``change(tx, now, numbers)`` to the dead letters of both previews, in audited batches."""
-        listed_ids = selection.deliveries or ()
-        target = listed_ids[0] if len(listed_ids) == 1 else "dead letters"
-        # A failover can give a number to another dead letter, so each number is paired with its delivery ID.
-        dead_letters = set(zip(current.numbers, current.deliveries, strict=True))
-        if seen is not None:
-            # Keep only the previewed dead letters. If the preview has no delivery IDs (None), the number must suffice.
-            previewed = dict(zip_longest(seen.numbers, seen.deliveries))
-            dead_letters = {
-                (number, delivery_id)
-                for number, delivery_id in dead_letters
-                if previewed.get(number, "") in (delivery_id, None)
-            }
-        sorted_numbers = sorted(number for number, _ in dead_letters)
-
-        def change_batch(tx: Tx, now: int, part: Sequence[int]) -> int:
-            unchanged = [
-                row
-                for row in lock_dead_letters(tx, part)
-                if (row.letter, to_text("dlv", bytes(row.delivery_id))) in dead_letters
-                and row.letter_state == DeadLetterState.OPEN
-            ]
-            count = change(tx, now, [row.letter for row in unchanged])
-            if count:
-                ids = [to_text("dlv", bytes(row.delivery_id)) for row in unchanged]
-                closed = {} if action == "dead.acknowledged" else {"deliveries": ids}
-                after = json.dumps({"dead_letters": count, "asked": selection.as_dict(), **closed})
-                tenant = tenant_of_deliveries(tx, (row.seq for row in unchanged))
-                append_audit(tx, now, actor, action, target, reason, None, after, tenant=tenant)
-            return count
-
-        batches = batched(sorted_numbers, _BATCH_SIZE)
-        return sum(self._ledger.transact_sync(partial(change_batch, part=part), "operator") for part in batches)
-
     @operation(Role.OPERATOR, "close dead letters", BY_EVENT_TYPE)
     def correct(
         self, delivery_id: str, payload: Any, *, reason: str, actor: str = "library", allow_in_doubt: bool = False
@@ -398,7 +314,7 @@ class DeadLetters:
         selection, caller = Selection(deliveries=(delivery_id,)), automatic_caller()
 
         def write(tx: Tx, now: int) -> str:
-            (number,) = _preview(tx, selection, actor).numbers
+            (number,) = preview_selected(tx, selection, actor).numbers
             seq = timeline.resolve_seq(tx, delivery_id)
             view = timeline.load_delivery(tx, seq)
             require_work_permission(actor, view.handler)  # a new payload needs the same permission as a new job
@@ -508,43 +424,6 @@ def _require_created(view: DeliveryView, results: Sequence[EnqueueResult]) -> En
             hint=f"nothing was changed; see: redrive show {view.destination}",
         )
     return results[0]
-
-
-def _preview(tx: Tx, selection: Selection, actor: str) -> DiscardPreview:
-    selection, tenants, event_types = restrict_selection(tx, selection, actor), Counter[str](), Counter[str]()
-    numbers_by_seq: dict[int, int] = {}
-    digest_entries: list[tuple[str, int, bool]] = []
-    checkpoints = 0
-    for page in selected_pages(tx, selection, actor):
-        if job_seqs := [seq for seq, dead_letter in page if not dead_letter.event_type]:
-            checkpoints += tx.rows(sql("checkpoint_count"), (int_array(tx, job_seqs),))[0][0]
-        event_types.update(dead_letter.event_type for _, dead_letter in page if dead_letter.event_type)
-        for seq, dead_letter in page:
-            tenants[dead_letter.tenant] += 1
-            numbers_by_seq[seq] = dead_letter.number
-            digest_entries.append((dead_letter.delivery, dead_letter.generation, dead_letter.ambiguous))
-    if selection.deliveries and not numbers_by_seq:
-        reason_counts = Counter(
-            reason.value.replace("_", " ") for reason, _ in non_dead_deliveries(tx, selection, numbers_by_seq)
-        )
-        raise NotFound(
-            "no listed delivery is a dead letter: "
-            f"{', '.join(f'{count:,} {label}' for label, count in reason_counts.items())}",
-            param="id",
-            hint="to see a delivery's history, run: redrive show ID",
-        )
-    if not numbers_by_seq:
-        check_names(tx, selection, actor)
-    delivery_ids = tuple(delivery_id for delivery_id, _, _ in digest_entries)
-    return DiscardPreview(
-        len(numbers_by_seq),
-        selection_digest(digest_entries),
-        tuple(numbers_by_seq.values()),
-        tenants=dict(tenants.most_common()),
-        deliveries=delivery_ids,
-        event_types=dict(event_types.most_common()),
-        checkpoints=checkpoints,
-    )
 
 
 def close_dead_letters(tx: Tx, letters: Sequence[int], entry: tuple[object, ...]) -> int:
