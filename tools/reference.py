@@ -70,7 +70,7 @@ INTERNAL = {
     "Destinations": "disable_automatically disable_gone reconcile record_probe",
     "EndpointTemplate": "apply digest spec",
     "Limits": "apply",
-    "Operations": "cursor decode_cursor exceeded_limits has_result naming",
+    "Operations": "exceeded_limits has_result naming",
     "Releases": "run step",
     "Schedules": "rules timing",
     "SignatureFormat": "key",

@@ -270,7 +270,7 @@ class Redrive(
     @property
     def operations(self) -> Operations:
         """Operator API to search, inspect and cancel deliveries, get status and verify the ledger."""
-        return Operations(self.ledger, self._recovery)
+        return Operations(self.ledger, self._recovery, retention=lambda: self.retention)
 
     @property
     def audit(self) -> Audit:

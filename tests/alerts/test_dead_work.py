@@ -171,7 +171,7 @@ def test_replay_resolves_the_alert_only_when_all_of_it_has_succeeded(shop):
     for _ in range(3):
         run_duties(shop.app, DutyKind.REPLAYS)
         shop.clock.advance(1)
-    assert not shop.app.dead_letters.list()
+    assert not shop.app.operations.dead_letters().items
     shop.app.pause(handler="charge", reason="checking")
     assert SETTLED not in shop.news("10m")
     shop.app.resume(handler="charge", reason="checked")
@@ -254,7 +254,7 @@ def test_dead_notice_raises_no_alert(shop):
 
     shop.app.alerts = "refuse"
     shop.run(1)
-    assert (shop.news(), shop.news("50m"), len(shop.app.dead_letters.list())) == ([DIED], [], 2)
+    assert (shop.news(), shop.news("50m"), len(shop.app.operations.dead_letters().items)) == ([DIED], [], 2)
     assert (shop.news("10m"), shop.notices[1]) == ([DIED], shop.notices[0])
 
 

@@ -22,6 +22,7 @@ from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.policy import JOBS
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.testing import Sandbox
 
 ID = UUID(int=7)
@@ -147,15 +148,17 @@ def test_dead_letters_are_listed_and_recovered(app, interface, request):
     task = app.task(name="mail", policy=Policy(max_attempts=2, base="1ms"))(lambda user: addresses[user])
     jobs = {tenant: task.using(tenant=tenant).enqueue("ada") for tenant in ("acme", "zenith")}
     app.run(until_idle=True)
-    assert [letter.delivery for letter in backend.dead_letters.list(tenant="acme")] == [jobs["acme"].id]
-    assert len(backend.dead_letters.list(limit=1)) == 1
+    assert [letter.delivery for letter in backend.operations.dead_letters(DeadLetterFilter(tenant="acme")).items] == [
+        jobs["acme"].id
+    ]
+    assert len(backend.operations.dead_letters(limit=1).items) == 1
     with pytest.raises(InvalidInput):
         backend.recover(reason="no filter")
     addresses["ada"] = "ada@example.com"
     backend.recover(handler="mail", tenant="acme", include_retryable=True, reason="fixed")
     app.run(until_idle=True)
     assert jobs["acme"].result(0) == "ada@example.com"
-    assert [letter.delivery for letter in backend.dead_letters.list()] == [jobs["zenith"].id]
+    assert [letter.delivery for letter in backend.operations.dead_letters().items] == [jobs["zenith"].id]
 
 
 def test_recover_finds_a_destination_by_its_name(tmp_path):
@@ -163,7 +166,7 @@ def test_recover_finds_a_destination_by_its_name(tmp_path):
         rig.destination("crm")
         rig.publish()
         rig.work(INVALID)
-        assert len(rig.app.dead_letters.list(destination="crm")) == 1
+        assert len(rig.app.operations.dead_letters(DeadLetterFilter(destination="crm")).items) == 1
         assert rig.app.recover(destination="crm", reason="fixed").replay is not None
 
 

@@ -255,7 +255,7 @@ def test_object_in_place_of_a_name_or_id_is_not_reported_as_a_database_error(rig
     task = app.task(name="bill")(lambda: None)
     for wrong in (task, object()):
         for mistake, name in [
-            (lambda value: app.dead_letters.list(handler=value), "handler"),
+            (lambda value: app.operations.dead_letters(DeadLetterFilter(handler=value)).items, "handler"),
             (lambda value: app.destinations.list(tenant=value), "tenant"),
             (lambda value: app.operations.search(DeliveryFilter(scope=value)), "scope"),
             (app.operations.show, "delivery_id"),
@@ -278,7 +278,7 @@ def test_integer_tenant_selects_the_same_work_in_operations_and_filters(rig):
 
     job, _ = (bill.using(tenant=tenant).enqueue() for tenant in (7, 8))
     app.run(burst=True)
-    assert [letter.delivery for letter in app.dead_letters.list(tenant=7)] == [job.id]
+    assert [letter.delivery for letter in app.operations.dead_letters(DeadLetterFilter(tenant=7)).items] == [job.id]
     assert [view.id for view in app.operations.search(DeliveryFilter(tenant=7)).items] == [job.id]
     assert [group.dead for group in app.failures.list(tenant=7).groups] == [1]
     assert Resend(tenant=7) == Resend(tenant="7")

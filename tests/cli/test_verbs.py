@@ -218,5 +218,5 @@ def test_cancel_points_from_a_failure_group_to_its_filters(app: Redrive) -> None
     flags = re.search(r" with (.*), and add", refusal(f"cancel {group.id} --yes")["hint"])
     assert flags
     act(f"cancel {flags[1]} --dead --yes")
-    assert not app.dead_letters.list()
+    assert not app.operations.dead_letters().items
     assert [app.operations.show(job).disposition for job in (dead, waiting)] == ["dead", "waiting"]

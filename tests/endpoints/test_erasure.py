@@ -83,7 +83,7 @@ def test_customer_erases_another_destinations_correction_only_after_its_delivery
     saas.app.destinations.add("crm", DestinationSettings(saas.hooks.url("/crm"), allow_http=True), tenant="acme")
     publish(saas)
     saas.work()
-    (dead_letter,) = saas.app.dead_letters.list()
+    (dead_letter,) = saas.app.operations.dead_letters().items
     correction = saas.app.correct(dead_letter.delivery, {**PERSONAL, "fix": 1}, reason="fixed")
     with pytest.raises(Conflict):
         saas.acme.erase_payload("personal", actor=CUSTOMER)

@@ -40,18 +40,11 @@ from redrive.ledger.integrity.clock_repair import repair_clock
 from redrive.ledger.queries import builder, search, timeline
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.queries.schema import compile_statement
-from redrive.ledger.records import (
-    Count,
-    DeadLetterView,
-    DeliveryView,
-    StatusView,
-    TimelineEntry,
-    format_iso,
-    format_span,
-)
+from redrive.ledger.records import Count, DeadLetterView, DeliveryView, TimelineEntry, format_iso, format_span
 from redrive.ledger.sqlite.statements import sql as sqlite_text
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import status
+from redrive.ledger.stats.status import StatusView
 
 T0 = "2027-01-15T08:00:00.000000Z"
 

@@ -9,7 +9,7 @@ from tests.support.world import world as open_world
 from redrive import Conflict, InvalidInput, NotFound
 from redrive.domain.filters import FilterOptions
 from redrive.domain.identity import attempt_id, from_text, to_text
-from redrive.ledger.queries.criteria import PARAMETERS
+from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("python-verbs")]
 
@@ -52,7 +52,7 @@ def test_resolving_ids_reports_those_that_are_still_pending(rig, backend):
     (pending,) = rig.publish(1, "globex")
     with pytest.raises(Conflict):
         backend.cancel([dead, pending], resolved="applied", reason="the receiver has both")
-    assert not backend.dead_letters.list(destination="crm", tenant="globex")
+    assert not backend.operations.dead_letters(DeadLetterFilter(destination="crm", tenant="globex")).items
     assert backend.cancel([dead, pending], reason="the receiver has both").cancelled == 1
 
 
@@ -98,7 +98,7 @@ def test_cancel_takes_ids_of_any_state_and_filters(rig, backend):
     assert backend.cancel(destination="crm", dead=True, status=404, reason="test data").cancelled == 0
     assert backend.cancel(destination="crm", dead=True, reason="test data").cancelled == 1
     assert {backend.show(delivery).disposition for delivery in waiting} == {"cancelled"}
-    assert not rig.app.dead_letters.list(tenant="globex")
+    assert not rig.app.operations.dead_letters(DeadLetterFilter(tenant="globex")).items
 
 
 def test_recover_takes_a_failure_group_or_delivery_ids(rig, backend):

@@ -146,6 +146,7 @@ def cases(world, tenant):
         "operations.workers": whole_ledger,
         "operations.envelopes": whole_ledger,
         "operations.retention": whole_ledger,
+        "operations.retention_status": whole_ledger,
         "operations.verify": whole_ledger,
         "operations.naming.resolve": [*gate(), *gate(tenant=tenant.name)],
         "operations.naming.unknown": calls_with("filters", DeadLetterFilter(destination=f"{tenant.destination_name}x")),
@@ -176,11 +177,6 @@ def cases(world, tenant):
         "releases.watch": calls_with(
             "replay_id", tenant.planned, stop=threading.Event(), wait_s=0, seen=lambda view: None
         ),
-        "dead_letters.list": [
-            {},
-            {"tenant": tenant.name},
-            *calls_with("destination", tenant.destination, tenant.destination_name),
-        ],
         "dead_letters.export": calls_with("filters", None, *dead_filters),
         "dead_letters.export_page": calls_with("filters", None, *dead_filters),
         "dead_letters.list_expected": [{}, {"tenant": tenant.name}],

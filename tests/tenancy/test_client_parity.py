@@ -53,8 +53,6 @@ def differs_on_purpose(name, arguments, actor):
     """Return whether the manual lists this call as a difference between the client and the library."""
     if name in RESOLVED_BY_THE_SERVER:
         return True
-    if name in ("operations.search", "operations.find", "operations.dead_letters") and "after" in arguments:
-        return True  # the API signs its cursors
     takes_a_name = "gate" not in arguments or actor.is_unrestricted  # the library's filters and scopes take the ID
     is_named = re.search(r"(Filter\(.*destination|Gate\(.*name)='acme-hooks'", repr(arguments))
     return (name == "audit.list" and not actor.is_unrestricted) or (is_named and takes_a_name)

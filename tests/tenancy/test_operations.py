@@ -21,7 +21,7 @@ SELECTED = Actor("ada", Role.ADMIN).within("acme")
 INTERNAL = {
     "audit": "refuse",
     "destinations": "disable_automatically disable_gone reconcile record_probe",
-    "operations": "decode_cursor cursor event_payload exceeded_limits",
+    "operations": "event_payload exceeded_limits",
     "releases": "advance run step",
     "schedules": "rules",
     "sweeps": "backlogs describe_failure describe_problem find_policy policy",

@@ -237,7 +237,7 @@ def operate(delivery_id: str) -> None:
         assert_type(attempt.flags, tuple[str, ...])
     for entry in operations.timeline(delivery_id):
         assert_type(entry.at, int)
-    assert_type(operations.payload(delivery_id), tuple[str, bytes])
+    assert_type(operations.payload(delivery_id).body, bytes)
     assert_type(operations.cancel(delivery_id, reason="duplicate order", actor="ann"), bool)
     for letter in operations.dead_letters().items:
         assert_type(letter.cause, str)

@@ -74,7 +74,7 @@ def test_job_that_never_connects_expires(saas, closed_port):
     saas.publish("jobs.import")
     for _ in range(6):
         saas.work(after=60)
-    (letter,) = saas.app.dead_letters.list()
+    (letter,) = saas.app.operations.dead_letters().items
     assert (letter.cause, letter.ambiguous) == ("age_exhausted", False)
 
 
@@ -117,7 +117,7 @@ def test_job_of_a_type_that_stays_unknown_expires_without_an_effect(saas):
     saas.publish("jobs.import")
     for _ in range(6):
         saas.work(after=60)
-    (letter,) = saas.app.dead_letters.list()
+    (letter,) = saas.app.operations.dead_letters().items
     assert (letter.cause, letter.ambiguous) == ("age_exhausted", False)
 
 

@@ -4,7 +4,6 @@ An object outside the scope raises the same :class:`NotFound` as one that does n
 outside the scope raises :class:`Forbidden`, whether or not it exists.
 """
 
-import contextlib
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 from itertools import batched
@@ -126,18 +125,6 @@ def visible_seqs_in_scope(tx: Tx, actor: str, tenant: str | None, seqs: Sequence
     }
 
 
-def resolve_cursor(tx: Tx, actor: str, after: str | None) -> str | None:
-    """Return a search cursor. One that names a delivery outside the scope is rejected like any invalid cursor."""
-    if after is None or is_unrestricted_actor(actor):
-        return after
-    with contextlib.suppress(InvalidInput, NotFound):
-        seq = timeline.resolve_seq(tx, after.partition(".")[0])
-        # A purged delivery has no state row, so its tenant cannot be checked. Its cursor stays valid.
-        if not tx.rows(sql("stands"), (seq,)) or visible_seqs_in_scope(tx, actor, None, [seq]):
-            return after
-    raise InvalidInput("invalid cursor for this search", param="after", hint="pass the previous page's next value")
-
-
 def resolve_event(tx: Tx, actor: str, event_id: str) -> bytes:
     """Resolve an ``evt_`` ID to its stored form."""
     raw = from_text("evt", event_id.strip())
@@ -150,6 +137,14 @@ def search_filters[Filters: (DeadLetterFilter, DeliveryFilter)](tx: Tx, actor: s
     """Confine the filters of a list or count to the actor's scope. An actor with several tenants must name one."""
     only_tenant(actor, filters.tenant)
     return restrict_filters(tx, actor, filters)
+
+
+def resolve_filters[Filters: (DeadLetterFilter, DeliveryFilter)](tx: Tx, actor: str, filters: Filters) -> Filters:
+    """Like :func:`search_filters`, for a user's filters, which may name a webhook destination."""
+    if filters.destination:
+        destination = destination_key(tx, actor, filters.destination, filters.tenant, filters.handler)
+        filters = replace(filters, destination=destination)
+    return search_filters(tx, actor, filters)
 
 
 def restrict_filters[Filters: (DeadLetterFilter, DeliveryFilter)](tx: Tx, actor: str, filters: Filters) -> Filters:

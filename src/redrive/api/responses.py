@@ -75,10 +75,10 @@ def serialize_response(value: Any) -> Any:
         return record_dict
     if isinstance(value, Rate):
         return str(value)
-    if isinstance(value, list | tuple):
-        return [serialize_response(item) for item in value]
     if hasattr(value, "as_dict"):
         return value.as_dict()
+    if isinstance(value, list | tuple):
+        return [serialize_response(item) for item in value]
     if is_dataclass(value) and not isinstance(value, type):
         return {name: serialize_response(getattr(value, name)) for name in _names(type(value))}
     return value
@@ -117,7 +117,7 @@ class ResponseSchemas:
             return schemas.array_schema(self.of(type_args[0]))
         if isinstance(origin, type) and issubclass(origin, Mapping):
             return {"type": "object", "additionalProperties": self.of(type_args[1])}
-        if isinstance(hint, type) and is_dataclass(hint) and hint is not Rate:
+        if _is_record(hint):
             return self._record_ref(hint)
         if origin is Literal or (isinstance(hint, type) and issubclass(hint, enum.StrEnum)):
             return {"type": "string", "enum": [str(choice) for choice in type_args or hint]}
@@ -156,6 +156,10 @@ class ResponseSchemas:
         # Use only the first sentence. The rest describes Python values, such as timestamps in microseconds.
         summary = (cls.__doc__ or "").partition("\n")[0].partition(". ")[0]
         return schemas.required_object(properties, summary.removesuffix(".") + ".")
+
+
+def _is_record(hint: Any) -> bool:
+    return hint in schemas.CUSTOM_SCHEMAS or (isinstance(hint, type) and is_dataclass(hint) and hint is not Rate)
 
 
 _SIMPLE_SCHEMAS: Final[Mapping[Any, Mapping[str, Any]]] = {

@@ -8,6 +8,7 @@ from redrive.api.settings import setting_parsers
 from redrive.ledger.records import DeadLetterView, PauseView
 from redrive.ledger.tables.audit import AuditEntry
 from redrive.ledger.tables.replay_plans import ReplayView
+from redrive.operations.deliveries.records import PayloadView
 from redrive.operations.replays.preview import PlanPreview
 from redrive.tuning.doctor.diagnosis import Diagnosis
 from redrive.webhooks.model import Destination
@@ -99,6 +100,10 @@ def _diagnosis_schema(schema_of: Of) -> dict[str, Any]:
     )
 
 
+def _payload_schema(schema_of: Of) -> dict[str, Any]:
+    return required_object(dict.fromkeys(("content_type", "payload_base64"), TEXT), "A delivery's payload.")
+
+
 def _change_schema(schema_of: Of) -> dict[str, Any]:
     entry: dict[str, Any] = schema_of(AuditEntry)
     extra_fields = {"before": {}, "after": {}, "did": TEXT, "change": TEXT}
@@ -110,4 +115,5 @@ CUSTOM_SCHEMAS: Final[Mapping[type, Callable[[Of], dict[str, Any]]]] = {
     ProbeResult: _test_result_schema,
     Diagnosis: _diagnosis_schema,
     AuditChange: _change_schema,
+    PayloadView: _payload_schema,
 }

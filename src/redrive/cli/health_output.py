@@ -7,7 +7,8 @@ from redrive.cli.output import format_ago, format_count, plural
 from redrive.cli.session import CliSession
 from redrive.errors import Forbidden
 from redrive.health.blockers.records import BlockerCode, BlockerSeverity, HealthReport, WorkBlocker
-from redrive.ledger.records import StatusView, format_span
+from redrive.ledger.records import format_span
+lazy from redrive.ledger.stats.status import StatusView
 
 _MAX_NOTES: Final = 3
 """Number of blockers that are listed although they need no action."""

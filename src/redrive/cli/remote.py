@@ -4,11 +4,9 @@ import os
 from collections.abc import Mapping
 
 from redrive.client import Client
-from redrive.client.records import decode_record
 from redrive.domain.actor import Actor
 from redrive.errors import ConfigError
 from redrive.jobs.producer.rejections import RejectionCounter
-from redrive.ledger.tables.retention import RetentionRules
 from redrive.worker.jobs import JobHandler
 lazy from redrive.config.settings import Settings
 
@@ -30,9 +28,3 @@ class RemoteApp(Client):
         self.max_payload_bytes = settings.max_payload
         self._rejections = RejectionCounter()
         self._handlers: Mapping[str, JobHandler] = {}
-
-    @property
-    def retention(self) -> RetentionRules | None:
-        """How long the server's application keeps finished deliveries."""
-        rules = self._http.get("/retention")["rules"]
-        return None if rules is None else decode_record(RetentionRules, rules)

@@ -1,19 +1,15 @@
 """Deliveries, dead letters and pauses over the REST API."""
 
-import base64
 import time
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import replace
+from collections.abc import Callable
 from itertools import chain
 from typing import Any
 
 from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote, remote_service
 from redrive.domain.delivery import Disposition
-from redrive.domain.identity import Key
 from redrive.domain.limits import Gate, GateKind, LiteralGate
 from redrive.errors import InvalidInput, NotFound
-from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.limits.pauses import ActivePauses
 from redrive.ledger.queries.criteria import (
     NO_DESTINATION,
@@ -22,20 +18,11 @@ from redrive.ledger.queries.criteria import (
     DeadLetterFilter,
     DeliveryFilter,
 )
-from redrive.ledger.queries.search import Page
 from redrive.ledger.records import (
     Count,
-    DeadLetterCount,
-    DeadLetterView,
-    DeliveryView,
-    ErrorGroup,
     PauseView,
-    SearchPage,
-    StatusView,
     format_iso,
 )
-from redrive.ledger.stats.load import Load
-from redrive.ledger.tables.retention import RetentionView
 from redrive.operations.deliveries.hangs import Hangs
 from redrive.operations.deliveries.service import Operations
 from redrive.operations.limits.naming import ResolvedScopes
@@ -76,11 +63,6 @@ def dead_query(filters: DeadLetterFilter) -> dict[str, Any]:
     return _filter_query(filters) | ({} if filters.deliveries is None else {"deliveries": list(filters.deliveries)})
 
 
-def _matches_nothing(filters: DeadLetterFilter) -> bool:
-    """Return whether the filter has an empty ID list, which a query string cannot express."""
-    return filters.deliveries is not None and not filters.deliveries
-
-
 class RemoteOperations(RemoteService):
     """Blocking client for :class:`~redrive.operations.deliveries.service.Operations`, which documents the arguments."""
 
@@ -96,94 +78,16 @@ class RemoteOperations(RemoteService):
     envelopes = remote(Operations.envelopes)
     workers = remote(Operations.workers)
 
-    def status(self, *, actor: str = "") -> StatusView:
-        """Return the ledger's status."""
-        status = decode_record(StatusView, self._http.acting_as(actor).get("/status"))
-        overloads = tuple(decode_record(Load, load) for load in status.overloads)
-        return replace(
-            status, overloads=overloads, closed=tuple(decode_record(LimitView, view) for view in status.closed)
-        )
-
-    def search(
-        self,
-        filters: DeliveryFilter | None = None,
-        *,
-        after: str | None = None,
-        limit: int = PAGE_SIZE,
-        actor: str = "",
-    ) -> Page[DeliveryView]:
-        """Return a page of deliveries, newest first. Pass ``Page.next`` as ``after`` for the next page."""
-        delivery_filter = filters or DeliveryFilter()
-        if delivery_filter.dispositions is not None and not delivery_filter.dispositions:
-            return Page([], None)
-        page = self._http.acting_as(actor).get(
-            "/deliveries", after=after, limit=limit, **delivery_query(delivery_filter)
-        )
-        return Page([decode_record(DeliveryView, item) for item in page["items"]], page["next"])
-
-    def find(
-        self,
-        text: str,
-        filters: DeliveryFilter | None = None,
-        *,
-        after: str | None = None,
-        limit: int = PAGE_SIZE,
-        keys_only: bool = False,
-        actor: str | None = None,
-    ) -> SearchPage:
-        """Search keys, arguments and payloads. Pass ``next`` as ``after`` until it is None."""
-        delivery_filter = filters or DeliveryFilter()
-        if delivery_filter.dispositions is not None and not delivery_filter.dispositions:
-            return SearchPage((), None, None, False)
-        body = {"text": text, "after": after, "limit": limit, "keys_only": keys_only, **delivery_query(delivery_filter)}
-        return decode_record(SearchPage, self._http.acting_as(actor).post("/deliveries/search", body, repeat=True))
-
-    def payload(self, delivery_id: str, *, actor: str | None = None) -> tuple[str, bytes]:
-        """Return a delivery's payload as (content type, bytes). The read is recorded in the audit log."""
-        document = self._http.acting_as(actor).get(format_path("/deliveries/{delivery}/payload", delivery=delivery_id))
-        return document["content_type"], base64.b64decode(document["payload_base64"])
-
-    def dead_letters(
-        self,
-        filters: DeadLetterFilter | None = None,
-        *,
-        after: str | None = None,
-        limit: int = PAGE_SIZE,
-        actor: str = "",
-    ) -> Page[DeadLetterView]:
-        """Return a page of dead letters, newest first."""
-        dead_filter = filters or DeadLetterFilter()
-        if _matches_nothing(dead_filter):
-            return Page([], None)
-        state = None if dead_filter.state is None else dead_filter.state.value
-        page = self._http.acting_as(actor).get(
-            "/dead-letters", after=after, limit=limit, state=state, **dead_query(dead_filter)
-        )
-        return Page([decode_record(DeadLetterView, item) for item in page["items"]], page["next"])
-
-    def dead_letter_counts(
-        self, filters: DeadLetterFilter | None = None, *, actor: str = ""
-    ) -> Sequence[DeadLetterCount]:
-        """Count open dead letters by destination, cause and category."""
-        if filters is not None and _matches_nothing(filters):
-            return []
-        page = self._http.acting_as(actor).get("/dead-letters/counts", **dead_query(filters or DeadLetterFilter()))
-        return [decode_record(DeadLetterCount, item) for item in page["items"]]
-
-    def dead_letter_errors(self, filters: DeadLetterFilter | None = None, *, actor: str = "") -> Sequence[ErrorGroup]:
-        """Group open dead letters by handler, exception class and location."""
-        if filters is not None and _matches_nothing(filters):
-            return []
-        page = self._http.acting_as(actor).get("/dead-letters/errors", **dead_query(filters or DeadLetterFilter()))
-        return [decode_record(ErrorGroup, item) for item in page["items"]]
-
-    def retention(self, *, actor: str = "") -> RetentionView:
-        """Return the progress of ledger retention."""
-        return decode_record(RetentionView, self._http.acting_as(actor).get("/retention")["progress"])
-
-    def destination_names(self, *, actor: str = "") -> dict[str, str]:
-        """Map destination IDs to names."""
-        return {destination_id: name for destination_id, (_, name) in self.naming.destinations(actor).items()}
+    status = remote(Operations.status)
+    search = remote(Operations.search)
+    find = remote(Operations.find)
+    payload = remote(Operations.payload)
+    dead_letters = remote(Operations.dead_letters)
+    dead_letter_counts = remote(Operations.dead_letter_counts)
+    dead_letter_errors = remote(Operations.dead_letter_errors)
+    retention_status = remote(Operations.retention_status)
+    retention = Operations.retention
+    destination_names = Operations.destination_names
 
     @property
     def naming(self) -> RemoteNaming:
@@ -199,16 +103,6 @@ class RemoteOperations(RemoteService):
     def pausing(self) -> RemotePausing:
         """The interface for pausing scopes and holding individual deliveries."""
         return RemotePausing(self._http)
-
-    # The CLI uses these lookups when it enqueues. Over the API, it relies on the enqueue response instead.
-
-    def exceeded_limits(self, delivery_ids: Iterable[str]) -> list[str]:
-        """Return an empty list. The API does not report exceeded queue depth limits."""
-        return []
-
-    def event_payload(self, tenant: str, key: Key) -> tuple[str, bytes] | None:
-        """Return None. The API cannot look up a payload by event key."""
-        return None
 
 
 class RemoteNaming(RemoteService):

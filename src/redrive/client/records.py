@@ -21,6 +21,8 @@ def decode_record[T](kind: Callable[..., T], shown: Mapping[str, Any]) -> T:
     """
     if hasattr(kind, "_fields_from_json"):
         shown = kind._fields_from_json(shown)
+    if not is_dataclass(kind):  # a named tuple
+        return kind(**shown)
     values = {}
     for name, hint, is_required in _field_specs(kind):
         if name in shown:
@@ -63,7 +65,7 @@ def _decode_value(hint: Any, name: str, raw: Any) -> Any:
         return tuple(_decode_value(item_type, "", item) for item_type, item in zip(item_types, raw, strict=True))
     if hint is Rate:
         return Rate.parse(raw)
-    if isinstance(hint, type) and is_dataclass(hint):
+    if isinstance(hint, type) and (is_dataclass(hint) or hasattr(hint, "_fields_from_json")):
         return decode_record(hint, raw)
     if isinstance(hint, type) and issubclass(hint, enum.StrEnum):
         return hint(raw)

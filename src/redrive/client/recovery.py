@@ -3,22 +3,19 @@
 import base64
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import asdict, replace
 from typing import Any, Final
 
-from redrive.client.operations import RemoteOperations, dead_query
+from redrive.client.operations import dead_query
 from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote
 from redrive.domain.etags import threshold_etag
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.release import ReplayState
 from redrive.errors import InvalidInput
-from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.ledger.records import DeadLetterView
 from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.times import format_iso
-from redrive.operations.dead_letters.export import ExportPage, iter_export
 from redrive.operations.dead_letters.selected import DiscardPreview
 from redrive.operations.dead_letters.service import DeadLetters
 from redrive.operations.replays.plans import Pacing, Plans, ReplayItem
@@ -197,19 +194,6 @@ class RemoteReleases(RemoteService):
 class RemoteDeadLetters(RemoteService):
     """Blocking client for :class:`~redrive.operations.dead_letters.service.DeadLetters`. See it for the arguments."""
 
-    def list(
-        self,
-        *,
-        handler: str | None = None,
-        destination: str | None = None,
-        tenant: str | None = None,
-        limit: int = 50,
-        actor: str = "",
-    ) -> Sequence[DeadLetterView]:
-        """Return the newest open dead letters."""
-        filters = DeadLetterFilter(handler=handler, destination=destination, tenant=tenant)
-        return RemoteOperations(self._http).dead_letters(filters, limit=limit, actor=actor).items
-
     def preview(self, selection: Selection, *, actor: str = "") -> DiscardPreview:
         """Preview a discard without changing anything."""
         response = self._http.acting_as(actor).post(
@@ -260,20 +244,8 @@ class RemoteDeadLetters(RemoteService):
             )["delivery"]
         )
 
-    def export(self, filters: DeadLetterFilter | None = None, *, actor: str = "") -> Iterator[dict[str, Any]]:
-        """Yield dead letters with their payloads as JSON objects, newest first, holding one page in memory."""
-        return iter_export(lambda after: self.export_page(filters, after=after, actor=actor))
-
-    def export_page(
-        self, filters: DeadLetterFilter | None = None, *, after: str | None = None, actor: str = ""
-    ) -> ExportPage:
-        """Return one page of :meth:`export`. The server records it in the audit log."""
-        filters = filters or DeadLetterFilter()
-        if filters.deliveries is not None and not filters.deliveries:
-            return ExportPage((), None)
-        body = {**dead_query(filters), "state": filters.state and filters.state.value, "after": after}
-        page = self._http.acting_as(actor).post("/dead-letters/export", body, repeat=True)
-        return ExportPage(tuple(page["items"]), page["next"])
+    export = DeadLetters.export
+    export_page = remote(DeadLetters.export_page)
 
     def discard(
         self,

@@ -5,9 +5,8 @@ from redrive.health.blockers.survey import survey_health
 from redrive.health.failures.records import FailureReport
 from redrive.health.failures.snapshot import CurrentFailures
 from redrive.ledger.base import Ledger
-from redrive.ledger.records import StatusView
 from redrive.ledger.stats.cached_reads import with_cached_reads
-from redrive.ledger.stats.status import status
+from redrive.ledger.stats.status import StatusView, status
 from redrive.ledger.tx import Tx
 
 

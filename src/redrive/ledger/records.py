@@ -7,7 +7,7 @@ a header or a response body.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any, Final, Self
 
 from redrive.domain.delivery import Disposition, HoldReason, Lane
@@ -460,62 +460,3 @@ class PauseView(Record):
     def in_force(self, now: int) -> bool:
         """Return whether the pause is active at ``now`` (microseconds UTC)."""
         return self.over_at is None or self.over_at > now
-
-
-@dataclass(frozen=True, slots=True)
-class StatusView(Record):
-    """A summary of the ledger. Cheap at any size, because counts are capped or use indexes of unfinished work."""
-
-    environment: str
-    schema_version: int
-    created_at: int
-    now_at: int
-    """Current time by the ledger's clock, in microseconds UTC."""
-    skew_us: int
-    """How far ledger time is ahead of this host's clock."""
-    accepted: Count
-    """Number of deliveries ever accepted, including those that retention or an erasure has deleted."""
-    dispositions: dict[str, Count]
-    due: Count
-    """Number of waiting deliveries that are due and not held."""
-    oldest_due_us: int | None
-    """Microseconds since the oldest due delivery became due, or None if nothing is due."""
-    oldest_lease_us: int | None
-    expired_leases: int
-    """Number of expired leases that have not been reclaimed yet."""
-    held: Count
-    disabled: tuple[DisabledDestination, ...]
-    """The first 100 disabled destinations by name, including those without waiting deliveries."""
-    pauses: tuple[PauseView, ...]
-    """Active pauses, oldest first."""
-    dead_letters_open: Count
-    workers: tuple[WorkerView, ...]
-    unclaimed: tuple[UnclaimedWork, ...]
-    rejections: dict[str, int]
-    """Rejected enqueues by error code. ``over_ceiling`` counts deliveries accepted above a queue depth limit."""
-    duplicates: Count
-    conflicts: Count
-    receiver_duplicates: int
-    """Number of attempts that the receiver reported as duplicates."""
-    wal_defect: str | None
-    overloads: tuple[Any, ...] = ()
-    """Sustained overloads, as :class:`~redrive.ledger.stats.load.Load` records."""
-    closed: tuple[Any, ...] = ()
-    """The first 20 limit scopes, by kind and name, that are blocked or whose circuit breaker has tripped.
-
-    Each is a :class:`~redrive.ledger.limits.limit_scopes.LimitView`.
-    """
-    closed_total: int = 0
-    """Total number of limit scopes that are blocked or whose circuit breaker has tripped."""
-    held_singly: Count = NONE
-    """Number of deliveries held by an operator."""
-    stuck_handlers: dict[str, int] = field(default_factory=dict)
-    """Number of attempts that are still running after their timeout, by handler."""
-    held_in_order: Count = NONE
-    """Number of deliveries blocked by a lock or sequence. The rest of ``held`` wait for a disabled destination."""
-
-    def as_dict(self) -> dict[str, Any]:
-        """Return the status as a JSON-serializable dictionary, with timestamps in ISO 8601."""
-        document = Record.as_dict(self)
-        document["dispositions"] = {state: count.as_dict() for state, count in self.dispositions.items()}
-        return document

@@ -1,9 +1,9 @@
 """The REST parameters of the records that filter deliveries and dead letters."""
 
 from collections.abc import Mapping
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, Literal
 
-from pydantic import Field
+from pydantic import AfterValidator, Field
 
 from redrive.access.request import RequestField, request_fields
 from redrive.domain.delivery import DeadLetterState
@@ -19,6 +19,10 @@ from redrive.wire.values import JsonType, id_type, list_type
 _LOCAL_FIELDS: Final = ("event_types", "hold", "due_at", "active_since")
 """The filter fields that the API lacks."""
 _DELIVERY_IDS: Final = list_type(JsonType(id_type("dlv")))
+_ANY_STATE: Final = "any"
+_STATES: Final = {state.value: state for state in DeadLetterState} | {_ANY_STATE: None}
+_STATE: Final = JsonType(Annotated[Literal[*_STATES], AfterValidator(_STATES.__getitem__)], str)
+_EMPTY_PERIOD: Final = {"since": "2000-01-01T00:00:00Z", "until": "2000-01-01T00:00:00Z"}
 
 
 class FilterForm:
@@ -36,7 +40,7 @@ class FilterForm:
             self.fields |= form.fields
 
     def read(self, sent: Mapping[str, Any], caller: Caller) -> DeadLetterFilter | DeliveryFilter:
-        """Build the filter. Unlike the library, the API also finds a webhook destination by its name."""
+        """Build the filter, with the ID of a webhook destination that the request names."""
         shared_fields = to_filter_fields(caller.app._apis, sent, caller.actor)
         return self._record(**shared_fields, **read_arguments(self._own_forms, sent, caller))
 
@@ -48,7 +52,12 @@ class FilterForm:
             if getattr(argument, name, None) is not None:
                 raise InvalidInput(f"the API cannot filter by {name}", param=name, hint="use direct database access")
         own_values = {name: value for name in self._own_forms if (value := getattr(argument, name)) is not None}
-        return to_filter_options(argument) | write_arguments(self._own_forms, own_values)
+        params = to_filter_options(argument) | write_arguments(self._own_forms, own_values)
+        if isinstance(argument, DeadLetterFilter) and argument.state is None:
+            params["state"] = _ANY_STATE
+        if [] in params.values():  # a query string would omit the empty list, and so match more
+            return {name: value for name, value in params.items() if value != []} | _EMPTY_PERIOD
+        return params
 
 
 def _delivery_forms() -> dict[str, ValueForm]:
@@ -60,4 +69,4 @@ def _dead_letter_forms() -> dict[str, ValueForm]:
     state = RequestField("state", DeadLetterState, DeadLetterState.OPEN, "Filter by dead letter state.")
     deliveries = RequestField("deliveries", Any, OMITTED, "Delivery IDs to select.")
     at_least_one = _DELIVERY_IDS._replace(annotation=Annotated[_DELIVERY_IDS.annotation, Field(min_length=1)])
-    return {"state": ValueForm(state), "deliveries": ValueForm(deliveries, value_type=at_least_one)}
+    return {"state": ValueForm(state, value_type=_STATE), "deliveries": ValueForm(deliveries, value_type=at_least_one)}

@@ -265,7 +265,7 @@ def test_stopped_work_runs_only_if_a_person_says_so(scenario, kind, state, stop,
     elif is_hold:
         preview = work.app.plans.preview(work.everything)
         assert (preview.selected, preview.left_out) == (0, {"was_held": 1})
-        (dead_letter,) = work.app.dead_letters.list()
+        (dead_letter,) = work.app.operations.dead_letters().items
         work.app.recover((dead_letter.delivery,), allow_in_doubt=True, **CONSENT)
         scenario.work(BACKOFF_S)
         assert scenario.names == [SUBJECT]

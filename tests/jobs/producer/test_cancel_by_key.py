@@ -188,7 +188,7 @@ def test_closes_the_dead_letters_of_a_key_even_after_a_newer_job(saas, cancel, o
     count = 2 if options else 1
     assert cancel("acme", 1, "payout") == (count, 0, 0)
     assert cancel("acme", 1, "payout") == (0, 0, 1)
-    assert [letter.key for letter in saas.app.dead_letters.list()] == ["2"]
+    assert [letter.key for letter in saas.app.operations.dead_letters().items] == ["2"]
 
 
 @on_postgres

@@ -116,7 +116,7 @@ def test_acknowledging_is_audited_and_confined_to_the_users_tenants(testbed: Con
     with Client(address, testbed.token("bob", Role.OPERATOR)) as bob:
         assert bob.dead_letters.acknowledge(Selection(DeadLetterFilter(handler="webhook")), reason="known") == 1
     entries = execute(testbed.app.url, "SELECT actor FROM {s}audit WHERE action = 'dead.acknowledged' ORDER BY audit")
-    assert (entries, len(testbed.app.dead_letters.list())) == ([("ann",), ("bob",)], 3)
+    assert (entries, len(testbed.app.operations.dead_letters().items)) == ([("ann",), ("bob",)], 3)
 
 
 def test_console_cancels_only_previewed_deliveries_of_its_tenant(testbed: ConsoleRig) -> None:

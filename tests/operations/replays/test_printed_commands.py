@@ -114,7 +114,7 @@ def test_printed_commands_recover_each_kind_of_failed_job(testbed: ConsoleRig, p
         app.enqueue("charge", {}, key="second", tenant=tenant, sequence="account")
     exhaust_attempts(testbed)
     for (tenant, batch_id), option in zip(batches.items(), needed, strict=True):
-        (dead_letter,) = app.dead_letters.list(tenant=tenant)
+        (dead_letter,) = app.operations.dead_letters(DeadLetterFilter(tenant=tenant)).items
         check_commands(printed_commands(testbed, dead_letter.delivery, tenant, batch_id=batch_id), option)
         command = shlex.split(app.insight.explain(dead_letter.delivery).command)[1:]
         assert command[2:] == ([option] if option else []), tenant
@@ -137,7 +137,7 @@ def test_printed_commands_recover_a_job_that_raised_nothing(
             assert testbed.desk.reserve(1, routes=[("job", 1)])
         testbed.desk.pass_time(HOUR if ending == "lost" else DAY + HOUR)
         testbed.desk.reap()
-    (dead_letter,) = testbed.app.dead_letters.list()
+    (dead_letter,) = testbed.app.operations.dead_letters().items
     check_commands(printed_commands(testbed, dead_letter.delivery, "acme"), option)
 
 
@@ -209,7 +209,7 @@ def test_exception_that_retry_on_excludes_runs_again_only_with_consent(rig: Cons
     effects = register(rig, {"acme": [KeyError], "globex": [KeyError], "initech": [Permanent]}, policy=policy)
     jobs = {tenant: app.enqueue("charge", {}, key="card", tenant=tenant) for tenant in ("acme", "globex", "initech")}
     exhaust_attempts(rig)
-    (dead_letter,) = app.dead_letters.list(tenant="acme")
+    (dead_letter,) = app.operations.dead_letters(DeadLetterFilter(tenant="acme")).items
     assert (dead_letter.effect, dead_letter.ambiguity) == ("in_doubt", "exception")
     for ambiguous, tenants in ((False, {"initech"}), (True, {"acme", "globex"})):
         assert set(app.plans.preview(Selection(DeadLetterFilter(ambiguous=ambiguous))).tenants) == tenants

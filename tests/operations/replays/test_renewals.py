@@ -42,7 +42,7 @@ def poison_job(saas):
 
 
 def open_id(saas):
-    (dead_letter,) = saas.app.dead_letters.list()
+    (dead_letter,) = saas.app.operations.dead_letters().items
     return dead_letter.delivery
 
 

@@ -238,7 +238,7 @@ def test_filter_cancels_a_running_replay_and_reports_the_other_dead_letters(rig,
     assert (report.count, report.dead_letters) == (preview.count, preview.dead_letters) == (8, 7)
     assert report.skipped == ({"dead": 2} if by == "handler" else {})
     assert rig.drain() == []
-    assert {letter.delivery for letter in rig.app.dead_letters.list()} == {planned, unplanned}
+    assert {letter.delivery for letter in rig.app.operations.dead_letters().items} == {planned, unplanned}
     assert closed_in_audit_log(rig.app) == sorted(replayed[1:])
 
 
@@ -253,7 +253,7 @@ def test_key_cancels_only_its_tenants_dead_letter_and_counts_a_correction_once(r
     assert rig.app.cancel([own], **WHY).skipped == {"finished": 1}
     with pytest.raises(Conflict, match=correction):
         rig.app.cancel(own, **WHY)
-    assert [letter.delivery for letter in rig.app.dead_letters.list()] == [other]
+    assert [letter.delivery for letter in rig.app.operations.dead_letters().items] == [other]
 
 
 @pytest.mark.slow
@@ -275,10 +275,10 @@ def test_cancellation_closes_no_dead_letters_that_need_approval(tmp_path, thresh
         dead = rig.dead(range(2))
         with pytest.raises(Conflict):
             rig.app.cancel([*dead, rig.enqueue("waiting")], **WHY)
-        assert (rig.run(), len(rig.app.dead_letters.list())) == ([], 2)
+        assert (rig.run(), len(rig.app.operations.dead_letters().items)) == ([], 2)
         with suppress(Conflict):
             rig.app.operations.cancel(dead[0], **WHY)
-        assert len(rig.app.dead_letters.list()) == 2 - threshold
+        assert len(rig.app.operations.dead_letters().items) == 2 - threshold
 
 
 @pytest.mark.slow
@@ -366,6 +366,6 @@ def test_job_handle_closes_its_dead_letter(rig):
     job = payout.enqueue()
     (lease,) = rig.harness.reserve(1, routes=(("payout", 1),))
     rig.harness.end(lease, REFUSED)
-    assert (job.cancel(), list(rig.app.dead_letters.list())) == (True, [])
+    assert (job.cancel(), list(rig.app.operations.dead_letters().items)) == (True, [])
     with pytest.raises(Conflict):
         job.cancel()

@@ -338,7 +338,7 @@ def test_worker_with_the_uncorrected_policy_leaves_a_running_sweep_to_other_work
         clock.advance("5m")
         corrected.run(burst=True)
         assert (corrected.sweeps.show(sweep).open, swept.notes()) == (0, [1, 2, 3, 4, 5])
-        assert not corrected.dead_letters.list()
+        assert not corrected.operations.dead_letters().items
 
 
 @pytest.mark.slow

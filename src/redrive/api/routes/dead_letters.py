@@ -6,20 +6,16 @@ from typing import Annotated, Any, Final
 
 from redrive.api.authorization import Caller, DeliveryId
 from redrive.api.requests import field_doc
-from redrive.api.responses import PageResponse
 from redrive.api.route import service_route
-from redrive.api.routes.pagination import After, FilterParams, Limit, Reason, common_filters, with_filters
+from redrive.api.routes.pagination import FilterParams, Reason, common_filters, with_filters
 from redrive.api.routes.work import Base64
 from redrive.domain.delivery import DeadLetterState
 from redrive.domain.recovery import MAX_GENERATIONS
 from redrive.domain.selectors import without_none
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter
-from redrive.ledger.records import DeadLetterCount, DeadLetterView, ErrorGroup
-from redrive.operations.dead_letters.export import ExportPage
 from redrive.operations.dead_letters.selected import DiscardPreview
 from redrive.operations.dead_letters.service import DeadLetters
-from redrive.operations.deliveries.service import Operations
 from redrive.operations.replays.preview import Selection
 
 
@@ -31,15 +27,6 @@ class DeadLetterFilterParams(FilterParams):
     deliveries: Annotated[tuple[DeliveryId, ...], field_doc("Delivery IDs to select.", minItems=1, maxItems=1000)] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class DeadLetterQuery(DeadLetterFilterParams):
-    """Filters and pagination for listing dead letters."""
-
-    state: Annotated[DeadLetterState, field_doc("Filter by dead letter state.")] = DeadLetterState.OPEN
-    after: After = None
-    limit: Limit = 50
-
-
 def dead_filter(
     caller: Caller, given: DeadLetterFilterParams, state: DeadLetterState = DeadLetterState.OPEN
 ) -> DeadLetterFilter:
@@ -47,40 +34,6 @@ def dead_filter(
     return DeadLetterFilter(
         **common_filters(caller, given), state=state, **without_none(deliveries=given.deliveries or None)
     )
-
-
-def list_dead_letters(caller: Caller, given: DeadLetterQuery) -> PageResponse[DeadLetterView]:
-    """List dead letters, newest first."""
-    operations, filters = caller.app.operations, dead_filter(caller, given, given.state)
-    page = operations.dead_letters(
-        filters, after=operations.decode_cursor(given.after), limit=given.limit, actor=caller.actor
-    )
-    return PageResponse(page.items, operations.cursor(page.next))
-
-
-def count_dead_letters(caller: Caller, given: DeadLetterFilterParams) -> PageResponse[DeadLetterCount]:
-    """Count open dead letters by destination, cause and category, the most frequent first."""
-    return PageResponse(caller.app.operations.dead_letter_counts(dead_filter(caller, given), actor=caller.actor))
-
-
-def group_dead_letters(caller: Caller, given: DeadLetterFilterParams) -> PageResponse[ErrorGroup]:
-    """Group open dead letters by handler, exception class and location, the most frequent first."""
-    return PageResponse(caller.app.operations.dead_letter_errors(dead_filter(caller, given), actor=caller.actor))
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ExportRequest(DeadLetterFilterParams):
-    """Filters and pagination for exporting dead letters."""
-
-    state: Annotated[DeadLetterState, field_doc("Filter by dead letter state.")] = DeadLetterState.OPEN
-    after: After = None
-
-
-def export_dead_letters(caller: Caller, given: ExportRequest) -> ExportPage:
-    """Get a page of dead letters with their payloads, newest first. Each page is recorded in the audit log."""
-    operations, filters = caller.app.operations, dead_filter(caller, given, given.state)
-    page = caller.app.dead_letters.export_page(filters, after=operations.decode_cursor(given.after), actor=caller.actor)
-    return ExportPage(page.items, operations.cursor(page.next))
 
 
 def selection(
@@ -255,10 +208,6 @@ def correct_delivery(caller: Caller, given: CorrectionRequest) -> CorrectionResp
 
 
 ROUTES: Final = (
-    service_route("GET", "/dead-letters", list_dead_letters, Operations.dead_letters),
-    service_route("GET", "/dead-letters/counts", count_dead_letters, Operations.dead_letter_counts),
-    service_route("GET", "/dead-letters/errors", group_dead_letters, Operations.dead_letter_errors),
-    service_route("POST", "/dead-letters/export", export_dead_letters, DeadLetters.export_page),
     service_route("POST", "/dead-letters/acknowledge", acknowledge_dead_letters, DeadLetters.acknowledge),
     service_route("POST", "/dead-letters/discard/preview", preview_discard, DeadLetters.preview),
     service_route("POST", "/dead-letters/discard/approve", approve_discard, DeadLetters.approve_discard),

@@ -18,23 +18,8 @@ from redrive.health.situation import OverallStatus
 from redrive.health.why import Insight
 from redrive.ledger.queries.criteria import AuditFilter
 from redrive.ledger.records import Count, Record, TimelineEntry
-from redrive.ledger.tables.retention import RetentionRules, RetentionView
-from redrive.operations.deliveries.service import Operations
 from redrive.operations.show.history import History
 from redrive.tuning.doctor.diagnosis import Diagnosis
-
-
-@dataclass(frozen=True, slots=True)
-class RetentionResponse(Record):
-    """The settings and progress of ledger retention."""
-
-    rules: RetentionRules | None
-    progress: RetentionView
-
-
-def show_retention(caller: Caller, given: EmptyRequest) -> RetentionResponse:
-    """Get the retention periods for finished deliveries and the progress of purging."""
-    return RetentionResponse(caller.app.retention, caller.app.operations.retention(actor=caller.actor))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -148,7 +133,6 @@ def list_changes(caller: Caller, given: AuditQuery) -> PageResponse[AuditChange]
 
 ROUTES: Final = (
     service_route("GET", "/overview", show_overview, Insight.failing_destinations),
-    service_route("GET", "/retention", show_retention, Operations.retention),
     service_route("GET", "/history", show_history, History.destination),
     ApiRoute("GET", "/doctor", examine, Role.VIEWER),
     # Closed to restricted callers even for their own objects, because entry numbers reveal other tenants' activity.

@@ -273,6 +273,8 @@ def _exceeded_limits(session: CliSession, deliveries: Sequence[str]) -> list[str
 
     Returns None if the lookup fails, for example with a producer-only role. The deliveries are still accepted.
     """
+    if session.api_client is not None:  # the API does not report them
+        return []
     try:
         return session.operations.exceeded_limits(deliveries)
     except RedriveError:
@@ -304,8 +306,10 @@ def _as_published(session: CliSession, key: Any, body: bytes, content_type: str)
 
     This keeps differences in whitespace or key order from causing a conflict.
     """
+    if session.api_client is not None or not is_json_type(content_type):  # the API cannot look up an event's payload
+        return body
     try:
-        stored_event = session.operations.event_payload(session.tenant, key) if is_json_type(content_type) else None
+        stored_event = session.operations.event_payload(session.tenant, key)
         if stored_event is not None and stored_event[0] == content_type:
             stored_json, new_json = (canonical_json(parse_json_bytes(payload)) for payload in (stored_event[1], body))
             return stored_event[1] if stored_json == new_json else body

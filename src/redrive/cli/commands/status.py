@@ -25,12 +25,12 @@ from redrive.health.status_report import read_status
 from redrive.health.storage import read_retention
 from redrive.ledger import opening
 from redrive.ledger.limits.admission import OVER_CEILING
-from redrive.ledger.records import StatusView, format_span
+from redrive.ledger.records import format_span
 from redrive.ledger.stats.fleet import DueView
-from redrive.ledger.stats.status import MAX_DISABLED
-from redrive.ledger.tables.retention import RetentionView
+from redrive.ledger.stats.status import MAX_DISABLED, StatusView
 lazy from redrive.cli.commands.replay_output import format_replay
 lazy from redrive.cli.commands.worker import next_due
+lazy from redrive.operations.deliveries.records import RetentionResponse
 lazy from redrive.runtime.internals import AppInternals
 
 Due = Annotated[
@@ -78,7 +78,7 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
         view = session.operations.status()
         failures = session.backend().failures.list(limit=_LISTED_FAILURES)
         health = session.backend().insight.health()
-    retention = session.operations.retention()
+    retention = session.operations.retention_status()
     blocks = session.backend().insight.describe_blocks(view.closed, view.now_at)
     explanation, is_healthy = status_headline(view, health), health.healthy
     if any(group.state is FailureState.RECOVERED and group.waiting for group in failures.groups):
@@ -89,8 +89,7 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
         explanation, is_healthy = f"queue {headline_queue.summary}", False
     exit_status = 5 if fail and not is_healthy else 0
     if not session.out.is_table:
-        rules = session.backend().retention
-        retention_json = {"rules": None if rules is None else rules.as_dict(), **retention.as_dict()}
+        retention_json = {"rules": retention.rules and retention.rules.as_dict(), **retention.progress.as_dict()}
         queues_json = {"queues": [queue.as_dict() for queue in queues]} if queues else {}
         additions = {"retention": retention_json, **queues_json, "failures": failures.as_dict()}
         session.out.document({**view.as_dict(), **additions, "health": health.as_dict(), "explanation": explanation})
@@ -171,8 +170,8 @@ def _print_due(session: CliSession, view: DueView) -> None:
     )
 
 
-def _retention_rows(session: CliSession, view: StatusView, retention: RetentionView) -> list[tuple[str, Any]]:
-    own_rules = session.backend().retention
+def _retention_rows(session: CliSession, view: StatusView, status: RetentionResponse) -> list[tuple[str, Any]]:
+    own_rules, retention = status.rules, status.progress
     rules = read_retention(session.app().ledger, own_rules) if session.api_client is None else own_rules
     if rules is not None and rules.shortest is not None:
         text = str(rules)

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 
 from starlette.responses import RedirectResponse, Response
 
+from redrive.access.cursors import issue_cursor, read_cursor
 from redrive.console import filters
 from redrive.console.arguments import is_background_request, load_arguments
 from redrive.console.formatting import AMBIGUITIES, DISPOSITIONS, Badge
@@ -26,8 +27,9 @@ from redrive.domain.values import check_reason
 from redrive.errors import Conflict, InvalidInput, LedgerReadOnly, RedriveError
 from redrive.health.bounded_queries import BoundedQueries
 from redrive.health.explanation import last_result, request_count
-from redrive.ledger.queries.criteria import DeliveryFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.queries.filters import intersect_ranges
+from redrive.ledger.queries.search import Page
 from redrive.ledger.records import NONE, Count, DeadLetterView, DeliveryView, SearchPage
 
 STATES: Final = {
@@ -156,7 +158,6 @@ def search(visit: UserContext) -> Response:
     search_text, state, after = visit.param("q"), visit.param("state") or "all", visit.param("after")
     if state not in STATES:
         raise InvalidInput(f"state must be one of: {', '.join(STATES)}", param="state")
-    after = visit.app.operations.decode_cursor(after)
     query, relaxed_filters, destination_matches = (
         filters.filter_params(visit),
         list[FilterSuggestion](),
@@ -270,7 +271,7 @@ def _text_search(visit: UserContext, search_text: str, state: str, after: str | 
         if key_matches is None
         else [_delivery_row(visit, view) for view in key_matches if view.id not in listed_ids]
     )
-    return TextSearchResult(rows, destination_matches, 0, visit.app.operations.cursor(page.next), page, exact)
+    return TextSearchResult(rows, destination_matches, 0, page.next, page, exact)
 
 
 def _is_key_elsewhere(visit: UserContext, text: str) -> bool:
@@ -414,10 +415,18 @@ def _relaxed_filter_counts(visit: UserContext, state: str, query: Mapping[str, s
 
 def _list_dead_letters(visit: UserContext, after: str | None) -> tuple[Sequence[DeliveryListRow], str | None]:
     """List dead letters with the same filter that is used to count and replay them."""
-    page = BoundedQueries(visit.app.ledger, visit.actor).dead_letters(
-        filters.dead_filter(visit), after=after, limit=_PAGE
-    )
-    return [_dead_letter_row(visit, dead_letter) for dead_letter in page.items], visit.app.operations.cursor(page.next)
+    page = _bounded_page(visit, BoundedQueries.dead_letters, filters.dead_filter(visit), after)
+    return [_dead_letter_row(visit, dead_letter) for dead_letter in page.items], page.next
+
+
+def _bounded_page[T](
+    visit: UserContext, search: Callable[..., Page[T]], scope: DeadLetterFilter | DeliveryFilter, after: str | None
+) -> Page[T]:
+    """Run a search of :class:`BoundedQueries` with the cursors of the other interfaces."""
+    ledger = visit.app.ledger
+    start = after and ledger.read_sync(lambda tx: read_cursor(tx, visit.actor, after))
+    page = search(BoundedQueries(ledger, visit.actor), scope, after=start, limit=_PAGE)
+    return Page(page.items, page.next and ledger.read_sync(lambda tx: issue_cursor(tx, page.next)))
 
 
 def _in_tab(visit: UserContext, delivery: DeliveryView, state: str) -> bool:
@@ -432,10 +441,8 @@ def _in_tab(visit: UserContext, delivery: DeliveryView, state: str) -> bool:
 
 
 def _list_deliveries(visit: UserContext, state: str, after: str | None) -> tuple[Sequence[DeliveryListRow], str | None]:
-    page = BoundedQueries(visit.app.ledger, visit.actor).deliveries(
-        _delivery_filter(visit, state), after=after, limit=_PAGE
-    )
-    return [_delivery_row(visit, delivery) for delivery in page.items], visit.app.operations.cursor(page.next)
+    page = _bounded_page(visit, BoundedQueries.deliveries, _delivery_filter(visit, state), after)
+    return [_delivery_row(visit, delivery) for delivery in page.items], page.next
 
 
 def _delivery_filter(visit: UserContext, state: str) -> DeliveryFilter:

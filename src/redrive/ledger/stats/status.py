@@ -3,7 +3,8 @@
 import json
 import time
 from collections import Counter
-from typing import Final
+from dataclasses import dataclass, field
+from typing import Any, Final
 
 from redrive.domain.delivery import Disposition, HoldReason, ReasonCode
 from redrive.domain.envelope import CURRENT_VERSION
@@ -11,10 +12,11 @@ from redrive.domain.handlers import ALERT, executor_of
 from redrive.domain.metrics import DUPLICATE_PREFIX
 from redrive.domain.ports import LIVE_US
 from redrive.ledger.limits import limit_scopes, pauses
-from redrive.ledger.records import Count, DisabledDestination, StatusView, UnclaimedWork, WorkerView
+from redrive.ledger.limits.limit_scopes import LimitView
+from redrive.ledger.records import NONE, Count, DisabledDestination, PauseView, Record, UnclaimedWork, WorkerView
 from redrive.ledger.statements import ALL_ROWS, prefer_index_scans, sql
 from redrive.ledger.stats.cached_reads import with_cached_reads
-from redrive.ledger.stats.load import overloads
+from redrive.ledger.stats.load import Load, overloads
 from redrive.ledger.tables import pools, stuck
 from redrive.ledger.tx import Tx, int_array
 lazy from redrive.ledger.sqlite.connect import wal_defect
@@ -25,6 +27,62 @@ LIVE_CAP: Final = 1_000_000
 """Cap on the count of unfinished deliveries. It is an index-only scan of about 50 million entries a second."""
 MAX_DISABLED: Final = 100
 _MAX_BLOCKED: Final = 20
+
+
+@dataclass(frozen=True, slots=True)
+class StatusView(Record):
+    """A summary of the ledger. Cheap at any size, because counts are capped or use indexes of unfinished work."""
+
+    environment: str
+    schema_version: int
+    created_at: int
+    now_at: int
+    """Current time by the ledger's clock, in microseconds UTC."""
+    skew_us: int
+    """How far ledger time is ahead of this host's clock."""
+    accepted: Count
+    """Number of deliveries ever accepted, including those that retention or an erasure has deleted."""
+    dispositions: dict[str, Count]
+    due: Count
+    """Number of waiting deliveries that are due and not held."""
+    oldest_due_us: int | None
+    """Microseconds since the oldest due delivery became due, or None if nothing is due."""
+    oldest_lease_us: int | None
+    expired_leases: int
+    """Number of expired leases that have not been reclaimed yet."""
+    held: Count
+    disabled: tuple[DisabledDestination, ...]
+    """The first 100 disabled destinations by name, including those without waiting deliveries."""
+    pauses: tuple[PauseView, ...]
+    """Active pauses, oldest first."""
+    dead_letters_open: Count
+    workers: tuple[WorkerView, ...]
+    unclaimed: tuple[UnclaimedWork, ...]
+    rejections: dict[str, int]
+    """Rejected enqueues by error code. ``over_ceiling`` counts deliveries accepted above a queue depth limit."""
+    duplicates: Count
+    conflicts: Count
+    receiver_duplicates: int
+    """Number of attempts that the receiver reported as duplicates."""
+    wal_defect: str | None
+    overloads: tuple[Load, ...] = ()
+    """Sustained overloads."""
+    closed: tuple[LimitView, ...] = ()
+    """The first 20 limit scopes, by kind and name, that are blocked or whose circuit breaker has tripped."""
+    closed_total: int = 0
+    """Total number of limit scopes that are blocked or whose circuit breaker has tripped."""
+    held_singly: Count = NONE
+    """Number of deliveries held by an operator."""
+    stuck_handlers: dict[str, int] = field(default_factory=dict)
+    """Number of attempts that are still running after their timeout, by handler."""
+    held_in_order: Count = NONE
+    """Number of deliveries blocked by a lock or sequence. The rest of ``held`` wait for a disabled destination."""
+
+    def as_dict(self) -> dict[str, Any]:
+        """Return the status as a JSON-serializable dictionary, with timestamps in ISO 8601."""
+        document = Record.as_dict(self)
+        document["dispositions"] = {state: count.as_dict() for state, count in self.dispositions.items()}
+        return document
 
 
 def status(tx: Tx, now: int, host_now: int | None = None) -> StatusView:

@@ -2,11 +2,11 @@
 
 import contextlib
 import json
-from collections.abc import Callable, Iterator
 from dataclasses import asdict, dataclass
 from typing import Any, Final
 
 from redrive.access import lookup
+from redrive.access.cursors import issue_cursor, read_cursor
 from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.domain.message import CONTENT_TYPE, QueueMessage, encode
 from redrive.ledger.queries.criteria import DeadLetterFilter
@@ -30,33 +30,24 @@ class ExportPage(Record):
     """Cursor of the next page, or None on the last page."""
 
 
-def iter_export(read_page: Callable[[str | None], ExportPage]) -> Iterator[dict[str, Any]]:
-    """Yield the items of every page. ``read_page`` gets the previous page's cursor."""
-    after = None
-    while True:
-        page = read_page(after)
-        yield from page.items
-        if (after := page.next) is None:
-            return
-
-
 def read_page(tx: Tx, filters: DeadLetterFilter, after: str | None, actor: str) -> ExportPage:
     """Read the matching dead letters that follow the cursor ``after``, newest first."""
-    filters, after = lookup.search_filters(tx, actor, filters), lookup.resolve_cursor(tx, actor, after)
-    page, next_cursor = search.search_dead_with_seqs(tx, filters, after, PAGE_SIZE)
+    filters, start = lookup.resolve_filters(tx, actor, filters), read_cursor(tx, actor, after)
+    page, next_position = search.search_dead_with_seqs(tx, filters, start, PAGE_SIZE)
     items: list[dict[str, Any]] = []
     size = 0
     for index, (seq, dead_letter) in enumerate(page):
         if size >= PAGE_BYTES:
             last = page[index - 1][1]
-            return ExportPage(tuple(items), f"{last.delivery}.{last.generation}")
+            next_position = f"{last.delivery}.{last.generation}"
+            break
         for content_type, payload in tx.rows(sql("payload"), (seq,)):  # none if retention has just deleted it
             size += len(payload or b"")
             is_erased = not payload and bool(tx.rows(sql("payload_erased_at"), (seq,)))
             document = None if is_erased else _payload_document(dead_letter, content_type, bytes(payload or b""))
             fields = {name: value for name, value in dead_letter.as_dict().items() if name != "number"}
             items.append({**fields, "content_type": content_type, "payload": document})
-    return ExportPage(tuple(items), next_cursor)
+    return ExportPage(tuple(items), issue_cursor(tx, next_position))
 
 
 def audit_facts(filters: DeadLetterFilter, page: ExportPage) -> dict[str, Any]:

@@ -30,7 +30,7 @@ from redrive.ledger.lifecycle.task_letters import close_duplicates, lock_queues
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.ambiguity import CONFIRMED
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.ledger.records import DeadLetterView, DeliveryView
+from redrive.ledger.records import DeliveryView
 from redrive.ledger.statements import ledger_now
 from redrive.ledger.tables import message_copies
 from redrive.ledger.tables.audit import append_audit
@@ -47,7 +47,6 @@ from redrive.operations.replays.preview import (
     non_dead_deliveries,
 )
 from redrive.operations.replays.renewals import automatic_caller, count_correction
-lazy from redrive.ledger.queries import search
 
 DISCARDED: Final = "discarded"
 CORRECTED: Final = "corrected"
@@ -58,7 +57,7 @@ WorkOf = Callable[[DeliveryView, Any, ResolvedPolicy], EnqueueRequest | PublishR
 
 
 class DeadLetters:
-    """List, acknowledge, discard, correct or export dead letters. Available as ``app.dead_letters``.
+    """Acknowledge, discard, correct or export dead letters. Available as ``app.dead_letters``.
 
     Methods block. In a coroutine, call them with ``asyncio.to_thread``.
     """
@@ -70,33 +69,6 @@ class DeadLetters:
         self._rules = rules or RecoveryRules()
         self._ledger = ledger
         self._build_correction = work_of
-
-    @operation(Role.VIEWER, "view dead letters", BY_EVENT_TYPE)
-    def list(
-        self,
-        *,
-        handler: str | None = None,
-        destination: str | None = None,
-        tenant: str | None = None,
-        limit: int = 50,
-        actor: str = "library",
-    ) -> Sequence[DeadLetterView]:
-        """Return the newest open dead letters. For more filters and for paging, use ``app.operations.dead_letters``.
-
-        Args:
-            handler: Only the dead letters of this handler or task name.
-            destination: Only the dead letters of the destination with this name or ID.
-            tenant: Only the dead letters of this tenant.
-            limit: Maximum number to return, from 1 to 1,000.
-            actor: User whose permissions apply.
-        """
-
-        def query(tx: Tx) -> Sequence[DeadLetterView]:
-            key = destination and lookup.destination_key(tx, actor, destination, tenant, handler)
-            filters = DeadLetterFilter(handler=handler, destination=key, tenant=tenant)
-            return search.search_dead(tx, lookup.search_filters(tx, actor, filters), None, limit).items
-
-        return self._ledger.read_sync(query)
 
     @operation(Role.OPERATOR, "close dead letters", BY_EVENT_TYPE, changes=False)
     def preview(self, selection: Selection, *, actor: str = "library") -> DiscardPreview:
@@ -352,7 +324,7 @@ class DeadLetters:
 
         return self._ledger.transact_sync(write, "enqueue")
 
-    @operation(Role.OPERATOR, "view payloads", BY_EVENT_TYPE, changes=False)
+    @operation(Role.OPERATOR, "view payloads", BY_EVENT_TYPE, changes=False, composed=True)
     def export(self, filters: DeadLetterFilter | None = None, *, actor: str = "library") -> Iterator[dict[str, Any]]:
         """Yield dead letters with their payloads as JSON objects, newest first, holding one page in memory.
 
@@ -360,13 +332,23 @@ class DeadLetters:
             filters: Conditions to match. None matches all open dead letters.
             actor: User to authorize and record in the audit log. Requires the operator role.
         """
-        return export.iter_export(lambda after: self.export_page(filters, after=after, actor=actor))
+        page = self.export_page(filters, actor=actor)
+        yield from page.items
+        while page.next is not None:
+            page = self.export_page(filters, after=page.next, actor=actor)
+            yield from page.items
 
-    @operation(Role.OPERATOR, "view payloads", BY_EVENT_TYPE, changes=False)
+    @operation(
+        Role.OPERATOR,
+        "view payloads",
+        BY_EVENT_TYPE,
+        post("/dead-letters/export", "export_dead_letters"),
+        changes=False,
+    )
     def export_page(
         self, filters: DeadLetterFilter | None = None, *, after: str | None = None, actor: str = "library"
     ) -> ExportPage:
-        """Return one page of :meth:`export`, after recording it in the audit log.
+        """Return a page of dead letters with their payloads, newest first, after recording it in the audit log.
 
         Args:
             filters: Conditions to match. None matches all open dead letters.

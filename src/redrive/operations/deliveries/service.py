@@ -1,15 +1,14 @@
 """Operator queries on the ledger and actions on individual deliveries."""
 
-import hashlib
 from collections.abc import Callable, Collection, Iterable, Sequence
-from contextlib import suppress
 from typing import Any
 
 from redrive.access import lookup
+from redrive.access.cursors import issue_cursor, read_cursor
 from redrive.access.declaration import BY_EVENT_TYPE, get, operation, post
 from redrive.domain.actor import Role, can_access, is_unrestricted_actor, tenants_of
 from redrive.domain.delivery import Disposition
-from redrive.domain.identity import Key, from_text, possible_event_ids, to_text
+from redrive.domain.identity import Key, possible_event_ids, to_text
 from redrive.domain.job_options import metadata_of
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.results import JobProgress
@@ -29,7 +28,6 @@ from redrive.ledger.records import (
     DeliveryView,
     ErrorGroup,
     SearchPage,
-    StatusView,
     TimelineEntry,
 )
 from redrive.ledger.statements import sql
@@ -48,10 +46,11 @@ lazy from redrive.ledger.maintenance.purge import purge
 lazy from redrive.ledger.queries import search
 lazy from redrive.ledger.queries.error_groups import error_groups
 lazy from redrive.ledger.queries.search import Page
-lazy from redrive.ledger.stats.status import status
+lazy from redrive.ledger.stats.status import StatusView, status
 lazy from redrive.ledger.tables.retention import PurgeCounts, RetentionRules, RetentionView, read_progress
 lazy from redrive.operations.deliveries.hangs import Hangs
 lazy from redrive.operations.deliveries.key_lookup import find_seqs
+lazy from redrive.operations.deliveries.records import PayloadView, RetentionResponse
 lazy from redrive.operations.deliveries.text_search import find_deliveries
 lazy from redrive.operations.limits.naming import Naming
 lazy from redrive.operations.pause.pausing import Pausing
@@ -67,11 +66,18 @@ class Operations:
     Methods block. In a coroutine, call them with ``asyncio.to_thread``.
     """
 
-    def __init__(self, ledger: Ledger, rules: RecoveryRules | None = None) -> None:
+    def __init__(
+        self,
+        ledger: Ledger,
+        rules: RecoveryRules | None = None,
+        *,
+        retention: Callable[[], RetentionRules | None] = lambda: None,
+    ) -> None:
         self._ledger = ledger
+        self._read_retention = retention
         self._rules = rules
 
-    @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE)
+    @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE, get("/deliveries", "list_deliveries"))
     def search(
         self,
         filters: DeliveryFilter | None = None,
@@ -84,20 +90,20 @@ class Operations:
 
         Args:
             filters: Conditions to match. None matches all deliveries.
-            after: ``Page.next`` of the previous page.
+            after: ``next`` of the previous page.
             limit: Page size, from 1 to 1,000.
             actor: User whose permissions apply.
         """
 
         def query(tx: Tx) -> Page[DeliveryView]:
-            start = lookup.resolve_cursor(tx, actor, after)
-            return search.search_deliveries(
-                tx, lookup.search_filters(tx, actor, filters or DeliveryFilter()), start, _check_page_size(limit)
-            )
+            start = read_cursor(tx, actor, after)
+            scope = lookup.resolve_filters(tx, actor, filters or DeliveryFilter())
+            page = search.search_deliveries(tx, scope, start, _check_page_size(limit))
+            return Page(page.items, issue_cursor(tx, page.next))
 
         return self._ledger.read_sync(query)
 
-    @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE)
+    @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE, post("/deliveries/search", "search_deliveries"))
     def find(
         self,
         text: str,
@@ -110,7 +116,8 @@ class Operations:
     ) -> SearchPage:
         """Search keys, arguments and payloads, newest first, for up to about half a second.
 
-        Continue until ``next`` is None, even after an empty page.
+        Continue until there is no ``next`` cursor, even after an empty page. A viewer searches only keys. Each search
+        of payloads by an ``actor`` is recorded in the audit log.
 
         Args:
             text: Words that must all match, ignoring case. ``4711`` matches part of a key or value, and
@@ -119,8 +126,7 @@ class Operations:
             after: ``next`` of the previous page.
             limit: Page size, from 1 to 1,000.
             keys_only: Do not search payloads.
-            actor: User who will see the result. A viewer searches only keys. Each search of payloads by an ``actor``
-                is recorded in the audit log.
+            actor: User who will see the result.
         """
         limit = _check_page_size(limit)
         return find_deliveries(self._ledger, text, filters or DeliveryFilter(), after, limit, keys_only, actor)
@@ -139,33 +145,6 @@ class Operations:
         return self._ledger.read_sync(
             lambda tx: timelines.load_delivery(tx, lookup.resolve_delivery(tx, actor, delivery_id))
         )
-
-    def cursor(self, following: str | None) -> str | None:
-        """Append an unguessable tag to ``Page.next`` for use in the API and the console.
-
-        The tag proves that the server issued the cursor. A restricted user can therefore keep paging even after ledger
-        retention has deleted the page's last delivery and the record of its tenant.
-        """
-        return None if following is None else f"{following}.{self._cursor_tag(following)}"
-
-    def decode_cursor(self, after: str | None) -> str | None:
-        """Return the ``Page.next`` inside a :meth:`cursor`. Raises :class:`InvalidInput` if the tag is invalid."""
-        if after is None:
-            return None
-        position, _, tag = after.rpartition(".")
-        with suppress(InvalidInput):
-            if tag and tag == self._cursor_tag(position):
-                return position
-        raise InvalidInput("invalid cursor for this search", param="after", hint="pass the previous page's next value")
-
-    def _cursor_tag(self, position: str) -> str:
-        """Return the tag that authenticates a page cursor, or an empty string if its delivery never existed.
-
-        The tag hashes the delivery's ID, payload hash and enqueue time, all of which survive a purge.
-        """
-        raw_id = from_text("dlv", position.partition(".")[0])
-        rows = self._ledger.read_sync(lambda tx: tx.rows(sql("identity_seen"), (raw_id,)))
-        return hashlib.sha256(raw_id + bytes(rows[0][0]) + str(rows[0][1]).encode()).hexdigest()[:16] if rows else ""
 
     @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE)
     def find_by_key(
@@ -249,9 +228,9 @@ class Operations:
 
         return self._ledger.read_sync(query)
 
-    @operation(Role.OPERATOR, "view payloads", BY_EVENT_TYPE, changes=False)
-    def payload(self, delivery_id: str, *, actor: str | None = None) -> tuple[str, bytes]:
-        """Return a delivery's payload as (content type, bytes).
+    @operation(Role.OPERATOR, "view payloads", BY_EVENT_TYPE, get("/deliveries/{delivery}/payload", "show_payload"))
+    def payload(self, delivery_id: str, *, actor: str | None = None) -> PayloadView:
+        """Return the content type and exact bytes of a delivery's payload. Each read by an ``actor`` is audited.
 
         Args:
             delivery_id: Delivery ID.
@@ -266,7 +245,7 @@ class Operations:
         if actor is not None:
             self._audit_view(delivery_id, actor, "delivery.payload_viewed")
 
-        def query(tx: Tx) -> tuple[str, bytes]:
+        def query(tx: Tx) -> PayloadView:
             seq = timelines.resolve_seq(tx, delivery_id)
             timelines.load_delivery(tx, seq)  # raises if ledger retention has deleted the delivery
             content_type, body = tx.rows(sql("payload"), (seq,))[0]
@@ -276,7 +255,7 @@ class Operations:
                     param="payload",
                     hint=f"to see who erased it, run: redrive show {delivery_id.strip()}",
                 )
-            return content_type, body
+            return PayloadView(content_type, body)
 
         return self._ledger.read_sync(query)
 
@@ -449,7 +428,7 @@ class Operations:
         """The interface for resolving scope names."""
         return Naming(self._ledger)
 
-    @operation(Role.VIEWER, "view dead letters", BY_EVENT_TYPE)
+    @operation(Role.VIEWER, "view dead letters", BY_EVENT_TYPE, get("/dead-letters", "list_dead_letters"))
     def dead_letters(
         self,
         filters: DeadLetterFilter | None = None,
@@ -461,39 +440,39 @@ class Operations:
         """Return a page of dead letters, newest first.
 
         Args:
-            filters: Conditions to match. None matches all open dead letters.
-            after: ``Page.next`` of the previous page.
+            filters: Conditions to match, such as ``DeadLetterFilter(destination="crm")``. None matches all open ones.
+            after: ``next`` of the previous page.
             limit: Page size, from 1 to 1,000.
             actor: User whose permissions apply.
         """
 
         def query(tx: Tx) -> Page[DeadLetterView]:
-            start = lookup.resolve_cursor(tx, actor, after)
-            return search.search_dead(
-                tx, lookup.search_filters(tx, actor, filters or DeadLetterFilter()), start, _check_page_size(limit)
-            )
+            start = read_cursor(tx, actor, after)
+            scope = lookup.resolve_filters(tx, actor, filters or DeadLetterFilter())
+            page = search.search_dead(tx, scope, start, _check_page_size(limit))
+            return Page(page.items, issue_cursor(tx, page.next))
 
         return self._ledger.read_sync(query)
 
-    @operation(Role.VIEWER, "view dead letters", BY_EVENT_TYPE)
+    @operation(Role.VIEWER, "view dead letters", BY_EVENT_TYPE, get("/dead-letters/counts", "count_dead_letters"))
     def dead_letter_counts(
         self, filters: DeadLetterFilter | None = None, *, actor: str = "library"
     ) -> Sequence[DeadLetterCount]:
-        """Count the dead letters that :meth:`dead_letters` would list, grouped by destination, cause and category."""
+        """Count the matching dead letters by destination, cause and category, the most frequent first."""
         return self._ledger.read_sync(
-            lambda tx: search.count_dead(tx, lookup.search_filters(tx, actor, filters or DeadLetterFilter()))
+            lambda tx: search.count_dead(tx, lookup.resolve_filters(tx, actor, filters or DeadLetterFilter()))
         )
 
-    @operation(Role.VIEWER, "view dead letters", BY_EVENT_TYPE)
+    @operation(Role.VIEWER, "view dead letters", BY_EVENT_TYPE, get("/dead-letters/errors", "group_dead_letters"))
     def dead_letter_errors(
         self, filters: DeadLetterFilter | None = None, *, actor: str = "library"
     ) -> Sequence[ErrorGroup]:
-        """Group the dead letters that :meth:`dead_letters` would list by handler, exception class and location."""
+        """Group the matching dead letters by handler, exception class and location, the most frequent first."""
         return self._ledger.read_sync(
-            lambda tx: error_groups(tx, lookup.search_filters(tx, actor, filters or DeadLetterFilter()))
+            lambda tx: error_groups(tx, lookup.resolve_filters(tx, actor, filters or DeadLetterFilter()))
         )
 
-    @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
+    @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE, composed=True)
     def destination_names(self, *, actor: str = "library") -> dict[str, str]:
         """Map destination IDs to names."""
         return {destination_id: name for destination_id, (_, name) in self.naming.destinations(actor).items()}
@@ -531,10 +510,15 @@ class Operations:
         now = self._ledger.estimate()
         return self._ledger.read_sync(lambda tx: fleet.count_by_envelope(tx, now))
 
-    @operation(Role.VIEWER, "view ledger retention")
+    @operation(Role.VIEWER, "view ledger retention", route=get("/retention", "show_retention"))
+    def retention_status(self, *, actor: str = "library") -> RetentionResponse:
+        """Return the retention periods for finished deliveries, and the progress of purging."""
+        return RetentionResponse(self._read_retention(), self._ledger.read_sync(read_progress))
+
+    @operation(Role.VIEWER, "view ledger retention", composed=True)
     def retention(self, *, actor: str = "library") -> RetentionView:
         """Return the progress of ledger retention."""
-        return self._ledger.read_sync(read_progress)
+        return self.retention_status(actor=actor).progress
 
     @operation(Role.OPERATOR, "purge the ledger")
     def purge(

@@ -4,6 +4,7 @@ import json
 from dataclasses import replace
 
 from redrive.access import lookup
+from redrive.access.cursors import issue_cursor, read_cursor
 from redrive.domain.actor import Role, is_unrestricted_actor, role_of
 from redrive.domain.search_text import SearchText, split_tenant
 from redrive.ledger.base import Ledger
@@ -36,8 +37,9 @@ def find_deliveries(
     payloads = not keys_only and role_of(user) >= Role.OPERATOR
 
     def query(tx: Tx) -> SearchPage:
-        scope, start = lookup.search_filters(tx, user, filters), lookup.resolve_cursor(tx, user, after)
-        return search_text(tx, words, scope, start, limit, payloads=payloads, confined=not is_unrestricted_actor(user))
+        scope, start = lookup.resolve_filters(tx, user, filters), read_cursor(tx, user, after)
+        page = search_text(tx, words, scope, start, limit, payloads=payloads, confined=not is_unrestricted_actor(user))
+        return replace(page, next=issue_cursor(tx, page.next))
 
     page = ledger.read_sync(query)
     if payloads and actor is not None:
