@@ -6,7 +6,7 @@ COPY src/ src/
 RUN pip install --no-cache-dir --constraint constraints.txt uv \
     && python -m venv --without-pip /opt/redrive \
     && uv pip install --python /opt/redrive --constraint constraints.txt --build-constraint constraints.txt \
-        ".[console,postgres,tasks]"
+        ".[console,postgres]"
 # A read-only container cannot cache bytecode.
 RUN python -m compileall -q /opt/redrive
 

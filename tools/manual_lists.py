@@ -27,7 +27,6 @@ EXTRAS = {
     "celery": "A dead-letter queue for Celery",
     "sentry": "Error reporting to Sentry",
     "sqs": "Amazon SQS",
-    "tasks": "[Tasks](../jobs/tasks.md) with typed arguments",
 }
 
 AUDIT_DETAILS = {

@@ -63,7 +63,7 @@ class TaskRegistry(HandlerRegistry):
         """Register a sync or async function as a task, with ``@app.task`` or ``@app.task(...)``.
 
         Arguments are validated against their annotations, stored as JSON and restored in the worker. A first parameter
-        annotated :class:`Context` receives the job's context. Requires the ``tasks`` extra.
+        annotated :class:`Context` receives the job's context.
 
         Args:
             function: The function to register.
@@ -74,7 +74,7 @@ class TaskRegistry(HandlerRegistry):
             The task, or a decorator that returns one.
 
         Raises:
-            ConfigError: The name is already registered, a job could not call the function, or pydantic is missing.
+            ConfigError: The name is already registered, or a job could not call the function.
         """
         check_options("task", options, _OPTIONS)
         stores_result = options.setdefault("store_result", self._task_defaults.get("store_result", True))

@@ -293,11 +293,3 @@ def test_task_defined_in_a_main_script_is_named_after_its_importable_module(tmp_
     )
     output = subprocess.check_output([sys.executable, *command], cwd=tmp_path, env={"PYTHONPATH": "."}, text=True)
     assert output.split() == ["shop.mail.send"] * 2
-
-
-def test_missing_pydantic_error_names_the_extra_to_install(app, monkeypatch):
-    monkeypatch.delitem(sys.modules, "redrive.jobs.tasks.codec", raising=False)
-    monkeypatch.setitem(sys.modules, "pydantic", None)
-    with pytest.raises(ConfigError) as caught:
-        recorder(app, int)
-    assert "redrive[tasks]" in caught.value.hint

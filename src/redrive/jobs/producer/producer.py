@@ -588,8 +588,8 @@ class Producer(ReportsWrongTypes):
         Args:
             event_type: Event type, such as ``order.paid``.
             payload: Request body, stored once for all destinations. Bytes and strings are sent unchanged; other values
-                are encoded as JSON, with UUIDs, decimals, dates and times as strings. With the ``tasks`` extra, it can
-                contain any value that a task accepts, such as a dataclass or a pydantic model.
+                are encoded as JSON, with UUIDs, decimals, dates and times as strings. It can also contain any
+                value that a task accepts, such as a dataclass or a pydantic model.
             event_id: Your idempotency key for the event, unique within the tenant. Without one, each call creates a
                 new event.
             tenant: Tenant whose destinations receive the event. An integer means its decimal text. Required in a

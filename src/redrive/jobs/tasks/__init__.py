@@ -1,1 +1,1 @@
-"""Typed tasks: ordinary functions that run as jobs. Requires the ``redrive[tasks]`` extra."""
+"""Typed tasks: ordinary functions that run as jobs."""

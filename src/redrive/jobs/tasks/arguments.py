@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from redrive.errors import ConfigError, PayloadInvalid
 from redrive.jobs.tasks.decorators import accepts, may_inject
-from redrive.jobs.tasks.scalar_codec import ScalarCodec, create_codec, require_pydantic
+from redrive.jobs.tasks.scalar_codec import ScalarCodec, create_codec, preload_codec
 from redrive.process.argument_types import read_signature
 from redrive.worker.context import Context
 
@@ -195,7 +195,7 @@ class Arguments:
 
     def _build_codecs(self, injected_if: tuple[type[Exception], ...]) -> dict[str, Codec | ScalarCodec]:
         """Build each parameter's codec. ``injected_if`` lists the errors that leave a parameter to a decorator."""
-        require_pydantic()
+        preload_codec()
         codecs = {_ARGS: create_codec("args", list[Any])} if self._may_inject else {}
         for member, parameter in self._parameters.items():
             with contextlib.suppress(*(injected_if if self._may_inject and parameter.kind not in _VARIADIC else ())):

@@ -10,17 +10,13 @@ from io import IOBase
 from types import GenericAlias
 from typing import Any, Final, get_args
 
+from pydantic import MISSING, ConfigDict, PydanticUserError, TypeAdapter, ValidationError
+from pydantic_core import CoreConfig, SchemaValidator, to_json
+
 from redrive.domain.payload import LongDecimal, has_long_decimal
 from redrive.errors import ConfigError, PayloadInvalid
-
-try:
-    from pydantic import MISSING, ConfigDict, PydanticUserError, TypeAdapter, ValidationError
-    from pydantic_core import CoreConfig, SchemaValidator, to_json
-
-    from redrive.jobs.tasks.extra_fields import forbid_extra_fields
-    from redrive.jobs.tasks.type_tags import apply_tags, find_tags, members_of
-except ImportError:
-    raise ConfigError("tasks need pydantic 2.14 or later", hint="pip install 'redrive[tasks]'") from None
+from redrive.jobs.tasks.extra_fields import forbid_extra_fields
+from redrive.jobs.tasks.type_tags import apply_tags, find_tags, members_of
 
 _CONFIG: Final = ConfigDict(ser_json_bytes="base64", val_json_bytes="base64")
 _CORE_CONFIG: Final = CoreConfig(val_json_bytes="base64")

@@ -3,8 +3,6 @@
 import contextlib
 import math
 from functools import lru_cache
-from importlib import import_module
-from importlib.util import find_spec
 from types import NoneType, UnionType
 from typing import TYPE_CHECKING, Any, Final, Union, cast, get_args, get_origin
 
@@ -51,10 +49,8 @@ class ScalarCodec:
         return self._created_codec
 
 
-def require_pydantic() -> None:
-    """Raise :class:`ConfigError` unless pydantic 2 is installed, and defer its import."""
-    if not (find_spec("pydantic") and find_spec("pydantic_core")):
-        import_module(_CODEC_MODULE)  # raises the error that names the extra
+def preload_codec() -> None:
+    """Let a worker import pydantic before it forks, although scalar arguments defer that import."""
     add_to_preload(_CODEC_MODULE)
 
 
