@@ -39,6 +39,8 @@ VALUES: Final[Mapping[str, Any]] = {
     "event_id": "E",
     "key": "K",
     "text": "4711",
+    "old": "acme",
+    "new": "apex",
 }
 """What a route is given where it needs something. A new one may need a new name here."""
 
