@@ -271,6 +271,7 @@ def test_schema_update_rejects_a_stale_etag(api_rig: ApiRig) -> None:
     stale = put({"type": "array"}, first["etag"])
     assert (stale.status_code, stale.json()["error"]["code"]) == (412, "changed")
     assert put(None, first["etag"], "/schemas/remove").status_code == 412
+    ada.post("/schemas", 422, event_type="order.paid", schema=None)
     assert ada.get("/schemas")["items"] == [second]
     assert put(None, second["etag"], "/schemas/remove").status_code == 200
 

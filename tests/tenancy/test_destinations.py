@@ -99,6 +99,20 @@ def test_stale_update_conflicts_when_only_the_masked_url_path_has_changed(world,
         backend.destinations.update(world.own.destination, replace(current, excerpt=5), current=current)
 
 
+def test_partial_update_keeps_omitted_settings_and_fields(world, backend):
+    destinations, target = backend.destinations, world.own.destination
+    destinations.update(target, {"excerpt": 5, "timeouts": {"dns": 2}, "policy": {"max_age": "3d"}})
+    destinations.update(target, {"excerpt": None, "timeouts": {"total": 9}, "policy": {"max_attempts": 7}})
+    for invalid in ({"url": None}, {"excerp": 1}, {"policy": {"max_age": 60}}, {"policy": {"attempts": 1}}):
+        with pytest.raises(InvalidInput):
+            destinations.update(target, invalid)
+    assert world.app.destinations.get(target).settings == replace(
+        world.settings,
+        timeouts=replace(world.settings.timeouts, dns=2, total=9),
+        policy=replace(world.settings.policy, max_age="3d", max_attempts=7),
+    )
+
+
 def test_api_client_can_set_a_destinations_boolean_retry_option_back_to_false(world):
     for value in (True, False):
         policy = replace(world.settings.policy, count_throttled=value)

@@ -15,11 +15,9 @@ from tests.tenancy.cases import RESOLVED_BY_THE_SERVER, attempt, cases, find
 
 from redrive import DestinationSettings
 from redrive.access.declaration import declaration_of, operations_of
-from redrive.access.endpoint_routes import ENDPOINT_ROUTES
 from redrive.api import Api
 from redrive.api.router import routes
 from redrive.client import Client
-from redrive.client.endpoints import RemoteEndpoints
 from redrive.console import Console
 from redrive.console.application import ACTIONS, PAGES
 from redrive.console.server import AsgiServer
@@ -138,9 +136,11 @@ def tenants(request, tmp_path, monkeypatch):
 
 def test_every_method_has_access_rules_a_route_a_client_method_and_a_test_case(tenants):
     public = {name for name, _ in inspect.getmembers(Endpoints, inspect.isfunction) if name[0] != "_"}
-    assert public == METHODS.keys() == ENDPOINT_ROUTES.keys() == tenants.calls(NOTHING).keys()
+    assert public == METHODS.keys() == tenants.calls(NOTHING).keys()
+    remote_class = type(Client("http://127.0.0.1", "token").endpoints())
     for name in public:
-        assert inspect.signature(getattr(RemoteEndpoints, name)) == inspect.signature(getattr(Endpoints, name))
+        assert METHODS[name].route is not None
+        assert inspect.signature(getattr(remote_class, name)) == inspect.signature(getattr(Endpoints, name))
 
 
 @pytest.mark.full_except("sqlite-library-admin", "sqlite-token-customer")
@@ -213,7 +213,7 @@ def test_customer_token_is_refused_every_other_route_whatever_it_sends_as_restri
     api = Api(tenants.app, rate="1000000/s")
     customer = ApiUser(api, tenants.app.tokens.create("ada", Role.CUSTOMER, tenants=["acme"])[0])
     before, ids = tenants.snapshot(), {"delivery": tenants.own.delivery, "destination": tenants.own.endpoint}
-    open_to_customers = {route.name for name, route in ENDPOINT_ROUTES.items() if name != "portal_link"}
+    open_to_customers = {operation.route.name for name, operation in METHODS.items() if name != "portal_link"}
     for route in routes():
         assert route.operation.customers is (route.name in open_to_customers)
         if not route.operation.customers:

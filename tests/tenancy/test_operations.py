@@ -7,7 +7,6 @@ from tests.support.world import NOBODY, anonymous, leaks
 from tests.tenancy.cases import OPERATIONS, attempt, cases, find
 
 from redrive.access.declaration import AccessPartition
-from redrive.access.endpoint_routes import ENDPOINT_ROUTES
 from redrive.api.derived import SERVICES
 from redrive.api.route import ApiRoute
 from redrive.api.router import routes
@@ -79,7 +78,11 @@ def test_http_api_confines_a_single_tenant_token_to_that_tenants_data(world, mon
     parser = ApiRoute.parser.func
     monkeypatch.setattr(ApiRoute, "parser", property(lambda row: served.add(row.name) or parser(row)))
     check_isolation(world, world.client(tenants=["acme"]), "")
-    tested_elsewhere = {"publish_events", "enqueue_jobs", *(route.name for route in ENDPOINT_ROUTES.values())}
+    tested_elsewhere = {
+        "publish_events",
+        "enqueue_jobs",
+        *(route.name for route in routes() if route.path.startswith("/endpoints")),
+    }
     tested_elsewhere |= {"create_batch", "add_batch_members", "cancel_by_key"}
     assert {row.name for row in routes() if row.allows_tenant_scope} - served == tested_elsewhere
 

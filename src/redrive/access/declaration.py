@@ -58,6 +58,8 @@ class RouteDeclaration:
         name: OpenAPI operation ID.
         wrapper: For a result that is neither a record nor a list of records, the schema and property that contain it,
             such as ``Cancelled.cancelled``.
+        constants: Further properties of the wrapper, with their values.
+        idempotent: Whether a request that changes state is always safe to repeat.
         idempotent_with: Optional argument that makes a POST request safe to repeat.
         page_key: Function that returns an item's unique sort key. The API then splits the result into pages.
         cursor: For a method that takes ``after`` and returns a list or an iterator, the function that returns an item's
@@ -71,12 +73,19 @@ class RouteDeclaration:
     path: str
     name: str
     wrapper: str | None = None
+    constants: Mapping[str, Any] = frozendict()
+    idempotent: bool = False
     idempotent_with: str | None = None
     page_key: Callable[[Any], str] | None = None
     cursor: Callable[[Any], str] | None = None
     page_size: int = 50
     names: Mapping[str, str] = frozendict()
     omits: tuple[str, ...] = ()
+
+    @property
+    def resource(self) -> str:
+        """The first segment of the path, such as ``destinations``."""
+        return self.path.split("/")[1]
 
     @property
     def wrapped_field(self) -> str | None:
@@ -86,6 +95,7 @@ class RouteDeclaration:
 
 get: Final = functools.partial(RouteDeclaration, "GET")
 post: Final = functools.partial(RouteDeclaration, "POST")
+patch: Final = functools.partial(RouteDeclaration, "PATCH")
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,7 +132,7 @@ class Operation:
         refuse_missing(selectors)
         if arguments.get("tenant", DEFAULT_TENANT) is not DEFAULT_TENANT:
             return
-        if self.needs_tenant:
+        if self.needs_tenant and not arguments.get("internal"):  # an internal destination has no tenant
             require_tenant(DEFAULT_TENANT, self.action)
         if "deliveries" in self.selectors and not selectors.keys().isdisjoint(_PER_TENANT_SELECTORS):
             require_tenant(DEFAULT_TENANT, f"{self.action} by a key that other tenants may also use")

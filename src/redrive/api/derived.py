@@ -7,6 +7,7 @@ import inspect
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import make_dataclass
+from functools import cache
 from itertools import islice
 from operator import attrgetter
 from typing import Any, Final, get_args, get_origin
@@ -20,6 +21,7 @@ from redrive.api.errors import non_idempotent_write
 from redrive.api.responses import ChoiceResponse, PageResponse, paginate
 from redrive.api.route import ApiRoute, service_route
 from redrive.app import Redrive
+from redrive.endpoints.service import Endpoints
 from redrive.health.failures.service import Failures
 from redrive.health.why import Insight
 from redrive.jobs.batches import Batches
@@ -40,6 +42,7 @@ from redrive.operations.show.history import History
 from redrive.sweeps.service import Sweeps
 from redrive.webhooks.destinations import Destinations
 from redrive.wire.caller import Caller
+from redrive.wire.endpoints import read_tenant
 from redrive.wire.request import rest_request
 from redrive.wire.unions import record_choices
 
@@ -72,7 +75,7 @@ application's own operations have an empty path."""
 
 def derived_routes() -> Iterator[ApiRoute]:
     """Yield a route for each operation that declares one."""
-    for attribute, service in SERVICES.items():
+    for attribute, service in {**SERVICES, "endpoints": Endpoints}.items():
         for method in operations_of(service):
             if (route := declaration_of(method).route) is not None:
                 api_route = service_route(route.method, route.path, _build_view(attribute, method), method)
@@ -90,8 +93,11 @@ def _build_view(attribute: str, method: Callable[..., Any]) -> Callable[[Caller,
 
     def view(caller: Caller, sent: Mapping[str, Any]) -> Any:
         service = attrgetter(attribute)(caller.app) if attribute else caller.app
+        if request.is_per_tenant:
+            service = service(read_tenant(sent, caller))
         arguments = request.read(sent, caller)
-        with non_idempotent_write(repeatable=route.idempotent_with is None or request.is_safe_to_repeat(arguments)):
+        may_duplicate = route.idempotent_with is not None or request.is_per_tenant
+        with non_idempotent_write(repeatable=not may_duplicate or request.is_safe_to_repeat(arguments)):
             result = method(service, **arguments, actor=caller.actor)
         if route.page_key is not None:
             return paginate(result, sent.get("after"), sent.get("limit", route.page_size), route.page_key)
@@ -104,7 +110,8 @@ def _build_view(attribute: str, method: Callable[..., Any]) -> Callable[[Caller,
             return PageResponse(result.items, result.next)
         if response_type is None:
             return result
-        return (get_origin(response_type) or response_type)(True if request.result_type is type(None) else result)
+        content = True if request.result_type is type(None) else result
+        return (get_origin(response_type) or response_type)(content, **route.constants)
 
     view.__name__ = route.name
     view.__doc__ = find_description(route.name) or method_description(method)
@@ -121,11 +128,18 @@ def response_class(result_type: Any, route: RouteDeclaration) -> Any:
         schema, _, name = route.wrapper.partition(".")
         text = find_description(schema) or f"The response of {route.name}."
         field_type = bool if result_type is type(None) else result_type
-        return make_dataclass(schema, [(name, field_type)], namespace={"__doc__": text})
+        constant_fields = ((constant, type(value)) for constant, value in route.constants.items())
+        return _wrapper_class(schema, text, (name, field_type), *constant_fields)
     if record_choices(result_type):
         return ChoiceResponse[result_type]
     is_list = get_origin(result_type) in (Sequence, list, Iterator, Page)
     return PageResponse[get_args(result_type)[0]] if is_list else None  # type: ignore[misc]
+
+
+@cache
+def _wrapper_class(name: str, description: str, *fields: tuple[str, Any]) -> type:
+    """Return a wrapper. Routes with the same one share its class, and so its schema."""
+    return make_dataclass(name, fields, namespace={"__doc__": description})
 
 
 def method_description(method: Callable[..., Any]) -> str:

@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from redrive.domain.toml import parse_toml
 
-_TABLE_ALIASES: Final = {"settings": "Destination", "key": "event_id", "ListedWorker": "Worker"}
+_TABLE_ALIASES: Final = {"DestinationSettings": "Destination", "key": "event_id", "ListedWorker": "Worker"}
 """Owners that use another owner's table."""
 
 

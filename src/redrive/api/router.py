@@ -4,7 +4,6 @@ from functools import cache
 from typing import Final
 
 from redrive.api.derived import derived_routes
-from redrive.api.endpoints import endpoint_routes
 from redrive.api.route import ApiRoute
 from redrive.api.routes import (
     batches,
@@ -12,7 +11,6 @@ from redrive.api.routes import (
     cancel,
     dead_letters,
     deliveries,
-    destinations,
     fleet,
     limits,
     replays,
@@ -36,8 +34,7 @@ def routes() -> tuple[ApiRoute, ...]:
         dead_letters,
         replays,
         resends,
-        destinations,
         limits,
         fleet,
     )
-    return (*(route for module in modules for route in module.ROUTES), *derived_routes(), *endpoint_routes())
+    return (*(route for module in modules for route in module.ROUTES), *derived_routes())

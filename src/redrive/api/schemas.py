@@ -4,7 +4,6 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from redrive.access.audit_descriptions import AuditChange
-from redrive.api.settings import setting_parsers
 from redrive.ledger.records import DeadLetterView, PauseView
 from redrive.ledger.tables.audit import AuditEntry
 from redrive.ledger.tables.replay_plans import ReplayView
@@ -13,6 +12,7 @@ from redrive.operations.replays.preview import PlanPreview
 from redrive.tuning.doctor.diagnosis import Diagnosis
 from redrive.webhooks.model import Destination
 from redrive.webhooks.probe import ProbeResult
+from redrive.wire.destinations import setting_schemas
 
 Of = Callable[[Any], dict[str, Any]]
 """Function that returns the schema of an annotation."""
@@ -55,7 +55,7 @@ def _destination_schema(schema_of: Of) -> dict[str, Any]:
     origin = {**TEXT, "description": "Origin of the URL. The path is hidden because it may contain a token."}
     times = {"disabled_at": {"type": ["string", "null"], "format": "date-time"}, "created_at": TIME}
     state = {"origin": origin, "enabled": BOOLEAN, "disabled_why": NULLABLE_TEXT, **times, "receiver_duplicates": COUNT}
-    settings = {name: shape.nullable for name, shape in setting_parsers().items() if name != "url"}
+    settings = {name: schema for name, schema in setting_schemas().items() if name != "url"}
     flags = {"removed": BOOLEAN, "is_endpoint": BOOLEAN, "is_internal": BOOLEAN}
     schema = required_object({**identity, **state, **flags, "etag": TEXT, **settings}, "A webhook destination.")
     # These are omitted when they have their default.

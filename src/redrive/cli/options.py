@@ -1,7 +1,6 @@
 """Destination and retry policy options, and their conversion to settings."""
 
 from collections.abc import Callable, Mapping
-from dataclasses import fields, replace
 from typing import Annotated, Any, Final
 
 import typer
@@ -10,6 +9,7 @@ from redrive.cli.values import read_seconds
 from redrive.domain.policy import Jitter, OnUnknown, Policy
 from redrive.domain.quantities import parse_size
 from redrive.errors import ConfigError, InvalidInput
+from redrive.webhooks.setting_changes import SETTING_NAMES, apply_changes
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 
 _EVENTS_PANEL: Final = "Events and signing"
@@ -211,8 +211,6 @@ _POLICY_FIELDS: Final = (
 POLICY_OPTIONS: Final = {name: OPTIONS[name] for name in _POLICY_FIELDS}
 _TIMEOUTS: Final = ("dns", "connect", "tls", "first_byte", "total")
 _READERS: Final[Mapping[str, Callable[[Any], Any]]] = {
-    "event_types": tuple,
-    "signatures": tuple,
     "max_response_body": lambda text: parse_size(text, "max_response_body"),
     "headers": lambda items: tuple(map(_parse_header, items)),
     "secrets": lambda items: tuple(map(SigningSecret, items)),
@@ -225,16 +223,11 @@ def settings_from_options(
 ) -> DestinationSettings:
     """Return ``base`` with the settings in ``clear`` reset to their defaults and the given options applied."""
     values = {name: value for name, value in options.items() if value not in (None, []) and name != "generate_secret"}
-    changes: dict[str, Any] = _default_values(clear or [])
-    policy: dict[str, Any] = {name: values.pop(name) for name in _POLICY_FIELDS if name in values}
+    policy = {name: values.pop(name) for name in _POLICY_FIELDS if name in values}
     timeouts = {name: read_seconds(values.pop(name), f"{name}_timeout") for name in _TIMEOUTS if name in values}
-    for name, value in values.items():
-        changes[name] = _READERS[name](value) if name in _READERS else value
-    if policy:
-        changes["policy"] = with_options(changes.get("policy", base.policy), policy)
-    if timeouts:
-        changes["timeouts"] = replace(changes.get("timeouts", base.timeouts), **timeouts)
-    return replace(base, **changes)
+    changes = {name: _READERS[name](value) if name in _READERS else value for name, value in values.items()}
+    cleared = apply_changes(base, dict.fromkeys(map(_setting_to_clear, clear or ())))
+    return apply_changes(cleared, {**changes, "policy": policy, "timeouts": timeouts})
 
 
 def with_options[P: Policy](base: P, options: Mapping[str, Any]) -> P:
@@ -245,21 +238,16 @@ def with_options[P: Policy](base: P, options: Mapping[str, Any]) -> P:
         raise InvalidInput(exc.message, param=exc.param, hint=exc.hint) from None
 
 
-def _default_values(names: list[str]) -> dict[str, Any]:
-    defaults = DestinationSettings("https://example.com/")
-    valid_names = [field.name for field in fields(DestinationSettings) if field.name != "url"]
-    changes = {}
-    for name in names:
-        aliases = {
-            alias: f"{alias}s" for alias in ("header", "secret", "override", "event_type", "signature", "channel")
-        }
-        setting = aliases.get(name.replace("-", "_"), name.replace("-", "_"))
-        if setting not in valid_names:
-            raise InvalidInput(
-                f"cannot clear unknown setting {name!r}", param="clear", hint=f"one of: {', '.join(valid_names)}"
-            )
-        changes[setting] = getattr(defaults, setting)
-    return changes
+def _setting_to_clear(name: str) -> str:
+    """Return the setting that ``--clear`` names. A list may be named in the singular, like its flag."""
+    valid_names = [setting for setting in SETTING_NAMES if setting != "url"]
+    singular = name.replace("-", "_")
+    for setting in (singular, f"{singular}s"):
+        if setting in valid_names:
+            return setting
+    raise InvalidInput(
+        f"cannot clear unknown setting {name!r}", param="clear", hint=f"one of: {', '.join(valid_names)}"
+    )
 
 
 def _parse_header(text: str) -> tuple[str, str]:

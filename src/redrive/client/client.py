@@ -21,7 +21,7 @@ from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy, policy_table
 from redrive.domain.text_values import with_text_values
-from redrive.domain.values import check_event_version, duration_us, tenant_name
+from redrive.domain.values import check_event_version, check_label, duration_us, tenant_name
 from redrive.jobs.producer.inheritance import with_parent_tenant
 from redrive.jobs.producer.job_spec import JobSpec, check_callback_keys
 from redrive.jobs.producer.results import Job, Publication, with_state_reader
@@ -35,20 +35,21 @@ lazy from redrive.access.tokens import Tokens
 lazy from redrive.client.audit import RemoteAudit
 lazy from redrive.client.batches import RemoteBatch
 lazy from redrive.client.bulk import RemoteBulk
-lazy from redrive.client.destinations import RemoteDestinations
-lazy from redrive.client.endpoints import RemoteEndpoints
 lazy from redrive.client.insight import RemoteFailures, RemoteHistory, RemoteInsight, fetch_diagnosis
 lazy from redrive.client.limits import RemoteLimits
 lazy from redrive.client.operations import RemoteOperations
 lazy from redrive.client.recovery import RemoteDeadLetters, RemotePlans, RemoteReleases
+lazy from redrive.endpoints.service import Endpoints
 lazy from redrive.jobs.batches import Batches
 lazy from redrive.jobs.schedules.service import Schedules
 lazy from redrive.jobs.schedules.tenant_schedules import TenantSchedules
 lazy from redrive.operations.erasure.service import Erasures
 lazy from redrive.sweeps.service import Sweeps
 lazy from redrive.tuning.doctor.diagnosis import Diagnosis
+lazy from redrive.webhooks.destinations import Destinations
 lazy from redrive.webhooks.proxy_setting import ProxySetting
 lazy from redrive.webhooks.publish import Event
+lazy from redrive.webhooks.secrets import SecretUnavailable
 
 
 @constructor_reports_wrong_types
@@ -312,13 +313,23 @@ class Client(EraseTenantMixin, VerbsMixin):
         return RemoteOperations(self._http)
 
     @property
-    def destinations(self) -> RemoteDestinations:
-        """The registry of webhook destinations."""
-        return RemoteDestinations(self._http)
+    def destinations(self) -> Destinations:
+        """The registry of webhook destinations.
 
-    def endpoints(self, tenant: str | int | None = None) -> RemoteEndpoints:
-        """Return the API for one tenant's webhook endpoints. ``tenant`` defaults to the token's only tenant."""
-        return RemoteEndpoints(self._http, tenant)
+        The API hides URL paths, so returned URLs end in ``/...``. ``update`` keeps the stored URL if it gets such a
+        URL, and ``add`` rejects it.
+        """
+        return remote_service(Destinations, self._http)
+
+    def endpoints(self, tenant: str | int | None = None) -> Endpoints:
+        """Return the API for one tenant's webhook endpoints. ``tenant`` defaults to the token's only tenant.
+
+        ``remove``, ``rotate_secret``, ``send_example``, ``resend`` and ``create`` without an ``idempotency_key`` are
+        not repeated if the response is lost. :class:`~redrive.errors.RateLimited` is raised at once, with its
+        ``retry_after_s``.
+        """
+        name = None if tenant is None else check_label(tenant_name(tenant), "tenant")
+        return remote_service(Endpoints, self._http.raising(SecretUnavailable), name)
 
     @property
     def plans(self) -> RemotePlans:

@@ -53,8 +53,8 @@ def _field_specs(cls: Any) -> tuple[tuple[str, Any, bool], ...]:
 
 
 def _decode_value(hint: Any, name: str, raw: Any) -> Any:
-    if raw is None:
-        return None
+    if raw is None or is_dataclass(raw):  # `_fields_from_json` may have built a record
+        return raw
     origin, type_args = get_origin(hint), get_args(hint)
     if origin in (Union, types.UnionType):
         return _decode_value(next(part for part in type_args if part is not type(None)), name, raw)

@@ -18,13 +18,15 @@ lazy from redrive.wire.request import RestRequest, rest_request
 class RemoteService(ReportsWrongTypes):
     """Base of the clients of one service."""
 
-    def __init__(self, http: Http) -> None:
+    def __init__(self, http: Http, tenant: str | None = None) -> None:
         self._http = http
+        self.tenant = tenant
+        """For a service of one tenant, that tenant. None stands for the token's only tenant."""
 
 
-def remote_service[S](service: type[S], http: Http) -> S:
+def remote_service[S](service: type[S], http: Http, tenant: str | None = None) -> S:
     """Return an object that has a service's operations, and calls them over the API."""
-    return cast("S", _remote_class(cast("type", service))(http))
+    return cast("S", _remote_class(cast("type", service))(http, tenant))
 
 
 @functools.cache
@@ -61,13 +63,16 @@ def remote[**P, R](method: Callable[Concatenate[Any, P], R]) -> Callable[Concate
         read_signature(method).bind(self, *args, **{"actor": "", **kwargs})  # raises if an argument is missing
         arguments = {**positional, **kwargs}
         declaration.check_selectors(arguments)
-        return _send(self._http.acting_as(arguments.get("actor")), rest_request(method), arguments)
+        return _send(self, rest_request(method), arguments)
 
     return reports_wrong_types(call)
 
 
-def _send(http: Http, request: RestRequest, arguments: Mapping[str, Any]) -> Any:
+def _send(service: RemoteService, request: RestRequest, arguments: Mapping[str, Any]) -> Any:
+    http = service._http.acting_as(arguments.get("actor"))
     route, params = request.route, request.write(arguments)
+    if request.is_per_tenant and service.tenant is not None:
+        params["tenant"] = service.tenant
     path = format_path(route.path, **{name: params.pop(name) for name in request.placeholders})
     if request.returns_all_pages:
         (item_type,) = get_args(request.result_type)

@@ -5,8 +5,10 @@ import re
 import secrets
 from collections.abc import Sequence
 from datetime import datetime, timedelta
+from functools import partial
+from typing import Final
 
-from redrive.access.declaration import BY_TENANT, operation
+from redrive.access.declaration import BY_TENANT, get, operation, post
 from redrive.domain import identity
 from redrive.domain.actor import Actor, Role, role_of
 from redrive.domain.delivery import AcceptResult, Disposition, HoldReason
@@ -53,16 +55,25 @@ from redrive.webhooks.endpoint_template import CatalogEntry
 from redrive.webhooks.publish import Event
 lazy from redrive.ledger.queries import search
 
+_views_deliveries: Final = partial(operation, Role.VIEWER, "view deliveries", BY_TENANT, customers=True, read_only=True)
+
 
 class EndpointDeliveries(TenantService):
     """Inspect and resend the deliveries of one tenant's endpoints."""
 
-    @operation(Role.VIEWER, "view the event catalog", BY_TENANT, customers=True, read_only=True)
+    @operation(
+        Role.VIEWER,
+        "view the event catalog",
+        BY_TENANT,
+        get("/endpoints/event-types", "list_event_types"),
+        customers=True,
+        read_only=True,
+    )
     def event_types(self, *, actor: str = "library") -> Sequence[CatalogEntry]:
         """Return the event catalog."""
         return list(self._read(actor, self._template).catalog)
 
-    @operation(Role.VIEWER, "view deliveries", BY_TENANT, customers=True, read_only=True)
+    @_views_deliveries(get("/endpoints/{endpoint}/deliveries", "list_endpoint_deliveries"))
     def deliveries(
         self,
         endpoint: str | Endpoint,
@@ -110,7 +121,7 @@ class EndpointDeliveries(TenantService):
 
         return self._read(actor, query)
 
-    @operation(Role.VIEWER, "view deliveries", BY_TENANT, customers=True, read_only=True)
+    @_views_deliveries(get("/endpoints/{endpoint}/blockers", "list_endpoint_blockers"))
     def blockers(self, endpoint: str | Endpoint, *, actor: str = "library") -> Sequence[EndpointBlocker]:
         """List the reasons that an endpoint's events are not being delivered, most severe first."""
         estimate = self._ledger.estimate()
@@ -120,7 +131,7 @@ class EndpointDeliveries(TenantService):
 
         return self._read(actor, query)
 
-    @operation(Role.VIEWER, "view deliveries", BY_TENANT, customers=True, read_only=True)
+    @_views_deliveries(get("/endpoints/deliveries/{delivery}", "show_endpoint_delivery"))
     def delivery(self, delivery_id: str, *, actor: str = "library") -> EndpointDelivery:
         """Return one delivery."""
 
@@ -130,7 +141,7 @@ class EndpointDeliveries(TenantService):
 
         return self._read(actor, query)
 
-    @operation(Role.VIEWER, "view deliveries", BY_TENANT, customers=True, read_only=True)
+    @_views_deliveries(get("/endpoints/deliveries/{delivery}/attempts", "list_endpoint_attempts"))
     def attempts(self, delivery_id: str, *, actor: str = "library") -> Sequence[EndpointAttempt]:
         """Return a delivery's attempts, oldest first."""
 
@@ -141,7 +152,14 @@ class EndpointDeliveries(TenantService):
 
         return self._read(actor, query)
 
-    @operation(Role.OPERATOR, "view payloads", BY_TENANT, customers=True, read_only=True)
+    @operation(
+        Role.OPERATOR,
+        "view payloads",
+        BY_TENANT,
+        get("/endpoints/deliveries/{delivery}/payload", "show_endpoint_payload", wrapper="EndpointPayload.payload"),
+        customers=True,
+        read_only=True,
+    )
     def payload(self, delivery_id: str, *, actor: str = "library") -> EventPayload | None:
         """Return a delivery's request body.
 
@@ -161,7 +179,13 @@ class EndpointDeliveries(TenantService):
             self._write(actor, lambda tx, now: append_audit(tx, now, actor, "delivery.payload_viewed", viewed_id))
         return payload
 
-    @operation(Role.OPERATOR, "send examples", BY_TENANT, customers=True)
+    @operation(
+        Role.OPERATOR,
+        "send examples",
+        BY_TENANT,
+        post("/endpoints/{endpoint}/send-example", "send_endpoint_example"),
+        customers=True,
+    )
     def send_example(
         self, endpoint: str | Endpoint, event_type: str | None = None, *, actor: str = "library"
     ) -> EndpointDelivery:
@@ -201,7 +225,13 @@ class EndpointDeliveries(TenantService):
 
         return self._write(actor, write)
 
-    @operation(Role.OPERATOR, "resend deliveries", BY_TENANT, customers=True)
+    @operation(
+        Role.OPERATOR,
+        "resend deliveries",
+        BY_TENANT,
+        post("/endpoints/deliveries/{delivery}/resend", "resend_endpoint_delivery"),
+        customers=True,
+    )
     def resend(self, delivery_id: str, *, actor: str = "library") -> EndpointDelivery:
         """Send a delivery again now, and return the delivery that will be sent.
 
@@ -225,7 +255,14 @@ class EndpointDeliveries(TenantService):
 
         return self._write(actor, write)
 
-    @operation(Role.OPERATOR, "recover deliveries", BY_TENANT, customers=True, selectors=("until",))
+    @operation(
+        Role.OPERATOR,
+        "recover deliveries",
+        BY_TENANT,
+        post("/endpoints/{endpoint}/recover", "recover_endpoint", idempotent=True),
+        customers=True,
+        selectors=("until",),
+    )
     def recover(
         self,
         endpoint: str | Endpoint,
@@ -267,7 +304,13 @@ class EndpointDeliveries(TenantService):
         assert isinstance(pace, Rate)
         return redelivery.recover(self._ledger, stored, start, end, pace.interval_ns, actor)
 
-    @operation(Role.ADMIN, "erase payloads", BY_TENANT, customers=True)
+    @operation(
+        Role.ADMIN,
+        "erase payloads",
+        BY_TENANT,
+        post("/endpoints/erase-payload", "erase_event_payload", wrapper="PayloadErasure.erased", idempotent=True),
+        customers=True,
+    )
     def erase_payload(self, event_id: identity.Key, *, actor: str = "library") -> None:
         """Delete an event's payload, corrections and stored responses permanently, and cancel unfinished deliveries.
 

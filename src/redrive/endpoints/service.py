@@ -3,9 +3,11 @@
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
+from functools import partial
 from typing import Final
 
-from redrive.access.declaration import BY_TENANT, operation
+from redrive.access import declaration
+from redrive.access.declaration import BY_TENANT, operation, patch, post
 from redrive.access.tokens import Tokens
 from redrive.domain.actor import Role
 from redrive.domain.channels import read_channels
@@ -40,8 +42,7 @@ from redrive.webhooks.url import parse_url
 _MAX_OVERLAP_US: Final = 30 * DAY
 _REMOVED: Final = "removed through the endpoints API"
 _ENABLED: Final = "enabled through the endpoints API"
-_manages_endpoints: Final = operation(Role.ADMIN, "manage endpoints", BY_TENANT, customers=True)
-_views_endpoints: Final = operation(Role.ADMIN, "manage endpoints", BY_TENANT, customers=True, read_only=True)
+_manages_endpoints: Final = partial(operation, Role.ADMIN, "manage endpoints", BY_TENANT, customers=True)
 _Transact = Callable[[str, Callable[[Tx, int], StoredEndpoint]], StoredEndpoint]
 _Edit = Callable[[Tx, int, StoredEndpoint, StoredSecrets], StoredEndpoint]
 
@@ -54,7 +55,9 @@ class Endpoints(EndpointDeliveries):
     ``asyncio.to_thread`` from a coroutine.
     """
 
-    @operation(Role.ADMIN, "manage endpoints", BY_TENANT, customers=True, selectors=("event_types", "channels"))
+    @_manages_endpoints(
+        post("/endpoints", "create_endpoint", idempotent_with="idempotency_key"), selectors=("event_types", "channels")
+    )
     def create(
         self,
         url: str,
@@ -133,18 +136,18 @@ class Endpoints(EndpointDeliveries):
             self._write(actor, lambda tx, now: store.save_template(tx, now, own_template, switching.SYSTEM_ACTOR))
         return self._change(actor, write)
 
-    @_views_endpoints
+    @_manages_endpoints(declaration.get("/endpoints", "list_endpoints"), read_only=True)
     def list(self, *, actor: str = "library") -> Sequence[Endpoint]:
         """Return the tenant's endpoints, oldest first."""
         endpoints = self._read(actor, lambda tx: store.list_endpoints(tx, self.tenant, with_blocker=True))
         return [self._record(stored) for stored in endpoints]
 
-    @_views_endpoints
+    @_manages_endpoints(declaration.get("/endpoints/{endpoint}", "show_endpoint"), read_only=True)
     def get(self, endpoint: str | Endpoint, *, actor: str = "library") -> Endpoint:
         """Return one endpoint."""
         return self._record(self._read(actor, lambda tx: find_endpoint(tx, self.tenant, endpoint, with_blocker=True)))
 
-    @_manages_endpoints
+    @_manages_endpoints(patch("/endpoints/{endpoint}", "update_endpoint", idempotent=True))
     def update(
         self,
         endpoint: str | Endpoint,
@@ -214,12 +217,12 @@ class Endpoints(EndpointDeliveries):
             redelivery.cancel_unsubscribed(self._ledger, updated, actor)
         return self._record(updated)
 
-    @_manages_endpoints
+    @_manages_endpoints(post("/endpoints/{endpoint}/disable", "disable_endpoint", idempotent=True))
     def disable(self, endpoint: str | Endpoint, *, actor: str = "library") -> Endpoint:
         """Stop sending to an endpoint. Its events wait until it is resumed, or until they reach their maximum age."""
         return self._set_enabled(endpoint, False, actor, self._change)
 
-    @_manages_endpoints
+    @_manages_endpoints(post("/endpoints/{endpoint}/enable", "enable_endpoint", idempotent=True))
     def enable(self, endpoint: str | Endpoint, *, actor: str = "library") -> Endpoint:
         """Send an endpoint's waiting events at once, without its failed ones. To keep their order, use ``resume``.
 
@@ -228,7 +231,7 @@ class Endpoints(EndpointDeliveries):
         """
         return self._set_enabled(endpoint, True, actor, self._change)
 
-    @_manages_endpoints
+    @_manages_endpoints(post("/endpoints/{endpoint}/resume", "resume_endpoint", idempotent=True))
     def resume(self, endpoint: str | Endpoint, *, actor: str = "library") -> ResumeResult:
         """Requeue all the events that an endpoint has missed, and then enable it if it is disabled.
 
@@ -261,7 +264,7 @@ class Endpoints(EndpointDeliveries):
             self._set_enabled(stored.id, True, actor, self._write)
         return result
 
-    @_manages_endpoints
+    @_manages_endpoints(post("/endpoints/{endpoint}/remove", "remove_endpoint", wrapper="EndpointRemoval.removed"))
     def remove(self, endpoint: str | Endpoint, *, actor: str = "library") -> None:
         """Remove an endpoint permanently, delete its secrets and cancel its unfinished deliveries."""
 
@@ -274,7 +277,10 @@ class Endpoints(EndpointDeliveries):
         removal.cancel_pending(self._ledger, endpoint_id, actor, _REMOVED)
         redelivery.discard_dead_letters(self._ledger, endpoint_id, actor, _REMOVED)
 
-    @operation(Role.ADMIN, "manage endpoints", BY_TENANT, customers=True, changes=False)
+    @_manages_endpoints(
+        post("/endpoints/{endpoint}/reveal-secret", "reveal_endpoint_secret", wrapper="EndpointSecret.secret"),
+        changes=False,
+    )
     def reveal_secret(self, endpoint: str | Endpoint, *, actor: str = "library") -> str:
         """Return an endpoint's current signing secret. The read is recorded in the audit log.
 
@@ -287,7 +293,7 @@ class Endpoints(EndpointDeliveries):
 
         return self._change(actor, write)
 
-    @_manages_endpoints
+    @_manages_endpoints(post("/endpoints/{endpoint}/rotate-secret", "rotate_endpoint_secret"))
     def rotate_secret(
         self,
         endpoint: str | Endpoint,
@@ -320,7 +326,14 @@ class Endpoints(EndpointDeliveries):
         return self._record(self._edit(endpoint, actor, edit), new_secret)
 
     # A view needs the link at once, and one that a rollback leaves behind only expires.
-    @operation(Role.ADMIN, "create portal links", BY_TENANT, link_issuers=True, changes=False)
+    @operation(
+        Role.ADMIN,
+        "create portal links",
+        BY_TENANT,
+        post("/endpoints/portal-link", "create_portal_link", wrapper="PortalLink.url"),
+        link_issuers=True,
+        changes=False,
+    )
     def portal_link(
         self,
         portal_url: str,

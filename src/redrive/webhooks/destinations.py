@@ -4,15 +4,17 @@ from __future__ import annotations  # otherwise a method named list hides the bu
 
 import json
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
 from redrive.access import declaration, lookup
-from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation
+from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation, patch, post
 from redrive.domain.actor import DEFAULT_TENANT, Role, event_types_of
 from redrive.domain.delivery import ReasonCode
+from redrive.domain.etags import ETag, check_etag, etag_of
 from redrive.domain.internal import NO_OWNER
+from redrive.domain.units import DAY
 from redrive.domain.values import check_event_type, check_event_version, check_label, check_reason, check_slug
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.base import Ledger
@@ -41,13 +43,13 @@ from redrive.webhooks.model import Destination, DestinationRecord, load, read_re
 from redrive.webhooks.privileged_settings import may_set_all, permit_settings
 from redrive.webhooks.removal import RemovalImpact
 from redrive.webhooks.saving import insert_destination, new_destination_id, update_destination
-from redrive.webhooks.schemas import schema_name
+from redrive.webhooks.schemas import EventSchema, schema_name
 from redrive.webhooks.secret_checks import refuse_malformed_secrets
+from redrive.webhooks.setting_changes import apply_changes
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 from redrive.webhooks.signing_config import SigningConfig
 from redrive.webhooks.stored_secrets import RekeyResult, rekey
 from redrive.webhooks.switching import GONE, SYSTEM_ACTOR
-from redrive.worker.parent_tenant import require_tenant
 lazy from redrive.webhooks.probe import ProbeResult, test
 lazy from redrive.webhooks.schema import CompiledSchema
 
@@ -81,6 +83,15 @@ def _unmasked(settings: DestinationSettings, row: DestinationRow) -> Destination
     return replace(settings, url=row.url)
 
 
+def _page_key(destination: Destination) -> str:
+    return f"{destination.tenant} {destination.name} {destination.destination_id}"
+
+
+def _toggle_route(action: str, *, enabled: bool) -> declaration.RouteDeclaration:
+    path, wrapper = f"/destinations/{{destination}}/{action}", "DestinationToggleResponse.deliveries"
+    return post(path, f"{action}_destination", wrapper=wrapper, constants={"enabled": enabled})
+
+
 class Destinations:
     """Manage webhook destinations. Available as ``app.destinations``.
 
@@ -109,7 +120,9 @@ class Destinations:
         self._guard = guard
         self._endpoint_policy = endpoint_policy
 
-    @operation(Role.OPERATOR, "add destinations", BY_TENANT)
+    @operation(
+        Role.OPERATOR, "add destinations", BY_TENANT, post("/destinations", "add_destination"), needs_tenant=True
+    )
     def add(
         self,
         name: str,
@@ -122,9 +135,12 @@ class Destinations:
     ) -> Destination:
         """Register a destination and return it.
 
+        Secrets and credentials are references such as ``env:NAME`` or ``file:/path``, which workers resolve. Only an
+        admin of all tenants may set them.
+
         Args:
             name: Destination name, unique within the tenant.
-            settings: URL, subscriptions, secrets and retry policy.
+            settings: URL, subscriptions, secrets and retry policy. Only ``url`` is required.
             tenant: Tenant that owns the destination.
             actor: Name recorded in the audit log.
             reason: Reason recorded in the audit log.
@@ -139,8 +155,6 @@ class Destinations:
         """
         check_slug(name, "name")
         check_label(tenant, "tenant")
-        if not internal:
-            require_tenant(tenant, "add a destination")
         tenant = lookup.resolve_owner(actor, tenant)
         if internal:
             require_admin(actor)
@@ -167,24 +181,27 @@ class Destinations:
 
         return self._ledger.transact_sync(write, "operator")
 
-    @operation(Role.OPERATOR, "change destinations", BY_TENANT)
+    @operation(
+        Role.OPERATOR, "change destinations", BY_TENANT, patch("/destinations/{destination}", "change_destination")
+    )
     def update(
         self,
         name: str,
-        settings: DestinationSettings,
+        settings: DestinationSettings | Mapping[str, Any],
         *,
         tenant: str = DEFAULT_TENANT,
         actor: str = "library",
         reason: str | None = None,
-        current: DestinationSettings | None = None,
+        current: DestinationSettings | ETag | None = None,
     ) -> Destination:
-        """Replace a destination's settings and return the updated destination.
+        """Change a destination's settings and return the updated destination.
 
         Existing deliveries keep their retry budget and policy.
 
         Args:
             name: Destination name or ``dst_`` ID.
-            settings: The complete new settings.
+            settings: The complete new settings, or only those to change, by name. An omitted setting is kept, a null
+                value restores its default, and a list is replaced. ``policy`` and ``timeouts`` keep omitted fields.
             tenant: Tenant that owns the destination.
             actor: Name recorded in the audit log.
             reason: Reason recorded in the audit log.
@@ -198,23 +215,26 @@ class Destinations:
         """
 
         def edit(tx: Tx, now: int, row: DestinationRow) -> DestinationSettings:
-            if current is not None and load(tx, row).settings != _unmasked(current, row):
-                raise Conflict(
-                    f"destination {row.name} has changed since you loaded it",
-                    param="name",
-                    hint="reload the destination and try again",
-                )
+            if current is not None and current != (stored := load(tx, row).settings):
+                check_etag(current, stored.etag, f"destination {row.name}")
+            if isinstance(settings, Mapping):
+                return _unmasked(apply_changes(load(tx, row).settings, settings, path="settings"), row)
             return _unmasked(settings, row)
 
         return self._update(name, tenant, actor, reason, edit)
 
-    @operation(Role.OPERATOR, "change destinations", BY_TENANT)
+    @operation(
+        Role.OPERATOR,
+        "change destinations",
+        BY_TENANT,
+        post("/destinations/{destination}/rotate-secret", "rotate_secret", names={"ref": "secret"}),
+    )
     def rotate_secret(
         self,
         name: str,
         ref: str,
         *,
-        overlap_us: int,
+        overlap_us: int = DAY,
         tenant: str = DEFAULT_TENANT,
         actor: str = "library",
         reason: str | None = None,
@@ -224,7 +244,7 @@ class Destinations:
         Args:
             name: Destination name or ``dst_`` ID.
             ref: Reference to the new secret: ``env:NAME`` or ``file:/absolute/path``.
-            overlap_us: Microseconds for which requests are also signed with the old secrets.
+            overlap_us: How long requests are also signed with the old secrets. Defaults to 24 hours.
             tenant: Tenant that owns the destination.
             actor: Name recorded in the audit log.
             reason: Reason recorded in the audit log.
@@ -282,7 +302,9 @@ class Destinations:
 
         return self._ledger.transact_sync(update, "operator")
 
-    @operation(Role.VIEWER, "view destinations", BY_TENANT)
+    @operation(
+        Role.VIEWER, "view destinations", BY_TENANT, declaration.get("/destinations/{destination}", "show_destination")
+    )
     def get(self, name: str, *, tenant: str = DEFAULT_TENANT, actor: str = "library") -> Destination:
         """Return a destination.
 
@@ -296,9 +318,20 @@ class Destinations:
         """
         return self._ledger.read_sync(lambda tx: load(tx, lookup.resolve_destination(tx, actor, name, tenant)))
 
-    @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
+    @operation(
+        Role.VIEWER,
+        "view destinations",
+        BY_EVENT_TYPE,
+        declaration.get("/destinations", "list_destinations", page_key=_page_key),
+    )
     def list(self, *, tenant: str | None = None, removed: bool = False, actor: str = "library") -> list[Destination]:
-        """Return the destinations of ``tenant``, or of all tenants. With ``removed``, return only the removed ones."""
+        """Return the destinations of one tenant, or of all tenants.
+
+        Args:
+            tenant: Filter by tenant. Defaults to all of the actor's tenants.
+            removed: List the removed destinations instead.
+            actor: User whose permissions apply.
+        """
 
         def query(tx: Tx) -> list[DestinationRecord]:
             rows = lookup.visible_destinations(tx, actor, tenant)
@@ -333,7 +366,7 @@ class Destinations:
         Role.OPERATOR,
         "remove destinations",
         BY_TENANT,
-        declaration.post("/destinations/{destination}/remove", "remove_destination"),
+        post("/destinations/{destination}/remove", "remove_destination"),
     )
     def remove(self, name: str, *, reason: str, tenant: str = DEFAULT_TENANT, actor: str = "library") -> RemovalImpact:
         """Remove a destination permanently, cancel its pending deliveries, and return the counts.
@@ -368,7 +401,7 @@ class Destinations:
         waiting, running = removal.cancel_pending(self._ledger, destination_id, actor, reason)
         return replace(self.preview_removal(destination_id), waiting=waiting, running=running)
 
-    @operation(Role.ADMIN, "release event types", route=declaration.post("/event-types/release", "release_event_type"))
+    @operation(Role.ADMIN, "release event types", route=post("/event-types/release", "release_event_type"))
     def release_type(self, event_type: str, *, reason: str, actor: str = "library") -> ReleasedEventType:
         """Let tenants' destinations and endpoints get an event type that has been used only for jobs.
 
@@ -386,7 +419,7 @@ class Destinations:
         check_reason(reason)
         return self._ledger.transact_sync(lambda tx, now: release_type(tx, now, event_type, actor, reason), "operator")
 
-    @operation(Role.OPERATOR, "disable destinations", BY_TENANT)
+    @operation(Role.OPERATOR, "disable destinations", BY_TENANT, _toggle_route("disable", enabled=False))
     def disable(
         self,
         name: str,
@@ -419,7 +452,7 @@ class Destinations:
         destination_id = self._set_enabled(name, tenant, False, actor, reason)
         return switching.set_holds(self._ledger, destination_id, True, actor, reason, progress)
 
-    @operation(Role.OPERATOR, "enable destinations", BY_TENANT)
+    @operation(Role.OPERATOR, "enable destinations", BY_TENANT, _toggle_route("enable", enabled=True))
     def enable(
         self,
         name: str,
@@ -494,7 +527,9 @@ class Destinations:
         """
         return switching.finish(self._ledger, stop) + removal.finish(self._ledger, SYSTEM_ACTOR, stop)
 
-    @operation(Role.OPERATOR, "test destinations", BY_TENANT)
+    @operation(
+        Role.OPERATOR, "test destinations", BY_TENANT, post("/destinations/{destination}/test", "test_destination")
+    )
     def test(
         self, name: str, *, tenant: str = DEFAULT_TENANT, actor: str = "library", reason: str | None = None
     ) -> ProbeResult:
@@ -540,7 +575,7 @@ class Destinations:
         """
         return rekey(self._ledger, self._signing.keys, actor, reason)
 
-    @operation(Role.OPERATOR, "set schemas")
+    @operation(Role.OPERATOR, "set schemas", composed=True)
     def set_schema(
         self,
         event_type: str,
@@ -566,33 +601,113 @@ class Destinations:
             Conflict: The stored schema differs from ``current``.
             InvalidInput: The event type, version or schema is invalid.
         """
+        seen = None if current is ... else EventSchema.of(event_type, current, version)
+        if schema is None:
+            self._delete_schema(event_type, version=version, reason=reason, seen=seen, actor=actor)
+        else:
+            self._store_schema(event_type, schema, version=version, reason=reason, seen=seen, actor=actor)
+
+    @operation(Role.VIEWER, "view schemas", composed=True)
+    def schemas(self, *, actor: str = "library") -> dict[str, Any]:
+        """Return the JSON Schemas of whole event types, keyed by event type."""
+        return {entry.event_type: entry.schema for entry in self._list_schemas(actor=actor)}
+
+    @operation(Role.VIEWER, "view schemas", composed=True)
+    def version_schemas(self, *, actor: str = "library") -> dict[tuple[str, int], Any]:
+        """Return the JSON Schemas of single versions, keyed by event type and version."""
+        entries = self._list_version_schemas(actor=actor)
+        return {(entry.event_type, entry.version): entry.schema for entry in entries if entry.version is not None}
+
+    # The API has schemas as records, and a route of its own for removal, so that a null cannot remove one.
+
+    @operation(Role.OPERATOR, "set schemas", route=post("/schemas", "set_schema"))
+    def _store_schema(
+        self,
+        event_type: str,
+        schema: Any,
+        *,
+        version: int | None = None,
+        reason: str | None = None,
+        seen: EventSchema | ETag | None = None,
+        actor: str = "library",
+    ) -> EventSchema:
+        """Set or replace an event type's payload schema.
+
+        A delivery that fails validation is dead-lettered as ``payload_invalid`` instead of being sent.
+
+        Args:
+            event_type: Event type, such as ``order.paid``.
+            schema: JSON Schema of the payload.
+            version: The only event version that the schema applies to. By default, every version without its own.
+            reason: Reason recorded in the audit log.
+            seen: The schema as last read, to detect a concurrent update.
+            actor: Name recorded in the audit log.
+        """
+        CompiledSchema(schema)  # raises if the schema is invalid
+        text = schema if isinstance(schema, str) else json.dumps(schema)
+        self._replace_schema(event_type, version, text, seen, actor, reason)
+        return EventSchema.of(event_type, json.loads(text), version)
+
+    @operation(
+        Role.OPERATOR,
+        "set schemas",
+        route=post("/schemas/remove", "remove_schema", wrapper="RemoveSchemaResponse.event_type"),
+    )
+    def _delete_schema(
+        self,
+        event_type: str,
+        *,
+        version: int | None = None,
+        reason: str | None = None,
+        seen: EventSchema | ETag | None = None,
+        actor: str = "library",
+    ) -> str:
+        """Remove an event type's payload schema.
+
+        Args:
+            event_type: Event type, such as ``order.paid``.
+            version: The event version whose own schema to remove. By default, the schema of the whole type.
+            reason: Reason recorded in the audit log.
+            seen: The schema as last read, to detect a concurrent update.
+            actor: Name recorded in the audit log.
+        """
+        self._replace_schema(event_type, version, None, seen, actor, reason)
+        return event_type
+
+    @operation(
+        Role.VIEWER, "view schemas", route=declaration.get("/schemas", "list_schemas", page_key=EventSchema.sort_key)
+    )
+    def _list_schemas(self, *, actor: str = "library") -> Sequence[EventSchema]:
+        """List the payload schemas of event types."""
+        return [entry for entry in self._read_schemas() if entry.version is None]
+
+    @operation(
+        Role.VIEWER,
+        "view schemas",
+        route=declaration.get("/schemas/versions", "list_version_schemas", page_key=EventSchema.sort_key),
+    )
+    def _list_version_schemas(self, *, actor: str = "library") -> Sequence[EventSchema]:
+        """List the payload schemas of single versions of event types."""
+        return [entry for entry in self._read_schemas() if entry.version is not None]
+
+    def _read_schemas(self) -> Sequence[EventSchema]:
+        stored = self._ledger.read_sync(destinations_table.schemas)
+        return [EventSchema.of(event_type, json.loads(text), version) for (event_type, version), text in stored.items()]
+
+    def _replace_schema(
+        self, event_type: str, version: int | None, text: str | None, seen: object, actor: str, reason: str | None
+    ) -> None:
         name = schema_name(check_event_type(event_type), None if version is None else check_event_version(version))
-        text = None
-        if schema is not None:
-            CompiledSchema(schema)  # type: ignore[arg-type]  # raises if the schema is invalid
-            text = schema if isinstance(schema, str) else json.dumps(schema)
 
         def write(tx: Tx, now: int) -> None:
             tx.rows(sql("registry_lock"))  # before reading, so that a concurrent change is detected
             before = destinations_table.schemas(tx).get((event_type, version))
-            if current is not ... and (None if before is None else json.loads(before)) != current:
-                raise Conflict(f"the schema of {name} has changed since you loaded it", param="schema")
+            stored = None if before is None else json.loads(before)
+            check_etag(seen, etag_of(stored), f"the schema of {name}", exists=before is not None)
             destinations_table.set_schema(tx, event_type, text, now, version)
             append_audit(tx, now, actor, "event_type.schema", name, reason, before, text)
 
         self._ledger.transact_sync(write, "operator")
-
-    @operation(Role.VIEWER, "view schemas")
-    def schemas(self, *, actor: str = "library") -> dict[str, Any]:
-        """Return the JSON Schemas of whole event types, keyed by event type."""
-        stored = self._ledger.read_sync(destinations_table.schemas)
-        return {event_type: json.loads(text) for (event_type, version), text in stored.items() if version is None}
-
-    @operation(Role.VIEWER, "view schemas")
-    def version_schemas(self, *, actor: str = "library") -> dict[tuple[str, int], Any]:
-        """Return the JSON Schemas of single versions, keyed by event type and version."""
-        stored = self._ledger.read_sync(destinations_table.schemas)
-        return {(name, version): json.loads(text) for (name, version), text in stored.items() if version is not None}
 
     def _set_enabled(self, name: str, tenant: str, enabled: bool, actor: str, reason: str | None) -> str:
         def write(tx: Tx, now: int) -> str:

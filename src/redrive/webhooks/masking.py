@@ -2,8 +2,8 @@
 
 from typing import Final, Self
 
+from redrive.domain.identity import is_id
 from redrive.errors import InvalidInput
-from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.url import parse_url
 
 _HIDDEN_PATH: Final = "/..."
@@ -22,10 +22,15 @@ class MaskedUrl(str):
         url.destination_id, url.etag = destination_id, etag
         return url
 
+    def to_request(self) -> str:
+        """Return the URL with its destination's ID, so that the server can refuse it for another destination."""
+        return f"{self}#{self.destination_id}"
 
-def etag_of(settings: DestinationSettings) -> str:
-    """Return the ETag of settings, whether they were read from the ledger or from the API."""
-    return settings.url.etag if isinstance(settings.url, MaskedUrl) else f'"{settings.digest()}"'
+    @classmethod
+    def from_request(cls, text: str) -> str:
+        """Undo :meth:`to_request`. Any other URL is returned unchanged."""
+        origin, separator, destination_id = text.rpartition(f"{_HIDDEN_PATH}#")
+        return cls.of(destination_id, origin, etag="") if separator and is_id(destination_id) else text
 
 
 def mask(url: str) -> str:

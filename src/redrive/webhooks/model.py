@@ -1,8 +1,8 @@
 """The stored destination record."""
 
 import json
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, fields
 from typing import Any, NamedTuple
 
 from redrive.domain.internal import NO_OWNER
@@ -13,7 +13,7 @@ from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.times import format_iso
 from redrive.ledger.tx import Tx
 from redrive.webhooks.internal_settings import with_current_defaults
-from redrive.webhooks.masking import etag_of
+from redrive.webhooks.masking import MaskedUrl
 from redrive.webhooks.secret_keys import SecretKeys
 from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.stored_secrets import StoredSecrets
@@ -65,7 +65,7 @@ class Destination:
     @property
     def etag(self) -> str:
         """The REST API's ETag for the destination's current settings."""
-        return etag_of(self.settings)
+        return self.settings.etag
 
     def as_dict(self) -> dict[str, Any]:
         """Return a JSON-serializable dict. The URL's path and query are omitted because they may contain a token."""
@@ -85,6 +85,18 @@ class Destination:
             **self.settings.redacted(),
             **({"is_internal": True, "event_types": list(self.settings.event_types)} if self.is_internal else {}),
         }
+
+    @staticmethod
+    def _fields_from_json(shown: Mapping[str, Any]) -> dict[str, Any]:
+        """Undo :meth:`as_dict`, with a masked URL."""
+        stored_names = {field.name for field in fields(DestinationSettings)} - {"url", "scope", "event_types"}
+        settings = DestinationSettings.from_json(
+            json.dumps({name: value for name, value in shown.items() if name in stored_names}),
+            url=MaskedUrl.of(shown["destination_id"], shown["origin"], shown["etag"]),
+            scope=shown["scope"],
+            event_types=tuple(pattern for pattern in shown["event_types"] if pattern != "*"),
+        )
+        return {**shown, "settings": settings}
 
 
 class DestinationRecord(NamedTuple):

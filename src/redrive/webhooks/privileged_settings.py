@@ -33,11 +33,11 @@ def permit_settings(actor: str, old: DestinationSettings, new: DestinationSettin
         return
     for name in _ADMIN_ONLY_SETTINGS:
         if getattr(new, name) != getattr(old, name):
-            raise Forbidden(f"only an admin of all tenants may set {name}", param=name)
+            raise Forbidden(f"only an admin of all tenants may set {name}", param=f"settings.{name}")
     may_send_token = not {STANDARD, *PRESETS}.issuperset(old.signatures)  # a function can add any header
     has_credentials = is_proxy_reference(old.proxy) or any(getattr(old, name) for name in _CREDENTIAL_SETTINGS)
     if new.url != old.url and (may_send_token or has_credentials):
         raise Forbidden(
             "only an admin of all tenants may change the URL of a destination with custom headers or credentials",
-            param="url",
+            param="settings.url",
         )

@@ -3,7 +3,7 @@
 import json
 import secrets
 import time
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -11,7 +11,7 @@ from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.delivery import Lease
 from redrive.domain.envelope import CURRENT_VERSION, payload_hash
 from redrive.domain.handlers import WEBHOOK
-from redrive.domain.outcome import Outcome, OutcomeKind
+from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.ports import LeaseGuard
 from redrive.errors import ForbiddenAddress, RedriveError
 from redrive.ledger.base import Ledger
@@ -28,7 +28,7 @@ from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.handler import WebhookHandler
 from redrive.webhooks.job_outcomes import classify_job
 from redrive.webhooks.model import Destination
-from redrive.webhooks.observation import Observation, Response, TransportFailure
+from redrive.webhooks.observation import Fault, Observation, Phase, Response, TransportFailure
 from redrive.webhooks.sender.sender import Sender
 from redrive.webhooks.signing_config import SigningConfig
 from redrive.webhooks.url import parse_url
@@ -71,6 +71,16 @@ class ProbeResult:
             "sent": failure is None or failure.sent,
             "duration_us": self.duration_us,
         }
+
+    @staticmethod
+    def _fields_from_json(shown: Mapping[str, Any]) -> dict[str, Any]:
+        """Undo :meth:`as_dict`."""
+        observation: Observation = Response(shown["status"])
+        if shown["fault"] is not None:
+            phase, fault = Phase(shown["phase"]), Fault(shown["fault"])
+            observation = TransportFailure(phase, fault, shown["sent"], shown["detail"] or "")
+        outcome = Outcome(OutcomeKind(shown["outcome"]), Category(shown["category"]), status=shown["status"])
+        return {**shown, "observation": observation, "outcome": outcome}
 
 
 class _NoLease(LeaseGuard):

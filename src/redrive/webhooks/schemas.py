@@ -7,12 +7,33 @@ is fetched.
 """
 
 from collections.abc import Iterable, Mapping
-from typing import Any
+from dataclasses import dataclass
+from typing import Any, Self
 
 from redrive.domain.delivery import EventToInsert
+from redrive.domain.etags import etag_of
 from redrive.domain.values import check_event_type
 from redrive.errors import PayloadInvalid
 lazy from redrive.webhooks.schema import CompiledSchema
+
+
+@dataclass(frozen=True, slots=True)
+class EventSchema:
+    """The JSON Schema against which an event type's payloads are validated before sending."""
+
+    event_type: str
+    schema: Any
+    etag: str
+    version: int | None = None
+
+    @classmethod
+    def of(cls, event_type: str, schema: object, version: int | None) -> Self:
+        """Build the record of a schema. None stands for a missing schema."""
+        return cls(event_type, schema, etag_of(schema), version)
+
+    def sort_key(self) -> str:
+        """Return the cursor of a page that ends with this schema."""
+        return self.event_type if self.version is None else f"{self.event_type} {self.version:05}"
 
 
 def schema_name(event_type: str, version: int | None) -> str:

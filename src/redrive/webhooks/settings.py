@@ -21,6 +21,7 @@ from redrive.errors import InvalidInput
 from redrive.process.argument_types import constructor_reports_wrong_types
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.headers import check_headers, is_reserved
+from redrive.webhooks.masking import MaskedUrl
 from redrive.webhooks.outcomes import DUPLICATE_HEADER, OutcomeTable
 from redrive.webhooks.proxy_setting import storable_proxy
 from redrive.webhooks.secrets import parse_ref
@@ -247,6 +248,11 @@ class DestinationSettings:
         """Return a hash of the settings, used to detect concurrent updates."""
         state = (self.to_json(), self.url, self.scope, self.event_types)
         return hashlib.sha256(repr(state).encode()).hexdigest()[:24]
+
+    @property
+    def etag(self) -> str:
+        """The version of the settings, whether they were read from the ledger or from the API."""
+        return self.url.etag if isinstance(self.url, MaskedUrl) else f'"{self.digest()}"'
 
     def redacted(self) -> Mapping[str, Any]:
         """Return the settings for display or logging. Secrets appear only as references."""

@@ -4,6 +4,7 @@ import dataclasses
 import re
 from collections.abc import Callable, Iterator, Mapping
 from functools import cache, cached_property
+from itertools import zip_longest
 from typing import Annotated, Any, Final, NotRequired, TypedDict, get_origin
 
 from pydantic import Field, with_config
@@ -14,9 +15,12 @@ from redrive.domain.etags import ETag, etag_of
 from redrive.domain.filters import FILTER_NAMES
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.wire.caller import Caller
+from redrive.wire.destinations import DESTINATION_FORMS
+from redrive.wire.endpoints import ENDPOINT_FORMS, TENANT_FIELD
 from redrive.wire.filters import FilterForm
 from redrive.wire.forms import (
     ArgumentForm,
+    FormFinder,
     JsonField,
     RecordForm,
     ValueForm,
@@ -32,6 +36,11 @@ _CUSTOM_FORMS: Final[Mapping[type, Callable[[RequestField], ArgumentForm]]] = {
     DeliveryFilter: FilterForm,
 }
 """The types whose parameters are not simply their value or their fields."""
+_FORMS_BY_RESOURCE: Final[Mapping[str, Mapping[str, FormFinder]]] = {
+    "destinations": DESTINATION_FORMS,
+    "endpoints": ENDPOINT_FORMS,
+}
+"""The arguments that have a form of their own in the routes of one resource."""
 
 
 def form_of(field: RequestField) -> ArgumentForm:
@@ -57,12 +66,18 @@ class RestRequest:
         self.condition = next((field for field in fields if ETag in field.types), None)
         """The argument that is sent as If-Match, if any."""
         fields = [field for field in fields if field is not self.condition]
-        self._forms: dict[str, ArgumentForm] = {
-            field.name: _path_form(name, field) for name, field in zip(self.placeholders, fields, strict=False)
-        }
-        for field in fields[len(self.placeholders) :]:
-            sent_name = self.route.names.get(field.name)
-            self._forms[field.name] = form_of(field) if sent_name is None else ValueForm(field, sent_name)
+        self._forms: dict[str, ArgumentForm] = {}
+        resource_forms = _FORMS_BY_RESOURCE.get(self.route.resource, {})
+        for field, placeholder in zip_longest(fields, self.placeholders):
+            if field.name in resource_forms:
+                self._forms[field.name] = resource_forms[field.name](field)
+            elif placeholder is not None:
+                self._forms[field.name] = _path_form(placeholder, field)
+            else:
+                sent_name = self.route.names.get(field.name)
+                self._forms[field.name] = form_of(field) if sent_name is None else ValueForm(field, sent_name)
+        self.is_per_tenant = self.route.resource == "endpoints"
+        """Whether the service belongs to one tenant, which the ``tenant`` parameter selects."""
 
     @property
     def returns_all_pages(self) -> bool:
@@ -73,6 +88,8 @@ class RestRequest:
     def parser(self) -> RequestParser:
         """The parser of the route's parameters. It returns a dictionary of those that were sent."""
         fields = {name: field for form in self._forms.values() for name, field in form.fields.items()}
+        if self.is_per_tenant:
+            fields["tenant"] = TENANT_FIELD
         if self.returns_all_pages:
             paging = request_fields(PageOptions)
             limit = dataclasses.replace(paging["limit"], default=self.route.page_size)
@@ -89,7 +106,8 @@ class RestRequest:
     def is_safe_to_repeat(self, arguments: Mapping[str, Any]) -> bool:
         """Return whether the client may send the request again after losing its response."""
         key_name = self.route.idempotent_with
-        return not self._operation.changes or (key_name is not None and arguments.get(key_name) is not None)
+        has_key = key_name is not None and arguments.get(key_name) is not None
+        return not self._operation.changes or self.route.idempotent or has_key
 
     def read(self, sent: Mapping[str, Any], caller: Caller) -> dict[str, Any]:
         """Return the method's arguments from the result of :attr:`parser`."""

@@ -109,6 +109,10 @@ def _encode_text(value: Any) -> Any:
     return getattr(value, "name", value)  # a task stands for its name
 
 
+def _encode_mapping(value: Any) -> Any:
+    return dict(value) if isinstance(value, Mapping) else value  # the server refuses any other value
+
+
 class JsonType(NamedTuple):
     """The form in which a value is sent."""
 
@@ -179,7 +183,7 @@ def _structured_type(annotation: Any) -> JsonType | None:
     if isinstance(origin, type) and issubclass(origin, Mapping):
         value = RequestField("value", arguments[1], None, "")
         value_type = json_type(value).annotation
-        return JsonType(dict[Text, value_type | None if value.accepts_none else value_type], dict)  # type: ignore[misc]
+        return JsonType(dict[Text, value_type | None if value.accepts_none else value_type], _encode_mapping)  # type: ignore[misc]
     if isinstance(origin, type) and issubclass(origin, Iterable):
         return list_type(json_type(RequestField("item", arguments[0], None, "")))
     return None

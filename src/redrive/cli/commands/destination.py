@@ -16,6 +16,7 @@ from redrive.cli.destination_setup import (
     warn_of_token,
 )
 from redrive.cli.explain import pause_text
+from redrive.cli.operation_options import operation_options
 from redrive.cli.options import ADD_OPTIONS, OPTIONS, settings_from_options
 from redrive.cli.output import Cell, format_time, plural
 from redrive.cli.session import CliSession
@@ -30,6 +31,7 @@ from redrive.domain.values import duration_us
 from redrive.errors import Forbidden, InvalidInput
 from redrive.ledger.records import PauseView, format_span
 from redrive.process.dry_run import describe_change
+from redrive.webhooks.destinations import Destinations
 from redrive.webhooks.observation import TransportFailure
 from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.url import parse_url
@@ -41,6 +43,7 @@ Name = Annotated[
     str, typer.Argument(help="Destination name or ID (dst_...)", metavar="NAME", autocompletion=complete_destination)
 ]
 _SETTINGS = ("tenant", "actor", "allowed_private", "allowed_ports")
+_INTERNAL = operation_options(Destinations.add, without=("name", "settings", "tenant", "reason"))
 
 
 def add(
@@ -49,13 +52,6 @@ def add(
     name: Annotated[str, typer.Argument(help="Destination name, unique within the tenant", metavar="NAME")],
     url: Annotated[str, typer.Argument(help="URL that receives the webhooks", metavar="URL")],
     reason: WhyNot = None,
-    internal: Annotated[
-        bool,
-        typer.Option(
-            "--internal",
-            help="Register your own service for the jobs of all tenants; customers never get its event types",
-        ),
-    ] = False,
 ) -> int | None:
     """Register a webhook destination.
 
@@ -63,6 +59,7 @@ def add(
 
     Example: redrive destination add orders https://example.com/hooks --generate-secret orders.secret
     """
+    internal = options.pop("internal", False)
     settings = settings_from_options(DestinationSettings(url), options)
     load_signing(session, settings)
     app = session.backend()
@@ -131,16 +128,13 @@ def change(
     return 0
 
 
-def list_(
-    session: CliSession,
-    removed: Annotated[bool, typer.Option("--removed", help="List the removed destinations instead")] = False,
-) -> int | None:
+def list_(session: CliSession, options: dict[str, Any]) -> int | None:
     """List the tenant's destinations, or all destinations, including internal ones, with --all-tenants.
 
     Example: redrive destination list --tenant acme
     """
     all_tenants, tenant = session.all_tenants, session.settings.tenant
-    destinations = session.backend().destinations.list(tenant=None if all_tenants else tenant, removed=removed)
+    destinations = session.backend().destinations.list(tenant=None if all_tenants else tenant, **options)
     active_pauses = session.operations.pausing.active_pauses()
     paused_ids = {
         destination.destination_id
@@ -529,9 +523,9 @@ def _print_secret_note(session: CliSession, options: Mapping[str, Any]) -> None:
         session.out.note(f"the signing secret is in {file} (mode 0600); the receiver needs it to verify signatures")
 
 
-command(group, "add", settings=_SETTINGS, options=ADD_OPTIONS, changes=True)(add)
+command(group, "add", settings=_SETTINGS, options=ADD_OPTIONS | _INTERNAL, changes=True)(add)
 command(group, "change", settings=_SETTINGS, options=OPTIONS, changes=True)(change)
-command(group, "list", settings=("tenant",))(list_)
+command(group, "list", settings=("tenant",), options=operation_options(Destinations.list, without=("tenant",)))(list_)
 command(group, "test", settings=(*_SETTINGS, *ENDPOINT_ADDRESS_SETTINGS), changes=True)(probe)
 command(group, "enable", settings=("tenant", "actor"), changes=True)(enable)
 command(group, "disable", settings=("tenant", "actor"), changes=True)(disable)

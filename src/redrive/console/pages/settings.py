@@ -1,6 +1,5 @@
 """The destination settings page: URL, event types, retry policy, limits and signing secret."""
 
-from dataclasses import replace
 from typing import Any, Final
 
 from starlette.responses import Response
@@ -8,13 +7,14 @@ from starlette.responses import Response
 from redrive.console.pages.destinations import load_limits
 from redrive.console.request_context import UserContext
 from redrive.domain.limits import Gate, GateKind, Limit
-from redrive.domain.policy import OnUnknown, ResolvedPolicy
+from redrive.domain.policy import OnUnknown
 from redrive.domain.values import check_reason, duration_us
-from redrive.errors import ConfigError, Conflict, InvalidInput
+from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.times import format_span
 from redrive.webhooks.model import Destination
 from redrive.webhooks.privileged_settings import may_set_all
+from redrive.webhooks.setting_changes import apply_changes
 from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.url import parse_url
 
@@ -143,7 +143,7 @@ def _parse_form(settings: DestinationSettings, visit: UserContext) -> Destinatio
         changes["event_types"] = tuple(edits["event_types"].split())
     if "total" in edits:
         seconds = duration_us(edits["total"], "total") / 1_000_000
-        changes["timeouts"] = replace(settings.timeouts, total=seconds)
+        changes["timeouts"] = {"total": seconds}
     policy_changes: dict[str, Any] = {
         name: duration_us(edits[name], name) for name in _DURATION_LABELS if name in edits
     }
@@ -153,23 +153,12 @@ def _parse_form(settings: DestinationSettings, visit: UserContext) -> Destinatio
             raise InvalidInput("max attempts must be a whole number", param="max_attempts")
         policy_changes["max_attempts"] = int(text)
     if "on_unknown" in edits:
-        if edits["on_unknown"] not in set(OnUnknown):
-            raise InvalidInput(f"on_unknown must be one of: {', '.join(OnUnknown)}", param="on_unknown")
-        policy_changes["on_unknown"] = OnUnknown(edits["on_unknown"])
+        policy_changes["on_unknown"] = edits["on_unknown"]
     if "count_throttled" in edits:
         if edits["count_throttled"] not in ("yes", "no"):
             raise InvalidInput("count_throttled must be yes or no", param="count_throttled")
         policy_changes["count_throttled"] = edits["count_throttled"] == "yes"
-    if policy_changes:
-        changes["policy"] = _updated_policy(settings.policy, policy_changes)
-    return replace(settings, **changes)
-
-
-def _updated_policy(base: ResolvedPolicy, changes: dict[str, Any]) -> ResolvedPolicy:
-    try:
-        return replace(base, **changes)
-    except ConfigError as exc:
-        raise InvalidInput(exc.message, param=exc.param, hint=exc.hint) from None
+    return apply_changes(settings, {**changes, "policy": policy_changes})
 
 
 def rotate(visit: UserContext) -> Response:
