@@ -81,7 +81,7 @@ def test_rabbitmq_dead_letters_appear_in_the_console_and_return_to_their_origin(
     assert "imported 3 " in ok("dead", "import", "orders").out
     assert rabbit.depth(rabbit.dead) == 0
 
-    listed = ok("dead", "list", "--task", headers["task"], "--category", "consumer_rejected", "-o", "jsonl").lines
+    listed = ok("dead", "list", "--scope", headers["task"], "--category", "consumer_rejected", "-o", "jsonl").lines
     assert len(listed) == 3
     assert rabbit.orders in ok("show", "--timeline", listed[0]["delivery"]).out
     browser = TestClient(Console(app), headers={"sec-fetch-site": "same-origin"})

@@ -1,4 +1,4 @@
-"""Help sections, examples and flag aliases of the command line."""
+"""Help sections, examples and flags of the command line."""
 
 import re
 import shlex
@@ -69,13 +69,7 @@ def test_every_example_parses() -> None:
         parse(path, example.removeprefix(path))
 
 
-@pytest.mark.parametrize(
-    ("path", "required", "flag", "alias"),
-    [
-        ("redrive pause", "--reason x", "--as-is", "--literal-name"),
-    ],
-)
-def test_cli_option_alias_parses_the_same_as_the_original_option(
-    path: str, required: str, flag: str, alias: str
-) -> None:
-    assert parse(path, f"{required} {alias}") == parse(path, f"{required} {flag}") != parse(path, required)
+def test_no_option_has_two_long_spellings() -> None:
+    for path, command in COMMANDS.items():
+        for param in command.params:
+            assert sum(flag.startswith("--") for flag in param.opts) <= 1, (path, param.opts)

@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 from starlette.testclient import TestClient
 from tests.support.cli_rig import LOCAL, ok, receiver, run
-from tests.support.commands import COMMANDS
 from tests.support.console_forms import link, press
 from tests.support.console_rig import SAME_ORIGIN
 
@@ -167,11 +166,6 @@ def test_resume_lifts_a_429_block_after_confirmation(app: Redrive) -> None:
     act("resume --destination crm --yes")
     assert not app.limits.list()
     assert refusal("resume --destination crm --yes")["code"] == "not_found"
-
-
-@pytest.mark.parametrize("name", ["worker", "up"])
-def test_concurrency_is_an_alias_of_slots(name: str) -> None:
-    assert COMMANDS[f"redrive {name}"].make_context(name, ["--concurrency", "3"]).params["slots"] == "3"
 
 
 @pytest.mark.parametrize("command", ["recover", "resend", "resend --backfill", "cancel"])

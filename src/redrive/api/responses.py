@@ -103,14 +103,8 @@ class ResponseSchemas:
         origin, type_args = get_origin(hint), get_args(hint)
         if origin in (Union, types.UnionType):
             return {"anyOf": [self.of(part, name) for part in type_args]}
-        if origin is TaggedResponse:
-            return self.of(type_args[0])
-        if origin is ChoiceResponse:
-            return {"oneOf": [self._choice_schema(record) for record in record_choices(type_args[0]).values()]}
-        if origin is PageResponse:
-            return schemas.required_object(
-                {"items": schemas.array_schema(self.of(type_args[0])), "next": schemas.NULLABLE_TEXT}
-            )
+        if origin in (TaggedResponse, ChoiceResponse, PageResponse):
+            return self._wrapper_schema(origin, type_args[0])
         if isinstance(origin, type) and issubclass(origin, Sequence):
             if origin is tuple and type_args[-1] is not Ellipsis:
                 return {"type": "array", "prefixItems": [self.of(part) for part in type_args]}
@@ -124,6 +118,14 @@ class ResponseSchemas:
         if hint is int and (name == "at" or name.endswith("_at")):
             return dict(schemas.TIME)
         return dict(_SIMPLE_SCHEMAS[hint])
+
+    def _wrapper_schema(self, wrapper: Any, content: Any) -> dict[str, Any]:
+        if wrapper is ChoiceResponse:
+            return {"oneOf": [self._choice_schema(record) for record in record_choices(content).values()]}
+        if wrapper is PageResponse:
+            items = schemas.array_schema(self.of(content))
+            return schemas.required_object({"items": items, "next": schemas.NULLABLE_TEXT})
+        return self.of(content)
 
     def _choice_schema(self, cls: type) -> dict[str, Any]:
         self._record_ref(cls)

@@ -37,7 +37,6 @@ IF_SET: Final = sentinel("IF_SET")
 """Marks an option that is left out of a command's ``options`` unless the user sets it."""
 IS_REQUIRED: Final = sentinel("IS_REQUIRED")
 """Marks one of a command's ``options`` that the user must set."""
-_FLAG_ALIASES: Final = {"--slots": ("--concurrency",)}
 
 
 class OptionReader(NamedTuple):
@@ -50,7 +49,6 @@ def _setting_option(flag: str, text: str, metavar: str, cli_type: Any = str) -> 
     """Return the annotation from which Typer builds a setting's option."""
     option = typer.Option(
         f"{flag}/--no-{flag[2:]}" if cli_type is bool else flag,
-        *_FLAG_ALIASES.get(flag, ()),
         help=text,
         metavar=metavar or None,
         rich_help_panel=SETTINGS_PANEL,

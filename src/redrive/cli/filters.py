@@ -19,20 +19,18 @@ from redrive.operations import selection
 
 ALL_PAGE_SIZE: Final = 500
 """Page size used with ``--all``."""
-SCOPE_HINT: Final = "--scope and --task select a scope or an imported task, so use --handler for a redrive task"
+SCOPE_HINT: Final = "--scope selects a scope or an imported task, so use --handler for a redrive task"
 
 
 _METAVARS: Final = {datetime: "TIME", int: "N", str: "TEXT"}
 _COMPLETIONS: Final = {"destination": complete_destination, "handler": complete_handler}
 
 
-def filter_option(
-    annotation: Any, name: str, text: str, metavar: str | None = "TEXT", *aliases: str, **option_kwargs: Any
-) -> Any:
+def filter_option(annotation: Any, name: str, text: str, metavar: str | None = "TEXT", **option_kwargs: Any) -> Any:
     """Declare an option in the help's Filters panel."""
     return Annotated[
         annotation,
-        typer.Option(name, *aliases, help=text, metavar=metavar, rich_help_panel=FILTER_PANEL, **option_kwargs),
+        typer.Option(name, help=text, metavar=metavar, rich_help_panel=FILTER_PANEL, **option_kwargs),
     ]
 
 
@@ -44,7 +42,6 @@ def filter_options(of: type[DeliveryFilter | DeadLetterFilter]) -> dict[str, Any
             f"{parameter.flag}/{parameter.option(False)}" if parameter.kind is bool else parameter.flag,
             parameter.describe(of),
             _METAVARS.get(parameter.kind, parameter.name.upper()),
-            *(["--task"] if parameter.name == "scope" else []),
             autocompletion=_COMPLETIONS.get(parameter.name),
         )
         for parameter in PARAMETERS

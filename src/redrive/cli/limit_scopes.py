@@ -43,7 +43,6 @@ SCOPE_OPTIONS: Final[Mapping[str, Any]] = {
         "--as-is",
         "Accept a name that has not been used yet; with --destination, select a job destination instead of a "
         "webhook destination",
-        "--literal-name",
     ),
 }
 LIMIT_SCOPE_OPTIONS: Final[Mapping[str, Any]] = {

@@ -26,7 +26,7 @@ from redrive.domain.limits import Rate
 from redrive.domain.recovery import ExclusionReason
 from redrive.domain.release import ReplayState
 from redrive.domain.selectors import OMITTED
-from redrive.errors import RedriveError
+from redrive.errors import InvalidInput, RedriveError
 from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.operations.recover.entry import RecoveryOptions
 lazy from redrive.operations.recover.report import RecoveryPreview, RecoveryReport
@@ -40,6 +40,10 @@ Subjects = Annotated[
     ),
 ]
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Show the preview without changing anything")]
+ImportedTask = Annotated[
+    str | None,
+    typer.Option("--task", help="Name of an imported Celery or BullMQ task, which is its --scope", metavar="NAME"),
+]
 _ALL_LEFT_OUT: Final = "nothing can be recovered until the reasons above are resolved"
 _NO_MATCH: Final = "nothing to recover; to see each current failure and its exact filters, run: redrive failures"
 
@@ -57,6 +61,7 @@ def recover(
     dry_run: DryRun = False,
     yes: Yes = False,
     deliveries: Subjects = None,
+    task: ImportedTask = None,
 ) -> int | None:
     """Send failed deliveries again after a fix.
 
@@ -72,6 +77,8 @@ def recover(
 
     Example: redrive recover --handler mail --error KeyError --include-retryable --reason 'fixed in 1.4.2'
     """
+    if task is not None and options.setdefault("scope", task) != task:
+        raise InvalidInput("--task and --scope select different scopes", param="scope", hint="pass only one of them")
     ids, output = read_ids(deliveries) or OMITTED, session.out
     options = {**options, "attended": is_interactive(), "actor": session.actor}
     if reason is not None:
