@@ -18,7 +18,6 @@ from benchmarks.support import ledger_fill
 from redrive import Redrive
 from redrive.console import Console
 from redrive.domain.actor import Actor, Role
-from redrive.domain.limits import Gate, GateKind
 
 SIZES = {"deliveries": 1_000_000, "dead": 100_000, "failing": 60_000, "tenants": 10_000, "unavailable": 300}
 BACKGROUND_LIMIT_S = 120
@@ -111,7 +110,7 @@ def time_outage(app: Redrive, timer: PageTimer, destination: str, context: Conte
     waiting = ledger_fill.fill(app.url, context.scaled(WAITING), "webhook", destination=destination)
     ledger_fill.doubt(app.url, waiting[: context.scaled(IN_DOUBT)])
     ledger_fill.settle(app.url)
-    app.operations.pausing.pause(Gate(GateKind.ALL), reason="benchmark")
+    app.pause(everything=True, reason="benchmark")
     in_doubt = "/deliveries?state=waiting&doubt=1"
     for path in (in_doubt, f"{in_doubt}&destination={destination}", f"/destinations/{destination}", "/pauses"):
         timer.request("page", path)

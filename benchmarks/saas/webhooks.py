@@ -11,6 +11,7 @@ from benchmarks.saas.senders import RedriveSender, WebhookQueue
 from benchmarks.scenario import Figures, RunFailed
 from benchmarks.support.measure import Meter
 from redrive.domain.limits import Gate, GateKind
+from redrive.operations.limits.scopes import scope_options
 
 INTERVAL_S = 5
 """Time between an endpoint's webhooks in steady traffic. A round is one webhook to every endpoint."""
@@ -101,7 +102,7 @@ def beside_blocked(rig: Rig, cause: Literal["throttled", "paused", "limited"] | 
             queue.publish(blocked)
             wait_for_attempts(len(blocked))
             for gate in gates if cause == "paused" else ():
-                operator.operations.pausing.pause(gate, reason="benchmark")
+                operator.pause(**scope_options(gate), reason="benchmark")
         queue.publish(range(rig.endpoints, rig.endpoints + len(blocked)))
         with Meter(queue.local_url, workers.pids, settle=False) as meter:
             queue.admin.execute("ANALYZE")

@@ -19,6 +19,7 @@ from redrive.log_redaction import redact_own_logs
 from redrive.operations.adoption.entry import AdoptionMixin
 from redrive.operations.entry import VerbsMixin
 from redrive.operations.erasure.entry import EraseTenantMixin
+from redrive.operations.pause.entry import PauseMixin
 from redrive.operations.recover.entry import RecoverMixin
 from redrive.process.argument_types import constructor_reports_wrong_types, require_type
 from redrive.runtime.app_state import AppState
@@ -70,6 +71,7 @@ redact_own_logs()
 class Redrive(
     AppState,
     EraseTenantMixin,
+    PauseMixin,
     RecoverMixin,
     VerbsMixin,
     AdoptionMixin,

@@ -32,6 +32,7 @@ from redrive.ledger.records import format_span
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import GENESIS, append_audit, audit_digest
 from redrive.ledger.tx import Tx
+from redrive.operations.pause.pausing import Pausing
 
 ANN = Actor("ann@example.com", Role.ADMIN, "cli")
 Run = Callable[..., int]
@@ -71,7 +72,7 @@ def write_entries(harness: LedgerHarness, count: int, first: int = 1) -> None:
 
 def perform_every_action(app: Redrive, harness: LedgerHarness) -> str:
     """One of every decision; returns the ID of a delivery."""
-    registry, pausing, gate = app.destinations, app.operations.pausing, Gate(GateKind.TENANT, "acme")
+    registry, pausing, gate = app.destinations, Pausing(app.ledger), Gate(GateKind.TENANT, "acme")
     settings = DestinationSettings(
         "https://hooks.example.com/t0ken", headers=(("X-Shop", "s3ven"),), secrets=(SigningSecret("env:OLD"),)
     )

@@ -7,17 +7,16 @@ import pytest
 from tests.support.reads_support import LEDGERS, REFUSED, LedgerHarness, ledger_location, opened
 from tests.support.wording import mentions
 
+from redrive import Redrive
 from redrive.access.audit import Audit
 from redrive.access.tokens import LINK_TTL_US, SESSION_TTL_US, Tokens
 from redrive.domain.actor import Actor, Role
 from redrive.domain.event_filter import EventFilter, matches_any
 from redrive.domain.identity import to_text
-from redrive.domain.limits import Gate, GateKind
 from redrive.domain.units import HOUR
 from redrive.errors import Forbidden, InvalidInput, NotFound, Unauthenticated
 from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, DeliveryFilter
 from redrive.operations.deliveries.service import Operations
-from redrive.operations.pause.pausing import Pausing
 from redrive.operations.replays.plans import Plans
 from redrive.operations.replays.preview import Selection
 from redrive.operations.replays.releases import Releases
@@ -26,6 +25,12 @@ from redrive.operations.replays.releases import Releases
 @pytest.fixture(params=LEDGERS)
 def harness(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LedgerHarness]:
     with opened(ledger_location(request, tmp_path)) as instance:
+        yield instance
+
+
+@pytest.fixture
+def app(harness: LedgerHarness) -> Iterator[Redrive]:
+    with Redrive(harness.url, environment="test", clock=harness.clock) as instance:
         yield instance
 
 
@@ -118,10 +123,10 @@ def create_dead_letter(harness: LedgerHarness, tenant: str, key: str = "one") ->
 
 
 @pytest.mark.promise("roles-in-use-cases")
-def test_roles_and_tenants_are_enforced_on_every_change(harness: LedgerHarness) -> None:
+def test_roles_and_tenants_are_enforced_on_every_change(harness: LedgerHarness, app: Redrive) -> None:
     waiting = to_text("dlv", harness.enqueue("waits").delivery_id)
-    pausing, operations, tokens = Pausing(harness.ledger), Operations(harness.ledger), Tokens(harness.ledger)
-    pausing.pause(Gate(GateKind.TENANT, "acme"), reason="moving")
+    operations, tokens = Operations(harness.ledger), Tokens(harness.ledger)
+    app.pause(tenant="acme", reason="moving")
     before = harness.ask("SELECT count(*) FROM @audit")
     viewer, other_tenant_actor = (
         Actor("ada", Role.VIEWER, "api"),
@@ -129,11 +134,11 @@ def test_roles_and_tenants_are_enforced_on_every_change(harness: LedgerHarness) 
     )
     event_scoped_actor = Actor("eve", Role.ADMIN, "api", None, frozenset({"**"}))
     actions: list[Callable[[str], object]] = [
-        lambda actor: pausing.pause(Gate(GateKind.ALL), reason="x", actor=actor),
-        lambda actor: pausing.pause(Gate(GateKind.DESTINATION, "job"), reason="x", actor=actor),
-        lambda actor: pausing.resume(Gate(GateKind.TENANT, "acme"), reason="x", actor=actor),
-        lambda actor: pausing.hold(waiting, reason="x", actor=actor),
-        lambda actor: pausing.release(waiting, reason="x", actor=actor),
+        lambda actor: app.pause(everything=True, reason="x", actor=actor),
+        lambda actor: app.pause(destination="job", reason="x", actor=actor),
+        lambda actor: app.resume(tenant="acme", reason="x", actor=actor),
+        lambda actor: app.pause(waiting, reason="x", actor=actor),
+        lambda actor: app.resume(waiting, reason="x", actor=actor),
         lambda actor: operations.cancel(waiting, reason="x", actor=actor),
         lambda actor: tokens.create("eve", Role.ADMIN, actor=actor),
         lambda actor: tokens.revoke("tok_x", actor=actor),
@@ -144,8 +149,8 @@ def test_roles_and_tenants_are_enforced_on_every_change(harness: LedgerHarness) 
                 action(actor)
     assert harness.ask("SELECT count(*) FROM @audit") == before
     own_tenant_actor = Actor("cleo", Role.OPERATOR, "api", frozenset({"acme"}))
-    pausing.resume(Gate(GateKind.TENANT, "acme"), reason="moved", actor=own_tenant_actor)
-    pausing.hold(waiting, reason="look at it", actor=own_tenant_actor)
+    app.resume(tenant="acme", reason="moved", actor=own_tenant_actor)
+    app.pause(waiting, reason="look at it", actor=own_tenant_actor)
     assert operations.cancel(waiting, reason="not needed", actor=own_tenant_actor)
 
 

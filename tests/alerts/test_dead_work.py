@@ -200,9 +200,9 @@ def test_stalled_work_keeps_its_alert_while_held_and_is_reported_when_it_stalls_
     shop.error = None
     [job] = shop.enqueue()
     assert shop.news() == [("opened", "no_worker")]
-    shop.app.operations.pausing.hold(job, reason="checking")
+    shop.app.pause(job, reason="checking")
     assert shop.news("1h") == []
-    shop.app.operations.pausing.release(job, reason="checked")
+    shop.app.resume(job, reason="checked")
     assert shop.news() == [("opened", "no_worker")]
     shop.run()
     assert shop.news("5m") == [("resolved", "no_worker")]

@@ -27,6 +27,7 @@ from redrive.domain.actor import Role
 from redrive.domain.limits import Gate, GateKind
 from redrive.domain.policy import JOBS
 from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.operations.limits.scopes import scope_options
 from redrive.operations.replays import steps
 from redrive.operations.replays.plans import Pacing
 from redrive.operations.replays.preview import Selection
@@ -394,9 +395,9 @@ def test_link_neither_resumes_nor_includes_more_than_its_command(app, clock, ver
         app.run(burst=True)
     incident = replace(blocker("charge", "failing"), command=f"redrive {verb} --handler charge")
     url, browser = console_url(opened_notice("alr_1", [incident], "test", 0), ORIGIN), console(app)
-    app.operations.pausing.pause(scope := Gate(GateKind.HANDLER, "charge"), reason="broken")
+    app.pause(**scope_options(scope := Gate(GateKind.HANDLER, "charge")), reason="broken")
     assert "Resume and recover" not in browser.get(url).text
-    app.operations.pausing.resume(scope, reason="fixed")
+    app.resume(**scope_options(scope), reason="fixed")
     action, fields = form(browser.get(url).text, button)
     fields.pop("include_unknown", None)
     browser.post(action, data=fields | {"reason": "fixed"})

@@ -12,7 +12,6 @@ from tests.support.fleet_support import register_worker
 from redrive.alerts import health_url
 from redrive.api import Api
 from redrive.console import Console
-from redrive.domain.limits import Gate, GateKind
 from redrive.testing import Clock
 
 pytestmark = pytest.mark.promise("health-url")
@@ -75,7 +74,7 @@ def test_due_work_needs_a_worker_that_can_run_it(app, clock):
 def test_dead_letters_pauses_and_one_tenants_incident_are_healthy(app, clock):
     stop_sequence(app)
     app.run(burst=True)
-    app.operations.pausing.pause(Gate(GateKind.HANDLER, "job"), reason="maintenance")
+    app.pause(handler="job", as_is=True, reason="maintenance")
     app.enqueue("job", key=1)
     clock.advance("10m")
     assert not app.insight.health().healthy

@@ -25,6 +25,7 @@ from redrive.domain.hints import HintBuilder
 from redrive.domain.limits import Gate, GateKind
 from redrive.errors import LedgerError
 from redrive.hints import use_hints
+from redrive.operations.limits.scopes import scope_options
 from redrive.operations.replays.preview import Selection
 from redrive.testing import Clock
 
@@ -147,7 +148,7 @@ def test_failing_notices_raise_no_alert_and_need_no_handler(app, clock, hooks):
 
 def test_pause_of_all_work_does_not_stop_notices(app, clock, hooks, incidents):
     for gate in (Gate(GateKind.ALL), Gate(GateKind.TENANT, "default")):
-        app.operations.pausing.pause(gate, reason="maintenance")
+        app.pause(**scope_options(gate), reason="maintenance")
     survey_after(app, clock, 0, 30)
     assert (statuses(hooks), app.operations.verify().problems) == (["opened"], ())
 

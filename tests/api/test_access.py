@@ -26,7 +26,6 @@ from redrive.api.router import routes
 from redrive.console import Console
 from redrive.domain.actor import Actor, Role
 from redrive.domain.identity import to_text
-from redrive.domain.limits import Gate, GateKind
 from redrive.domain.units import DAY
 from redrive.errors import Forbidden, LedgerUnavailable
 from redrive.ledger.tables.retention import RetentionRules
@@ -199,17 +198,17 @@ def test_restricted_token_cannot_see_or_infer_data_of_other_tenants_or_event_typ
             assert call_route(ada, route, {"event_type": "invoice.paid"}).status_code == 403, route.name
         if restriction == "tenant" and "tenant" in route.parser.fields:
             assert call_route(ada, route, {"tenant": "zoe"}).status_code == 403, route.name
-        if "gate" in route.parser.fields:
+        if "everything" in route.parser.fields:
             response, missing_response = (
-                call_route(ada, route, {"gate": {"kind": "destination", "name": destination_id}})
+                call_route(ada, route, {"destination": destination_id})
                 for destination_id in (other_ids["destination"], f"dst_{MISSING}")
             )
-            assert response.status_code == 404, route.name
+            assert response.status_code == (404 if restriction == "tenant" else 403), route.name
             assert response.text.replace(other_ids["destination"], f"dst_{MISSING}") == missing_response.text, (
                 route.name
             )
-            assert call_route(ada, route, {"gate": {"kind": "tenant", "name": "zoe"}}).status_code == 403, route.name
-            assert call_route(ada, route, {"gate": {"kind": "all"}}).status_code == 403, route.name
+            assert call_route(ada, route, {"tenant": "zoe"}).status_code == 403, route.name
+            assert call_route(ada, route, {"everything": True}).status_code == 403, route.name
         if "after" in route.parser.fields:
             cursor_id = other_ids["redrive" if "redrives" in route.path else "delivery"]
             cursor_id = other_ids["batch"] if route.path == "/batches" else cursor_id
@@ -243,7 +242,7 @@ def test_responses_do_not_reveal_other_tenants_activity(tmp_path: Path) -> None:
             if with_other_tenant:
                 seed_work(desk, "zoe")
             console.events, console.desk.now = 1_000, START + HOUR
-            console.app.operations.pausing.resume(Gate(GateKind.TENANT, "acme"), reason="there")
+            console.app.resume(tenant="acme", reason="there")
             dead = console.publish(2, "acme", "acme.paid")
             console.work(BUSY)
             ada = desk.person("ada", Role.ADMIN, ["acme"])

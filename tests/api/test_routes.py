@@ -168,8 +168,8 @@ def test_dead_letters_are_corrected_or_discarded(api_rig: ApiRig) -> None:
     assert ada.get(f"/deliveries/{correction_id}")["disposition"] == "waiting"
     assert ada.post("/dead-letters/discard", deliveries=ids[1:], reason="too old") == {"closed": 1}
     assert ada.get("/dead-letters/counts")["items"] == []
-    assert ada.post(f"/deliveries/{correction_id}/hold", reason="look")["hold"] == "operator"
-    assert ada.post(f"/deliveries/{correction_id}/release", reason="fine")["hold"] is None
+    assert ada.post("/pauses", subject=correction_id, reason="look")["hold"] == "operator"
+    assert ada.post("/pauses/resume", subject=correction_id, reason="fine")["delivery"]["hold"] is None
     assert ada.post(f"/deliveries/{correction_id}/cancel", reason="no") == {"cancelled": True}
     assert ada.get(f"/deliveries/{correction_id}/attempts")["items"] == []
 
@@ -329,7 +329,7 @@ def test_every_list_resumes_from_its_cursor(api_rig: ApiRig, monkeypatch: pytest
         console.destination(name, f"tenant {name}")
         console.app.destinations.set_schema(f"order.{name}", {"type": "object"})
         console.app.limits.set(Gate(GateKind.TENANT, name), concurrency=3)
-        console.app.operations.pausing.pause(Gate(GateKind.TENANT, name), reason="moving")
+        console.app.pause(tenant=name, as_is=True, reason="moving")
         console.desk.pass_time(SECOND)
         console.desk.change(
             "INSERT INTO @worker (name, host, pid, version, routes, started_at, seen_at)"
@@ -344,7 +344,7 @@ def test_every_list_resumes_from_its_cursor(api_rig: ApiRig, monkeypatch: pytest
         assert [*chain(*ada.pages(path, 1))] == all_items, path
     first = ada.get("/limits", limit=2)
     console.app.limits.clear(Gate(GateKind.TENANT, "b"))
-    console.app.operations.pausing.resume(Gate(GateKind.TENANT, "b"), reason="there")
+    console.app.resume(tenant="b", reason="there")
     assert [limit["name"] for limit in ada.get("/limits", after=first["next"])["items"]] == ["c"]
 
 
@@ -384,18 +384,21 @@ def test_destination_test_endpoint_sends_a_real_http_request(api_rig: ApiRig, tm
 def test_pauses_and_limits_can_be_set_and_cleared(api_rig: ApiRig) -> None:
     ada = api_rig.person()
     gate = {"kind": "destination", "name": "hooks"}
-    paused = ada.post("/pauses", gate=gate, reason="moving", lasts="2h", age="stop")
+    paused = ada.post("/pauses", destination="hooks", reason="moving", duration="2h", age="stop")
+    assert (paused.pop("object"), paused.pop("warnings")) == ("NewPause", [])
     assert (paused["age"], paused["name"]) == ("stop", api_rig.night.ids["hooks"])
-    assert ada.get("/pauses")["items"] == [paused]
-    assert ada.get("/pauses", tenant="default")["items"] == [paused]
+    assert ada.get("/pauses")["items"] == [{**paused, "members": []}]
+    assert ada.get("/pauses", tenant="default")["items"] == [{**paused, "members": []}]
     assert ada.get("/pauses", tenant="acme")["items"] == []
-    assert ada.get("/status")["pauses"] == [paused]
-    assert ada.post("/pauses", 409, gate=gate, reason="again")["code"] == "conflict"
-    assert ada.post("/pauses", 404, gate={"kind": "tenant", "name": "nobody"}, reason="x")["param"] == "gate.name"
-    assert ada.post("/pauses/in-doubt", gate=gate) == {"count": 0, "more": False}
-    assert ada.post("/pauses/resume", gate=gate, reason="moved")["ended_why"] == "moved"
+    assert ada.get("/status")["pauses"] == [{**paused, "members": []}]
+    assert ada.post("/pauses", 409, destination="hooks", reason="again")["code"] == "conflict"
+    assert ada.post("/pauses", 404, tenant="nobody", reason="x")["param"] == "tenant"
+    assert ada.post("/pauses/resume/preview", destination="hooks")["in_doubt"] == {"count": 0, "more": False}
+    assert ada.post("/pauses/resume", destination="hooks", reason="moved")["pause"]["ended_why"] == "moved"
     limit = ada.post("/limits", gate=gate, rate="5/s", concurrency=3)
     assert (limit["rate"], limit["concurrency"]) == ("5/s", 3)
+    assert ada.post("/limits", gate=gate, rate=None, concurrency=4)["rate"] == "5/s", "null removes nothing"
+    assert ada.post("/limits", 422, gate=gate, rate="1/s", without=["rate"])["param"] == "without"
     assert ada.post("/limits", gate=gate, without=["rate"])["rate"] is None
     assert len(ada.get("/limits")["items"]) == 1
     assert ada.post("/limits/clear", gate=gate)["name"] == api_rig.night.ids["hooks"]

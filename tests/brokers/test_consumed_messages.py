@@ -15,7 +15,6 @@ from tests.support.policies import full_policy
 from tests.support.source_rig import FIXTURES, Source, captured_log
 
 from redrive import InvalidInput, Permanent, Redrive, Retry
-from redrive.domain.limits import Gate, GateKind
 from redrive.domain.message import MessageMetadata
 
 QUICK = full_policy(max_attempts=3, base="1ms", cap="5ms")
@@ -234,7 +233,7 @@ def test_jobs_that_await_their_turn_count_towards_max_backlog(request: pytest.Fi
     source = fifo_source(request)
     app.add_queues(source.create(max_backlog=5, ordered=True))
     publish_groups(source, ["account-1"] * 20)
-    app.operations.pausing.pause(Gate(GateKind.TENANT, "default"), reason="lets jobs accumulate")
+    app.pause(tenant="default", as_is=True, reason="lets jobs accumulate")
     app.handler("ship")(lambda ctx, payload: None)
     app.run(burst=True)
     assert source.remaining() == 15

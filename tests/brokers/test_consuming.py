@@ -26,7 +26,6 @@ from tests.support.waiting import until
 from redrive import Redrive, Retry
 from redrive.brokers.dead_letters import background
 from redrive.domain.actor import Role
-from redrive.domain.limits import Gate, GateKind
 from redrive.errors import LedgerUnavailable
 from redrive.ledger.maintenance.queue_stops import read_stops
 from redrive.runtime.consuming import Consumers
@@ -223,7 +222,7 @@ def test_backpressure_leaves_messages_in_the_broker(source: Source, app: Redrive
     app.run(burst=True)
     assert (accepted(app), source.remaining(), app.queue_status()[0].state) == (0, 25, "paused")
 
-    app.operations.pausing.pause(Gate(GateKind.TENANT, "default"), reason="lets jobs accumulate")
+    app.pause(tenant="default", as_is=True, reason="lets jobs accumulate")
     ok("resume", "--all", "--reason", "done")
     app.run(burst=True)
     backlog = accepted(app)

@@ -21,6 +21,7 @@ from redrive import JobSpec, Redrive
 from redrive.domain.limits import Gate, GateKind
 from redrive.domain.message import ID_HEADER
 from redrive.errors import Conflict, InvalidInput, TooMuchWaiting
+from redrive.operations.limits.scopes import scope_options
 
 pytestmark = pytest.mark.slow
 
@@ -128,13 +129,13 @@ def test_pauses_and_limits_apply_to_outgoing_broker_messages(request: pytest.Fix
     for key in (1, 2):
         app.send("orders", "a", key=key)
     gate = Gate(GateKind.DESTINATION, "orders")
-    app.operations.pausing.pause(gate, reason="test")
+    app.pause(**scope_options(gate), reason="test")
     with connect(table) as client:
         asyncio.run(app.work(burst=True))
         assert client.depth().ready == 0
         with pytest.raises(TooMuchWaiting):
             app.send("orders", "a", key=3)
-        app.operations.pausing.resume(gate, reason="test")
+        app.resume(**scope_options(gate), reason="test")
         asyncio.run(app.work(burst=True))
         assert client.depth().ready == 1
 

@@ -71,7 +71,7 @@ def test_destination_page_advises_pausing_only_the_failing_type(saas, jobs):
     browser, path = browser_of(saas), f"/destinations/{jobs}"
     assert "Next step: pause http/jobs.order" in page_text(browser, path)
     press(browser, browser.get(path).text, "Pause")
-    assert [pause.name for pause in saas.app.operations.pausing.active_pauses().pauses] == ["http/jobs.order"]
+    assert [pause.name for pause in saas.app.list_pauses()] == ["http/jobs.order"]
     text = page_text(browser, path)
     assert "Every attempt" not in text
     assert "Next step: fix and recover http/jobs.order" in text

@@ -68,9 +68,9 @@ def test_pasted_hints_reach_the_same_ledger(app: Redrive, options: tuple[str, st
     CONFIG.write_text(f'[profile.prod]\nledger = "{URL}"\n')
     details = ok(*hint(ok("failures", *options), "failures"))
     paused = ok(*hint(details, "pause"))
-    assert app.operations.pausing.active_pauses().pauses
+    assert app.list_pauses()
     ok(*hint(paused, "resume"))
-    assert not app.operations.pausing.active_pauses().pauses
+    assert not app.list_pauses()
     ok(*hint(details, "recover"))
     assert "mail" in ok(*hint(run("show", "dlv_" + "0" * 26, *options), "list")).out
     assert not Path("redrive.db").exists()

@@ -21,7 +21,7 @@ from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.identity import UNIQUE
-from redrive.domain.limits import Gate, GateKind, Rate
+from redrive.domain.limits import Rate
 from redrive.domain.policy import JOBS, policy_table
 from redrive.errors import Conflict, Forbidden, LedgerUnavailable, NotFound, Unauthenticated
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
@@ -123,9 +123,9 @@ def test_replay_is_planned_and_approved_through_the_client(testbed: ConsoleRig, 
     testbed.release(OK)
     replay = ada.releases.watch(plan.id, stop=threading.Event(), wait_s=5, seen=lambda view: None)
     assert (replay.state, replay.delivered, replay.approver) == ("done", 3, "ben")
-    ada.operations.pausing.pause(Gate(GateKind.DESTINATION, "hooks"), reason="moving", for_us=60_000_000)
-    assert [pause.reason for pause in ben.operations.pausing.active_pauses().pauses] == ["moving"]
-    assert ben.operations.pausing.in_doubt(Gate(GateKind.DESTINATION, "hooks"), paused=True) == Count(0)
+    ada.pause(destination="hooks", reason="moving", duration="1m")
+    assert [pause.reason for pause in ben.list_pauses()] == ["moving"]
+    assert ben.preview_resume(destination="hooks").in_doubt == Count(0)
     assert testbed.app.operations.show(dead[0]).disposition == "delivered"
     ada.close()
     ben.close()

@@ -52,8 +52,13 @@ def read(app: Redrive) -> dict[str, Any]:
         snapshot["limits"] = [
             [limit.kind, limit.name, limit.rate, limit.max_waiting, limit.weight] for limit in app.limits.list()
         ]
-        pauses = _method(operations.pausing, "active_pauses", "board")().pauses
-        snapshot["pauses"] = [pause.as_dict() for pause in pauses]
+        if hasattr(app, "list_pauses"):
+            pauses = app.list_pauses()
+        else:
+            pauses = _method(operations.pausing, "active_pauses", "board")().pauses
+        snapshot["pauses"] = [
+            {name: value for name, value in pause.as_dict().items() if name != "members"} for pause in pauses
+        ]
     if hasattr(app, "plans"):
         snapshot["replays"] = [plan.as_dict() for plan in app.plans.list()]
         snapshot["tokens"] = [token.as_dict() for token in app.tokens.list()]

@@ -9,7 +9,7 @@ from tests.support import stored
 from tests.support.broker_rig import connect, new_queue
 
 from redrive import DestinationSettings, JobSpec, Redrive
-from redrive.domain.limits import Gate, GateKind
+from redrive.domain.limits import Gate
 from redrive.errors import Conflict
 from redrive.ledger.maintenance.limit_cleaner import clean_up
 from redrive.operations.erasure.engine import TenantEraser
@@ -140,7 +140,7 @@ def test_merging_producer_passes_on_batch_membership_and_pause_credit(urls: dict
     with application(database, []) as owner, application(urls["merging"], []) as app:
         batch = owner.batch([JobSpec("job", "old", 1, if_pending="replace")])
         deadline_at = owner.operations.show(next(batch.members()).delivery).deadline_at
-        owner.operations.pausing.pause(Gate(GateKind.HANDLER, "job"), reason="outage", stop_age=True)
+        owner.pause(handler="job", as_is=True, reason="outage")
         job = app.enqueue("job", "new", key=1, if_pending="replace")
         assert owner.operations.show(job.delivery_id).deadline_at > deadline_at
         assert (batch.cancel(reason="wrong file").waiting, next(batch.members()).delivery) == (1, job.delivery_id)

@@ -21,6 +21,7 @@ from redrive.domain.identity import Key
 from redrive.domain.limits import Gate, GateKind
 from redrive.errors import Unauthenticated
 from redrive.ledger.transfer.copy import copy_ledger
+from redrive.operations.limits.scopes import scope_options
 from redrive.webhooks.guard import AddressPolicy
 
 ROUTES = ("sqlite", "postgres", "copied-to-postgres")
@@ -103,11 +104,11 @@ def soon_after(snapshot: dict[str, Any], seconds: Callable[[], float] = time.mon
 
 def unblock_all_work(app: Redrive, url: str) -> None:
     """End what keeps work back: holds, pauses, and destinations that are disabled or not there any more."""
-    for pause in app.operations.pausing.active_pauses().pauses:
-        app.operations.pausing.resume(Gate(GateKind[pause.kind.upper()], pause.name), reason="the upgrade is done")
+    for pause in app.list_pauses():
+        app.resume(**scope_options(Gate(GateKind[pause.kind.upper()], pause.name)), reason="the upgrade is done")
     for view in app.operations.search(limit=100).items:
         if view.hold == "operator":
-            app.operations.pausing.release(view.id, reason="the upgrade is done")
+            app.resume(view.id, reason="the upgrade is done")
     for destination in app.destinations.list():
         app.destinations.update(
             destination.name, replace(destination.settings, url=url, secrets=()), tenant=destination.tenant, actor=ANN
@@ -152,7 +153,7 @@ def check_upgrade(url: str, before: dict[str, Any], monkeypatch: pytest.MonkeyPa
         assert (replay.released, replay.selected) == (2, 4)
         assert "done" in [plan.state for plan in app.plans.list()]
 
-        app.operations.pausing.resume(Gate(GateKind.TENANT, "globex"), reason="upgraded")
+        app.resume(tenant="globex", reason="upgraded")
         finish_replay(app, replay.id)
 
         assert app.plans.show(replay.id).delivered == 4

@@ -26,6 +26,7 @@ from redrive.domain.actor import Actor, Role
 from redrive.domain.limits import Gate, GateKind
 from redrive.domain.outcome import Outcome
 from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.operations.pause.pausing import Pausing
 from redrive.operations.replays.preview import Selection
 
 
@@ -113,7 +114,7 @@ def test_form_can_be_resubmitted_after_the_session_expires(testbed: ConsoleRig) 
     assert "Reason ticket <4711> Until 4h" in visible(expired.text)
     ops.post("/sign-in", data={"token": secret})  # on another page of the same browser
     assert "Paused since" in visible(press(ops, expired.text, "Sign in and submit", token=""))
-    (pause,) = testbed.app.operations.pausing.active_pauses().pauses
+    (pause,) = testbed.app.list_pauses()
     assert (pause.reason, pause.until_at) == ("ticket <4711>", pause.paused_at + 4 * HOUR)
 
 
@@ -166,7 +167,7 @@ def test_cross_site_posts_are_rejected(testbed: ConsoleRig, headers: dict[str, s
     del ops.headers["sec-fetch-site"]
     response = ops.post(f"/destinations/{identifier}/pause", data={"reason": "moving", "until": ""}, headers=headers)
     assert response.status_code == (200 if accepted else 403)
-    assert bool(testbed.app.operations.pausing.active_pauses().pauses) is accepted
+    assert bool(testbed.app.list_pauses()) is accepted
 
 
 @pytest.mark.slow
@@ -183,7 +184,7 @@ def test_malformed_posts_are_rejected(testbed: ConsoleRig) -> None:
     )
     assert ops.get(path).status_code == 404
     assert ops.put("/").status_code == 404
-    assert testbed.app.operations.pausing.active_pauses().pauses == ()
+    assert testbed.app.list_pauses() == []
 
 
 @pytest.mark.slow
@@ -291,7 +292,7 @@ def seed_hidden_work(rig: ConsoleRig, tenant: str, name: str) -> dict[str, str]:
     rig.events = 10_000 * len(rig.ids)  # avoid event ID collisions
     delivery_id = rig.publish(4, tenant, "secret.event")[0]
     fail(rig)
-    pausing, gate = rig.app.operations.pausing, Gate(GateKind.DESTINATION, bank)
+    pausing, gate = Pausing(rig.app.ledger), Gate(GateKind.DESTINATION, bank)
     pausing.pause(gate, reason="hush", actor="eve")
     pausing.resume(gate, reason="hush", actor="eve")
     plan = rig.app.plans.create(Selection(DeadLetterFilter(destination=bank)), reason="hush", actor="eve")
@@ -335,8 +336,8 @@ def test_pages_do_not_change_with_work_that_the_user_may_not_see(
                 plans.append(rig.app.plans.create(selection, reason="mended", actor="dev").id)
             rig.app.releases.start(plans[0])
             rig.app.releases.halt(plans[0], reason="wait", actor="dev")
-            rig.app.operations.pausing.pause(Gate(GateKind.DESTINATION, portal), reason="moving", actor="ann")
-            rig.app.operations.pausing.resume(Gate(GateKind.DESTINATION, portal), reason="moved", actor="ann")
+            rig.app.pause(destination=portal, as_is=True, reason="moving", actor="ann")
+            rig.app.resume(destination=portal, reason="moved", actor="ann")
             rig.app.limits.set(Gate(GateKind.ALL), concurrency=1)
             if (
                 with_hidden_work and restriction == "event type"

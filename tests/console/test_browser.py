@@ -33,6 +33,7 @@ from tests.support.wording import mentions
 from redrive.domain.actor import Role
 from redrive.domain.limits import Gate, GateKind, Rate
 from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.operations.pause.pausing import Pausing
 from redrive.operations.replays.plans import Pacing
 from redrive.operations.replays.preview import Selection
 from redrive.webhooks.settings import SigningSecret
@@ -288,7 +289,7 @@ def test_background_plan_error_appears_automatically(
 @pytest.mark.promise("console-posts")
 @pytest.mark.full
 def test_refresh_neither_resubmits_a_form_nor_hides_its_error(chromium: Browser, testbed: ConsoleRig) -> None:
-    pausing, posted = testbed.app.operations.pausing, list[str]()
+    pausing, posted = Pausing(testbed.app.ledger), list[str]()
     for tenant in ("acme", "zoe"):
         pausing.pause(Gate(GateKind.TENANT, tenant), reason="moving", actor="ann")
     with serve_console(testbed) as address, signed_in_page(chromium, testbed, address, "ada", Role.ADMIN) as page:

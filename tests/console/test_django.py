@@ -83,7 +83,7 @@ def test_django_and_the_console_share_one_address(testbed: ConsoleRig, address: 
         page = browser.post(action, data=filled | {"reason": "moving"})
         assert (page.status_code, "moving" in page.text) == (200, True)
         assert browser.get("/").text == "the shop at /, []", "the console's cookies are its own"
-    assert [pause.actor for pause in testbed.app.operations.pausing.active_pauses().pauses] == ["ada"]
+    assert [pause.actor for pause in testbed.app.list_pauses()] == ["ada"]
 
 
 SESSION_AUTHENTICATION = """

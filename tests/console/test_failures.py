@@ -19,6 +19,7 @@ from redrive.domain.limits import Gate
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.health.failures import snapshot
 from redrive.health.failures.survey import ScanLimits
+from redrive.operations.limits.scopes import scope_options
 from redrive.operations.replays.preview import Selection
 from redrive.webhooks.service_options import parse_services
 from redrive.webhooks.services import DeclaredServices
@@ -55,7 +56,7 @@ def test_overview_names_a_handler_bug_an_outage_and_a_stuck_tenant(rig: ConsoleR
     outage(rig, "crm")
     work(rig, BUG, 6, handler="mail", tenant="shop")
     enqueue(rig, 2)
-    rig.app.operations.pausing.pause(ACME, reason="moving")
+    rig.app.pause(**scope_options(ACME), reason="moving")
     wait(rig, 40 * SECOND)
     rig.desk.register("all", '[["mail", 1], ["job", 1], ["webhook", 1]]')
     ops = rig.browser()
@@ -131,7 +132,7 @@ def test_handler_is_paused_and_resumed_from_its_row(rig: ConsoleRig) -> None:
     press(ops, ops.get("/").text, "Pause job")
     row = main_of(ops.get("/").text)
     press(ops, ops.get(link(row, "Resume")).text, "Resume job", reason="fixed")
-    assert not rig.app.operations.pausing.active_pauses().pauses
+    assert not rig.app.list_pauses()
 
 
 def test_failure_of_one_tenant_in_several_handlers_pauses_the_tenant(rig: ConsoleRig) -> None:
@@ -139,9 +140,7 @@ def test_failure_of_one_tenant_in_several_handlers_pauses_the_tenant(rig: Consol
         work(rig, BUG, 3, handler=handler)
     ops = rig.browser(role=Role.OPERATOR)
     press(ops, ops.get("/").text, "Pause acme")
-    assert [(pause.kind, pause.name) for pause in rig.app.operations.pausing.active_pauses().pauses] == [
-        ("tenant", "acme")
-    ]
+    assert [(pause.kind, pause.name) for pause in rig.app.list_pauses()] == [("tenant", "acme")]
 
 
 @pytest.mark.parametrize("limit", [{"rate": "1/h"}, {"concurrency": 1}])
@@ -250,7 +249,7 @@ def test_limits_lists_the_largest_backlogs_at_a_tenants_limit(rig: ConsoleRig) -
     rig.app.limits.set(Gate.for_tenant("acme", handler="mail"), rate="1/h")
     enqueue(rig, 2, tenant="within")
     enqueue(rig, 50, tenant="paused")
-    rig.app.operations.pausing.pause(Gate.for_tenant("paused"), reason="moving")
+    rig.app.pause(**scope_options(Gate.for_tenant("paused")), reason="moving")
     for number in range(25):
         enqueue(rig, 3 + number, tenant=f"shop-{number}")
     enqueue(rig, 40, handler="mail")

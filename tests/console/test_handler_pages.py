@@ -110,7 +110,7 @@ def test_backlog_is_counted_by_handler_and_capped_counts_are_marked(
     due_at = desk.now
     for number in range(7):
         desk.enqueue(f"due-{number}", handler="job" if number else "other")
-    scenario.app.operations.pausing.hold(scenario.app.operations.search().items[0].id, reason="checking")
+    scenario.app.pause(scenario.app.operations.search().items[0].id, reason="checking")
     desk.reserve()
     rows = {row.name: row for row in handlers.summaries(HOUR)}
     expected = handler_backlog.HandlerBacklog(Count(4), due_at, Count(5), Count(1), 1, Count(2))

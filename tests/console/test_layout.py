@@ -32,6 +32,7 @@ from redrive.domain.results import EncodedResult
 from redrive.ledger.maintenance.election import set_election_time
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.stats.duties import ALERT_SURVEY
+from redrive.operations.limits.scopes import scope_options
 from redrive.operations.replays.preview import Selection
 from redrive.webhooks.settings import SigningSecret
 
@@ -168,7 +169,7 @@ def seed(rig: ConsoleRig) -> None:
         Selection(DeadLetterFilter(destination=rig.ids["bank"])), reason="fixed", actor="ann"
     ).id
     for scope in (Gate(GateKind.DESTINATION, rig.ids["hooks-00"]), Gate(GateKind.TENANT, "tenant-01")):
-        rig.app.operations.pausing.pause(scope, reason="moving", actor="ann")
+        rig.app.pause(**scope_options(scope), reason="moving", actor="ann")
     rig.app.limits.set(Gate(GateKind.TENANT, "tenant-03"), rate="1/h")
     rig.publish(5, "tenant-03")
     rig.work()

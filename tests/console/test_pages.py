@@ -46,6 +46,8 @@ from redrive.domain.policy import OnUnknown
 from redrive.domain.units import DAY
 from redrive.errors import LedgerUnavailable
 from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.operations.limits.scopes import scope_options
+from redrive.operations.pause.pausing import Pausing
 from redrive.operations.replays.plans import Plans
 from redrive.operations.replays.preview import Selection
 from redrive.webhooks.settings import SigningSecret
@@ -147,7 +149,7 @@ def test_overview_explains_why_due_deliveries_have_not_started(testbed: ConsoleR
     testbed.work()
     (waiting_id,) = testbed.publish()
     gate = Gate(GateKind.TENANT, "acme")
-    testbed.app.operations.pausing.pause(gate, reason="moving", actor="ada")
+    testbed.app.pause(**scope_options(gate), reason="moving", actor="ada")
     testbed.desk.change("UPDATE @worker SET seen_at = ?", testbed.desk.now + HOUR)
     users = testbed.browser(), testbed.browser("their own", Role.OPERATOR, ["acme"])
     for user in users:
@@ -163,7 +165,7 @@ def test_overview_explains_why_due_deliveries_have_not_started(testbed: ConsoleR
     for user in users:
         assert 'data-blocker="not_starting"' in user.get("/").text
     testbed.destination("bank")
-    testbed.app.operations.pausing.pause(Gate(GateKind.DESTINATION, testbed.ids["bank"]), reason="moving", actor="ada")
+    testbed.app.pause(destination=testbed.ids["bank"], as_is=True, reason="moving", actor="ada")
     testbed.publish()
     assert mentions(page_text(users[0], "/"), "bank", "paused", "08:10 UTC")
     assert re.findall(r'data-blocker="(\w+)"', users[0].get("/").text) == ["not_starting", "paused"]
@@ -224,7 +226,7 @@ def test_backlog_beyond_the_scan_limit_is_shown_as_not_counted_instead_of_empty(
     testbed.publish(9)
     jobs = [JobSpec("job", {}, key=1, destination="far", policy=full_policy(max_age="30d"))]
     testbed.app.enqueue_many(jobs, allow_unknown=True)
-    testbed.app.operations.pausing.pause(Gate(GateKind.DESTINATION, "far"), reason="moving", actor="ann")
+    testbed.app.pause(destination="far", as_is=True, reason="moving", actor="ann")
     ops = testbed.browser()
     page = page_text(ops, "/destinations/far")
     assert "Waiting deliveries were not counted" in page
@@ -611,7 +613,7 @@ def test_replay_form_creates_no_plan_if_its_preview_is_out_of_date(
         testbed.destination(name)
     testbed.publish(3)
     testbed.work(INVALID)
-    bank, pausing = Gate(GateKind.DESTINATION, testbed.ids["bank"]), testbed.app.operations.pausing
+    bank, pausing = Gate(GateKind.DESTINATION, testbed.ids["bank"]), Pausing(testbed.app.ledger)
     pausing.pause(bank, reason="moving")
     ops = testbed.browser()
 
@@ -757,7 +759,7 @@ def test_resume_warns_about_unknown_outcomes(testbed: ConsoleRig) -> None:
     press(ops, page, "Resume bank", reason="the new secret works")
     testbed.desk.pass_time(2 * 60 * SECOND)
     assert testbed.work() == len(refused), "those that are safe go out"
-    testbed.app.operations.pausing.hold(testbed.publish()[0], reason="another matter", actor="ann")
+    testbed.app.pause(testbed.publish()[0], reason="another matter", actor="ann")
     press(ops, held, "Resume 3 listed", reason="the bank has none")
     assert testbed.work() == 3, "not what somebody has held since"
     testbed.publish()
@@ -930,7 +932,7 @@ def test_every_kind_of_pause_can_be_resumed(testbed: ConsoleRig) -> None:
     unknown_ids = testbed.publish(2, "zoe")
     testbed.work({"bank": UNSURE})
     testbed.publish(2)
-    pausing = testbed.app.operations.pausing
+    pausing = Pausing(testbed.app.ledger)
     for gate in (Gate(GateKind.ALL), Gate(GateKind.TENANT, "acme"), Gate(GateKind.HANDLER, "webhook")):
         pausing.pause(gate, reason="moving", actor="ann")
     pauses_text = page_text(testbed.browser(), "/pauses")
@@ -1357,7 +1359,7 @@ def test_delivery_tabs_show_counts_and_the_time_filter_tells_dead_letter_time_fr
     assert re.findall(r"/deliveries/(dlv_\w+)", ops.get(link(home.partition("Due now")[2], "1")).text) == [due], (
         "due now"
     )
-    testbed.app.operations.pausing.hold(due, reason="wait", actor="ops")
+    testbed.app.pause(due, reason="wait", actor="ops")
     assert "Due 0 Waiting 4 Held 1" in page_text(ops, "/deliveries?tenant=acme")
     testbed.desk.pass_time(2 * HOUR)
     testbed.work(INVALID)

@@ -18,7 +18,6 @@ from tests.support.policies import full_policy
 from redrive.app import JobSpec
 from redrive.console import Console, filters
 from redrive.domain.actor import Actor, Role
-from redrive.domain.limits import Gate, GateKind
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.units import HOUR
 from redrive.ledger.queries.criteria import PARAMETERS
@@ -240,7 +239,7 @@ def test_destinations_and_pauses_are_paginated_and_searchable(tmp_path: Path, mo
     with console_rig(tmp_path / "ledger.db") as rig:
         ids = [rig.destination(f"hooks-{number}", f"tenant-{number}") for number in range(5)]
         for destination in ids[2:]:
-            rig.app.operations.pausing.pause(Gate(GateKind.DESTINATION, destination), reason="moving")
+            rig.app.pause(destination=destination, as_is=True, reason="moving")
         ops = rig.browser()
 
         def rows(response: Response) -> list[str]:

@@ -38,7 +38,7 @@ def test_the_python_reference_shows_default_values_and_omits_internal_methods_an
 def test_the_python_reference_describes_every_method_that_the_manual_names() -> None:
     pages = python_reference()
     services = set(re.findall(r"^## `(app\.[\w.]+)`", pages, re.MULTILINE))
-    assert {"app.operations.pausing", "app.operations.hangs", "app.batches", "app.results"} <= services
+    assert {"app.operations.hangs", "app.batches", "app.results"} <= services
     manual = "".join(page.read_text(encoding="utf-8") for page in (ROOT / "docs").rglob("*.md"))
     for name in set(re.findall(r"\bapp(?:\.[a-z_]+){2,}", manual)):
         if name.rpartition(".")[0] in services:

@@ -10,6 +10,7 @@ from redrive import Conflict, LedgerUnavailable
 from redrive.domain.limits import Gate, GateKind
 from redrive.endpoints import redelivery
 from redrive.errors import RateLimited
+from redrive.operations.limits.scopes import scope_options
 from redrive.operations.replays.preview import Selection
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("endpoint-resend")]
@@ -133,7 +134,7 @@ def test_resend_cannot_override_staff_or_a_disabled_endpoint(saas):
     endpoint, (paused, discarded) = dead(saas, 2)
     held, cancelled = (saas.publish().deliveries[0] for _ in range(2))
     operations, gate = saas.app.operations, Gate(GateKind.DESTINATION, endpoint.id)
-    operations.pausing.hold(held, reason="review")
+    saas.app.pause(held, reason="review")
     operations.cancel(cancelled, reason="mistake")
     saas.app.dead_letters.discard(Selection(deliveries=(discarded,)), reason="mistake")
     for delivery_id in (held, cancelled, discarded):
@@ -144,12 +145,12 @@ def test_resend_cannot_override_staff_or_a_disabled_endpoint(saas):
         with pytest.raises(Conflict):
             call()
     saas.acme.enable(endpoint)
-    operations.pausing.pause(gate, reason="incident")
+    saas.app.pause(**scope_options(gate), reason="incident")
     assert saas.acme.recover(endpoint, since="1h").replayed == 1
     saas.acme.resend(paused)
     saas.work()
     assert (saas.received(), saas.app.insight.explain(paused).code) == ([], "paused")
-    operations.pausing.resume(gate, reason="over")
+    saas.app.resume(**scope_options(gate), reason="over")
     saas.work()
     assert saas.received() == [paused]
 

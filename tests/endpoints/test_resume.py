@@ -11,6 +11,7 @@ from tests.support.raw_sql import execute
 from redrive import Conflict, LedgerUnavailable
 from redrive.domain.limits import Gate, GateKind
 from redrive.endpoints import redelivery
+from redrive.operations.pause.pausing import Pausing
 from redrive.operations.replays.preview import Selection
 
 pytestmark = pytest.mark.promise("endpoint-resume")
@@ -128,7 +129,7 @@ def test_held_events_follow_missed_ones_at_the_pace_without_expiring(saas):
 def test_resume_cannot_override_staff(saas):
     saas.configure(policy={"max_attempts": 1})
     endpoint, (discarded, in_replay, missed) = outage(saas, 3, 500, sequence=None)
-    saas.app.operations.pausing.hold(*publish(saas, 1), reason="review")
+    saas.app.pause(*publish(saas, 1), reason="review")
     saas.app.dead_letters.discard(Selection(deliveries=(discarded,)), reason="mistake")
     replay = saas.app.plans.create(Selection(deliveries=(in_replay,), allow_in_doubt=True), reason="x", start=True)
     saas.app.releases.halt(replay.id, reason="check")
@@ -195,7 +196,7 @@ def test_sequence_of_a_disabled_endpoint_expires_and_resumes_in_order(saas, on_d
 def test_pause_stops_the_ageing_of_a_disabled_endpoints_sequence(saas):
     endpoint = disabled(saas)
     publish(saas, 2)
-    gate, pausing = Gate(GateKind.TENANT, "acme"), saas.app.operations.pausing
+    gate, pausing = Gate(GateKind.TENANT, "acme"), Pausing(saas.app.ledger)
     pausing.pause(gate, reason="incident", stop_age=True)
     saas.work(after="6d")
     pausing.resume(gate, reason="over")

@@ -19,6 +19,7 @@ from redrive.health.why import Insight
 from redrive.ledger.limits import limit_scopes
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import backlog
+from redrive.operations.limits.scopes import scope_options
 
 REJECTED = Outcome(OutcomeKind.PERMANENT, Category.REJECTED, error="Permanent")
 pytestmark = pytest.mark.full_except("sqlite")
@@ -124,7 +125,7 @@ def test_tenant_behind_another_tenants_long_jobs_is_an_incident_unless_it_is_pau
     assert [(blocker.tenant, blocker.severity) for blocker in world.app.insight.health().blockers] == [
         ("acme", "incident")
     ]
-    world.app.operations.pausing.pause(ACME, reason="moving")
+    world.app.pause(**scope_options(ACME), reason="moving")
     assert severities(world) == {"paused": "warning"}
 
 
@@ -216,7 +217,7 @@ def test_status_still_fails_against_a_server_without_blockers(world, monkeypatch
 
     monkeypatch.setattr(Insight, "health", missing_route)
     ok("status", "--fail", *world.options)
-    world.app.operations.pausing.pause(ACME, reason="moving")
+    world.app.pause(**scope_options(ACME), reason="moving")
     assert run("status", "--fail", *world.options).code == 5
 
 

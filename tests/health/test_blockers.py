@@ -30,6 +30,7 @@ from redrive.ledger.maintenance.overdue_erasures import OverdueErasure, record_o
 from redrive.ledger.maintenance.sweep_outcomes import SweepOutcome, record_check, update_outcome
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import watches
+from redrive.operations.limits.scopes import scope_options
 from redrive.operations.replays import steps
 
 ACME = Gate(GateKind.TENANT, "acme")
@@ -165,7 +166,7 @@ def fail_at_retention(world):
 
 @case("paused", "warning", 3, "paused")
 def pause_the_tenant(world):
-    world.app.operations.pausing.pause(ACME, reason="moving")
+    world.app.pause(**scope_options(ACME), reason="moving")
 
 
 @case("overload", "warning", 2, "limited", None)
@@ -196,7 +197,7 @@ def disable_the_endpoint_as_staff(world):
 
 @case("held", "warning", 1, "held")
 def hold_one_delivery(world):
-    world.app.operations.pausing.hold(world.deliveries[0], reason="checking")
+    world.app.pause(world.deliveries[0], reason="checking")
 
 
 @case("breaker_open", "warning", 3, "breaker_open", "breaker_open", clears=False)

@@ -17,7 +17,6 @@ from tests.support.reads_support import BUSY, LEDGERS, OK, REFUSED, ledger_locat
 
 from redrive.domain.actor import Actor, Role
 from redrive.domain.delivery import Disposition
-from redrive.domain.limits import Gate, GateKind
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.errors import NotFound
@@ -27,6 +26,7 @@ from redrive.health.metrics import parse_metrics
 from redrive.health.overview import Overview
 from redrive.health.situation import HealthLevel, OverallStatus
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
+from redrive.operations.limits.scopes import scope_options
 from redrive.runtime.failure_counter import IDLE_RECHECK_US, FailureCounter
 
 FATAL = replace(BUG, kind=OutcomeKind.PERMANENT)
@@ -291,7 +291,7 @@ def test_tenant_is_stuck_if_its_due_jobs_cannot_start(
     if limit:
         rig.app.limits.set(ACME, **limit)
     else:
-        rig.app.operations.pausing.pause(ACME, reason="moving")
+        rig.app.pause(**scope_options(ACME), reason="moving")
     enqueue(rig, 9)
     running = len(rig.desk.reserve(9, lease_us=10 * MINUTE))
     wait(rig, 29 * SECOND)
@@ -305,7 +305,7 @@ def test_tenant_is_stuck_if_its_due_jobs_cannot_start(
     assert Overview(rig.app.ledger).system_summary(HOUR).cause is (
         OverallStatus.WAITS if reason else OverallStatus.FINE
     )
-    rig.app.operations.pausing.pause(Gate(GateKind.HANDLER, "job"), reason="deploying")
+    rig.app.pause(handler="job", as_is=True, reason="deploying")
     assert groups(rig) == ()
 
 
@@ -405,7 +405,7 @@ def test_large_backlog_is_incomplete_until_a_worker_stores_a_snapshot(
     assert Overview(rig.app.ledger).destinations(tenant="acme", only=rig.ids["a"])[0].does is HealthLevel.FAILS
     assert read(rig.app.metrics()).metrics["redrive_open_dead_letters"] == metrics
     assert groups(rig, tenant="zoe") == ()
-    rig.app.operations.pausing.pause(Gate(GateKind.HANDLER, "job"), reason="fixing")
+    rig.app.pause(handler="job", as_is=True, reason="fixing")
     wait(rig, 5 * SECOND)
     refresh()
     assert (rig.app.failures.list().as_of_at, groups(rig)[0].paused) == (exact.as_of_at, True)

@@ -14,7 +14,6 @@ from tests.support.policies import full_policy
 
 from redrive import Context, Policy, Redrive, Snooze
 from redrive.client import Client
-from redrive.domain.limits import Gate, GateKind
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.stack import ExceptionTrace, StackFrame, encode_stack
 from redrive.domain.units import DAY
@@ -138,11 +137,11 @@ def test_identical_attempts_are_collapsed_except_in_machine_readable_output(scen
 
 
 def test_a_pause_between_identical_attempts_stays_visible(scenario: ConsoleRig) -> None:
-    operations, scope = scenario.app.operations, Gate(GateKind.HANDLER, "job")
+    operations = scenario.app.operations
     delivery = history(scenario, "a", [BUSY] * 3)
-    operations.pausing.pause(scope, reason="deploy")
+    scenario.app.pause(handler="job", reason="deploy")
     scenario.desk.pass_time(HOUR)
-    operations.pausing.resume(scope, reason="deployed")
+    scenario.app.resume(handler="job", reason="deployed")
     scenario.desk.pass_time(SECOND)
     scenario.desk.kill([BUSY] * 3)
     items = collapse_attempts(operations.timeline(delivery), operations.attempts(delivery))

@@ -68,7 +68,7 @@ def test_status_and_failures_name_a_broken_handler_beside_a_more_serious_problem
 
     for number in range(4):
         scenario.desk.attempt(bug, scenario.desk.enqueue(str(number)).seq)
-    scenario.app.operations.pausing.pause(Gate(GateKind.DESTINATION, scenario.ids["crm"]), reason="moving")
+    scenario.app.pause(destination=scenario.ids["crm"], as_is=True, reason="moving")
     (group,) = run("status", "--fail", "-o", "json").json["failures"]["groups"]
     assert (group["name"], group["error"], group["state"], group["waiting"]) == ("job", "KeyError", "failing", 5)
     for command in ("status", "failures"):

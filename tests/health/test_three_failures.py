@@ -37,7 +37,6 @@ from tests.support.waiting import until
 from redrive import UNIQUE, AddressPolicy, DestinationSettings, Event, JobSpec, Redrive, SigningSecret
 from redrive.console import Console
 from redrive.domain.actor import Role
-from redrive.domain.limits import Gate, GateKind
 from redrive.domain.policy import JOBS
 from redrive.health.failures.records import FailureGroup
 from redrive.webhooks.saving import new_destination_id
@@ -267,7 +266,7 @@ def run_incident(app: Redrive, folder: Path, prometheus: str) -> Incident:
         started_at, accepted_before = time.monotonic(), len(incident.accepted)
         (folder / "bug").touch()
         (folder / "outage").touch()
-        app.operations.pausing.pause(Gate(GateKind.TENANT, STUCK_TENANT), reason="data migration")
+        app.pause(tenant=STUCK_TENANT, as_is=True, reason="data migration")
         with ThreadPoolExecutor(len(watchers)) as executor:
             times = executor.map(lambda observe: time_reports(observe, started_at), watchers.values())
             incident.reported_s = dict(zip(watchers, times, strict=True))

@@ -23,6 +23,7 @@ from redrive.health.status_report import read_status
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.stats import backlog, load
 from redrive.ledger.stats.duties import DutyKind
+from redrive.operations.limits.scopes import scope_options
 from redrive.operations.replays.plans import Pacing
 from redrive.operations.replays.preview import Selection
 from redrive.worker.outcomes import outcome_of
@@ -77,7 +78,7 @@ def hide_in_a_crowd(world, monkeypatch, tenant_count=300):
     monkeypatch.setattr(backlog, "_MAX_SCANS", 1)
     for number in range(tenant_count):
         enqueue(world.rig, 1, tenant=f"t{number}", delay_us=30 * DAY)
-    world.app.operations.pausing.pause(Gate(GateKind.TENANT, "frozen"), reason="unpaid", stop_age=True)
+    world.app.pause(tenant="frozen", as_is=True, reason="unpaid")
     enqueue(world.rig, 30, tenant="frozen")
     world.wait(SECOND)
 
@@ -133,11 +134,11 @@ def test_slow_endpoint_that_fills_an_inherited_limit_appears_only_in_the_digest(
 
 
 def pause(gate, **options):
-    return lambda world: world.app.operations.pausing.pause(gate, reason="moving", **options)
+    return lambda world: world.app.pause(**scope_options(gate), reason="moving", **options)
 
 
 def hold(world):
-    world.app.operations.pausing.hold(
+    world.app.pause(
         world.app.enqueue("job", {}, key="held", tenant="acme", policy=TWO_DAYS).delivery_id, reason="checking"
     )
 
@@ -151,9 +152,9 @@ def limit_rate(gate):
 
 
 CAUSES = {
-    "tenant": (pause(ACME, stop_age=False), "paused", "acme"),
-    "handler": (pause(JOB, stop_age=False), "paused", "job"),
-    "all": (pause(Gate(GateKind.ALL), stop_age=False), "paused", ""),
+    "tenant": (pause(ACME, age="run"), "paused", "acme"),
+    "handler": (pause(JOB, age="run"), "paused", "job"),
+    "all": (pause(Gate(GateKind.ALL), age="run"), "paused", ""),
     "inherited": (limit_rate(EACH_TENANT), "rate", "acme"),
     "named": (limit_rate(JOB), "rate", "job"),
     "hold": (hold, "held", "acme"),
@@ -201,7 +202,7 @@ def test_large_backlog_does_not_hide_a_long_wait(world, monkeypatch, cause):
 @pytest.mark.promise("long-waits-reported")
 @pytest.mark.full_except("sqlite")
 def test_pause_is_not_announced_if_it_stops_ageing_holds_nothing_due_or_is_brief(world):
-    for tenant, options in (("frozen", {}), ("idle", {"stop_age": False})):
+    for tenant, options in (("frozen", {}), ("idle", {"age": "run"})):
         pause(Gate(GateKind.TENANT, tenant), **options)(world)
     enqueue(world.rig, 1, tenant="frozen", policy=TWO_DAYS)
     enqueue(world.rig, 1, tenant="idle", delay_us=30 * DAY)

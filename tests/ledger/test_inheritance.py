@@ -91,7 +91,7 @@ def observe_budget(rig):
 
 
 def observe_hold(rig):
-    rig.app.operations.pausing.hold(rig.enqueue("held").delivery_id, reason="suspect")
+    rig.app.pause(rig.enqueue("held").delivery_id, reason="suspect")
     return Observation(rig.replace("held").hold is not None)
 
 

@@ -17,6 +17,7 @@ from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.ledger.lifecycle import turns
 from redrive.ledger.stats.fleet import count_due
 from redrive.ledger.tables.retention import RetentionRules
+from redrive.operations.pause.pausing import Pausing
 from redrive.operations.replays.plans import Pacing
 from redrive.operations.replays.preview import Selection
 
@@ -95,7 +96,7 @@ def test_lock_covers_all_handlers_of_one_tenant_and_is_free_during_backoff(rig: 
 @pytest.mark.slow
 @pytest.mark.critical
 def test_delayed_held_or_paused_job_does_not_keep_a_lock(rig: Rig) -> None:
-    pausing = rig.app.operations.pausing
+    pausing = Pausing(rig.app.ledger)
     rig.enqueue("delayed", lock=1, delay="10m")
     assert rig.run() == []
     held = rig.enqueue("held", lock=1)

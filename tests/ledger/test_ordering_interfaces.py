@@ -19,7 +19,6 @@ from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
-from redrive.domain.limits import Gate, GateKind
 from redrive.domain.policy import JOBS
 from redrive.ledger.transfer.copy import copy_ledger
 from redrive.testing import Sandbox
@@ -52,7 +51,7 @@ def test_sandbox_drains_sequences_with_retries_and_passes_over_a_paused_lock_hol
 
     recording(app)
     with Sandbox(app) as sandbox:
-        app.operations.pausing.pause(Gate(GateKind.HANDLER, "record"), reason="deploy")
+        app.pause(handler="record", as_is=True, reason="deploy")
         app.enqueue("record", key=1, lock="account")
         app.enqueue_many([step.using(sequence="order", lock="account").spec(number) for number in range(4)])
         sandbox.drain()

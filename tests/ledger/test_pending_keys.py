@@ -246,10 +246,10 @@ def test_full_queue_still_allows_replacing_a_pending_job(app: Redrive) -> None:
 def test_job_that_replaces_a_pending_job_put_on_hold_by_an_operator_is_also_on_hold(
     app: Redrive, harness: LedgerHarness
 ) -> None:
-    app.operations.pausing.hold(app.enqueue("job", 1, key=1, if_pending="replace").delivery_id, reason="review")
+    app.pause(app.enqueue("job", 1, key=1, if_pending="replace").delivery_id, reason="review")
     job = app.enqueue("job", 2, key=1, if_pending="replace")
     assert harness.reserve() == []
-    app.operations.pausing.release(job.delivery_id, reason="reviewed")
+    app.resume(job.delivery_id, reason="reviewed")
     assert harness.attempt(OK).payload == b"2"
 
 

@@ -16,6 +16,7 @@ from redrive.domain.limits import Gate, GateKind
 from redrive.domain.policy import JOBS
 from redrive.health.metrics import parse_metrics
 from redrive.ledger.lifecycle import turns, unreachable
+from redrive.operations.limits.scopes import scope_options
 from redrive.runtime.wakeup_repairer import WakeupRepairer
 from redrive.testing import Clock
 
@@ -71,9 +72,9 @@ def check_recovery(app, kind, count=1):
 def test_parked_flows_run_after_losing_their_records(app, ran, table, monkeypatch):
     monkeypatch.setattr(unreachable, "PAGE_SIZE", 2)
     jobs = [app.enqueue("job", number, tenant=f"t{number % 5}") for number in range(10)]
-    app.operations.pausing.pause(JOB, reason="outage")
+    app.pause(**scope_options(JOB), reason="outage")
     app.run(burst=True)
-    app.operations.pausing.resume(JOB, reason="fixed")
+    app.resume(**scope_options(JOB), reason="fixed")
     assert (is_reported(app), repair(app.ledger)) == (False, 0)
     execute(app.url, f"DELETE FROM redrive.{table}")
     assert "unreachable" in repr(app.insight.why(jobs[0].delivery_id))
@@ -84,7 +85,7 @@ def test_parked_flows_run_after_losing_their_records(app, ran, table, monkeypatc
 @on_postgres
 def test_repair_does_not_lift_a_pause(app, ran):
     app.enqueue("job")
-    app.operations.pausing.pause(JOB, reason="outage")
+    app.pause(**scope_options(JOB), reason="outage")
     app.run(burst=True)
     delete_wakeup_records(app.ledger)
     app.run(burst=True)
@@ -107,7 +108,7 @@ def test_keys_advance_after_losing_their_wakeups(app, ran, option, monkeypatch):
 def test_lock_passes_from_a_job_that_cannot_start(app, ran, holder):
     app.enqueue("job", "holder", lock=1, delay="1h" if holder == "delayed" else None)
     if holder == "paused":
-        app.operations.pausing.pause(JOB, reason="outage")
+        app.pause(**scope_options(JOB), reason="outage")
     app.run(burst=True)
     app.enqueue("other", "rival", lock=1)
     execute(app.url, "DELETE FROM {s}order_wakeup")
@@ -188,7 +189,7 @@ def test_search_reads_few_pages_per_batch_and_ignores_the_depth_of_queues(app):
     for key in range(300):
         app.batch([JobSpec("other", key=key, delay="1h")])
     assert page_reads() < 100
-    app.operations.pausing.pause(JOB, reason="outage")
+    app.pause(**scope_options(JOB), reason="outage")
     add_jobs(range(50))
     shallow = page_reads()
     add_jobs(range(50, 1000))

@@ -17,6 +17,7 @@ from redrive.domain.outcome import Outcome
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.ledger.lifecycle import turns
 from redrive.ledger.tables.stored_request import dump_request
+from redrive.operations.pause.pausing import Pausing
 from redrive.operations.replays.plans import Pacing
 from redrive.operations.replays.resend import Resend
 
@@ -121,7 +122,7 @@ def test_keyed_callback_of_several_batches_runs_once(rig: Rig) -> None:
     rig.work()
     *same, changed = (batch.status().callbacks[0].delivery for batch in batches)
     assert (rig.reports, len(set(same)), rig.app.operations.show(changed).hold) == ([[1]], 1, "operator")
-    rig.app.operations.pausing.release(changed, reason="a second payout is due")
+    rig.app.resume(changed, reason="a second payout is due")
     rig.work()
     assert rig.reports == [[1], [1]]
 
@@ -214,7 +215,7 @@ def test_merging_keeps_the_credit_for_a_pause(rig: Rig, scope: str) -> None:
         return rig.app.enqueue_many([spec(mode, destination="crm", **MERGING[mode]) for mode in MERGING] + changed)
 
     name = {"all": "", "handler": "job", "tenant": "default", "destination": "crm"}[scope]
-    gate, pausing = Gate(GateKind[scope.upper()], name), rig.app.operations.pausing
+    gate, pausing = Gate(GateKind[scope.upper()], name), Pausing(rig.app.ledger)
     enqueue(0)
     rig.harness.pass_time(4 * SECOND)
     deadlines = [rig.app.operations.show(job.delivery_id).deadline_at for job in enqueue(0)]
@@ -230,7 +231,7 @@ def test_merging_keeps_the_credit_for_a_pause(rig: Rig, scope: str) -> None:
 
 @pytest.mark.full_except("sqlite")
 def test_replacement_gets_pause_credit_only_while_its_predecessor_would_have(rig: Rig) -> None:
-    gate, pausing = Gate(GateKind.TENANT, "default"), rig.app.operations.pausing
+    gate, pausing = Gate(GateKind.TENANT, "default"), Pausing(rig.app.ledger)
     started_at = rig.harness.now
     rig.app.enqueue("job", key="retry", if_pending="replace")
     rig.app.enqueue("job", key="later", if_pending="replace", delay="2h")

@@ -96,7 +96,7 @@ def test_rest_api_refuses_null_selectors(tmp_path):
         ("/cancel", {"tenant": "acme", "key": "7", "handler": None}, "handler"),
         ("/sessions/revoke", {"tenant": "acme", "user": None}, "user"),
         ("/archives/erase", {"tenant": "acme", "table": None}, "table"),
-        ("/pauses", {"gate": {"kind": "tenant", "name": "acme", "handler": None}}, "gate.handler"),
+        ("/limits/unblock", {"gate": {"kind": "tenant", "name": "acme", "handler": None}}, "gate.handler"),
     ]
     with console_rig(tmp_path / "ledger.db") as rig:
         user = ApiUser(Api(rig.app), rig.token("ada", Role.ADMIN))

@@ -14,7 +14,6 @@ from tests.support.swept_support import HOLDS, POLICY, Swept
 
 from redrive import AddressPolicy, JobSpec, Permanent, Redrive, WorkerSettings
 from redrive.domain.breaker import BreakerRules
-from redrive.domain.limits import Gate, GateKind
 from redrive.domain.policy import JOBS
 from redrive.domain.units import MINUTE
 from redrive.domain.values import duration_us
@@ -242,7 +241,7 @@ def holds(scene):
 
 
 def limits(scene):
-    scene.open().operations.pausing.pause(Gate(GateKind.TENANT, "acme"), reason="maintenance", for_us=duration_us("1h"))
+    scene.open().pause(tenant="acme", as_is=True, reason="maintenance", duration="1h")
     scene.pass_time("1h")
     return scene.has("pause WHERE swept_at IS NOT NULL")
 

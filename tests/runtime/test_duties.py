@@ -13,7 +13,7 @@ from tests.support.fleet_support import execute
 from tests.support.mechanism_rig import new_queue
 from tests.support.waiting import DEADLINE_S, until_async
 
-from redrive.domain.limits import Gate, GateKind, Rate
+from redrive.domain.limits import Rate
 from redrive.errors import LedgerBusy
 from redrive.ledger.maintenance import purge
 from redrive.ledger.stats.duties import DutyKind
@@ -175,10 +175,10 @@ def test_blocked_replay_starts_no_worker_and_does_not_delay_other_tenants(scene)
     app.run(burst=True)
     scene.is_broken = False
     replay = app.plans.create(Selection(), reason="fixed", pacing=Pacing(Rate.parse("1/m"), canary=1), start=True)
-    app.operations.pausing.pause(Gate(GateKind.TENANT, "acme"), reason="maintenance")
+    app.pause(tenant="acme", as_is=True, reason="maintenance")
     scale_from_zero(scene)
     assert (app.plans.show(replay.id).state, app.plans.show(replay.id).delivered) == ("releasing", 2)
-    app.operations.pausing.resume(Gate(GateKind.TENANT, "acme"), reason="done")
+    app.resume(tenant="acme", reason="done")
     scale_from_zero(scene)
     assert (app.plans.show(replay.id).state, app.plans.show(replay.id).delivered) == ("done", 5)
 
@@ -215,7 +215,7 @@ def test_exit_check_leaves_a_lock_with_the_job_that_the_background_run_has_just_
 
 def test_burst_exits_although_it_cannot_send_the_probe_that_it_has_released(scene):
     is_probed = CASES[DutyKind.DISABLING].arrange(scene)
-    scene.app.operations.pausing.pause(Gate(GateKind.TENANT, "default"), reason="maintenance")
+    scene.app.pause(tenant="default", as_is=True, reason="maintenance")
     assert (run_to_exit(scene, burst=True).kept_back.count, is_probed()) == (1, True)
 
 

@@ -222,7 +222,7 @@ def test_paused_task_does_not_block_lower_priorities(app: Redrive, started: Star
     enqueue(app, 8, "export", 0, tenant="a")
     enqueue(app, 4, "invoice", 3, tenant="a")
     enqueue(app, 40, "invoice", 1, tenant="b")
-    app.operations.pausing.pause(Gate(GateKind.HANDLER, "export"), reason="test", actor="ann")
+    app.pause(handler="export", as_is=True, reason="test", actor="ann")
     result = asyncio.run(app.work(burst=True, pool="reports"))
     assert (len(started), result and result.kept_back.count) == (44, 8)
     assert [tenant for _, tenant, _ in started[:20]].count("a") == 4

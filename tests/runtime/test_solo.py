@@ -25,6 +25,7 @@ from redrive import Context, Policy, Redrive
 from redrive.app import JobSpec
 from redrive.domain.limits import Gate, GateKind
 from redrive.domain.ports import LaneDemand
+from redrive.operations.pause.pausing import Pausing
 from redrive.runtime.isolation import locate_app
 from redrive.worker.engine import Worker
 from redrive.worker.maintenance import Maintenance, MaintenanceTask
@@ -407,7 +408,7 @@ def test_paused_job_awaiting_a_subprocess_retry_blocks_neither_other_jobs_nor_wo
     shop.enqueue([{"n": n, "tenant": "acme"} for n in range(3)])
     simulate_lost_worker(shop)
     asyncio.run(shop.app.ledger.reap(100, [0.5], [("job", 1)]))
-    shop.app.operations.pausing.pause(Gate(GateKind.TENANT, "acme"), reason="they asked")
+    shop.app.pause(tenant="acme", as_is=True, reason="they asked")
     shop.enqueue([{"n": n, "s": 0.02} for n in range(100, 1000)])
     with kill_on_exit(shop.worker("--burst")) as worker:
         assert worker.wait(DEADLINE_S) == 0
@@ -420,7 +421,7 @@ def test_no_isolated_process_starts_until_the_paused_handler_is_resumed(shop: Sh
     shop.enqueue([{"n": 1, "s": 0}])
     simulate_lost_worker(shop)
     asyncio.run(shop.app.ledger.reap(100, [0.5], [("job", 1)]))
-    pausing, handler = shop.app.operations.pausing, Gate(GateKind.HANDLER, "job")
+    pausing, handler = Pausing(shop.app.ledger), Gate(GateKind.HANDLER, "job")
     pausing.pause(handler, reason="it hangs")
     with kill_on_exit(shop.worker("--burst")) as worker:
         assert worker.wait(DEADLINE_S) == 0

@@ -24,6 +24,7 @@ from redrive.domain.selectors import without_none
 from redrive.domain.units import DAY, SECOND
 from redrive.ledger.limits import adaptive_rate
 from redrive.ledger.maintenance.limit_cleaner import clean_up
+from redrive.operations.pause.pausing import Pausing
 from redrive.process.shared_loop import run_in_shared_loop
 from redrive.testing import Sandbox
 
@@ -310,7 +311,7 @@ class CeilingMachine:
         self._toggle_pause(self.random.choice(sorted(self.judge.paused) or scopes))
 
     def _toggle_pause(self, scope: Scope) -> None:
-        pausing = self.app.operations.pausing
+        pausing = Pausing(self.app.ledger)
         action = pausing.resume if scope in self.judge.paused else pausing.pause
         self._log(action.__name__, scope)
         action(_to_gate(scope), reason="test")

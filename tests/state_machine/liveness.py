@@ -23,6 +23,7 @@ from redrive.ledger.limits.limit_scopes import CONFIGURATION, LimitView
 from redrive.ledger.statements import ALL_ROWS
 from redrive.ledger.stats.duties import DutyKind
 from redrive.ledger.tables.failing_work import list_slowed
+from redrive.operations.limits.scopes import scope_options
 from redrive.process.shared_loop import run_in_shared_loop
 from redrive.testing import Sandbox
 from redrive.webhooks.settings import DestinationSettings
@@ -245,7 +246,7 @@ class LivenessMachine(Machine):
 
     def pause_briefly(self) -> None:
         scope, wait_s = self._pick(self._busy_scopes()), self._pick(WAITS_S)
-        self.app.operations.pausing.pause(to_gate(scope), reason=REASON, for_us=wait_s * SECOND, replace=True)
+        self.app.pause(**scope_options(to_gate(scope)), reason=REASON, duration=wait_s, replace=True)
         self.model.pauses.add(scope)
         self.pause_ends_s[scope] = self.model.now_s + wait_s
 

@@ -19,6 +19,7 @@ from redrive.domain.delivery import Lease
 from redrive.domain.limits import Rate
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.ledger.stats.duties import DutyKind
+from redrive.operations.pause.pausing import Pausing
 from redrive.operations.replays.plans import Pacing
 from redrive.operations.replays.preview import Selection
 from redrive.testing import Sandbox
@@ -346,7 +347,7 @@ class Machine:
         self._toggle_hold(self._pick(3 * held + [job for job in self.model.jobs if job.state == "waiting"]))
 
     def _toggle_hold(self, job: Job) -> None:
-        pausing = self.app.operations.pausing
+        pausing = Pausing(self.app.ledger)
         (pausing.release if job.is_held else pausing.hold)(self.ids[job], reason=REASON)
         job.is_held, job.was_held = not job.is_held, False
 
@@ -355,7 +356,7 @@ class Machine:
         self._toggle_pause(self._pick(3 * sorted(self.model.pauses) + scopes))
 
     def _toggle_pause(self, scope: Scope) -> None:
-        gate, pausing = to_gate(scope), self.app.operations.pausing
+        gate, pausing = to_gate(scope), Pausing(self.app.ledger)
         if scope in self.model.pauses:
             pausing.resume(gate, reason=REASON)
         else:

@@ -11,6 +11,7 @@ from redrive.api.route import ApiRoute
 from redrive.domain.actor import Role
 from redrive.domain.limits import Gate, GateKind
 from redrive.domain.policy import JOBS, policy_table
+from redrive.operations.limits.scopes import scope_options
 
 MISSING: Final = "00000000000000000000000000"
 IDS: Final = {"delivery": "dlv", "deliveries": "dlv", "destination": "dst", "redrive": "rdr", "batch": "bch"}
@@ -70,9 +71,9 @@ def seed_work(desk: ApiRig, tenant: str, family: str | None = None) -> dict[str,
     admin = desk.person(f"{prefix}-boss", Role.ADMIN, [tenant])
     redrive = admin.post("/redrives", deliveries=dead[:2], reason=f"{prefix} is well")["id"]
     gate = Gate(GateKind.TENANT, tenant) if family is None else Gate(GateKind.DESTINATION, destination)
-    console.app.operations.pausing.pause(gate, reason=f"{prefix} moves", actor=f"{prefix}-boss")
+    console.app.pause(**scope_options(gate), reason=f"{prefix} moves", actor=f"{prefix}-boss")
     held = console.publish(1, tenant, f"{prefix}.paid")[0]
-    console.app.operations.pausing.hold(held, reason=f"{prefix} asked", actor=f"{prefix}-boss")
+    console.app.pause(held, reason=f"{prefix} asked", actor=f"{prefix}-boss")
     member = JobSpec("parse", key=prefix, delay="1d", policy=JOBS)
     batch = console.app.batch([member], key=prefix, tenant=tenant, allow_unknown=True)
     schedule = console.app.tenant_schedules.set("digest", "report", tenant=tenant, every="1d", allow_unknown=True)

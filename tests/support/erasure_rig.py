@@ -4,7 +4,6 @@ import pytest
 
 from redrive import AddressPolicy, DestinationSettings, JobSpec, Permanent, Redrive, WorkerSettings
 from redrive.domain.actor import Actor, Role
-from redrive.domain.limits import Gate, GateKind
 from redrive.operations.erasure.engine import TenantEraser
 from redrive.operations.replays.preview import Selection
 from redrive.testing import Clock
@@ -58,7 +57,7 @@ class ErasureRig:
             app.tokens.revoke(app.tokens.create(text, Role.OPERATOR, tenants=[tenant])[1].id)
             app.tokens.revoke_sessions(user=text)
             app.audit.refuse(Actor(text, Role.OPERATOR, "api", frozenset({tenant})), "list tokens", "not an admin")
-            app.operations.pausing.pause(Gate(GateKind.TENANT, tenant), reason=text, stop_age=True)
+            app.pause(tenant=tenant, as_is=True, reason=text)
 
     def dump(self):
         """Return the rows of each table as text."""

@@ -22,6 +22,7 @@ from redrive.domain.limits import Gate, GateKind
 from redrive.domain.policy import JOBS
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.statements import sql
+from redrive.operations.limits.scopes import scope_options
 from redrive.operations.replays.plans import Pacing
 from redrive.operations.replays.preview import Selection
 from redrive.webhooks.settings import DestinationSettings
@@ -103,11 +104,11 @@ class World:
         ]
         app.releases.start(plans[1])
         for gate in (Gate(GateKind.TENANT, tenant), Gate(GateKind.DESTINATION, destination)):
-            app.operations.pausing.pause(gate, reason=f"{tenant} is moving")
+            app.pause(**scope_options(gate), reason=f"{tenant} is moving")
             ledger.desk.pass_time(1)
         app.limits.set(Gate(GateKind.DESTINATION, destination), rate="500/s")
         waiting, held = ledger.publish(2, tenant, "order.paid")
-        app.operations.pausing.hold(held, reason=f"{tenant} asked")
+        app.pause(held, reason=f"{tenant} asked")
         names = (tenant, destination, f"{tenant}-hooks", event.event_id, f"{tenant}-event")
         failure = app.failures.list(tenant=tenant).groups[0].id
         job = JobSpec("parse", key=f"{tenant}-file", delay="1d", policy=JOBS)
@@ -155,7 +156,7 @@ class World:
                 operations.dead_letters(DeadLetterFilter(tenant=tenant.name, state=None)).items,
                 app.destinations.list(tenant=tenant.name),
                 app.history.destination(tenant.destination),
-                [pause for pause in operations.pausing.active_pauses(tenant=tenant.name).pauses if pause.kind != "all"],
+                [pause for pause in app.list_pauses(tenant=tenant.name) if pause.kind != "all"],
                 [view for view in app.limits.list() if view.name in (tenant.name, tenant.destination)],
                 [(app.plans.show(plan), app.history.redrive(plan)) for plan in (tenant.planned, tenant.running)],
                 [view for view in app.schedules.list() if view.name == tenant.schedule],

@@ -11,6 +11,7 @@ from tests.sweeps.model_tables import NOTES
 
 from redrive import Redrive, Retry, Snooze
 from redrive.domain.limits import Gate, GateKind
+from redrive.operations.limits.scopes import scope_options
 from redrive.sweeps.reports import stalls
 from redrive.sweeps.runs.hung_partitions import RunningPartitions, record_stall
 from redrive.testing.clock import Clock
@@ -101,7 +102,7 @@ def test_sweep_that_a_restore_stopped_is_incomplete(swept: Swept) -> None:
     with swept.app(clock, notes=ARCHIVED) as app:
         earlier = run_sweep(app)
         add_notes(swept, 2)
-        app.operations.pausing.pause(Gate(GateKind.HANDLER, "cleanup"), reason="restoring")
+        app.pause(handler="cleanup", as_is=True, reason="restoring")
         scheduled_sweep(app, clock)
         assert not incidents(app)
         app.sweeps.restore(earlier, reason="wrong period")
@@ -169,7 +170,7 @@ def test_paused_sweep_is_no_incident_even_after_a_failure(swept: Swept, scope: G
     clock = Clock()
     with swept.app(clock, notes={**NOTES, "function": delete}) as app:
         scheduled_sweep(app, clock)
-        app.operations.pausing.pause(scope, reason="investigating")
+        app.pause(**scope_options(scope), reason="investigating")
         work(app, clock, 6)
         assert not incidents(app)
 
@@ -220,7 +221,7 @@ def test_held_partitions_do_not_hide_a_stalled_one(
         sweep = app.sweeps.run("notes")
         *held, last = [tenant.delivery for tenant in app.sweeps.tenants(sweep.id)]
         for delivery in held:
-            app.operations.pausing.hold(delivery, reason="audit")
+            app.pause(delivery, reason="audit")
         if is_cancelled:
             app.cancel(last, reason="mistake")
         clock.advance("10m")

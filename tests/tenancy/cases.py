@@ -33,6 +33,12 @@ RESOLVED_BY_THE_SERVER = {f"operations.naming.{name}" for name in ("resolve", "u
 """The client leaves names as they are, because the server resolves them in the request that uses them."""
 
 
+def scopes(tenant, **extra):
+    """Return the calls that select a tenant, and its destination by ID and by name, as the scope of a pause."""
+    names = [{"destination": name, **extra} for name in (tenant.destination, tenant.destination_name)]
+    return [{"tenant": tenant.name, **extra}, *names, *({**call, "as_is": True} for call in names)]
+
+
 def cases(world, tenant):
     """Map each operation to calls, as keyword arguments, that aim at ``tenant``. Destructive calls come last."""
 
@@ -118,6 +124,7 @@ def cases(world, tenant):
         "insight.failing_destinations": whole_ledger,
         "insight.statistics": [{}, {"window_us": 600_000_000}],
         "limits.list": whole_ledger,
+        "limits.list_blocked": whole_ledger,
         "operations.search": searches(DeliveryFilter),
         "operations.find": [{"text": "e", **call} for call in searches(DeliveryFilter)],
         "operations.show": delivery(),
@@ -148,13 +155,17 @@ def cases(world, tenant):
         "operations.retention": whole_ledger,
         "operations.retention_status": whole_ledger,
         "operations.verify": whole_ledger,
-        "operations.naming.resolve": [*gate(), *gate(tenant=tenant.name)],
+        "operations.naming.resolve": [
+            *scopes(tenant),
+            *scopes(tenant, new_limit=True),
+            {"destination": tenant.destination_name, "tenant": tenant.name},
+        ],
         "operations.naming.unknown": calls_with("filters", DeadLetterFilter(destination=f"{tenant.destination_name}x")),
         "operations.naming.labels": whole_ledger,
         "operations.naming.destinations": whole_ledger,
         "operations.naming.destination_key": calls_with("name", tenant.destination_name, tenant.destination),
-        "operations.pausing.in_doubt": gate(paused=True),
-        "operations.pausing.active_pauses": [{}, {"tenant": tenant.name}],
+        "preview_resume": scopes(tenant),
+        "list_pauses": [{}, {"tenant": tenant.name}],
         "destinations.get": destination(),
         "destinations.list": [{}, {"tenant": tenant.name}],
         "destinations.preview_removal": destination(),
@@ -201,12 +212,14 @@ def cases(world, tenant):
         "sweeps.verify": sweep,
         "tokens.list": whole_ledger,
         # Changes
-        "operations.pausing.resume": gate(**REASON),
+        "resume": [*scopes(tenant, **REASON), *calls_with("subject", tenant.held, **REASON)],
         "destinations.test": destination(),
         "plans.create": calls_with("selection", resends[0], *selections, *resends, **REASON),
-        "operations.pausing.pause": gate(**REASON),
-        "operations.pausing.release": delivery(tenant.held, **REASON),
-        "operations.pausing.hold": [*delivery(tenant.held, wait_s=1, **REASON), *delivery(tenant.held, **REASON)],
+        "pause": [
+            *scopes(tenant, **REASON),
+            *calls_with("subject", tenant.held, wait=1, **REASON),
+            {"subject": tenant.held, **REASON},
+        ],
         "limits.set": gate(rate="9/s"),
         "limits.clear": gate(),
         "limits.unblock": gate(**REASON),

@@ -8,6 +8,7 @@ from redrive import DestinationSettings, Forbidden, NotFound
 from redrive.domain.actor import Actor, Role
 from redrive.domain.limits import Gate, GateKind
 from redrive.ledger.queries.criteria import DeliveryFilter
+from redrive.operations.limits.scopes import scope_options
 from redrive.operations.replays.resend import Resend
 
 pytestmark = pytest.mark.promise("tenant-scope")
@@ -41,11 +42,11 @@ def test_restricted_admin_can_neither_see_nor_control_it(world, jobs, tenant):
             with pytest.raises(NotFound):
                 method(name, **arguments)
     with pytest.raises(NotFound):
-        client.operations.pausing.pause(gate, reason="testing")
+        client.pause(**scope_options(gate), reason="testing")
     with pytest.raises(Forbidden):
         client.limits.set(gate, concurrency=1)
     with pytest.raises(Forbidden):
-        client.operations.pausing.pause(Gate(GateKind.HANDLER, "http/jobs.reset"), reason="testing")
+        client.pause(handler="http/jobs.reset", as_is=True, reason="testing")
     with pytest.raises(Forbidden):
         destinations.add("mine", SETTINGS, internal=True)
 

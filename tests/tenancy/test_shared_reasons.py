@@ -60,7 +60,7 @@ def read_as(rig, actor):
     """Return everything that the library shows an actor about acme's work."""
     app, options = rig.app, {"actor": actor}
     destination = app.destinations.get("acme-hooks", tenant="acme").destination_id
-    results = [app.insight.health(tenant="acme", **options), app.operations.pausing.active_pauses(**options).pauses]
+    results = [app.insight.health(tenant="acme", **options), app.list_pauses(**options)]
     results += [app.history.destination(destination, **options), app.history.dead_letters(destination, **options)]
     for delivery in app.operations.search(DeliveryFilter(tenant="acme")).items:
         results += [

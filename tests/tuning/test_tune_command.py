@@ -17,6 +17,7 @@ from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.stats import attempt_history
 from redrive.ledger.tables.retention import RetentionRules
+from redrive.operations.limits.scopes import scope_options
 from redrive.operations.replays.preview import Selection
 from redrive.rehearsal.names import TENANT
 from redrive.tuning.simulation.scenario import load
@@ -170,9 +171,9 @@ def test_command_suggested_by_retry_tuning_applies_the_recommended_policy(deploy
 def test_retry_tuning_does_not_count_requeues_throttling_or_pauses_as_failures(deployment):
     gate = Gate(GateKind.DESTINATION, deployment.destination("crm", policy=QUICK))
     send(deployment, OWN_FAULT, BUSY, Outcome(OutcomeKind.RETRYABLE, Category.HTTP_429, status=429))
-    deployment.app.operations.pausing.pause(gate, reason="maintenance", stop_age=True)
+    deployment.app.pause(**scope_options(gate), reason="maintenance")
     deployment.desk.pass_time(HOUR)
-    deployment.app.operations.pausing.resume(gate, reason="done")
+    deployment.app.resume(**scope_options(gate), reason="done")
     deployment.desk.pass_time(MINUTE)
     assert deployment.work(OK) == 1
     finding = run_tune(deployment)
@@ -186,9 +187,9 @@ def test_retry_tuning_does_not_count_requeues_throttling_or_pauses_as_failures(d
 def test_retry_tuning_counts_queue_wait_towards_age_except_during_a_pause(deployment):
     gate = Gate(GateKind.DESTINATION, deployment.destination("crm", policy=QUICK))
     deployment.publish()
-    deployment.app.operations.pausing.pause(gate, reason="maintenance", stop_age=True)
+    deployment.app.pause(**scope_options(gate), reason="maintenance")
     deployment.desk.pass_time(HOUR)
-    deployment.app.operations.pausing.resume(gate, reason="done")
+    deployment.app.resume(**scope_options(gate), reason="done")
     deployment.publish()
     deployment.desk.pass_time(MINUTE)
     deployment.work(OK)

@@ -126,7 +126,7 @@ def test_hung_handler_stops_no_other_work_and_can_be_interrupted(
         assert rig.stalled() == {}
 
         abandoned, rig.release = rig.release, threading.Event()
-        app.operations.pausing.resume(Gate(GateKind.HANDLER, "blocks"), reason="fixed")
+        app.resume(handler="blocks", reason="fixed")
         until(lambda: len(rig.started) == 32)  # every slot has a thread again
         abandoned.set()
         rig.release.set()

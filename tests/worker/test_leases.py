@@ -39,6 +39,7 @@ from redrive.domain.limits import Gate, GateKind
 from redrive.domain.policy import JOBS
 from redrive.domain.ports import RenewalResult, Withdrawn
 from redrive.errors import LedgerUnavailable
+from redrive.operations.limits.scopes import scope_options
 from redrive.webhooks.sender.sender import Sender
 from redrive.worker import jobs
 from redrive.worker.heartbeat import Heartbeat, HeldLease
@@ -369,14 +370,14 @@ def test_pause_requeues_sync_jobs_that_were_claimed_but_are_still_waiting_for_a_
                 await until_async(
                     lambda: query(app, "SELECT sum(fence) FROM delivery_state") == [(5,)] and started_payloads
                 )
-                app.operations.pausing.pause(tenant, reason="they asked")
+                app.pause(**scope_options(tenant), reason="they asked")
                 release.set()
                 await until_async(
                     lambda: query(app, "SELECT count(*) FROM delivery_state WHERE disposition = 1") == [(0,)]
                 )
                 assert len(started_payloads) == 1
                 assert query(app, "SELECT attempt FROM delivery_state WHERE disposition = 0") == [(0,)] * 4
-                app.operations.pausing.resume(tenant, reason="they are back")
+                app.resume(**scope_options(tenant), reason="they are back")
 
         asyncio.run(main())
         drain(app)

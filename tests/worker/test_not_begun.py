@@ -27,6 +27,8 @@ from tests.support.worker_time import LeaseClock
 from redrive import Context, Policy, Redrive, Unknown
 from redrive.domain.limits import Gate, GateKind
 from redrive.errors import LedgerUnavailable
+from redrive.operations.limits.scopes import scope_options
+from redrive.operations.pause.pausing import Pausing
 from redrive.webhooks.catalog import DestinationCache
 from redrive.webhooks.compiled import CACHE_TTL_S
 from redrive.worker import jobs
@@ -195,7 +197,7 @@ def test_job_paused_after_its_confirm_callback_but_before_its_handler_reruns_use
 
         async def confirm(context: Context, payload: Any) -> bool:
             if len(attempts(app, context.delivery_id)) == 1:
-                await asyncio.to_thread(app.operations.pausing.pause, gate, reason="something is wrong")
+                await asyncio.to_thread(Pausing(app.ledger).pause, gate, reason="something is wrong")
             return False
 
         @app.handler("job", policy=Policy(max_attempts=2, base="1ms", cap="1ms"), unknown="confirm", confirm=confirm)
@@ -215,7 +217,7 @@ def test_job_paused_after_its_confirm_callback_but_before_its_handler_reruns_use
                     calls,
                 ) == ("waiting", 1, [1])
                 assert not show_delivery(app, delivery_id).ambiguous
-                app.operations.pausing.resume(gate, reason="it is well")
+                app.resume(**scope_options(gate), reason="it is well")
                 await until_async(
                     lambda: (
                         show_delivery(app, delivery_id).disposition != "waiting"

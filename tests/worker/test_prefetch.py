@@ -30,7 +30,6 @@ from tests.worker.deliveries import count_deliveries
 
 from redrive import ConfigError, Context, Redrive, WorkerSettings
 from redrive.app import JobSpec
-from redrive.domain.limits import Gate, GateKind
 from redrive.domain.policy import JOBS
 from redrive.runtime import runner
 from redrive.worker import prefetch
@@ -160,7 +159,7 @@ def test_pause_stops_prefetched_jobs_even_if_the_event_loop_was_blocked(
 
         async def scenario(stop: asyncio.Event) -> None:
             await backlog.stall()
-            app.operations.pausing.pause(Gate(GateKind.HANDLER, "job"), reason="incident")
+            app.pause(handler="job", as_is=True, reason="incident")
             time.sleep(prefetch.MAX_WAIT_S)  # blocks the event loop, so that slots become free before the timer runs
             backlog.release.set()
             await until_async(lambda: not backlog.count("disposition = 1"))

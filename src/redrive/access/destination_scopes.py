@@ -1,4 +1,4 @@
-"""The limit scope that a destination's name refers to, in the library, the API and the CLI.
+"""The limit scope that a destination's name refers to, in a pause or limit.
 
 A webhook destination's scope is stored under its ID, and a job destination's under its name. Customers name their own
 endpoints, so an endpoint never takes a name from a job destination or from the operator's own webhook destination.

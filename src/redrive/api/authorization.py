@@ -5,14 +5,13 @@ Publishing and enqueuing take no actor, so their parameter types below consult t
 """
 
 import contextlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Annotated, Any, Final
 
 from redrive.access import lookup
 from redrive.api.requests import FieldFormat, field_doc, read_text
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.identity import from_text, to_text
-from redrive.domain.limits import Gate, GateKind, LiteralGate
 from redrive.domain.values import check_label, tenant_name
 from redrive.errors import Forbidden, InvalidInput
 from redrive.wire.caller import Caller as Caller
@@ -134,59 +133,3 @@ DestinationName = Annotated[
     FieldFormat({"type": "string"}, _parse_destination),
     field_doc("Destination ID, or `name:` followed by the destination's name."),
 ]
-
-
-# Pause and limit scopes
-
-_SCOPE_KINDS: Final = {kind.label: kind for kind in GateKind}
-_SCOPE_SCHEMA: Final[Mapping[str, Any]] = {
-    "type": "object",
-    "properties": {
-        "kind": {"type": "string", "enum": list(_SCOPE_KINDS)},
-        "name": {"type": "string", "maxLength": 200},
-        "handler": {
-            "type": "string",
-            "maxLength": 200,
-            "description": "Narrows a tenant's limit to this handler's deliveries. Only for limits.",
-        },
-        "as_is": {
-            "type": "boolean",
-            "description": "Accept an unused name. Selects a job destination, not a webhook.",
-        },
-    },
-    "required": ["kind"],
-    "additionalProperties": False,
-}
-
-
-def _parse_limit_scope(value: Any, param: str, caller: Caller) -> Gate:
-    """Parse the scope of a limit or pause, such as one tenant or one destination."""
-    if not isinstance(value, dict) or value.get("kind") not in _SCOPE_KINDS:
-        raise InvalidInput(
-            f"{param} must be an object with a kind and a name",
-            param=param,
-            hint='for example: {"kind": "tenant", "name": "acme"}',
-        )
-    if unknown := sorted(value.keys() - _SCOPE_SCHEMA["properties"]):
-        hint = f"valid fields: {', '.join(_SCOPE_SCHEMA['properties'])}"
-        if "tenant" in unknown:
-            hint = 'to limit a handler for each tenant, use {"kind": "tenant", "name": "*", "handler": "export"}'
-        raise InvalidInput(f"{param} has an unknown field {unknown[0][:50]!r}", param=param, hint=hint)
-    kind, name = _SCOPE_KINDS[value["kind"]], value.get("name", "")
-    if "handler" in value:
-        if kind is not GateKind.TENANT:
-            hint = 'to limit a handler for all tenants together, use {"kind": "handler", "name": ...}'
-            raise InvalidInput(f'{param}.handler requires the kind "tenant"', param=f"{param}.handler", hint=hint)
-        handler = check_label(value["handler"], f"{param}.handler")
-        return Gate.for_tenant(check_label(name, f"{param}.name"), handler=handler)
-    if kind is GateKind.ALL:
-        if name != "":
-            raise InvalidInput('omit name when kind is "all"', param=f"{param}.name")
-        return Gate(kind)
-    if not isinstance(as_is := value.get("as_is", False), bool):
-        raise InvalidInput(f"{param}.as_is must be true or false", param=f"{param}.as_is")
-    return (LiteralGate if as_is else Gate)(kind, check_label(name, f"{param}.name"))
-
-
-AnyScope = Annotated[Gate, FieldFormat(_SCOPE_SCHEMA, _parse_limit_scope), field_doc("Scope of the limit.")]
-OwnScope = Annotated[Gate, FieldFormat(_SCOPE_SCHEMA, _parse_limit_scope), field_doc("Scope of the pause.")]

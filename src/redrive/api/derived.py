@@ -35,7 +35,6 @@ from redrive.operations.deliveries.service import Operations
 from redrive.operations.erasure.service import Erasures
 from redrive.operations.limits.naming import Naming
 from redrive.operations.limits.service import Limits
-from redrive.operations.pause.pausing import Pausing
 from redrive.operations.replays.plans import Plans
 from redrive.operations.replays.releases import Releases
 from redrive.operations.show.history import History
@@ -61,7 +60,6 @@ SERVICES: Final[Mapping[str, type]] = {
     "operations": Operations,
     "operations.hangs": Hangs,
     "operations.naming": Naming,
-    "operations.pausing": Pausing,
     "plans": Plans,
     "releases": Releases,
     "schedules": Schedules,

@@ -10,9 +10,7 @@ from redrive.api.routes import (
     bulk,
     cancel,
     dead_letters,
-    deliveries,
     fleet,
-    limits,
     replays,
     resends,
     work,
@@ -28,13 +26,11 @@ def routes() -> tuple[ApiRoute, ...]:
     modules = (
         work,
         batches,
-        deliveries,
-        bulk,
+            bulk,
         cancel,
         dead_letters,
         replays,
         resends,
-        limits,
         fleet,
     )
     return (*(route for module in modules for route in module.ROUTES), *derived_routes())

@@ -4,10 +4,12 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from redrive.access.audit_descriptions import AuditChange
+from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.records import DeadLetterView, PauseView
 from redrive.ledger.tables.audit import AuditEntry
 from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.operations.deliveries.records import PayloadView
+from redrive.operations.pause.report import ActivePause, NewPause
 from redrive.operations.replays.preview import PlanPreview
 from redrive.tuning.doctor.diagnosis import Diagnosis
 from redrive.webhooks.model import Destination
@@ -23,7 +25,7 @@ TIME: Final = {"type": "string", "format": "date-time"}
 NULLABLE_TEXT: Final = {"type": ["string", "null"]}
 DIGEST: Final = {"type": "string", "description": "Hash of the selected deliveries and of which may have taken effect."}
 
-HIDDEN_FIELDS: Final[Mapping[type, str]] = {DeadLetterView: "number", PauseView: "number"}
+HIDDEN_FIELDS: Final[Mapping[type, str]] = dict.fromkeys((DeadLetterView, PauseView, ActivePause, NewPause), "number")
 """Ledger-wide sequence numbers, which responses omit."""
 PROPERTY_OVERRIDES: Final[Mapping[type, Mapping[str, Any]]] = {
     ReplayView: {
@@ -33,6 +35,7 @@ PROPERTY_OVERRIDES: Final[Mapping[type, Mapping[str, Any]]] = {
         "under_way": COUNT,
         "to_go": COUNT,
     },
+    LimitView: {"etag": TEXT},
     PlanPreview: {"letters": None, "died": None, "digest": DIGEST, "selected": COUNT, "in_doubt": COUNT},
     **{cls: {name: None} for cls, name in HIDDEN_FIELDS.items()},
 }

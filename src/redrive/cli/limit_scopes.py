@@ -1,77 +1,28 @@
-"""Options that select a limit scope (:class:`Gate`), and formatting of scopes."""
+"""Formatting of limit scopes (:class:`Gate`) and their options."""
 
 import shlex
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Annotated, Any, Final
-
-import typer
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Final
 
 from redrive.cli.session import CliSession
-from redrive.cli.subjects import verb_context
-from redrive.cli.values import complete_destination, complete_handler
 from redrive.domain.limits import Gate
 from redrive.ledger.records import Record
-from redrive.operations.limits import scopes
+lazy from redrive.ledger.limits.pauses import ActivePauses
+lazy from redrive.operations.pause.report import index_pauses
 
-_PANEL: Final = "Limit scope (choose one)"
-
-
-def _scope_option(annotation: Any, flag: str, text: str, *aliases: str, **option_kwargs: Any) -> Any:
-    return Annotated[annotation, typer.Option(flag, *aliases, help=text, rich_help_panel=_PANEL, **option_kwargs)]
+SCOPE_FLAGS: Final = {"everything": "--all"}
+"""The flags of the scope's options that are not their names."""
 
 
-SCOPE_OPTIONS: Final[Mapping[str, Any]] = {
-    "everything": _scope_option(bool, "--all", "Apply to all deliveries"),
-    "handler": _scope_option(
-        str | None, "--handler", "Apply to this handler", metavar="NAME", autocompletion=complete_handler
-    ),
-    "destination": _scope_option(
-        str | None,
-        "--destination",
-        "Apply to this destination, by name or ID",
-        metavar="NAME",
-        autocompletion=complete_destination,
-    ),
-    "tenant": _scope_option(
-        str | None, "--tenant", "Apply to this tenant; with --destination, the tenant that owns it", metavar="NAME"
-    ),
-    "credential": _scope_option(
-        str | None, "--credential", "Apply to all destinations with this credential scope", metavar="NAME"
-    ),
-    "as_is": _scope_option(
-        bool,
-        "--as-is",
-        "Accept a name that has not been used yet; with --destination, select a job destination instead of a "
-        "webhook destination",
-    ),
-}
-LIMIT_SCOPE_OPTIONS: Final[Mapping[str, Any]] = {
-    **SCOPE_OPTIONS,
-    "destination": _scope_option(
-        str | None,
-        "--destination",
-        "Apply to this destination, by name or ID, or with '*' to each webhook destination",
-        metavar="NAME",
-        autocompletion=complete_destination,
-    ),
-    "tenant": _scope_option(
-        str | None,
-        "--tenant",
-        "Apply to this tenant, or with '*' to each tenant; with --handler, only to that handler's deliveries; "
-        "with --destination, the tenant that owns it",
-        metavar="NAME",
-    ),
-}
+def print_warnings(session: CliSession, warnings: Iterable[str]) -> None:
+    """Print the warnings about a scope, with the flags of the options that they name."""
+    for warning in warnings:
+        session.out.warn(warning.replace("`tenant`", "--tenant").replace("`as_is`", "--as-is"))
 
 
-def scope_from_options(session: CliSession, options: Mapping[str, Any], *, ahead: bool = False) -> tuple[Gate, bool]:
-    """Return the limit scope that the options select, and whether its name is known."""
-    return scopes.select_limit_scope(verb_context(session), options, ahead=ahead)
-
-
-def apply_to_scope[T](session: CliSession, options: Mapping[str, Any], act: Callable[[Gate], T]) -> tuple[Gate, T]:
-    """Call ``act`` on the selected limit scope, and return the scope and the result."""
-    return scopes.apply_to_scope(verb_context(session), options, act)
+def load_pauses(session: CliSession) -> ActivePauses:
+    """Return the active pauses, ready to be matched against deliveries."""
+    return index_pauses(session.backend().list_pauses())
 
 
 def limit_scope_text(kind: str, name: str, names: Mapping[str, str], handler: str | None = None) -> str:

@@ -1,5 +1,6 @@
 """A command's options, derived from the request of the operation that it calls."""
 
+import dataclasses
 import enum
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping
@@ -45,7 +46,10 @@ def operation_command(
 
 
 def operation_options(
-    *definitions: Callable[..., Any], without: Collection[str] = (), flags: Mapping[str, str] = frozendict()
+    *definitions: Callable[..., Any],
+    without: Collection[str] = (),
+    flags: Mapping[str, str] = frozendict(),
+    as_text: Collection[str] = (),
 ) -> dict[str, Any]:
     """Return an option for each field of the operations or records, for the ``options`` argument of ``command``.
 
@@ -56,8 +60,10 @@ def operation_options(
         definitions: Methods of operations, or the records or ``TypedDict`` classes that they take.
         without: The fields that the command sets itself, or takes in a form of its own.
         flags: The flags that are not the field's name with hyphens, by field.
+        as_text: The fields whose text the command parses itself, because it also accepts a word such as ``none``.
     """
     fields = {name: field for definition in definitions for name, field in request_fields(definition).items()}
+    fields |= {name: dataclasses.replace(fields[name], annotation=str) for name in as_text}
     flag_names = {name: flags.get(name, _default_flag(name)) for name in fields}
     required = set(fields).intersection(*map(_required_names, definitions))
     has_filters = fields.keys() >= {"tenant", "since", "until"}

@@ -11,7 +11,6 @@ from redrive.operations import context
 from redrive.operations.context import ManagementApis, VerbContext
 
 _FILTERS: Final = {parameter.field: parameter for parameter in PARAMETERS}
-_FLAGS: Final = {"everything": "--all", "duration": "--for"}
 
 
 @dataclass(frozen=True)
@@ -32,7 +31,7 @@ class CliVerbContext(VerbContext):
 def _flag(name: str, value: object = None) -> str:
     if parameter := _FILTERS.get(name):
         return parameter.flag if value is None else parameter.option(value)
-    flag = _FLAGS.get(name, f"--{name.replace('_', '-')}")
+    flag = f"--{name.replace('_', '-')}"
     return flag if value is None else f"{flag} {value}"
 
 

@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from redrive.client.http import Http
 from redrive.client.remote import remote, remote_service
@@ -28,6 +28,7 @@ from redrive.jobs.producer.results import Job, Publication, with_state_reader
 from redrive.jobs.tasks.scalar_codec import dump_object
 from redrive.operations.entry import VerbsMixin
 from redrive.operations.erasure.entry import EraseTenantMixin
+from redrive.operations.pause.entry import PauseMixin
 from redrive.operations.recover.entry import RecoverMixin
 from redrive.process.argument_types import constructor_reports_wrong_types
 from redrive.worker.parent_tenant import parent_tenant, require_tenant
@@ -36,7 +37,6 @@ lazy from redrive.client.audit import RemoteAudit
 lazy from redrive.client.batches import RemoteBatch
 lazy from redrive.client.bulk import RemoteBulk
 lazy from redrive.client.insight import RemoteFailures, RemoteHistory, RemoteInsight, fetch_diagnosis
-lazy from redrive.client.limits import RemoteLimits
 lazy from redrive.client.operations import RemoteOperations
 lazy from redrive.client.recovery import RemoteDeadLetters, RemotePlans, RemoteReleases
 lazy from redrive.endpoints.service import Endpoints
@@ -44,6 +44,7 @@ lazy from redrive.jobs.batches import Batches
 lazy from redrive.jobs.schedules.service import Schedules
 lazy from redrive.jobs.schedules.tenant_schedules import TenantSchedules
 lazy from redrive.operations.erasure.service import Erasures
+lazy from redrive.operations.limits.service import Limits
 lazy from redrive.sweeps.service import Sweeps
 lazy from redrive.tuning.doctor.diagnosis import Diagnosis
 lazy from redrive.webhooks.destinations import Destinations
@@ -304,6 +305,13 @@ class Client(EraseTenantMixin, VerbsMixin):
 
     # Operator interfaces
 
+    if TYPE_CHECKING:  # the type of remote() would keep only the first overload
+        pause = PauseMixin.pause
+    else:
+        pause = remote(PauseMixin.pause)
+    resume = remote(PauseMixin.resume)
+    preview_resume = remote(PauseMixin.preview_resume)
+    list_pauses = remote(PauseMixin.list_pauses)
     recover = remote(RecoverMixin.recover)
     preview_recovery = remote(RecoverMixin.preview_recovery)
 
@@ -352,9 +360,9 @@ class Client(EraseTenantMixin, VerbsMixin):
         return RemoteDeadLetters(self._http)
 
     @property
-    def limits(self) -> RemoteLimits:
+    def limits(self) -> Limits:
         """The interface for rate, concurrency and queue depth limits."""
-        return RemoteLimits(self._http)
+        return remote_service(Limits, self._http)
 
     @property
     def schedules(self) -> Schedules:

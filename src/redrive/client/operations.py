@@ -1,4 +1,4 @@
-"""Deliveries, dead letters and pauses over the REST API."""
+"""Deliveries and dead letters over the REST API."""
 
 import time
 from collections.abc import Callable
@@ -25,7 +25,7 @@ from redrive.ledger.records import (
 )
 from redrive.operations.deliveries.hangs import Hangs
 from redrive.operations.deliveries.service import Operations
-from redrive.operations.limits.naming import ResolvedScopes
+from redrive.operations.limits.naming import Naming
 from redrive.wire.paths import format_path
 
 PAGE_SIZE = 50
@@ -99,11 +99,6 @@ class RemoteOperations(RemoteService):
         """The interface for inspecting and interrupting hung attempts."""
         return remote_service(Hangs, self._http)
 
-    @property
-    def pausing(self) -> RemotePausing:
-        """The interface for pausing scopes and holding individual deliveries."""
-        return RemotePausing(self._http)
-
 
 class RemoteNaming(RemoteService):
     """Scope name lookups over the REST API. The server resolves most names itself."""
@@ -123,90 +118,10 @@ class RemoteNaming(RemoteService):
         """Map destination IDs to display names."""
         return {destination_id: name for destination_id, (_, name) in self.destinations(actor).items()}
 
-    def resolve(self, gate: Gate, *, tenant: str | None = None, as_is: bool = False, actor: str = "") -> ResolvedScopes:
-        """Resolve a destination name within ``tenant``. With ``as_is``, the server accepts an unused name."""
-        if gate.kind is GateKind.DESTINATION and tenant is not None:
-            path = format_path("/destinations/{destination}", destination=gate.name)
-            gate = Gate(gate.kind, self._http.acting_as(actor).get(path, tenant=tenant)["destination_id"])
-        elif as_is and gate.kind is not GateKind.ALL:
-            gate = LiteralGate(*gate)
-        # Report the scope as known, with no similar name to suggest and no clash with a job destination's name.
-        return ResolvedScopes((gate,), (True,), None, False)
+    resolve = remote(Naming.resolve)
 
     def destination_key(
         self, name: str, *, tenant: str | None = None, handler: str | None = None, actor: str = ""
     ) -> str:
         """Convert a destination that a user entered to a filter value. The server resolves names in filters itself."""
         return NO_DESTINATION if name == NO_DESTINATION_LABEL else name
-
-
-class RemotePausing(RemoteService):
-    """Blocking client for :class:`~redrive.operations.pause.pausing.Pausing`, which documents the arguments."""
-
-    def active_pauses(self, *, tenant: str | None = None, actor: str = "") -> ActivePauses:
-        """Return the active pauses.
-
-        Pauses of a credential scope are included, but the result cannot tell which deliveries they apply to.
-        """
-        return ActivePauses(
-            tuple(
-                decode_record(PauseView, item) for item in self._http.acting_as(actor).pages("/pauses", tenant=tenant)
-            )
-        )
-
-    def pause(
-        self,
-        gate: Gate,
-        *,
-        reason: str,
-        actor: str = "",
-        for_us: int | None = None,
-        stop_age: bool = True,
-        replace: bool = False,
-    ) -> PauseView:
-        """Pause a scope, so that no worker starts an attempt in it after this call returns."""
-        options = {"lasts": None if for_us is None else f"{for_us}us", "age": "stop" if stop_age else "run"}
-        body = {"gate": limit_scope_params(gate), "reason": reason, "replace": replace, **options}
-        return decode_record(PauseView, self._http.acting_as(actor).post("/pauses", body))
-
-    def resume(
-        self, gate: Gate, *, reason: str, actor: str = "", progress: Callable[[int], None] | None = None
-    ) -> PauseView:
-        """End a scope's pause."""
-        return decode_record(
-            PauseView,
-            self._http.acting_as(actor).post("/pauses/resume", {"gate": limit_scope_params(gate), "reason": reason}),
-        )
-
-    def in_doubt(self, gate: Gate, *, actor: str = "", paused: bool = False) -> Count | None:
-        """Count a scope's waiting deliveries that may already have taken effect. Return None if unknown.
-
-        With ``paused``, raise :class:`~redrive.errors.NotFound` unless the scope is paused.
-        """
-        document = self._http.acting_as(actor).post(
-            "/pauses/in-doubt", {"gate": limit_scope_params(gate), "paused": paused}, repeat=True
-        )
-        return None if document["count"] is None else Count(document["count"], document["more"])
-
-    def hold(self, delivery_id: str, *, reason: str, actor: str = "", wait_s: float = 0.0) -> None:
-        """Hold a waiting delivery. If an attempt is running, wait up to ``wait_s`` seconds for it to end."""
-        path, deadline = format_path("/deliveries/{delivery}", delivery=delivery_id), time.monotonic() + wait_s
-        while (
-            time.monotonic() < deadline
-            and self._http.acting_as(actor).get(path)["disposition"] == Disposition.LEASED.label
-        ):
-            time.sleep(_POLL_S)
-        self._http.acting_as(actor).post(f"{path}/hold", {"reason": reason})
-
-    def release(self, delivery_id: str, *, reason: str, actor: str = "") -> bool:
-        """Remove a delivery's hold. Return False if it stays held because its destination is disabled."""
-        path = format_path("/deliveries/{delivery}/release", delivery=delivery_id)
-        return self._http.acting_as(actor).post(path, {"reason": reason})["hold"] is None
-
-
-def limit_scope_params(scope: Gate) -> dict[str, Any]:
-    """Convert a scope to request format."""
-    params = {"kind": scope.kind.label, **({"name": scope.subject} if scope.name else {})}
-    if scope.handler is not None:
-        params["handler"] = scope.handler
-    return {**params, "as_is": True} if isinstance(scope, LiteralGate) else params

@@ -1,18 +1,23 @@
 """The client's methods, derived from the operations' declarations."""
 
 import functools
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Concatenate, cast, get_args, get_origin
+from typing import Any, Concatenate, Final, cast, get_args, get_origin
 
 from redrive.access.declaration import declaration_of, operations_of
 from redrive.client.http import Http
 from redrive.client.records import decode
-from redrive.errors import ConfigError
+from redrive.domain.units import SECOND
+from redrive.domain.values import duration_us
+from redrive.errors import ConfigError, Conflict
 from redrive.process.argument_types import ReportsWrongTypes, read_signature, reports_wrong_types
 lazy from redrive.access.request import refuse_unknown_options, type_hints
 lazy from redrive.ledger.queries.search import Page
 lazy from redrive.wire.paths import format_path
 lazy from redrive.wire.request import RestRequest, rest_request
+
+_POLL_S: Final = 0.2
 
 
 class RemoteService(ReportsWrongTypes):
@@ -63,9 +68,24 @@ def remote[**P, R](method: Callable[Concatenate[Any, P], R]) -> Callable[Concate
         read_signature(method).bind(self, *args, **{"actor": "", **kwargs})  # raises if an argument is missing
         arguments = {**positional, **kwargs}
         declaration.check_selectors(arguments)
-        return _send(self, rest_request(method), arguments)
+        return _send_and_wait(self, rest_request(method), arguments)
 
     return reports_wrong_types(call)
+
+
+def _send_and_wait(service: RemoteService, request: RestRequest, arguments: Mapping[str, Any]) -> Any:
+    """Send a request, and repeat it while the operation reports the conflict for which the caller wants to wait."""
+    name = request.route.waits_with
+    if name is None or arguments.get(name) is None:
+        return _send(service, request, arguments)
+    deadline = time.monotonic() + duration_us(arguments[name], name) / SECOND
+    while True:
+        try:
+            return _send(service, request, arguments)
+        except Conflict as conflict:
+            if conflict.param != name or time.monotonic() >= deadline:
+                raise
+        time.sleep(_POLL_S)
 
 
 def _send(service: RemoteService, request: RestRequest, arguments: Mapping[str, Any]) -> Any:

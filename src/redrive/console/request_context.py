@@ -30,6 +30,7 @@ from redrive.health.bounded_queries import BoundedQueries
 from redrive.hints import current_hints
 from redrive.ledger.records import Count, PauseView
 from redrive.ledger.tables.replay_plans import ReplayView
+from redrive.operations.pause.pausing import Pausing
 lazy from redrive.app import Redrive
 
 _ALL_MEANS_UNSET: Final = frozenset(
@@ -290,7 +291,7 @@ class UserContext(RequestContext):
         """
         if not name and kind != "all":
             return None
-        return self.app.operations.pausing.in_doubt(LiteralGate(GateKind[kind.upper()], name), actor=self.actor)
+        return Pausing(self.app.ledger).in_doubt(LiteralGate(GateKind[kind.upper()], name), actor=self.actor)
 
     def destination_label(self, destination: str) -> str:
         """Return a destination's display name: ``orders``, or ``orders of tenant acme`` if the name is ambiguous."""
@@ -382,7 +383,7 @@ class UserContext(RequestContext):
     @cached_property
     def pauses(self) -> list[PauseView]:
         """The active pauses visible to the user."""
-        return list(self.app.operations.pausing.active_pauses(actor=self.actor).pauses)
+        return list(self.app.list_pauses(actor=self.actor))
 
 
 def plan_destinations(view: ReplayView) -> set[str]:

@@ -65,3 +65,24 @@ class DeliveryFilterOptions(FilterOptions, total=False):
 FILTER_NAMES: Final = tuple(DeliveryFilterOptions.__annotations__)
 SELECTORS: Final = ("deliveries", *FILTER_NAMES)
 """The arguments that narrow an operation on deliveries."""
+
+
+class ScopeOptions(TypedDict, total=False):
+    """The names that select the scope of a pause or limit. None is refused.
+
+    Attributes:
+        everything: Apply to all deliveries.
+        handler: Apply to this handler or task.
+        destination: Apply to this destination, by name or ID.
+        tenant: Apply to this tenant. With ``destination`` or an ID, the tenant that must own it.
+        credential: Apply to all destinations with this credential scope.
+        as_is: Accept a name that has not been used yet. With ``destination``, select a job destination instead of a
+            webhook destination.
+    """
+
+    everything: bool
+    handler: str | NamedTask
+    destination: str
+    tenant: str | int
+    credential: str
+    as_is: bool

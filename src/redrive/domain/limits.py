@@ -255,6 +255,11 @@ class Limit:
         return self == Limit()
 
     @property
+    def etag(self) -> str:
+        """The version of the limits, for a conditional update."""
+        return f'"{self.digest}"'
+
+    @property
     def digest(self) -> str:
         """A hash of the limits, used to detect concurrent updates."""
         return hashlib.sha256((repr(self) + " exempt" * self.exempt).encode()).hexdigest()[:32]

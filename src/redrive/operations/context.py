@@ -26,7 +26,7 @@ if TYPE_CHECKING:  # defining a field would trigger a lazy import
     from redrive.sweeps.service import Sweeps
     from redrive.webhooks.destinations import Destinations
 
-_SWITCHES: Final = ("everything", "as_is", "replace", "dead", "resume")
+_SWITCHES: Final = ("dead", "resume")
 
 
 class ManagementApis(Protocol):

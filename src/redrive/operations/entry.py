@@ -2,23 +2,19 @@
 
 from collections.abc import Iterable
 from datetime import datetime, timedelta
-from typing import Any, Literal, Unpack, overload
+from typing import Any, Literal, Unpack
 
 from redrive.domain.filters import DeliveryFilterOptions, NamedTask
 from redrive.domain.limits import Rate
 from redrive.domain.selectors import OMITTED, refuse_missing
-from redrive.domain.units import SECOND
-from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
 from redrive.operations.context import VerbContext, create_context
 from redrive.process.argument_types import ReportsWrongTypes
-lazy from redrive.ledger.records import DeliveryView, PauseView
+lazy from redrive.ledger.records import DeliveryView
 lazy from redrive.ledger.tables.replay_plans import ReplayView
 lazy from redrive.operations import selection
 lazy from redrive.operations.cancel import cancellation
 lazy from redrive.operations.cancel.cancellation import CancelReport
-lazy from redrive.operations.pause import pauses
-lazy from redrive.operations.pause.pauses import ResumeReport
 lazy from redrive.operations.show import subjects
 
 
@@ -125,146 +121,6 @@ class VerbsMixin(ReportsWrongTypes):
             delivery_id, payload, reason=reason, actor=context.actor, allow_in_doubt=allow_in_doubt
         )
         return context.backend.operations.show(new_id, actor=context.actor)
-
-    @overload
-    def pause(
-        self,
-        /,
-        *,
-        reason: str,
-        handler: str | NamedTask = OMITTED,
-        destination: str = OMITTED,
-        tenant: str | int = OMITTED,
-        credential: str = OMITTED,
-        everything: bool = False,
-        as_is: bool = False,
-        duration: float | timedelta | str | None = None,
-        age: Literal["run", "stop"] = "stop",
-        replace: bool = False,
-        actor: str = "library",
-    ) -> PauseView: ...
-    @overload
-    def pause(
-        self,
-        subject: str,
-        /,
-        *,
-        reason: str,
-        tenant: str | int = OMITTED,
-        wait: float | timedelta | str | None = None,
-        actor: str = "library",
-    ) -> DeliveryView | ReplayView: ...
-    def pause(
-        self,
-        subject: str = OMITTED,
-        /,
-        *,
-        reason: str,
-        handler: str | NamedTask = OMITTED,
-        destination: str = OMITTED,
-        tenant: str | int = OMITTED,
-        credential: str = OMITTED,
-        everything: bool = False,
-        as_is: bool = False,
-        duration: float | timedelta | str | None = None,
-        age: Literal["run", "stop"] = "stop",
-        replace: bool = False,
-        wait: float | timedelta | str | None = None,
-        actor: str = "library",
-    ) -> PauseView | DeliveryView | ReplayView:
-        """Pause a handler, destination, tenant, delivery or replay, or everything, as ``redrive pause`` does.
-
-        Pass an ID or one scope. Once the call returns, no worker starts an attempt in it. Running attempts finish.
-
-        Args:
-            subject: ID of a delivery to hold (``dlv_...``), or of a replay to halt (``rdr_...``).
-            reason: Explanation for the audit log.
-            handler: Task, or name of the handler or task, to pause.
-            destination: Name or ID of the destination to pause.
-            tenant: Tenant to pause. With ``destination`` or an ID, the tenant that must own it.
-            credential: Pause all destinations with this credential scope.
-            everything: Pause all deliveries.
-            as_is: Accept a name that has not been used yet. With ``destination``, select a job destination instead of
-                a webhook destination.
-            duration: Length of the pause: seconds, a timedelta or a string such as ``"30m"``. Defaults to indefinite.
-            age: ``run`` counts paused time towards ``max_age``, for work that is useless after its deadline.
-            replace: Replace the scope's existing pause.
-            wait: With a delivery ID, how long to wait for its running attempt to end. Defaults to no time.
-            actor: User to authorize and record in the audit log.
-
-        Returns:
-            The pause, the held delivery or the halted replay.
-
-        Raises:
-            NotFound: The name or ID is unknown.
-            Conflict: The scope is already paused, or the delivery is running, held or finished.
-        """
-        if age not in ("run", "stop"):
-            raise InvalidInput('age must be "run" or "stop"', param="age")
-        names = _selectors(handler=handler, destination=destination, tenant=tenant, credential=credential)
-        scope = {**names, "everything": everything, "as_is": as_is}
-        context, _ = self._select(subject, names, actor)
-        backend, actor = context.backend, context.actor
-        if subject is OMITTED:
-            context.refuse_options("a scope", {"wait": wait})
-            return pauses.pause_scope(
-                context, scope, reason, duration=duration, stop_age=age == "stop", replace=replace
-            )
-        if pauses.is_delivery(
-            context, subject, {**scope, "duration": duration, "age": age == "run", "replace": replace}
-        ):
-            wait_s = duration_us(wait or 0, "wait") / SECOND
-            backend.operations.pausing.hold(subject, reason=reason, actor=actor, wait_s=wait_s)
-            return backend.operations.show(subject, actor=actor)
-        context.refuse_options("a replay ID", {"wait": wait})
-        return backend.releases.halt(subject, reason=reason, actor=actor)
-
-    def resume(
-        self,
-        subject: str = OMITTED,
-        /,
-        *,
-        reason: str,
-        handler: str | NamedTask = OMITTED,
-        destination: str = OMITTED,
-        tenant: str | int = OMITTED,
-        credential: str = OMITTED,
-        everything: bool = False,
-        as_is: bool = False,
-        force: bool = False,
-        actor: str = "library",
-    ) -> ResumeReport:
-        """Resume paused deliveries, a disabled destination or a halted replay, as ``redrive resume`` does.
-
-        Pass an ID or one scope. Other pauses that cover the same deliveries still apply.
-
-        Args:
-            subject: ID of a held delivery (``dlv_...``) or a halted replay (``rdr_...``).
-            reason: Explanation for the audit log.
-            handler: Task, or name of the handler or task, to resume.
-            destination: Name or ID of the destination to resume.
-            tenant: Tenant to resume. With ``destination`` or an ID, the tenant that must own it.
-            credential: Credential scope to resume.
-            everything: End the pause of all deliveries.
-            as_is: With ``destination``, select a job destination instead of a webhook destination.
-            force: If the scope is not paused, enable its disabled destination, or else lift its 429 block and close its
-                circuit breaker. This also enables an endpoint that its customer has disabled.
-            actor: User to authorize and record in the audit log.
-
-        Raises:
-            NotFound: The scope is not paused, or the ID is unknown.
-            Conflict: The delivery is not held, or the replay is not halted.
-        """
-        names = _selectors(handler=handler, destination=destination, tenant=tenant, credential=credential)
-        scope = {**names, "everything": everything, "as_is": as_is}
-        context, _ = self._select(subject, names, actor)
-        if subject is OMITTED:
-            return pauses.resume_scope(context, scope, reason, force=force)
-        if pauses.is_delivery(context, subject, scope):
-            can_start = context.backend.operations.pausing.release(subject, reason=reason, actor=context.actor)
-            return pauses.ResumeReport("hold", still_disabled=not can_start)
-        context.backend.releases.resume(subject, reason=reason, actor=context.actor)
-        return pauses.ResumeReport("halt")
 
     def cancel(
         self,

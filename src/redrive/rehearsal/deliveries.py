@@ -10,6 +10,7 @@ from redrive.domain.outcome import Category, OutcomeKind
 from redrive.ledger.lifecycle.reap import reap_lease
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.operations.pause.report import index_pauses
 from redrive.rehearsal.names import TENANTS
 from redrive.rehearsal.receiver import WORKING, Behaviour
 from redrive.rehearsal.report import CheckFailed, require
@@ -21,7 +22,7 @@ _SHORT_LEASE_S: Final = 5.0
 
 def delivery(rig: RehearsalHarness) -> Iterator[str]:
     """Register the destinations, start two workers and deliver one event."""
-    pauses = rig.app.operations.pausing.active_pauses()
+    pauses = index_pauses(rig.app.list_pauses())
     for tenant in TENANTS:
         # ``point`` registers the tenant's destination, with the receiver's working URL.
         for pause in pauses.for_delivery(WEBHOOK, rig.point(WORKING, tenant).destination_id, tenant):

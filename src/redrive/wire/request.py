@@ -13,6 +13,8 @@ from redrive.access.declaration import declaration_of
 from redrive.access.request import RequestField, request_fields, to_markdown, type_hints
 from redrive.domain.etags import ETag, etag_of
 from redrive.domain.filters import FILTER_NAMES
+from redrive.domain.limits import Gate
+from redrive.domain.selectors import OMITTED
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.wire.caller import Caller
 from redrive.wire.destinations import DESTINATION_FORMS
@@ -28,12 +30,15 @@ from redrive.wire.forms import (
     record_type,
     write_arguments,
 )
+from redrive.wire.limit_scopes import limit_scope_form
 from redrive.wire.parser import REQUEST_CONFIG, RequestParser
 from redrive.wire.paths import PLACEHOLDER_DESCRIPTIONS, PLACEHOLDER_TYPES
+from redrive.wire.removals import Removals
 
 _CUSTOM_FORMS: Final[Mapping[type, Callable[[RequestField], ArgumentForm]]] = {
     DeadLetterFilter: FilterForm,
     DeliveryFilter: FilterForm,
+    Gate: limit_scope_form,
 }
 """The types whose parameters are not simply their value or their fields."""
 _FORMS_BY_RESOURCE: Final[Mapping[str, Mapping[str, FormFinder]]] = {
@@ -62,7 +67,8 @@ class RestRequest:
         self.result_type = type_hints(method)["return"]
         self.placeholders: list[str] = re.findall(r"{(\w+)}", self.route.path)
         """The names in the path, which stand for the method's first arguments."""
-        fields = [field for field in request_fields(method).values() if field.name not in self.route.omits]
+        omitted = (*self.route.omits, self.route.waits_with)
+        fields = [field for field in request_fields(method).values() if field.name not in omitted]
         self.condition = next((field for field in fields if ETag in field.types), None)
         """The argument that is sent as If-Match, if any."""
         fields = [field for field in fields if field is not self.condition]
@@ -78,6 +84,10 @@ class RestRequest:
                 self._forms[field.name] = form_of(field) if sent_name is None else ValueForm(field, sent_name)
         self.is_per_tenant = self.route.resource == "endpoints"
         """Whether the service belongs to one tenant, which the ``tenant`` parameter selects."""
+        self._removals = None
+        if self.route.removes_with is not None:
+            removable = [field.name for field in fields if field.accepts_none and field.default is OMITTED]
+            self._removals = Removals(self.route.removes_with, removable)
 
     @property
     def returns_all_pages(self) -> bool:
@@ -90,6 +100,8 @@ class RestRequest:
         fields = {name: field for form in self._forms.values() for name, field in form.fields.items()}
         if self.is_per_tenant:
             fields["tenant"] = TENANT_FIELD
+        if self._removals is not None:
+            fields |= self._removals.fields
         if self.returns_all_pages:
             paging = request_fields(PageOptions)
             limit = dataclasses.replace(paging["limit"], default=self.route.page_size)
@@ -111,6 +123,8 @@ class RestRequest:
 
     def read(self, sent: Mapping[str, Any], caller: Caller) -> dict[str, Any]:
         """Return the method's arguments from the result of :attr:`parser`."""
+        if self._removals is not None:
+            sent = self._removals.read(sent)
         arguments = read_arguments(self._forms, sent, caller)
         if self.condition is not None and caller.if_match is not None:
             arguments[self.condition.name] = ETag(caller.if_match)
@@ -118,7 +132,8 @@ class RestRequest:
 
     def write(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """Return the JSON parameters that carry the method's arguments, including those of the path."""
-        return write_arguments(self._forms, arguments)
+        params = write_arguments(self._forms, arguments)
+        return params if self._removals is None else self._removals.write(params)
 
     def headers(self, arguments: Mapping[str, Any]) -> dict[str, str]:
         """Return the headers that carry the method's arguments."""

@@ -9,6 +9,7 @@ from tests.docs.combinations.scenario import SUBJECT, TENANT
 from redrive import JobSpec
 from redrive.domain.limits import Gate, GateKind
 from redrive.ledger.tables.retention import RetentionRules
+from redrive.operations.pause.pausing import Pausing
 from redrive.operations.replays.preview import Selection
 from redrive.operations.replays.resend import Resend
 
@@ -32,13 +33,13 @@ def retry(scenario):
 
 
 def hold(scenario):
-    pausing = scenario.app.operations.pausing
+    pausing = Pausing(scenario.app.ledger)
     pausing.hold(scenario.subject, reason=REASON)
     return partial(pausing.release, scenario.subject, reason=REASON)
 
 
 def pause(scenario, stop_age=False):
-    pausing, gate = scenario.app.operations.pausing, Gate(GateKind.HANDLER, scenario.handler)
+    pausing, gate = Pausing(scenario.app.ledger), Gate(GateKind.HANDLER, scenario.handler)
     pausing.pause(gate, reason=REASON, stop_age=stop_age)
     return partial(pausing.resume, gate, reason=REASON)
 

@@ -137,10 +137,10 @@ class Member(Option):
         sibling = scenario.other("sibling", policy=replace(POLICY, max_age="9d"))
         self.batch = scenario.app.batch([scenario.spec, sibling], on_success=scenario.other("report"))
         scenario.subject, self.sibling = (member.delivery for member in self.batch.members())
-        scenario.app.operations.pausing.hold(self.sibling, reason="keep the batch open")
+        scenario.app.pause(self.sibling, reason="keep the batch open")
 
     def after_operation(self, scenario):
-        scenario.app.operations.pausing.release(self.sibling, reason="let the batch finish")
+        scenario.app.resume(self.sibling, reason="let the batch finish")
 
     def result(self, scenario):
         if "report" not in scenario.names:

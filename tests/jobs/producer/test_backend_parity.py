@@ -15,6 +15,7 @@ from redrive.domain.limits import Gate, GateKind
 from redrive.domain.units import SECOND
 from redrive.errors import Conflict
 from redrive.ledger.lifecycle import turns
+from redrive.operations.limits.scopes import scope_options
 
 NAMES = ("a", 'quote" back\\slash/', "é 漢 😀")
 OPTIONS: dict[str, tuple[Any, ...]] = {
@@ -87,7 +88,7 @@ def random_step(app: Redrive, harness: LedgerHarness, rng: random.Random) -> Any
         case "attempt":
             attempt_due_jobs(harness, rng)
         case "pause":
-            app.operations.pausing.pause(rng.choice(GATES), reason="outage", stop_age=True, for_us=300 * SECOND)
+            app.pause(**scope_options(rng.choice(GATES)), reason="outage", duration="5m")
         case "hold":
             for (seq,) in harness.ask("SELECT max(seq) FROM @delivery_state WHERE disposition = 0"):
                 harness.change("UPDATE @delivery_state SET hold = 2 WHERE seq = ?", seq)

@@ -18,6 +18,7 @@ from redrive.console import Console
 from redrive.domain.limits import Gate, GateKind
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import tenant_schedules
+from redrive.operations.pause.pausing import Pausing
 from redrive.testing.clock import Clock
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("overdue-schedule")]
@@ -242,7 +243,7 @@ def test_deploys_jitter_and_an_outage_are_not_blamed_on_the_schedule(fleet: Flee
 )
 @pytest.mark.full_except("sqlite-tenant")
 def test_time_under_a_pause_does_not_count(fleet: Fleet, gate: Gate) -> None:
-    fleet.signal, pausing = Snooze("2m"), fleet.operator.operations.pausing
+    fleet.signal, pausing = Snooze("2m"), Pausing(fleet.operator.ledger)
     fleet.schedule("acme")
     fleet.work("1m")
     pausing.pause(gate, reason="maintenance")

@@ -17,7 +17,7 @@ from tests.support.reads_support import START, LedgerHarness, ledger_location, o
 
 from redrive import Redrive
 from redrive.domain.delivery import Lease
-from redrive.domain.limits import FOREVER, Gate, GateKind
+from redrive.domain.limits import FOREVER, GateKind
 from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.ledger.stats import startable, throttled
 
@@ -250,10 +250,10 @@ def test_resumed_task_runs_in_every_pool_and_priority(database: str, monkeypatch
     with shop["app"] as app:
         app.init()
         shop["enqueue"]()
-        app.operations.pausing.pause(Gate(GateKind.HANDLER, "report"), reason="outage")
+        app.pause(handler="report", as_is=True, reason="outage")
         app.run(burst=True)
         assert execute(database, UNFINISHED) == [(9, 9)]
-        app.operations.pausing.resume(Gate(GateKind.HANDLER, "report"), reason="fixed")
+        app.resume(handler="report", reason="fixed")
         app.run(burst=True)
         assert execute(database, UNFINISHED) == [(0, 0)]
 

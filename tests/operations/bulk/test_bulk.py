@@ -39,6 +39,7 @@ from redrive.operations.bulk import candidates
 from redrive.operations.bulk.actions import Bulk
 from redrive.operations.deliveries.service import Operations
 from redrive.operations.limits.service import Limits
+from redrive.operations.pause.pausing import Pausing
 
 SLOW = full_policy(POLICY, base=HOUR, cap=HOUR, max_age=DAY, max_attempts=2)
 JOBS = DeliveryFilter(handler="job")
@@ -91,7 +92,7 @@ def test_bulk_retry_is_rate_limited_oldest_first_and_adds_no_extra_attempt(harne
 @pytest.mark.slow
 @pytest.mark.promise("retry-now")
 def test_bulk_retry_skips_throttled_held_paused_scheduled_and_dead_deliveries(harness: LedgerHarness) -> None:
-    bulk, pausing = Bulk(harness.ledger), Operations(harness.ledger).pausing
+    bulk, pausing = Bulk(harness.ledger), Pausing(harness.ledger)
     dead = failed_delivery(harness, "dead", REFUSED)
     delayed = failed_delivery(harness, "delayed", replace(BUSY, retry_after_us=MINUTE), destination="slow")
     pausing.hold(failed_delivery(harness, "held"), reason="checking")
@@ -112,7 +113,7 @@ def test_bulk_retry_skips_throttled_held_paused_scheduled_and_dead_deliveries(ha
 def test_bulk_retry_skips_the_jobs_of_a_paused_django_queue(harness: LedgerHarness) -> None:
     failed_delivery(harness, "mail")
     harness.change("INSERT INTO @job_options (seq, pool, options) SELECT seq, 'django.emails', '{}' FROM @delivery")
-    Operations(harness.ledger).pausing.pause(Gate(GateKind.HANDLER, "django.emails"), reason="maintenance")
+    Pausing(harness.ledger).pause(Gate(GateKind.HANDLER, "django.emails"), reason="maintenance")
     result = Bulk(harness.ledger).retry(JOBS, reason="fixed")
     assert (result.count, result.skipped) == (0, {"paused": 1})
     harness.change("DELETE FROM @job_options")

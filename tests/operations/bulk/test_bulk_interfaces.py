@@ -39,7 +39,7 @@ def test_cli_retry_previews_the_deliveries_and_requires_confirmation(testbed: Co
     assert ok("delivery", "retry", "--destination", "crm", "-o", "json").json["count"] == 3
     assert run("delivery", "retry", "--destination", "crm", "--reason", "fixed", "-o", "json").error["param"] == "yes"
     assert testbed.work() == 0
-    testbed.app.operations.pausing.hold(ids[2], reason="checking")
+    testbed.app.pause(ids[2], reason="checking")
     assert run("delivery", "retry", "--destination", "crm", *CONFIRM).code == 5
     testbed.desk.pass_time(SECOND)
     assert testbed.work() == 2

@@ -90,4 +90,4 @@ def test_hang_is_shown_and_ended(rig: ConsoleRig, surface: str) -> None:
         assert all("shop/jobs.py" in browser.get(path).text for path in ("/workers", "/handlers/job"))
         assert browser.post("/handlers/job/interrupt", data={"reason": "hung", "pause": "on"}).status_code == 200
     assert hangs(rig) == []
-    assert [pause.name for pause in rig.app.operations.pausing.active_pauses().pauses] == ["job"]
+    assert [pause.name for pause in rig.app.list_pauses()] == ["job"]

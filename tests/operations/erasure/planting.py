@@ -25,6 +25,7 @@ from redrive.domain.limits import Gate, GateKind
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.stats.duties import DutyKind
 from redrive.ledger.tables.retention import RetentionRules
+from redrive.operations.limits.scopes import scope_options
 from redrive.operations.replays.preview import Selection
 from redrive.operations.replays.resend import Resend
 
@@ -126,8 +127,8 @@ class Planter:
             self.enqueue({"version": text(f"debounced_{name}")}, key=pending_key, debounce="1h")
         cancelled, held = self.enqueue(delay="1d"), self.enqueue(delay="1d")
         app.operations.cancel(cancelled, **self.by("cancel"))
-        app.operations.pausing.hold(held, **self.by("hold"))
-        app.operations.pausing.release(held, **self.by("release"))
+        app.pause(held, **self.by("hold"))
+        app.resume(held, **self.by("release"))
         bulk_scope = text("bulk_scope")
         self.enqueue(delay="1d", scope=bulk_scope)
         app.bulk.cancel(DeliveryFilter(scope=bulk_scope), **self.by_staff("bulk_cancel"))
@@ -245,8 +246,8 @@ class Planter:
             "destination": Gate(GateKind.DESTINATION, self.destination),
         }.items():
             app.limits.set(gate, rate="100/s", **self.by_staff(f"{field}_limit"))
-            app.operations.pausing.pause(gate, **self.by_staff(f"{field}_pause"))
-            app.operations.pausing.resume(gate, **self.by_staff(f"{field}_resume"))
+            app.pause(**scope_options(gate), **self.by_staff(f"{field}_pause"))
+            app.resume(**scope_options(gate), **self.by_staff(f"{field}_resume"))
         app.destinations.disable(self.destination, tenant=self.tenant, **self.by("destination_disable"))
 
     def captured_task(self):

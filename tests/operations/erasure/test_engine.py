@@ -11,7 +11,6 @@ from tests.support.erasure_rig import rig as rig
 
 from redrive import AddressPolicy, DestinationSettings, Permanent
 from redrive.domain.actor import Actor, Role
-from redrive.domain.limits import Gate, GateKind
 from redrive.errors import Conflict, InvalidInput, LedgerUnavailable, NotFound, Unauthenticated
 from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.tables.retention import RetentionRules
@@ -110,7 +109,7 @@ def test_first_transaction_ends_access_and_pauses_work(rig):
     assert tokens.authenticate(shared).tenants == {"zenith"}
     assert tokens.authenticate(shared_session, source="console").tenants == {"zenith"}
     with pytest.raises(Conflict):
-        rig.app.operations.pausing.resume(Gate(GateKind.TENANT, tenant), reason="over")
+        rig.app.resume(tenant=tenant, reason="over")
     assert "redrive ledger erasures" in [blocker.command for blocker in rig.app.insight.health().blockers]
     rig.app.run(burst=True)
     assert rig.ran == ["zenith"]

@@ -3,6 +3,7 @@
 import shlex
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 from tests.support.cli_rig import ok
@@ -40,13 +41,15 @@ def backend(request: pytest.FixtureRequest, rig: ConsoleRig) -> Iterator[Backend
     server.close()
 
 
-def restrict(backend: Backend, gate: Gate = BILLING) -> set[str]:
-    """Pause and limit a scope, and return the names under which that was stored."""
-    return {backend.operations.pausing.pause(gate, reason="x").name, backend.limits.set(gate, rate="1/h", burst=1).name}
+def restrict(backend: Backend, **options: Any) -> set[str]:
+    """Pause and limit a scope as the commands do, and return the names under which that was stored."""
+    options = {"destination": "billing", **options}
+    (scope,) = backend.operations.naming.resolve(new_limit=True, **options).scopes
+    return {backend.pause(reason="x", **options).name, backend.limits.set(scope.gate, rate="1/h", burst=1).name}
 
 
 def lift(backend: Backend) -> None:
-    backend.operations.pausing.resume(BILLING, reason="x")
+    backend.resume(destination="billing", reason="x")
     backend.limits.clear(BILLING)
 
 
@@ -63,8 +66,8 @@ def test_name_selects_the_default_tenants_webhooks_and_no_customers(rig: Console
     rig.publish(3, "default")
     rig.publish(4, "acme")
     assert rig.work() == 4
-    assert backend.operations.pausing.in_doubt(BILLING, paused=True) is not None
-    backend.operations.pausing.resume(BILLING, reason="x")
+    assert backend.preview_resume(destination="billing").in_doubt is not None
+    backend.resume(destination="billing", reason="x")
     assert rig.work() == 1
     backend.limits.clear(BILLING)
     assert rig.work() == 2
@@ -73,8 +76,7 @@ def test_name_selects_the_default_tenants_webhooks_and_no_customers(rig: Console
 def test_customers_cannot_capture_or_block_the_name_of_a_job_destination(rig: ConsoleRig, backend: Backend) -> None:
     add_job(rig)
     for tenant in ("acme", "zenith"):
-        endpoint = Gate(GateKind.DESTINATION, rig.destination("billing", tenant))
-        restrict(backend, endpoint)
+        restrict(backend, destination=rig.destination("billing", tenant))
         assert (restrict(backend), rig.work()) == ({"billing"}, 0)
         lift(backend)
         with pytest.raises(NotFound):
@@ -90,10 +92,10 @@ def test_name_of_several_customers_endpoints_is_rejected(rig: ConsoleRig, backen
     assert backend.limits.list() == []
 
 
-def test_library_asks_for_the_id_of_a_customers_endpoint(rig: ConsoleRig) -> None:
+def test_limits_ask_for_the_id_of_a_customers_endpoint(rig: ConsoleRig, backend: Backend) -> None:
     endpoint = rig.destination("billing", "acme")
-    pausing, limits = rig.app.operations.pausing, rig.app.limits
-    for operation in (pausing.pause, pausing.resume, limits.clear, limits.unblock):
+    limits = backend.limits
+    for operation in (limits.clear, limits.unblock):
         with pytest.raises(NotFound, match=endpoint):
             operation(BILLING, reason="x")
     with pytest.raises(NotFound, match=endpoint):
@@ -103,8 +105,7 @@ def test_library_asks_for_the_id_of_a_customers_endpoint(rig: ConsoleRig) -> Non
 def test_restrictions_under_the_name_itself_can_be_set_and_lifted(rig: ConsoleRig, backend: Backend) -> None:
     for tenant in ("acme", "zenith", "default"):
         rig.destination("billing", tenant)
-        (gate,) = backend.operations.naming.resolve(BILLING, as_is=True).gates
-        assert restrict(backend, gate) == {"billing"}
+        assert restrict(backend, as_is=True) == {"billing"}
         lift(backend)
         assert backend.limits.list() == []
 

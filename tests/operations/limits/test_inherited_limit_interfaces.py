@@ -24,6 +24,7 @@ from redrive.domain.selectors import without_none
 from redrive.domain.units import SECOND
 from redrive.errors import InvalidInput
 from redrive.ledger.limits import limit_scopes
+from redrive.operations.limits.scopes import scope_options
 from redrive.rehearsal.leftovers import clean_up
 from redrive.rehearsal.names import ROUTES
 from redrive.rehearsal.rig import RehearsalHarness
@@ -109,7 +110,7 @@ def test_scope_that_only_has_limits_cannot_be_paused_unblocked_or_explained(rig,
     ):
         result = run(*command.split(), *scope.split(), "-o", "json")
         assert (result.code, result.error["code"]) == (2, "invalid_input"), command
-    assert not rig.app.operations.pausing.active_pauses().pauses
+    assert not rig.app.list_pauses()
 
 
 def test_tenant_that_is_named_like_the_template_can_be_paused_with_a_warning(rig):
@@ -165,7 +166,7 @@ def test_client_matches_the_library(rig):
             assert client.limits.set(gold_exports, exempt=None, seen=Limit(exempt=True)).inherited == ("concurrency",)
             for gate in (EACH_TENANT, gold_exports):
                 with pytest.raises(InvalidInput):
-                    client.operations.pausing.pause(gate, reason="x")
+                    client.pause(**scope_options(gate), reason="x")
     finally:
         server.close()
 

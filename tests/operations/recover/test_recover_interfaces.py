@@ -18,6 +18,7 @@ from redrive.domain.actor import Actor, Role
 from redrive.domain.limits import Gate, GateKind
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.operations.limits.scopes import scope_options
 from redrive.operations.replays.plans import Pacing
 from redrive.operations.replays.preview import Selection
 
@@ -48,7 +49,7 @@ def test_console_recovers_a_paused_live_group_with_one_confirmation(
     stale = settled(browser, browser.get("/recover?tenant=acme"))
     testbed.desk.pass_time(SECOND)
     fail_webhooks(testbed, waiting=0)
-    testbed.app.operations.pausing.pause(Gate(GateKind.TENANT, "acme"), reason="outage")
+    testbed.app.pause(tenant="acme", as_is=True, reason="outage")
     preview = settled(browser, submit(browser, stale))
     assert (figures(preview), testbed.app.plans.list()) == ([3, 2, 0], [])
     assert submit(browser, preview, reason="").status_code == 422
@@ -117,7 +118,7 @@ def test_cli_previews_and_recovers_over_the_api(testbed: ConsoleRig) -> None:
 def test_cli_names_the_pause_that_the_recovery_does_not_lift(testbed: ConsoleRig) -> None:
     fail_webhooks(testbed)
     for gate in (Gate(GateKind.HANDLER, "webhook"), Gate(GateKind.TENANT, "acme")):
-        testbed.app.operations.pausing.pause(gate, reason="bug")
+        testbed.app.pause(**scope_options(gate), reason="bug")
     restricted = Actor("eve", Role.ADMIN, tenants=frozenset({"acme"}))
     preview = testbed.app.plans.preview(Selection(), actor=restricted)
     assert preview.resume_commands == ("redrive resume --tenant acme --reason fixed",)

@@ -20,6 +20,7 @@ from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound
 from redrive.ledger.queries.criteria import AuditFilter
 from redrive.ledger.statements import sql
 from redrive.ledger.times import format_iso
+from redrive.operations.pause.pausing import Pausing
 
 OPERATOR = Actor("ann", Role.OPERATOR)
 
@@ -45,7 +46,7 @@ def test_one_recovery_clears_a_paused_handlers_bug_across_tenants(rig: ConsoleRi
         jobs.enqueue(f"dead-{tenant}", tenant, ONCE)
     jobs.enqueue("other")
     run_worker(rig)
-    rig.app.operations.pausing.pause(Gate(GateKind.HANDLER, "job"), reason="bug")
+    rig.app.pause(handler="job", as_is=True, reason="bug")
     jobs.error = None
     (group,) = rig.app.operations.dead_letter_errors()
     selection = group.filters
@@ -75,7 +76,7 @@ def test_recovery_delivers_each_webhook_once_after_an_outage(rig: ConsoleRig, bl
     if block == "disabled":
         rig.app.destinations.disable_automatically(destination, "failing")
     elif block == "tenant":
-        rig.app.operations.pausing.pause(Gate(GateKind.TENANT, "acme"), reason="outage")
+        rig.app.pause(tenant="acme", as_is=True, reason="outage")
     with receiver() as server:
         rig.reach("crm", server)
         selection = {"destination": destination}
@@ -145,7 +146,7 @@ def test_concurrent_confirmations_run_each_job_once(rig: ConsoleRig) -> None:
 def test_refused_replay_or_newer_pause_changes_nothing(rig: ConsoleRig) -> None:
     rig.destination("crm", policy=SLOW)
     fail_webhooks(rig)
-    pausing, selection = rig.app.operations.pausing, {"tenant": "acme"}
+    pausing, selection = Pausing(rig.app.ledger), {"tenant": "acme"}
     before_pause = rig.app.preview_recovery(**selection, resume=True)
     pausing.pause(Gate(GateKind.TENANT, "acme"), reason="emergency")
     entries = len(rig.app.audit.list().items)
@@ -195,7 +196,7 @@ def test_recovery_resumes_only_named_scopes_that_the_user_controls(rig: ConsoleR
     for tenant in ("acme", "zoe"):
         rig.destination(f"{tenant}-crm", tenant, policy=SLOW)
         fail_webhooks(rig, tenant)
-    pausing, selection = rig.app.operations.pausing, {"handler": "webhook"}
+    pausing, selection = Pausing(rig.app.ledger), {"handler": "webhook"}
     pausing.pause(Gate(GateKind.HANDLER, "webhook"), reason="bug")
     pausing.pause(Gate(GateKind.TENANT, "zoe"), reason="unpaid")
     restricted = Actor("ann", Role.ADMIN, tenants=frozenset({"acme"}))
@@ -209,7 +210,7 @@ def test_recovery_resumes_only_named_scopes_that_the_user_controls(rig: ConsoleR
 def test_status_filter_selects_waiting_deliveries_and_plain_503s_need_no_warning(rig: ConsoleRig) -> None:
     destination = rig.destination("crm", policy=SLOW)
     fail_webhooks(rig, dead=0)
-    gate, pausing = Gate(GateKind.DESTINATION, destination), rig.app.operations.pausing
+    gate, pausing = Gate(GateKind.DESTINATION, destination), Pausing(rig.app.ledger)
     assert pausing.in_doubt(gate).count == 0
     for outcome in (UNSURE, Outcome(OutcomeKind.RETRYABLE, Category.HTTP_5XX, status=500)):
         rig.publish()

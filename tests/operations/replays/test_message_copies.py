@@ -17,7 +17,6 @@ from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Actor, Role
 from redrive.domain.identity import to_text
-from redrive.domain.limits import Gate, GateKind
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.queries.criteria import DeadLetterFilter
@@ -141,11 +140,11 @@ def test_replay_to_another_queue_respects_that_queues_limits(queues: Queues) -> 
         app.plans.preview(
             Selection(deliveries=(newest,), to="spare"), actor=Actor("eve", Role.OPERATOR, "api").within("acme")
         )
-    app.operations.pausing.pause(Gate(GateKind.DESTINATION, "orders"), reason="broken")
+    app.pause(destination="orders", as_is=True, reason="broken")
     assert app.plans.preview(TO_SPARE).selected == 2
     replay = queues.start(TO_SPARE)
     app.releases.step(replay)
-    app.operations.pausing.pause(Gate(GateKind.DESTINATION, "spare"), reason="maintenance")
+    app.pause(destination="spare", as_is=True, reason="maintenance")
     assert [obstacle.code for obstacle in app.releases.obstacles(replay)] == ["paused"]
     app.releases.end(replay, reason="later")
     assert app.plans.preview(TO_SPARE).left_out == {"paused": 2}

@@ -10,7 +10,6 @@ from tests.support.reads_support import LEDGERS, REFUSED, ledger_location
 from tests.support.replay_rig import replay_rig
 
 from redrive import AddressPolicy
-from redrive.domain.limits import Gate, GateKind
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.operations.replays.preview import Selection
 
@@ -53,7 +52,7 @@ def test_preview_warns_of_a_later_success(rig):
 @pytest.mark.full_except("sqlite")
 def test_preview_warns_of_excluded_dead_letters(rig):
     rig.dead([0], sequence="s")
-    rig.app.operations.pausing.pause(Gate(GateKind.HANDLER, "job"), reason="bug")
+    rig.app.pause(handler="job", as_is=True, reason="bug")
     assert "will pass 1 " in rig.app.preview_recovery(handler="job").replay.order_warnings[0]
 
 

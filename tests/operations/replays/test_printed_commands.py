@@ -76,7 +76,7 @@ def printed_commands(rig: ConsoleRig, delivery_id: str, tenant: str, *, batch_id
     """Return the recovery commands that the CLI, the library and alerts give for a tenant's only dead letter."""
     (group,) = rig.app.failures.list(tenant=tenant).groups
     with pytest.raises(Conflict) as ended:
-        rig.app.operations.pausing.hold(delivery_id, reason="check")
+        rig.app.pause(delivery_id, reason="check")
     results = [
         *(run("show", subject) for subject in (delivery_id, batch_id) if subject),
         run("failures", "--tenant", tenant),

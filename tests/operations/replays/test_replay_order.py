@@ -11,7 +11,6 @@ from tests.support.replay_rig import replay_rig
 from tests.support.waiting import until
 
 from redrive import Permanent, Redrive
-from redrive.domain.limits import Gate, GateKind
 from redrive.domain.units import DAY, HOUR, MINUTE
 from redrive.ledger.lifecycle import reservations, turns
 from redrive.ledger.queries.criteria import DeadLetterFilter
@@ -92,7 +91,7 @@ def test_running_attempt_finishes_and_its_retry_waits(rig):
 def test_recovery_reserves_before_it_resumes(rig, decision, monkeypatch):
     app, claimed = rig.app, []
     rig.dead(range(2), sequence="s")
-    app.operations.pausing.pause(Gate(GateKind.HANDLER, "job"), reason="bug")
+    app.pause(handler="job", as_is=True, reason="bug")
     rig.enqueue(2, sequence="s")
     rig.pass_turns()
     app.plans.set_approval_threshold(None if decision == "none" else 1, reason="test")
@@ -153,7 +152,7 @@ def test_sequence_continues_when_its_dead_letter_leaves_the_replay(rig, way):
         "discard": lambda: app.dead_letters.discard(JOBS, reason="test"),
         "correct": lambda: app.dead_letters.correct(dead, "corrected", reason="test"),
         "cancel": lambda: app.operations.cancel(dead, reason="test"),
-        "hold": lambda: (app.operations.pausing.hold(dead, reason="test"), app.releases.halt(plan, reason="test")),
+        "hold": lambda: (app.pause(dead, reason="test"), app.releases.halt(plan, reason="test")),
         "expire": lambda: (rig.harness.pass_time(30 * DAY), rig.harness.reap()),
         "fail": lambda: rig.run(REFUSED),
     }[way]()

@@ -28,6 +28,7 @@ from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, DeliveryFilter
 from redrive.ledger.stats import replay_scan
 from redrive.ledger.tables.retention import RetentionRules
+from redrive.operations.limits.scopes import scope_options
 from redrive.operations.replays import resend
 from redrive.operations.replays.plans import Pacing
 from redrive.operations.replays.preview import Selection
@@ -264,11 +265,11 @@ def test_removing_a_destination_stops_fan_out_cancels_pending_deliveries_and_kee
     replay = start_plan(scenario, Selection())
     scenario.publish(3)
     (running,) = scenario.desk.reserve(1)
-    scenario.app.operations.pausing.pause(Gate(GateKind.DESTINATION, crm), reason="down")
+    scenario.app.pause(destination=crm, as_is=True, reason="down")
     assert registry.preview_removal(crm) == registry.remove(crm, reason="left") == removal.RemovalImpact(crm, 2, 1, 1)
     scenario.desk.end(running, BUSY)
     scenario.release()
-    assert scenario.publish() == registry.list() == list(scenario.app.operations.pausing.active_pauses().pauses) == []
+    assert scenario.publish() == registry.list() == list(scenario.app.list_pauses()) == []
     assert states(scenario) == ["cancelled"] * 3 + ["dead", "delivered"]
     assert scenario.app.plans.show(replay).skipped == 1
     assert (
@@ -372,7 +373,7 @@ def test_replay_reports_a_blocked_destination_and_keeps_sending_to_the_others(sc
     scenario.work(INVALID)
     plan, releases = start_plan(scenario, Selection(), FAST), scenario.app.releases
     if code == "paused":
-        scenario.app.operations.pausing.pause(gate, reason="down")
+        scenario.app.pause(**scope_options(gate), reason="down")
     elif code == "limited":
         scenario.app.limits.set(gate, rate=Rate.parse("1/h"))
     releases.set_rate(plan, Rate.parse("4/s"), reason="small batches")
@@ -388,7 +389,7 @@ def test_replay_reports_a_blocked_destination_and_keeps_sending_to_the_others(sc
     assert "crm" in re.findall(r'id="lead".*', page)[0]
     assert "finishing at" not in page
     if code == "paused":
-        scenario.app.operations.pausing.resume(gate, reason="up")
+        scenario.app.resume(**scope_options(gate), reason="up")
     elif code == "limited":
         scenario.app.limits.clear(gate)
     scenario.desk.pass_time(HOUR)

@@ -81,7 +81,7 @@ class Work:
 
 STATES = {
     "waiting": [],
-    "held": [lambda work: work.app.operations.pausing.hold(work.id, **WHY)],
+    "held": [lambda work: work.app.pause(work.id, **WHY)],
     "retrying": [lambda work: work.rig.run(BUSY)],
     "running": [Work.claim],
     "lost": [Work.claim],
@@ -112,7 +112,7 @@ WITHDRAWALS = {
 RERUNS = {
     "start": Work.start,
     "resume": lambda work: work.app.releases.resume(work.plan or "", attended=True, **WHY),
-    "release": lambda work: work.app.operations.pausing.release(work.id, **WHY),
+    "release": lambda work: work.app.resume(work.id, **WHY),
     "retry": lambda work: work.app.bulk.retry([work.id], **WHY),
     "replay": lambda work: work.rig.replay(work.id),
     "recover": lambda work: work.app.recover(tenant="acme", allow_in_doubt=True, resume=True, attended=True, **WHY),

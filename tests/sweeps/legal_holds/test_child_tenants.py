@@ -19,7 +19,6 @@ from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
-from redrive.domain.limits import Gate, GateKind
 from redrive.errors import Forbidden, InvalidInput, NotFound
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.tables.retention import RetentionRules
@@ -248,13 +247,13 @@ def test_pause_of_a_shared_name_stops_partitions_and_enqueued_jobs(swept: Swept)
     with project_files(swept, clock := Clock()) as (app, removed):
         app.sweeps.run("media", AT)
         for rows in (1, 0):
-            app.operations.pausing.pause(Gate(GateKind.TENANT, "7"), reason="dispute")
+            app.pause(tenant="7", as_is=True, reason="dispute")
             for _ in range(6):
                 clock.advance("1m")
                 app.run(burst=True)
             assert (swept.count("media"), removed) == (rows, [])
             assert not [entry for entry in app.insight.health().blockers if entry.severity == "incident"]
-            app.operations.pausing.resume(Gate(GateKind.TENANT, "7"), reason="settled")
+            app.resume(tenant="7", reason="settled")
             clock.advance("1m")
             app.run(burst=True)
             end_undo_period(swept)

@@ -18,7 +18,6 @@ from tests.sweeps.model_tables import NOTES
 from redrive import Redrive
 from redrive.console import Console
 from redrive.domain.actor import Actor, Role
-from redrive.domain.limits import Gate, GateKind
 from redrive.domain.units import DAY
 from redrive.errors import ConfigError, InvalidInput
 from redrive.sweeps.deletion import orphans
@@ -244,11 +243,11 @@ def test_every_tenants_holds_protect_live_and_archived_rows_without_a_tenant(swe
         assert None in [
             guard.tenant for guard in app.cleanup_policies.target("notes").rows(app.sweeps.policy("notes")).graph.guards
         ]
-        app.operations.pausing.pause(Gate(GateKind.TENANT, NO_TENANT), reason="review")
+        app.pause(tenant=NO_TENANT, as_is=True, reason="review")
         sweep = app.sweeps.run("notes", AT).id
         app.run(burst=True)
         assert swept.notes() == [1, 2, 3]
-        app.operations.pausing.resume(Gate(GateKind.TENANT, NO_TENANT), reason="reviewed")
+        app.resume(tenant=NO_TENANT, reason="reviewed")
         app.run(burst=True)
         assert (swept.notes(), app.sweeps.show(sweep).held) == ([1], 1)
 

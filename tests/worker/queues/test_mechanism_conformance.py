@@ -8,6 +8,7 @@ from tests.support.mechanism_rig import Fleet, rows
 from tests.support.waiting import until
 
 from redrive.domain.limits import Gate, GateKind
+from redrive.operations.limits.scopes import scope_options
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("contract-on-brokers")]
 
@@ -17,7 +18,7 @@ def test_max_attempts_delays_limits_and_pauses_apply_however_workers_are_notifie
     app, paused = fleet.producer, Gate(GateKind.TENANT, "paused")
     app.limits.set(Gate(GateKind.DESTINATION, "narrow"), concurrency=2)
     app.limits.set(Gate(GateKind.DESTINATION, "slow"), rate="10/s", burst=1)
-    app.operations.pausing.pause(paused, reason="test")
+    app.pause(**scope_options(paused), reason="test")
     with fleet.running(), fleet.running():
         started_at = time.time()
         fleet.enqueue("paused", tenant="paused")
@@ -28,7 +29,7 @@ def test_max_attempts_delays_limits_and_pauses_apply_however_workers_are_notifie
         fleet.enqueue("plain", 10)
         until(lambda: len(fleet.attempts) >= 1 + 3 + 2 + 5 + 10)
         assert (len(fleet.started("blocking")), len(fleet.started("paused"))) == (2, 0)
-        app.operations.pausing.resume(paused, reason="test")
+        app.resume(**scope_options(paused), reason="test")
         until(lambda: fleet.started("paused"))
         fleet.finish()
     assert fleet.started("delayed")[0].at >= started_at + 0.5

@@ -286,7 +286,7 @@ def test_count_of_jobs_to_notify_workers_about_excludes_those_blocked_by_limits_
     assert count() == 2 + 5
     app.limits.set(Gate(GateKind.TENANT, "c"), rate="1/s", burst=3)
     assert count() == 2 + 3
-    app.operations.pausing.pause(Gate(GateKind.HANDLER, "job"), reason="test")
+    app.pause(handler="job", as_is=True, reason="test")
     assert count() == 0
 
 

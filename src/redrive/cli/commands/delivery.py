@@ -26,10 +26,10 @@ from redrive.cli.filters import (
     print_pages,
     with_destination_name,
 )
+from redrive.cli.limit_scopes import load_pauses
 from redrive.cli.output import OutputMode, escape_controls, format_ago, format_time, format_utc, verbatim
 from redrive.cli.session import CliSession
 from redrive.cli.timeline_output import print_timeline
-from redrive.cli.values import read_seconds
 from redrive.domain.effect import Ambiguity
 from redrive.domain.error_text import missing_message_hint
 from redrive.errors import InvalidInput, ResultUnavailable
@@ -63,7 +63,7 @@ def list_(
     check_arguments_option(session, arguments)
     operations = session.operations
     filters = delivery_filter(session, options)
-    names, active_pauses = operations.destination_names(), operations.pausing.active_pauses()
+    names, active_pauses = operations.destination_names(), load_pauses(session)
     pagination: dict[str, Any] = {"next": None}
 
     def read_page(cursor: str | None, count: int) -> object:
@@ -230,7 +230,7 @@ def show(session: CliSession, delivery: str, payload: bool = False, result: bool
 def _pauses_of(session: CliSession, view: DeliveryView) -> Sequence[PauseView]:
     if view.disposition != "waiting":
         return ()
-    return session.operations.pausing.active_pauses().for_delivery(view.handler, view.destination, view.tenant)
+    return load_pauses(session).for_delivery(view.handler, view.destination, view.tenant)
 
 
 def print_details(session: CliSession, view: DeliveryView) -> None:
@@ -340,35 +340,6 @@ def cancel(session: CliSession, delivery: str, reason: str, yes: bool) -> int | 
         session.out.line(f"{view.id} is cancelled")
     else:
         session.out.line(f"{view.id} is being attempted and will be cancelled unless that attempt succeeds")
-    return 0
-
-
-def hold(session: CliSession, delivery: str, reason: str, wait: str) -> int | None:
-    """Hold one delivery, so that it is not attempted until you release it. It does not expire meanwhile."""
-    check_reason(reason)
-    operations = session.operations
-    operations.pausing.hold(delivery, reason=reason, actor=session.actor, wait_s=read_seconds(wait, "wait"))
-    view = operations.show(delivery)
-    if not session.out.is_table:
-        session.out.document({"delivery": view.id, "held": True, "deadline_at": view.as_dict()["deadline_at"]})
-        return 0
-    session.out.line(f"{view.id} is held")
-    session.out.note(f"undo with: redrive resume {view.id} --reason checked")
-    return 0
-
-
-def release(session: CliSession, delivery: str, reason: str) -> int | None:
-    """Remove an operator's hold from a delivery."""
-    check_reason(reason)
-    operations = session.operations
-    is_released = operations.pausing.release(delivery, reason=reason, actor=session.actor)
-    view = operations.show(delivery)
-    if not session.out.is_table:
-        session.out.document({"delivery": view.id, "released": is_released, "hold": view.hold})
-    elif is_released:
-        session.out.line(f"{view.id} is released")
-    else:
-        session.out.line(f"{view.id} is released, and waits until its destination is enabled")
     return 0
 
 

@@ -16,6 +16,7 @@ from redrive.cli.destination_setup import (
     warn_of_token,
 )
 from redrive.cli.explain import pause_text
+from redrive.cli.limit_scopes import load_pauses
 from redrive.cli.operation_options import operation_options
 from redrive.cli.options import ADD_OPTIONS, OPTIONS, settings_from_options
 from redrive.cli.output import Cell, format_time, plural
@@ -135,7 +136,7 @@ def list_(session: CliSession, options: dict[str, Any]) -> int | None:
     """
     all_tenants, tenant = session.all_tenants, session.settings.tenant
     destinations = session.backend().destinations.list(tenant=None if all_tenants else tenant, **options)
-    active_pauses = session.operations.pausing.active_pauses()
+    active_pauses = load_pauses(session)
     paused_ids = {
         destination.destination_id
         for destination in destinations
@@ -285,9 +286,7 @@ def _describe_blocks(session: CliSession, destination: Destination) -> list[str]
 
 
 def _active_pauses(session: CliSession, destination: Destination) -> list[PauseView]:
-    return session.operations.pausing.active_pauses().for_delivery(
-        WEBHOOK, destination.destination_id, destination.tenant
-    )
+    return load_pauses(session).for_delivery(WEBHOOK, destination.destination_id, destination.tenant)
 
 
 def probe(session: CliSession, name: Name, reason: WhyNot = None) -> int | None:
@@ -346,11 +345,16 @@ def enable(session: CliSession, name: Name, reason: WhyNot = None) -> int | None
         count = destinations.enable(
             destination.destination_id, tenant=destination.tenant, actor=session.actor, progress=progress, reason=reason
         )
+    print_enabled(session, destination, count)
+    return 0
+
+
+def print_enabled(session: CliSession, destination: Destination, count: int) -> None:
+    """Report that a destination was enabled, which released ``count`` deliveries."""
     if session.out.is_table:
         session.out.line(f"{destination.name} is enabled; {plural(count, 'delivery')} released")
     else:
         session.out.document({"destination_id": destination.destination_id, "enabled": True, "released": count})
-    return 0
 
 
 def disable(session: CliSession, name: Name, reason: Reason, yes: Yes = False) -> int | None:

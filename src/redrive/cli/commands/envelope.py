@@ -28,7 +28,7 @@ def list_(session: CliSession) -> int | None:
     if not view.items:
         output.note("there are no unfinished deliveries, and no worker is running")
         return 0
-    pauses = session.operations.pausing.active_pauses().pauses
+    pauses = session.backend().list_pauses()
     paused_handlers = {pause.name for pause in pauses if pause.kind in ("all", "handler")}  # "" is the global pause.
     headers = ("HANDLER", "ENVELOPE", "POLICY", "WAITING", "LEASED", "HELD", "OLDEST", "DECODED BY")
     output.table(

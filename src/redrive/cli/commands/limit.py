@@ -1,47 +1,29 @@
 """``limit``: change rate, concurrency and queue depth limits while workers run."""
 
-from typing import Annotated, Any
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final
 
 import typer
 
 from redrive.cli.command import Reason, WhyNot, command
 from redrive.cli.limit_checks import check_tenant_use
-from redrive.cli.limit_scopes import (
-    LIMIT_SCOPE_OPTIONS,
-    SCOPE_OPTIONS,
-    apply_to_scope,
-    limit_scope_text,
-    scope_from_options,
-    scope_json,
-    scopes_json,
-)
+from redrive.cli.limit_scopes import SCOPE_FLAGS, limit_scope_text, print_warnings, scope_json, scopes_json
+from redrive.cli.operation_options import operation_options
 from redrive.cli.output import Cell, format_utc
 from redrive.cli.session import CliSession
-from redrive.config.limits import LIMIT_OPTIONS
-from redrive.config.settings import flag_name
-from redrive.domain.limits import EACH, Gate, Rate
+from redrive.domain.filters import ScopeOptions
+from redrive.domain.limits import EACH, Gate
 from redrive.errors import InvalidInput
 from redrive.ledger.limits.limit_scopes import LimitView
+from redrive.operations.limits.scopes import LimitScope, shared_scope_warnings
+from redrive.operations.limits.service import LimitOptions
 
 group = typer.Typer(help="Manage rate, concurrency and queue depth limits.", no_args_is_help=True)
+_REMOVABLE: Final = ("rate", "burst", "concurrency", "weight", "max_waiting")
 
 
-def _limit_option(name: str, metavar: str | None = "N") -> Any:
-    return typer.Option(flag_name(name), help=LIMIT_OPTIONS[name].help(), metavar=metavar)
-
-
-def set_(
-    session: CliSession,
-    options: dict[str, Any],
-    rate: Annotated[str | None, _limit_option("rate", None)] = None,
-    burst: Annotated[str | None, _limit_option("burst")] = None,
-    concurrency: Annotated[str | None, _limit_option("concurrency")] = None,
-    weight: Annotated[str | None, _limit_option("weight")] = None,
-    max_waiting: Annotated[str | None, _limit_option("max_waiting")] = None,
-    when_full: Annotated[str | None, _limit_option("when_full", "ACTION")] = None,
-    reason: WhyNot = None,
-    exempt: Annotated[bool | None, typer.Option("--exempt/--no-exempt", help=LIMIT_OPTIONS["exempt"].help())] = None,
-) -> int | None:
+def set_(session: CliSession, options: dict[str, Any], reason: WhyNot = None) -> int | None:
     """Set limits globally or for a handler, destination, tenant or credential scope.
 
     The limits apply across all workers as soon as the command returns. Omitted options keep their values. Pass none to
@@ -59,19 +41,10 @@ def set_(
 
     Example: redrive limit set --destination orders --rate 100/min --concurrency 5
     """
-    scope, is_known = scope_from_options(session, options, ahead=True)
-    raw_limits = {
-        "rate": rate,
-        "burst": burst,
-        "concurrency": concurrency,
-        "weight": weight,
-        "max_waiting": max_waiting,
-    }
-    changes: dict[str, Any] = {name: _parse_limit(name, text) for name, text in raw_limits.items() if text is not None}
-    if when_full is not None:
-        changes["when_full"] = LIMIT_OPTIONS["when_full"](when_full, "when_full")
-    if exempt is not None:
-        changes["exempt"] = exempt
+    changes = {name: _parse_limit(name, options.pop(name)) for name in LimitOptions.__annotations__ if name in options}
+    selected = session.operations.naming.resolve(new_limit=True, **options)
+    print_warnings(session, selected.warnings)
+    scope = selected.scopes[0].gate
     view = session.backend().limits.set(scope, reason=reason, actor=session.actor, **changes)
     for name in view.inherited:
         if name in changes:
@@ -80,7 +53,7 @@ def set_(
         for finding in check_tenant_use(session):
             session.out.warn(f"{finding.value}; {finding.advice}")
     if not session.out.is_table:
-        session.out.document({**scope_json(session, view), "known": is_known})
+        session.out.document({**scope_json(session, view), "known": selected.known})
         return 0
     session.out.line(
         f"{limit_scope_text(view.kind, view.name, _scope_labels(session), view.handler)}: {_limits_text(view)}"
@@ -95,17 +68,12 @@ def clear(session: CliSession, options: dict[str, Any], reason: WhyNot = None) -
 
     Example: redrive limit clear --destination orders
     """
-    limits = session.backend().limits
-    scope, _ = apply_to_scope(
-        session, options, lambda candidate: limits.clear(candidate, reason=reason, actor=session.actor)
-    )
+    scope = _lift(session, options, partial(session.backend().limits.clear, reason=reason, actor=session.actor))
     if session.out.is_table:
-        scope_text = limit_scope_text(scope.kind.label, scope.subject, _scope_labels(session), scope.handler)
+        scope_text = limit_scope_text(scope.kind, scope.name, _scope_labels(session), scope.handler)
         session.out.line(f"cleared the limits of {scope_text}")
     else:
-        session.out.document(
-            {"kind": scope.kind.label, "name": scope.subject, "handler": scope.handler, "cleared": True}
-        )
+        session.out.document({**scope.as_dict(), "cleared": True})
     return 0
 
 
@@ -118,17 +86,17 @@ def unblock(
 
     Example: redrive limit unblock --destination orders --reason 'quota raised'
     """
-    limits = session.backend().limits
-    scope, _ = apply_to_scope(
-        session, options, lambda candidate: limits.unblock(candidate, reason=reason, actor=session.actor)
-    )
-    if session.out.is_table:
-        session.out.line(
-            f"{limit_scope_text(scope.kind.label, scope.name, _scope_labels(session))} is not blocked any more"
-        )
-    else:
-        session.out.document({"kind": scope.kind.label, "name": scope.name, "blocked": False})
+    scope = _lift(session, options, partial(session.backend().limits.unblock, reason=reason, actor=session.actor))
+    print_unblocked(session, scope)
     return 0
+
+
+def print_unblocked(session: CliSession, scope: LimitScope) -> None:
+    """Report that a scope's block has been lifted."""
+    if session.out.is_table:
+        session.out.line(f"{limit_scope_text(scope.kind, scope.name, _scope_labels(session))} is not blocked any more")
+    else:
+        session.out.document({"kind": scope.kind, "name": scope.name, "blocked": False})
 
 
 def list_(session: CliSession) -> int | None:
@@ -158,12 +126,19 @@ def list_(session: CliSession) -> int | None:
     return 0
 
 
-def _parse_limit(name: str, text: str) -> Rate | int | None:
+def _lift(session: CliSession, options: dict[str, Any], lift: Callable[[Gate], object]) -> LimitScope:
+    """Lift a limit or block from the first scope that the options can mean and that has one, and return that scope."""
+    scope, _ = session.operations.naming.resolve(**options).try_each(lift)
+    print_warnings(session, shared_scope_warnings(session.actor, scope.gate))
+    return scope
+
+
+def _parse_limit(name: str, text: Any) -> Any:
     """Parse the value of one limit. None removes the limit."""
-    if text == "none":
-        return 1 if name == "weight" else None
-    if name == "rate":
-        return Rate.parse(text)
+    if text == "none" and name in _REMOVABLE:
+        return None
+    if name in ("rate", "when_full", "exempt"):
+        return text
     if not text.lstrip("-").isdecimal():
         raise InvalidInput(f"{name} must be a whole number, or none", param=name)
     return int(text)
@@ -212,7 +187,11 @@ def _blocks_text(view: LimitView) -> str:
     return ", ".join(parts) or "-"
 
 
-command(group, "set", settings=("actor",), options=LIMIT_SCOPE_OPTIONS, changes=True)(set_)
-command(group, "clear", settings=("actor",), options=LIMIT_SCOPE_OPTIONS, changes=True)(clear)
-command(group, "unblock", settings=("actor",), options=SCOPE_OPTIONS, changes=True)(unblock)
+_SCOPE_OPTIONS: Final = operation_options(ScopeOptions, flags=SCOPE_FLAGS)
+_LIMIT_OPTIONS: Final = operation_options(
+    LimitOptions, flags={"exempt": "--exempt/--no-exempt"}, as_text=(*_REMOVABLE, "when_full")
+)
+command(group, "set", settings=("actor",), options=_SCOPE_OPTIONS | _LIMIT_OPTIONS, changes=True)(set_)
+command(group, "clear", settings=("actor",), options=_SCOPE_OPTIONS, changes=True)(clear)
+command(group, "unblock", settings=("actor",), options=_SCOPE_OPTIONS, changes=True)(unblock)
 command(group, "list", ledger_wide=True)(list_)

@@ -1,27 +1,32 @@
 """``pause`` and ``resume``: stop and restart a limit scope, one delivery or a replay."""
 
-import enum
-from collections.abc import Callable
 from functools import partial
 from typing import Annotated, Any
 
 import typer
 
-from redrive.cli.command import Reason, UnusedYes, WhyNot, Yes, check_reason, command
+from redrive.cli.command import UnusedYes, WhyNot, Yes, check_reason, command
+from redrive.cli.commands.replay_output import is_interactive
 from redrive.cli.dry_run import PLACEHOLDER_REASON, run_dry
 from redrive.cli.explain import pause_text
-from redrive.cli.limit_scopes import SCOPE_OPTIONS, apply_to_scope, limit_scope_options, limit_scope_text, scope_json
+from redrive.cli.limit_scopes import SCOPE_FLAGS, limit_scope_options, limit_scope_text, print_warnings, scope_json
+from redrive.cli.operation_options import operation_command, operation_options
 from redrive.cli.output import NotConfirmed, plural, verbatim
 from redrive.cli.session import CliSession
-from redrive.cli.subjects import refuse_options, verb_context
+from redrive.domain.filters import ScopeOptions
 from redrive.domain.handlers import SWEEPS
 from redrive.domain.identity import is_id
 from redrive.domain.limits import Gate, GateKind
+from redrive.domain.selectors import OMITTED
 from redrive.errors import Forbidden, InvalidInput, NotFound
 from redrive.health.blockers.records import BlockerCode, WorkBlocker
-from redrive.ledger.records import Count
-from redrive.operations.pause import pauses
-lazy from redrive.cli.commands import delivery, destination, limit, release
+from redrive.ledger.limits.pauses import limit_scope_of
+from redrive.ledger.records import Count, DeliveryView, PauseView
+from redrive.ledger.tables.replay_plans import ReplayView
+from redrive.operations.limits.scopes import LimitScope
+from redrive.operations.pause.entry import PauseMixin
+from redrive.operations.pause.report import NewPause, ResumePreview, ResumeReport
+lazy from redrive.cli.commands import destination, limit, release
 lazy from redrive.health.blockers.survey import MAX_BLOCKERS
 
 Subject = Annotated[
@@ -29,43 +34,13 @@ Subject = Annotated[
 ]
 
 
-class PauseAgeOption(enum.StrEnum):
-    """Whether time spent paused counts towards a delivery's maximum age."""
-
-    RUN = "run"
-    STOP = "stop"
-
-
 def register(app: typer.Typer) -> None:
     """Add this module's commands to the top-level ``redrive`` command group."""
-    command(app, "pause", settings=("actor",), options=SCOPE_OPTIONS, changes=True)(pause)
-    command(app, "resume", settings=("actor",), options=SCOPE_OPTIONS)(resume)
+    operation_command(app, "pause", pause, PauseMixin.pause, flags={**SCOPE_FLAGS, "duration": "--for"})
+    command(app, "resume", settings=("actor",), options=operation_options(ScopeOptions, flags=SCOPE_FLAGS))(resume)
 
 
-def pause(
-    session: CliSession,
-    options: dict[str, Any],
-    reason: Reason,
-    lasts: Annotated[
-        str | None,
-        typer.Option("--for", help="Duration of the pause, such as 30m (default: until resumed)", metavar="TIME"),
-    ] = None,
-    age: Annotated[
-        PauseAgeOption,
-        typer.Option("--age", help="Whether paused time counts towards a delivery's maximum age (run) or not (stop)"),
-    ] = PauseAgeOption.STOP,
-    replace: Annotated[
-        bool, typer.Option("--replace", help="Atomically replace this scope's pause, including its --age setting")
-    ] = False,
-    subject: Subject = None,
-    wait: Annotated[
-        str | None,
-        typer.Option(
-            "--wait", help="With a delivery ID, how long to wait for its running attempt (default: 0s)", metavar="TIME"
-        ),
-    ] = None,
-    yes: UnusedYes = False,
-) -> int | None:
+def pause(session: CliSession, options: dict[str, Any], subject: Subject = None, yes: UnusedYes = False) -> int | None:
     """Pause a handler, destination, tenant, delivery or replay, or everything.
 
     Once the command returns, no worker starts an attempt in the scope. Running attempts finish. Paused deliveries use
@@ -78,25 +53,37 @@ def pause(
 
     Example: redrive pause --destination orders --for 2h --reason maintenance
     """
-    check_reason(reason)
-    context, stop_age = verb_context(session), age is PauseAgeOption.STOP
-    if subject is not None:
-        if pauses.is_delivery(context, subject, {**options, "for": lasts, "age": not stop_age, "replace": replace}):
-            return delivery.hold(session, subject, reason, wait or "0s")
-        refuse_options("a replay ID", {"wait": wait})
-        return release.halt(session, reason, subject)
-    refuse_options("a scope", {"wait": wait})
-    new_pause = pauses.pause_scope(context, options, reason, duration=lasts, stop_age=stop_age, replace=replace)
+    paused: Any = session.backend().pause(OMITTED if subject is None else subject, actor=session.actor, **options)
+    if isinstance(paused, ReplayView):
+        release.print_halted(session, paused)
+    elif isinstance(paused, DeliveryView):
+        _print_hold(session, paused)
+    else:
+        _print_pause(session, paused, options)
+    return 0
+
+
+def _print_hold(session: CliSession, view: DeliveryView) -> None:
     if not session.out.is_table:
-        session.out.document(scope_json(session, new_pause))
-        return 0
+        session.out.document({"delivery": view.id, "held": True, "deadline_at": view.as_dict()["deadline_at"]})
+        return
+    session.out.line(f"{view.id} is held")
+    session.out.note(f"undo with: redrive resume {view.id} --reason checked")
+
+
+def _print_pause(session: CliSession, new_pause: NewPause, options: dict[str, Any]) -> None:
+    print_warnings(session, new_pause.warnings)
+    if not session.out.is_table:
+        session.out.document(
+            {name: value for name, value in scope_json(session, new_pause).items() if name != "warnings"}
+        )
+        return
     session.out.line(verbatim(pause_text(new_pause, session.operations.naming.labels(), new_pause.paused_at)))
     # The name alone may select a job destination, so keep the ID unless the name alone was enough.
-    needs_id = options["tenant"] is not None or is_id(options["destination"] or "")
+    needs_id = "tenant" in options or is_id(options.get("destination", ""))
     names = {} if needs_id else session.operations.destination_names()
     scope_options = limit_scope_options(new_pause.kind, new_pause.name, names)
     session.out.note(f"running attempts will finish. Undo with: redrive resume {scope_options} --reason over")
-    return 0
 
 
 def resume(
@@ -126,60 +113,93 @@ def resume(
     Example: redrive resume --destination orders --reason 'maintenance finished'
     """
     reason = reason or (PLACEHOLDER_REASON if dry_run else "")
-    action: Callable[[], int | None]
+
+    def run(*, force: bool = False) -> int:
+        check_reason(reason)
+        with session.out.progress("resuming") as progress:
+            report = session.backend().resume(
+                OMITTED if subject is None else subject,
+                reason=reason,
+                force=force,
+                attended=is_interactive(),
+                progress=progress,
+                actor=session.actor,
+                **options,
+            )
+        _print_report(session, report)
+        return 0
+
     if subject is not None:
-        is_delivery = pauses.is_delivery(verb_context(session), subject, options)
-        action = partial(delivery.release if is_delivery else release.resume, session, subject, reason)
-    else:
-        try:
-            return _end_pause(session, options, reason, dry_run=dry_run)
-        except NotFound as not_paused:
-            action = _confirm_other_action(session, options, reason, not_paused, yes=yes or dry_run)
-    return run_dry(session.out, action) if dry_run else action()
+        return run_dry(session.out, run) if dry_run else run()
+    if dry_run:
+        preview = session.backend().preview_resume(actor=session.actor, **options)
+        if preview.ends != "pause":
+            return run_dry(session.out, partial(run, force=True))
+        _print_preview(session, preview)
+        return 0
+    try:
+        return run()
+    except NotFound as not_paused:
+        _confirm_other_change(session, options, not_paused, yes=yes)
+    return run(force=True)
 
 
-def _confirm_other_action(
-    session: CliSession, options: dict[str, Any], reason: str, not_paused: NotFound, *, yes: bool
-) -> Callable[[], int | None]:
-    """Return the command that enables or unblocks a scope. Raise ``not_paused`` unless the user confirms it."""
-    change, webhook = pauses.find_other_block(verb_context(session), options, reason, not_paused)
+def _confirm_other_change(session: CliSession, options: dict[str, Any], not_paused: NotFound, *, yes: bool) -> None:
+    """Ask whether to enable or unblock a scope that is not paused. Raise ``not_paused`` unless the user confirms."""
+    change = session.backend().preview_resume(actor=session.actor, **options).change
     not_paused.hint = f"to {change}, pass --yes"
     try:
         session.out.confirm(f"{change}?", yes=yes)
     except NotConfirmed:
         raise not_paused from None
-    if webhook is None:
-        return partial(limit.unblock, session, options, reason)
-    return partial(destination.enable, session, webhook.destination_id, reason)
 
 
-def _end_pause(session: CliSession, options: dict[str, Any], reason: str, *, dry_run: bool) -> int:
-    context = verb_context(session)
-    if dry_run:
-        scope, ambiguous = apply_to_scope(session, options, partial(pauses.count_in_doubt, context))
-        _preview_resume(session, scope, ambiguous)
-        return 0
-    check_reason(reason)
-    with session.out.progress("extending deadlines") as progress:
-        scope, ended_pause, ambiguous = pauses.end_pause(context, options, reason, progress)
+def _print_report(session: CliSession, report: ResumeReport) -> None:
+    print_warnings(session, report.warnings)
+    match report:
+        case ResumeReport(replay=ReplayView() as replay):
+            release.print_resumed(session, replay)
+        case ResumeReport(delivery=DeliveryView() as delivery):
+            _print_release(session, delivery, can_start=not report.still_disabled)
+        case ResumeReport(pause=PauseView() as ended_pause):
+            _print_ended_pause(session, ended_pause, report)
+        case ResumeReport(ended="block", scope=LimitScope() as scope):
+            limit.print_unblocked(session, scope)
+        case ResumeReport(scope=LimitScope() as scope):
+            webhook = session.backend().destinations.get(scope.name)
+            destination.print_enabled(session, webhook, report.released)
+
+
+def _print_release(session: CliSession, view: DeliveryView, *, can_start: bool) -> None:
+    if not session.out.is_table:
+        session.out.document({"delivery": view.id, "released": can_start, "hold": view.hold})
+    elif can_start:
+        session.out.line(f"{view.id} is released")
+    else:
+        session.out.line(f"{view.id} is released, and waits until its destination is enabled")
+
+
+def _print_ended_pause(session: CliSession, ended_pause: PauseView, report: ResumeReport) -> None:
+    scope, ambiguous = limit_scope_of(ended_pause), report.in_doubt
     if not session.out.is_table:
         session.out.document({**scope_json(session, ended_pause), "in_doubt": _count_json(ambiguous)})
-        return 0
+        return
     names = session.operations.naming.labels()
     session.out.line(f"{limit_scope_text(ended_pause.kind, ended_pause.name, names)} is not paused any more")
-    if pauses.find_disabled_destination(context, scope):
+    if report.still_disabled:
         session.out.warn("the destination is still disabled; to enable it, repeat this command")
     if ambiguous is None or ambiguous.count or ambiguous.more:
         _report_ambiguous(session, scope, ambiguous, "will now be retried")
-    active_pauses = session.operations.pausing.active_pauses().pauses
-    if active_pauses and scope != Gate(GateKind.ALL) and any(view.kind == "all" for view in active_pauses):
+    active_pauses = session.backend().list_pauses()
+    if scope.kind is not GateKind.ALL and any(view.kind == "all" for view in active_pauses):
         session.out.warn("everything is still paused: redrive resume --all --reason over")
     elif active_pauses:
         session.out.note(f"{plural(len(active_pauses), 'pause')} still active; see: redrive status")
-    return 0
 
 
-def _preview_resume(session: CliSession, scope: Gate, ambiguous: Count | None) -> None:
+def _print_preview(session: CliSession, preview: ResumePreview) -> None:
+    print_warnings(session, preview.warnings)
+    scope, ambiguous = preview.scope.gate, preview.in_doubt
     output, overdue = session.out, _overdue_erasures(session, scope)
     if not output.is_table:
         erasures = {"overdue_erasures": [blocker.as_dict() for blocker in overdue]} if overdue else {}

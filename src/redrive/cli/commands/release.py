@@ -127,15 +127,7 @@ def halt(
         )
     releases = session.backend().releases
     if replay_id is not None:
-        view = releases.halt(replay_id, reason=reason, actor=session.actor)
-        print_replay_change(
-            session, view, f"halted: {view.progress.remaining:,} of {plural(view.selected, 'delivery')} not sent"
-        )
-        if view.progress.in_flight:
-            session.out.note(
-                f"{view.progress.in_flight:,} had already started and will keep retrying; redrive pause stops them too"
-            )
-        _warn_of_stopped_sequences(session, view.id)
+        print_halted(session, releases.halt(replay_id, reason=reason, actor=session.actor))
         return 0
     describe_change("halt all running replays")
     halted_ids = releases.halt_all(reason=reason, actor=session.actor)
@@ -148,6 +140,18 @@ def halt(
     for halted_id in halted_ids:
         _warn_of_stopped_sequences(session, halted_id)
     return 0
+
+
+def print_halted(session: CliSession, view: ReplayView) -> None:
+    """Report that a replay was halted."""
+    print_replay_change(
+        session, view, f"halted: {view.progress.remaining:,} of {plural(view.selected, 'delivery')} not sent"
+    )
+    if view.progress.in_flight:
+        session.out.note(
+            f"{view.progress.in_flight:,} had already started and will keep retrying; redrive pause stops them too"
+        )
+    _warn_of_stopped_sequences(session, view.id)
 
 
 def _warn_of_stopped_sequences(session: CliSession, replay_id: str) -> None:
@@ -174,12 +178,17 @@ def resume(
     view = session.backend().releases.resume(
         replay_id, reason=reason, actor=session.actor, rate=new_rate, attended=is_interactive()
     )
+    print_resumed(session, view)
+    return 0
+
+
+def print_resumed(session: CliSession, view: ReplayView) -> None:
+    """Report that a replay was resumed."""
     print_replay_change(session, view)
     if view.failed and session.out.is_table:
         session.out.note(
             f"it skips the deliveries that failed again; list any that remain: redrive dead list --redrive {view.id}"
         )
-    return 0
 
 
 def set_rate(

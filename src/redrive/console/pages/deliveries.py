@@ -326,7 +326,7 @@ def hold(visit: UserContext) -> Response:
         after = page.next
         if after is None:
             break
-    _apply_to_each(visit, visit.app.operations.pausing.hold, delivery_ids)
+    _apply_to_each(visit, visit.app.pause, delivery_ids)
     params = {"state": "waiting"} if after is None else {"state": state, "more": 1}
     return visit.redirect("/deliveries", **params, **filters.filter_params(visit))
 
@@ -339,7 +339,7 @@ def release(visit: UserContext) -> Response:
     checked_ids = [
         visit.app.operations.show(delivery_id, actor=visit.actor).id for delivery_id in listed_ids
     ]  # checks access to each
-    _apply_to_each(visit, visit.app.operations.pausing.release, checked_ids)
+    _apply_to_each(visit, visit.app.resume, checked_ids)
     return visit.redirect("/deliveries", state="waiting", **filters.filter_params(visit))
 
 

@@ -264,14 +264,14 @@ def _form_target(visit: UserContext) -> tuple[DeliveryView, str]:
 def hold(visit: UserContext) -> Response:
     """Hold the delivery until an operator releases it."""
     view, reason = _form_target(visit)
-    visit.app.operations.pausing.hold(view.id, reason=reason, actor=visit.actor)
+    visit.app.pause(view.id, reason=reason, actor=visit.actor)
     return visit.redirect(f"/deliveries/{view.id}")
 
 
 def release(visit: UserContext) -> Response:
     """Remove the delivery's hold."""
     view, reason = _form_target(visit)
-    visit.app.operations.pausing.release(view.id, reason=reason, actor=visit.actor)
+    visit.app.resume(view.id, reason=reason, actor=visit.actor)
     return visit.redirect(f"/deliveries/{view.id}")
 
 

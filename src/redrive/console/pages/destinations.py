@@ -34,7 +34,7 @@ from redrive.console.search_syntax import SearchKey
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.limits import Gate, GateKind
 from redrive.domain.policy import ResolvedPolicy
-from redrive.domain.values import check_reason, duration_us
+from redrive.domain.values import check_reason
 from redrive.errors import InvalidInput, NotFound
 from redrive.health.destination_state import DestinationStatus
 from redrive.health.failures.records import FailureState
@@ -370,20 +370,16 @@ def _redirect_to_destination(visit: UserContext) -> Response:
 def pause(visit: UserContext) -> Response:
     """Pause the destination. Its deliveries do not expire while paused."""
     _get_health(visit)
-    duration = visit.form.get("until", "")
-    visit.app.operations.pausing.pause(
-        _limit_scope(visit),
-        reason=visit.form.get("reason", ""),
-        actor=visit.actor,
-        for_us=duration_us(duration, "until") if duration else None,
-    )
+    reason, duration = visit.form.get("reason", ""), visit.form.get("until") or None
+    visit.app.pause(destination=_destination_id(visit), as_is=True, duration=duration, reason=reason, actor=visit.actor)
     return _redirect_to_destination(visit)
 
 
 def resume(visit: UserContext) -> Response:
     """Resume the destination."""
     _get_health(visit)
-    visit.app.operations.pausing.resume(_limit_scope(visit), reason=visit.form.get("reason", ""), actor=visit.actor)
+    reason = visit.form.get("reason", "")
+    visit.app.resume(destination=_destination_id(visit), as_is=True, reason=reason, actor=visit.actor)
     return _redirect_to_destination(visit)
 
 

@@ -99,19 +99,15 @@ def interrupt(visit: UserContext) -> Response:
 def pause(visit: UserContext) -> Response:
     """Pause the handler. Its deliveries do not expire while paused."""
     scope, duration = _limit_scope(visit), visit.form.get("until", "")
-    visit.app.operations.pausing.pause(
-        scope,
-        reason=visit.form.get("reason", ""),
-        actor=visit.actor,
-        for_us=duration_us(duration, "until") if duration else None,
-    )
+    reason = visit.form.get("reason", "")
+    visit.app.pause(handler=scope.name, as_is=True, duration=duration or None, reason=reason, actor=visit.actor)
     return visit.redirect(f"/handlers/{scope.name}")
 
 
 def resume(visit: UserContext) -> Response:
     """Resume the handler."""
     scope = _limit_scope(visit)
-    visit.app.operations.pausing.resume(scope, reason=visit.form.get("reason", ""), actor=visit.actor)
+    visit.app.resume(handler=scope.name, reason=visit.form.get("reason", ""), actor=visit.actor)
     return visit.redirect(f"/handlers/{scope.name}")
 
 

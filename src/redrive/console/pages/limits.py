@@ -21,6 +21,7 @@ from redrive.ledger.records import Count
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.throttled import scan_due
 from redrive.ledger.tx import Tx
+from redrive.operations.limits.scopes import scope_options
 
 _EACH_DESTINATION: Final = Gate(GateKind.DESTINATION, EACH)
 _MAX_NUMBER: Final = 10**9
@@ -77,7 +78,8 @@ def _form_values(scope: Gate, limit: Limit) -> dict[str, str]:
 
 def _unknown_names(visit: UserContext, scope: Gate) -> list[Gate]:
     parts = [Gate(scope.kind, scope.subject), *([Gate(GateKind.HANDLER, scope.handler)] if scope.handler else [])]
-    return [part for part in parts if not visit.app.operations.naming.resolve(part, actor=visit.actor).seen[0]]
+    naming = visit.app.operations.naming
+    return [part for part in parts if not naming.resolve(**scope_options(part), actor=visit.actor).known]
 
 
 def show(visit: UserContext) -> Response:

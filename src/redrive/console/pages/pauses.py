@@ -8,9 +8,10 @@ from redrive.console.paging import paginate
 from redrive.console.request_context import UserContext
 from redrive.console.search import Search
 from redrive.console.search_syntax import SearchKey
-from redrive.domain.limits import GateKind, LiteralGate
+from redrive.domain.limits import Gate, GateKind
 from redrive.errors import InvalidInput
 from redrive.ledger.records import PauseView
+from redrive.operations.limits.scopes import scope_options
 
 _KINDS: Final = {kind.label: kind for kind in GateKind}
 
@@ -59,6 +60,6 @@ def resume(visit: UserContext) -> Response:
     kind = _KINDS.get(visit.form.get("kind", ""))
     if kind is None:
         raise InvalidInput(f"kind must be one of: {', '.join(_KINDS)}", param="kind")
-    scope = LiteralGate(kind, visit.form.get("name", ""))
-    visit.app.operations.pausing.resume(scope, reason=visit.form.get("reason", ""), actor=visit.actor)
+    scope = Gate(kind, visit.form.get("name", ""))
+    visit.app.resume(**scope_options(scope), reason=visit.form.get("reason", ""), actor=visit.actor)
     return visit.redirect("/")

@@ -61,5 +61,5 @@ def set_limit(visit: UserContext) -> Response:
 def pause(visit: UserContext) -> Response:
     """Pause the tenant. Its deliveries do not expire while paused."""
     reason = visit.form.get("reason", "")
-    visit.app.operations.pausing.pause(_limit_scope(visit), reason=reason, actor=visit.actor)
+    visit.app.pause(tenant=_limit_scope(visit).name, as_is=True, reason=reason, actor=visit.actor)
     return visit.redirect("/")

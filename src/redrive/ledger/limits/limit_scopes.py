@@ -97,6 +97,15 @@ class LimitView(Record):
         )
 
     @property
+    def etag(self) -> str:
+        """The version of :attr:`limit`, for a conditional update."""
+        return self.limit.etag
+
+    def as_dict(self) -> dict[str, Any]:
+        """Return the record as a JSON-serializable dictionary, with its ETag."""
+        return {**super().as_dict(), "etag": self.etag}
+
+    @property
     def in_force(self) -> bool:
         """Whether any restriction still applies. Expired rows remain until a worker deletes them."""
         return self.origin is not None or self.blocked_until_at is not None or self.paused or self.breaker != "closed"

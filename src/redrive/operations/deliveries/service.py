@@ -53,7 +53,6 @@ lazy from redrive.operations.deliveries.key_lookup import find_seqs
 lazy from redrive.operations.deliveries.records import PayloadView, RetentionResponse
 lazy from redrive.operations.deliveries.text_search import find_deliveries
 lazy from redrive.operations.limits.naming import Naming
-lazy from redrive.operations.pause.pausing import Pausing
 
 PAGE_SIZE = 50
 MAX_PAGE = 1000
@@ -417,11 +416,6 @@ class Operations:
     def hangs(self) -> Hangs:
         """The interface for inspecting and interrupting hung attempts."""
         return Hangs(self._ledger)
-
-    @property
-    def pausing(self) -> Pausing:
-        """The interface for pausing scopes and holding individual deliveries."""
-        return Pausing(self._ledger)
 
     @property
     def naming(self) -> Naming:

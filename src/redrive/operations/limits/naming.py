@@ -1,14 +1,12 @@
 """Conversion between the names that operators type and limit scopes."""
 
-from dataclasses import dataclass
-from typing import Final
+from typing import Final, Unpack
 from weakref import WeakKeyDictionary
 
 from redrive.access import lookup
-from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation
-from redrive.access.destination_scopes import candidate_scopes, named_webhooks
+from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation, post
 from redrive.domain.actor import Role, has_limited_scope, is_unrestricted_actor, tenants_of
-from redrive.domain.limits import Gate, GateKind, LiteralGate
+from redrive.domain.filters import ScopeOptions
 from redrive.errors import NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import scope_names
@@ -16,23 +14,10 @@ from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations as destinations_table
 from redrive.ledger.tx import Tx
+from redrive.operations.limits.scopes import ResolvedScopes, find_scopes, select_scope
 
 _DESTINATION_CACHE: Final = WeakKeyDictionary[Ledger, tuple[int, dict[str, tuple[str, str]]]]()
 """Each ledger's registry revision, and its destinations at that revision."""
-
-
-@dataclass(frozen=True, slots=True)
-class ResolvedScopes:
-    """The scopes that a name resolves to."""
-
-    gates: tuple[Gate, ...]
-    """The best match, optionally followed by a scope stored under the literal name."""
-    seen: tuple[bool, ...]
-    """For each scope, whether the ledger has any record of it. The name ``*`` needs none."""
-    near: str | None
-    """A similar known name to suggest if no scope is known."""
-    other: bool
-    """Whether a webhook destination and a job destination share this name."""
 
 
 class Naming:
@@ -49,40 +34,23 @@ class Naming:
             cached = _DESTINATION_CACHE[self._ledger] = revision, {row[0]: (row[1], row[2]) for row in rows}
         return cached[1]
 
-    @operation(Role.VIEWER, "resolve limit scopes", BY_TENANT)
+    @operation(Role.VIEWER, "resolve limit scopes", BY_TENANT, post("/names/limit-scopes", "resolve_limit_scope"))
     def resolve(
-        self, gate: Gate, *, tenant: str | None = None, as_is: bool = False, actor: str = "library"
+        self, *, new_limit: bool = False, actor: str = "library", **options: Unpack[ScopeOptions]
     ) -> ResolvedScopes:
-        """Resolve a scope name entered by a user.
+        """Find the limit scopes that names can mean, by the rules that ``pause`` uses.
 
         Args:
-            gate: Scope with the name as entered.
-            tenant: Tenant that owns the destination.
-            as_is: Treat the name as a job destination, without looking up webhook destinations.
+            new_limit: Return only the scope on which to set a limit, and check that its name is known.
             actor: User whose permissions apply.
 
         Raises:
-            InvalidInput: Several tenants have a destination with this name.
-            NotFound: ``tenant`` has no destination with this name.
+            InvalidInput: The options do not select one scope, or several tenants have a destination with this name.
+            NotFound: ``tenant`` has no destination with this name, or a new limit's destination is unknown.
         """
-
-        def query(tx: Tx) -> ResolvedScopes:
-            is_destination = gate.kind is GateKind.DESTINATION
-            if not is_destination:
-                scopes = [lookup.resolve_limit_scope(tx, actor, gate)]
-            elif as_is or isinstance(gate, LiteralGate):
-                scopes = [lookup.resolve_limit_scope(tx, actor, LiteralGate(*gate))]
-            else:
-                scopes = candidate_scopes(tx, actor, gate, tenant)
-            is_job_destination = is_destination and destinations_table.find(tx, scopes[0].name) is None
-            is_ambiguous = is_job_destination and not gate.is_template and bool(named_webhooks(tx, actor, gate.name))
-            in_use = tuple(
-                scope.is_template or scope_names.is_known_name(tx, Gate(scope.kind, scope.subject)) for scope in scopes
-            )
-            suggestion = None if any(in_use) or not is_unrestricted_actor(actor) else scope_names.suggest_name(tx, gate)
-            return ResolvedScopes(tuple(scopes), in_use, suggestion, is_ambiguous or any(in_use[1:]))
-
-        return self._ledger.read_sync(query)
+        if new_limit:
+            return self._ledger.read_sync(lambda tx: select_scope(tx, actor, options, is_limit=True))
+        return self._ledger.read_sync(lambda tx: find_scopes(tx, actor, options))
 
     @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
     def unknown(self, filters: DeadLetterFilter | DeliveryFilter, *, actor: str = "library") -> NotFound | None:

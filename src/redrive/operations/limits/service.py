@@ -2,18 +2,21 @@
 
 from __future__ import annotations  # otherwise a method named list hides the builtin in annotations
 
+import builtins
+import json
 import logging
 from collections.abc import Mapping, Sequence, Set
-from dataclasses import replace
-from typing import Any
+from dataclasses import dataclass, replace
+from typing import Any, Literal, TypedDict, Unpack
 
-from redrive.access.declaration import operation
+from redrive.access.declaration import get, operation, post
 from redrive.access.destination_scopes import effective_scope
 from redrive.domain.actor import Role
+from redrive.domain.etags import ETag, check_etag
 from redrive.domain.identity import is_id
 from redrive.domain.limits import EACH, Breaker, Gate, GateKind, Limit, Rate, WhenFull
 from redrive.domain.values import check_label, check_reason
-from redrive.errors import Conflict, InvalidInput
+from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import destination_state, limit_scopes, scope_names, service_limits
 from redrive.ledger.limits.limit_scopes import LimitView
@@ -21,8 +24,48 @@ from redrive.ledger.limits.stored_scopes import list_rows, load_rows
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
+from redrive.operations.limits.scopes import LimitScope
+lazy from redrive.health.why import Insight
 
 _log = logging.getLogger("redrive")
+
+
+class LimitOptions(TypedDict, total=False):
+    """The limits to change. None removes a limit, which the scope then inherits from ``*`` unless it is exempt.
+
+    Attributes:
+        rate: Maximum rate of attempts across all workers, such as ``5/s``, ``100/min`` or ``30/10s``.
+        burst: Attempts that may start at once. Requires a rate. Defaults to a tenth of a second's worth, at least 1.
+        concurrency: Maximum concurrent attempts across all workers.
+        weight: A tenant's share of throughput relative to other tenants. Defaults to 1.
+        max_waiting: Maximum waiting deliveries of a tenant, destination or handler.
+        when_full: Action when too many deliveries are waiting: ``refuse`` new ones, or accept and ``flag`` them.
+        exempt: Whether a named tenant or destination inherits nothing from ``*``.
+    """
+
+    rate: Rate | str | None
+    burst: int | None
+    concurrency: int | None
+    weight: int | None
+    max_waiting: int | None
+    when_full: WhenFull | Literal["refuse", "flag"] | None
+    exempt: bool | None
+
+
+@dataclass(frozen=True, slots=True)
+class BlockedScope:
+    """A scope that is blocked or whose circuit breaker has tripped."""
+
+    kind: str
+    name: str
+    text: str
+    """The explanation of the block."""
+
+
+def _page_key(view: LimitView) -> str:
+    if view.handler is None:
+        return f"{view.gate.kind:d} {view.name}"
+    return f"{view.gate.kind:d}{json.dumps([view.handler, view.name], ensure_ascii=False)}"
 
 
 class Limits:
@@ -39,8 +82,8 @@ class Limits:
         self._ledger = ledger
         self._configured = dict(configured or {})
 
-    @operation(Role.VIEWER, "view limits")
-    def list(self, *, actor: str = "library") -> list[LimitView]:
+    @operation(Role.VIEWER, "view limits", route=get("/limits", "list_limits", page_key=_page_key))
+    def list(self, *, actor: str = "library") -> builtins.list[LimitView]:
         """List the scopes that have a limit, a block, a pause, or a circuit breaker that is not closed.
 
         The list has the scopes named ``*``, but not the tenants and destinations that only inherit from them.
@@ -48,28 +91,36 @@ class Limits:
         views = self._ledger.read_sync(lambda tx: limit_scopes.list_scopes(tx, self._ledger.estimate()))
         return sorted((view for view in views if view.in_force), key=lambda view: (view.gate.kind, view.handler or ""))
 
-    @operation(Role.OPERATOR, "set limits")
+    @operation(Role.VIEWER, "view limits", route=get("/limits/closed", "list_closed_gates"))
+    def list_blocked(self, *, actor: str = "library") -> builtins.list[BlockedScope]:
+        """List the scopes that are blocked or whose circuit breaker has tripped, with explanations."""
+        views = self.list(actor=actor)
+        texts = Insight(self._ledger).describe_blocks(views, self._ledger.estimate(), actor=actor)
+        return [BlockedScope(view.kind, view.name, text) for view, text in zip(views, texts, strict=True) if text]
+
+    @operation(Role.OPERATOR, "set limits", route=post("/limits", "set_limit", removes_with="without"))
     def set(
         self,
         gate: Gate,
         *,
         reason: str | None = None,
         actor: str = "library",
-        seen: Limit | None = None,
-        **changes: Any,
+        seen: Limit | ETag | None = None,
+        **options: Unpack[LimitOptions],
     ) -> LimitView:
-        """Update a scope's limit and return the scope's new state.
+        """Update a scope's limits on all workers, and return the scope's new state.
+
+        Omitted limits are kept. Removing the last one is the same as :meth:`clear`. The name ``*`` limits each tenant,
+        or each webhook destination, separately.
 
         Changing the rate or burst refills the token bucket. A rate given without a burst uses its default burst.
 
         Args:
-            gate: Scope to limit, such as a destination or tenant. ``Gate.for_tenant("*")`` limits each tenant.
+            gate: Scope to limit, such as a destination or tenant.
             reason: Explanation for the audit log.
             actor: User to authorize and record in the audit log.
             seen: Expected current limit, to detect a concurrent change.
-            **changes: Fields of :class:`~redrive.domain.limits.Limit` to change. ``rate`` may be a string such as
-                ``10/s``. None removes a field, which the scope then inherits from ``*`` unless ``exempt`` is true.
-                Removing the last field is the same as :meth:`clear`.
+            **options: The limits to change, such as ``rate="10/s"``.
 
         Raises:
             Conflict: The current limit differs from ``seen``.
@@ -79,20 +130,17 @@ class Limits:
         self._check_scope(gate, actor)
         if reason is not None:
             check_reason(reason)
-        if not changes:
+        if not options:
             hint = "specify a rate, concurrency, weight, max_waiting or exempt"
             raise InvalidInput("nothing to set", param="limit", hint=hint)
-        if changes.get("exempt", False) is None:
-            changes["exempt"] = False
-        if isinstance(changes.get("rate"), str):
-            changes["rate"] = Rate.parse(changes["rate"])
+        changes = _to_fields(options)
 
         def write(tx: Tx, now: int) -> LimitView:
             tx.rows(sql("limit_scopes_lock"))  # lock before reading, so that a concurrent change is not lost
-            only_removes = all(value is None for value in changes.values())
+            only_removes = all(value is None for value in options.values())
             scope = effective_scope(tx, actor, gate, is_stored=only_removes and _has_limit(tx, gate))
             before = current = limit_scopes.get_limit(tx, scope)
-            _check_unchanged(scope, seen, before)
+            check_etag(seen, before.etag, f"the limit on {scope}")
             if "rate" in changes:
                 current = replace(current, burst=None, rate=None)
             if "max_waiting" in changes and changes["max_waiting"] is None:
@@ -108,10 +156,10 @@ class Limits:
 
         return self._ledger.transact_sync(write)
 
-    @operation(Role.OPERATOR, "set limits")
+    @operation(Role.OPERATOR, "set limits", route=post("/limits/clear", "clear_limits"))
     def clear(
-        self, gate: Gate, *, reason: str | None = None, actor: str = "library", seen: Limit | None = None
-    ) -> None:
+        self, gate: Gate, *, reason: str | None = None, actor: str = "library", seen: Limit | ETag | None = None
+    ) -> LimitScope:
         """Remove a limit set by an operator and restore the configured limit, if any.
 
         Args:
@@ -128,17 +176,19 @@ class Limits:
         if reason is not None:
             check_reason(reason)
 
-        def write(tx: Tx, now: int) -> None:
+        def write(tx: Tx, now: int) -> LimitScope:
             scope = effective_scope(tx, actor, gate, is_stored=_has_limit(tx, gate))
             if seen is not None:
                 tx.rows(sql("limit_scopes_lock"))
-                _check_unchanged(scope, seen, limit_scopes.get_limit(tx, scope))
+                if not (current := limit_scopes.get_limit(tx, scope)).empty:  # otherwise it is not found
+                    check_etag(seen, current.etag, f"the limit on {scope}")
             limit_scopes.clear_limit(tx, now, scope, actor=actor, reason=reason, configured=self._configured_by_id(tx))
+            return LimitScope.of(scope)
 
-        self._ledger.transact_sync(write)
+        return self._ledger.transact_sync(write)
 
-    @operation(Role.OPERATOR, "set limits")
-    def unblock(self, gate: Gate, *, reason: str, actor: str = "library") -> None:
+    @operation(Role.OPERATOR, "set limits", route=post("/limits/unblock", "unblock"))
+    def unblock(self, gate: Gate, *, reason: str, actor: str = "library") -> LimitScope:
         """Lift a block caused by a destination's responses, and close its circuit breaker.
 
         Args:
@@ -152,7 +202,7 @@ class Limits:
         self._check_scope(gate, actor)
         check_reason(reason)
 
-        def write(tx: Tx, now: int) -> None:
+        def write(tx: Tx, now: int) -> LimitScope:
             row = limit_scopes.load_row(tx, gate)
             is_blocked = row is not None and (row.blocked_until > now or row.breaker != Breaker.CLOSED)
             scope = effective_scope(tx, actor, gate, is_stored=is_blocked)
@@ -160,8 +210,9 @@ class Limits:
                 scope_names.refuse_limit_only_scope(tx, scope)
             breaker_closed = scope.kind is GateKind.DESTINATION and destination_state.close_breaker(tx, now, scope.name)
             limit_scopes.unblock(tx, now, scope, actor=actor, reason=reason, closed=breaker_closed)
+            return LimitScope.of(scope)
 
-        self._ledger.transact_sync(write)
+        return self._ledger.transact_sync(write)
 
     @operation(Role.OPERATOR, "set limits")
     def apply(self, *, actor: str = "configuration") -> None:
@@ -232,11 +283,13 @@ def _has_limit(tx: Tx, scope: Gate) -> bool:
     return row is not None and row.origin is not None
 
 
-def _check_unchanged(scope: Gate, expected: Limit | None, current: Limit) -> None:
-    """Raise :class:`Conflict` if a scope's limit has changed since the caller read it as ``expected``."""
-    if expected not in (None, current):
-        raise Conflict(
-            f"the limit on {scope} was changed by another request",
-            param="gate",
-            hint="review the current limit and try again",
-        )
+def _to_fields(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Convert :class:`LimitOptions` to the fields of a :class:`Limit`, in which a removed limit has its default."""
+    fields = {name: getattr(Limit(), name) if value is None else value for name, value in options.items()}
+    if isinstance(fields.get("rate"), str):
+        fields["rate"] = Rate.parse(fields["rate"])
+    if isinstance(action := fields.get("when_full"), str):
+        if action not in ("refuse", "flag"):
+            raise InvalidInput("when_full must be refuse or flag", param="when_full")
+        fields["when_full"] = WhenFull[action.upper()]
+    return fields

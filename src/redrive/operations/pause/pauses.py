@@ -2,128 +2,157 @@
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
-from datetime import timedelta
-from typing import Any, Literal
+from dataclasses import asdict
+from typing import Any
 
+from redrive.domain.actor import Actor, Role
+from redrive.domain.filters import ScopeOptions
 from redrive.domain.identity import is_id
-from redrive.domain.limits import Gate, GateKind, LiteralGate
-from redrive.domain.values import duration_us
+from redrive.domain.limits import Gate, GateKind
+from redrive.domain.selectors import OMITTED, refuse_missing
 from redrive.errors import Forbidden, InvalidInput, NotFound
-from redrive.ledger.records import Count, PauseView
-from redrive.operations.context import VerbContext
-from redrive.operations.limits.scopes import apply_to_scope, resolve_limit_scopes, scope_hint, select_limit_scope
+from redrive.ledger.records import DeliveryView
+from redrive.ledger.tables.replay_plans import ReplayView
+from redrive.operations.context import ManagementApis
+from redrive.operations.limits.scopes import (
+    SCOPE_HINT,
+    LimitScope,
+    ResolvedScopes,
+    find_scopes,
+    select_scope,
+    shared_scope_warnings,
+)
+from redrive.operations.pause.pausing import SCOPE_ACCESS, Pausing
+from redrive.operations.pause.report import NewPause, ResumePreview, ResumeReport
 from redrive.process.dry_run import dry_run
 lazy from redrive.webhooks.model import Destination
 
 
-@dataclass(frozen=True, slots=True)
-class ResumeReport:
-    """The change that ``resume`` made."""
+class ScopePause:
+    """One call that pauses or resumes a handler, destination, tenant or credential scope, or everything."""
 
-    ended: Literal["pause", "hold", "halt", "disabled", "block"]
-    """The state that ended: a scope's pause, a delivery's hold, a replay's halt, a destination's disabled state, or a
-    429 block or open circuit breaker."""
-    pause: PauseView | None = None
-    """The pause that ended."""
-    in_doubt: Count | None = None
-    """After a pause, the number of waiting deliveries that may already have taken effect, if it is known."""
-    still_disabled: bool = False
-    """Whether the deliveries still cannot start, because their destination is disabled."""
+    def __init__(self, services: ManagementApis, options: ScopeOptions, actor: str) -> None:
+        self._services = services
+        self._options = options
+        self._actor = actor
+        self._pausing = Pausing(services.ledger)
 
-
-def is_delivery(context: VerbContext, subject: str, scope_options: Mapping[str, Any]) -> bool:
-    """Return whether an ID is a delivery's or else a replay's. Refuse the options of a scope, except ``tenant``."""
-    if not subject.startswith(("dlv_", "rdr_")):
-        raise InvalidInput(
-            f"{subject!r} is not a delivery ID (dlv_...) or a replay ID (rdr_...)", param="id", hint=scope_hint(context)
+    def pause(self, reason: str, *, for_us: int | None, stop_age: bool, replace: bool) -> NewPause:
+        """Pause the scope."""
+        actor = self._actor
+        SCOPE_ACCESS.authorize(actor)
+        selected = self._services.ledger.read_sync(lambda tx: select_scope(tx, actor, self._options, is_limit=False))
+        scope, warnings = selected.scopes[0].gate, selected.warnings
+        pause = self._pausing.pause(
+            scope, reason=reason, actor=actor, for_us=for_us, stop_age=stop_age, replace=replace
         )
-    is_set = {name: value for name, value in scope_options.items() if value not in (None, False) and name != "tenant"}
-    context.refuse_options("an ID", is_set)
-    return subject.startswith("dlv_")
+        if scope.is_template:
+            warnings += (f"this pauses only the {pause.kind} whose name is *, not every {pause.kind}",)
+        return NewPause(**asdict(pause), warnings=warnings)
 
+    def resume(self, reason: str, *, force: bool, progress: Callable[[int], None] | None) -> ResumeReport:
+        """End the scope's pause. If it has none, ``force`` confirms the change that :meth:`preview` describes.
 
-def pause_scope(
-    context: VerbContext,
-    options: Mapping[str, Any],
-    reason: str,
-    *,
-    duration: float | timedelta | str | None,
-    stop_age: bool,
-    replace: bool,
-) -> PauseView:
-    """Pause the scope that the options select."""
-    scope, _ = select_limit_scope(context, options)
-    for_us = None if duration is None else duration_us(duration, context.option("duration").strip("-="))
-    pause = context.backend.operations.pausing.pause(
-        scope, reason=reason, actor=context.actor, for_us=for_us, stop_age=stop_age, replace=replace
-    )
-    if scope.is_template:
-        context.warn(f"this pauses only the {pause.kind} whose name is *, not every {pause.kind}")
-    return pause
-
-
-def count_in_doubt(context: VerbContext, scope: Gate) -> Count | None:
-    """Count the paused deliveries that may already have taken effect. Raises :class:`NotFound` without a pause."""
-    return context.backend.operations.pausing.in_doubt(scope, actor=context.actor, paused=True)
-
-
-def end_pause(
-    context: VerbContext, options: Mapping[str, Any], reason: str, progress: Callable[[int], None] | None = None
-) -> tuple[Gate, PauseView, Count | None]:
-    """End the selected scope's pause. Return the scope, the pause and the result of :func:`count_in_doubt`."""
-
-    def resume(scope: Gate) -> tuple[PauseView, Count | None]:
-        in_doubt = count_in_doubt(context, scope)  # Count before workers can start them.
-        pausing = context.backend.operations.pausing
-        return pausing.resume(scope, reason=reason, actor=context.actor, progress=progress), in_doubt
-
-    scope, (pause, in_doubt) = apply_to_scope(context, options, resume)
-    return scope, pause, in_doubt
-
-
-def find_disabled_destination(context: VerbContext, scope: Gate) -> Destination | None:
-    """Return the scope's webhook destination, if it has one and it is disabled. A client's scope may have its name."""
-    if scope.kind is GateKind.DESTINATION and (is_id(scope.name) or not isinstance(scope, LiteralGate)):
-        with suppress(NotFound):
-            webhook = context.backend.destinations.get(scope.name, actor=context.actor)
-            return None if webhook.enabled or webhook.removed else webhook
-    return None
-
-
-def find_other_block(
-    context: VerbContext, options: Mapping[str, Any], reason: str, not_paused: NotFound
-) -> tuple[str, Destination | None]:
-    """Describe the change that would restart a scope without a pause. Raise ``not_paused`` if there is none.
-
-    Also returns the destination to enable, or None if the change is to unblock the scope. The user must confirm either
-    one: a script that ends a maintenance pause must not enable an endpoint that its customer has disabled.
-    """
-    scope = resolve_limit_scopes(context, options)[0]
-    try:
-        if webhook := find_disabled_destination(context, scope):
-            return f"enable the disabled destination {webhook.name} ({webhook.disabled_why})", webhook
-        with dry_run():
-            context.backend.limits.unblock(scope, reason=reason, actor=context.actor)
-    except Forbidden, NotFound:
-        raise not_paused from None
-    return "lift the 429 block or open circuit breaker", None
-
-
-def resume_scope(context: VerbContext, options: Mapping[str, Any], reason: str, *, force: bool) -> ResumeReport:
-    """End a scope's pause. If it has none, ``force`` confirms the change that :func:`find_other_block` describes."""
-    backend, actor = context.backend, context.actor
-    try:
-        scope, pause, in_doubt = end_pause(context, options, reason)
-    except NotFound as not_paused:
-        change, webhook = find_other_block(context, options, reason, not_paused)
+        A script that ends a maintenance pause must not enable an endpoint that its customer has disabled.
+        """
+        actor = self._actor
+        SCOPE_ACCESS.authorize(actor)
+        preview, not_paused = self._inspect()  # count the deliveries in doubt before workers can start them
+        scope, warnings = preview.scope, preview.warnings
+        if not_paused is None:
+            pause = self._pausing.resume(scope.gate, reason=reason, actor=actor, progress=progress)
+            is_disabled = self._find_disabled(scope.gate) is not None
+            return ResumeReport("pause", pause, preview.in_doubt, is_disabled, scope, warnings=warnings)
         if not force:
-            raise NotFound(not_paused.message, param=not_paused.param, hint=f"to {change}, pass force=True") from None
-    else:
-        webhook = find_disabled_destination(context, LiteralGate(scope.kind, pause.name))
-        return ResumeReport("pause", pause, in_doubt, still_disabled=webhook is not None)
-    if webhook is not None:
-        backend.destinations.enable(webhook.destination_id, tenant=webhook.tenant, actor=actor, reason=reason)
-        return ResumeReport("disabled")
-    apply_to_scope(context, options, lambda scope: backend.limits.unblock(scope, reason=reason, actor=actor))
-    return ResumeReport("block")
+            raise NotFound(not_paused.message, param=not_paused.param, hint=f"to {preview.change}, pass `force`")
+        if preview.ends == "block":
+            self._services.limits.unblock(scope.gate, reason=reason, actor=actor)
+            return ResumeReport("block", scope=scope, warnings=warnings)
+        released = self._services.destinations.enable(scope.name, actor=actor, reason=reason, progress=progress)
+        return ResumeReport("disabled", scope=scope, released=released)
+
+    def preview(self) -> ResumePreview:
+        """Return the change that would restart the scope. Raise :class:`NotFound` if there is none."""
+        return self._inspect()[0]
+
+    def _inspect(self) -> tuple[ResumePreview, NotFound | None]:
+        """Return the preview and, if the scope is not paused, the error that reports this."""
+        actor = self._actor
+        candidates = self._services.ledger.read_sync(lambda tx: find_scopes(tx, actor, self._options))
+        try:
+            scope, in_doubt = candidates.try_each(lambda gate: self._pausing.in_doubt(gate, actor=actor, paused=True))
+        except NotFound as not_paused:
+            try:
+                return self._preview_without_pause(candidates), not_paused
+            except Forbidden, NotFound:
+                raise not_paused from None
+        return ResumePreview("pause", scope, "end the pause", in_doubt, self._warnings(scope)), None
+
+    def _preview_without_pause(self, candidates: ResolvedScopes) -> ResumePreview:
+        best_match = candidates.scopes[0]
+        if webhook := self._find_disabled(best_match.gate):
+            change = f"enable the disabled destination {webhook.name} ({webhook.disabled_why})"
+            return ResumePreview("disabled", best_match, change)
+        scope, _ = candidates.try_each(self._check_unblock)
+        change = "lift the 429 block or open circuit breaker"
+        return ResumePreview("block", scope, change, warnings=self._warnings(scope))
+
+    def _check_unblock(self, scope: Gate) -> None:
+        with dry_run():
+            self._services.limits.unblock(scope, reason="dry run", actor=self._actor)
+
+    def _find_disabled(self, scope: Gate) -> Destination | None:
+        """Return the scope's webhook destination, if it has one and it is disabled."""
+        if scope.kind is GateKind.DESTINATION and is_id(scope.name):
+            with suppress(NotFound):
+                webhook = self._services.destinations.get(scope.name, actor=self._actor)
+                return None if webhook.enabled or webhook.removed else webhook
+        return None
+
+    def _warnings(self, scope: LimitScope) -> tuple[str, ...]:
+        return tuple(shared_scope_warnings(self._actor, scope.gate))
+
+
+class SubjectPause:
+    """One call that holds or releases a delivery, or halts or resumes a replay.
+
+    ``tenant`` confines the ID to that tenant. Any other option of a scope is refused.
+    """
+
+    def __init__(self, services: ManagementApis, subject: str, options: Mapping[str, Any], actor: str) -> None:
+        if not subject.startswith(("dlv_", "rdr_")):
+            message = f"{subject!r} is not a delivery ID (dlv_...) or a replay ID (rdr_...)"
+            raise InvalidInput(message, param="id", hint=SCOPE_HINT)
+        refuse_unused("an ID", **{name: value for name, value in options.items() if name != "tenant"})
+        if (tenant := options.get("tenant", OMITTED)) is not OMITTED:
+            refuse_missing({"tenant": tenant})
+            actor = (actor if isinstance(actor, Actor) else Actor(actor, Role.ADMIN)).within(tenant)
+        self._services = services
+        self._subject = subject
+        self._actor = actor
+
+    def pause(self, reason: str, wait_s: float | None) -> DeliveryView | ReplayView:
+        """Hold the delivery or halt the replay."""
+        services, subject, actor = self._services, self._subject, self._actor
+        if subject.startswith("rdr_"):
+            refuse_unused("a replay ID", wait=wait_s)
+            return services.releases.halt(subject, reason=reason, actor=actor)
+        Pausing(services.ledger).hold(subject, reason=reason, actor=actor, wait_s=wait_s or 0)
+        return services.operations.show(subject, actor=actor)
+
+    def resume(self, reason: str, *, attended: bool) -> ResumeReport:
+        """Release the delivery or resume the replay."""
+        services, subject, actor = self._services, self._subject, self._actor
+        if subject.startswith("rdr_"):
+            replay = services.releases.resume(subject, reason=reason, actor=actor, attended=attended)
+            return ResumeReport("halt", replay=replay)
+        can_start = Pausing(services.ledger).release(subject, reason=reason, actor=actor)
+        delivery = services.operations.show(subject, actor=actor)
+        return ResumeReport("hold", still_disabled=not can_start, delivery=delivery)
+
+
+def refuse_unused(subject: str, **options: object) -> None:
+    """Raise :class:`InvalidInput` if one of ``options`` is set, because it would be ignored for ``subject``."""
+    for name, value in options.items():
+        if value is not None and value is not False and value is not OMITTED:
+            raise InvalidInput(f"`{name}` does not apply to {subject}", param=name, hint=f"remove `{name}`")

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Final
 
 from redrive.access import lookup
-from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation
+from redrive.access.declaration import BY_TENANT, Operation
 from redrive.access.destination_scopes import effective_scope
 from redrive.domain.actor import Role, event_types_of, is_unrestricted_actor
 from redrive.domain.delivery import Disposition, HoldReason
@@ -38,18 +38,16 @@ from redrive.ledger.tables.history import BY_OPERATOR
 from redrive.ledger.tx import Tx
 
 _POLL_S: Final = 0.05
+SCOPE_ACCESS: Final = Operation(Role.OPERATOR, "pause or resume a scope", BY_TENANT)
+"""A pause covers all event types, so an actor who is restricted to some may only hold single deliveries."""
 
 
 class Pausing:
-    """Pause and resume scopes, and hold individual deliveries.
-
-    Methods block. In a coroutine, call them with ``asyncio.to_thread``.
-    """
+    """The ledger's side of ``pause`` and ``resume``. It confines an actor to its tenants, but checks no role."""
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
 
-    @operation(Role.OPERATOR, "pause work", BY_TENANT)
     def pause(
         self,
         gate: Gate,
@@ -62,20 +60,7 @@ class Pausing:
     ) -> PauseView:
         """Pause a scope, so that no worker starts an attempt in it after this call returns.
 
-        Running attempts finish. Paused deliveries do not use up attempts.
-
-        Args:
-            gate: Scope to pause.
-            reason: Explanation for the audit log.
-            actor: User to authorize and record in the audit log.
-            for_us: Duration in microseconds. None pauses until :meth:`resume` is called.
-            stop_age: Exclude the paused time from ``max_age``. Pass False for work that is useless after its deadline.
-            replace: Replace an existing pause on this scope.
-
-        Raises:
-            Conflict: The scope is already paused and ``replace`` is false.
-            InvalidInput: ``gate`` can only have limits: it is named ``*``, or combines a handler with a tenant.
-            NotFound: ``gate`` names a customer's webhook destination. Use the destination's ID.
+        ``for_us`` of None pauses until :meth:`resume`. ``stop_age`` excludes the paused time from ``max_age``.
         """
         check_reason(reason)
         check_label(actor, "actor")
@@ -89,23 +74,13 @@ class Pausing:
 
         return self._ledger.transact_sync(write, "operator")
 
-    @operation(Role.OPERATOR, "resume work", BY_TENANT)
     def resume(
         self, gate: Gate, *, reason: str, actor: str = "library", progress: Callable[[int], None] | None = None
     ) -> PauseView:
         """End a pause, so that the scope's deliveries can start immediately.
 
         After a pause with ``stop_age``, deadlines are extended in batches. Workers handle running deliveries, and
-        finish the batches if this process crashes.
-
-        Args:
-            gate: Scope to resume.
-            reason: Explanation for the audit log.
-            actor: User to authorize and record in the audit log.
-            progress: Called with the number of batches completed.
-
-        Raises:
-            NotFound: The scope is not paused.
+        finish the batches if this process crashes. ``progress`` gets the number of batches completed.
         """
         check_reason(reason)
         check_label(actor, "actor")
@@ -127,19 +102,11 @@ class Pausing:
                 break
         return ended_pause
 
-    @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE)
     def in_doubt(self, gate: Gate, *, actor: str = "library", paused: bool = False) -> Count | None:
         """Count a scope's waiting deliveries that may already have taken effect and will be retried.
 
-        Deliveries held by an operator, and those that only got plain 503 responses, are not counted.
-
-        Args:
-            gate: Scope to check.
-            actor: User whose permissions apply.
-            paused: Raise :class:`NotFound` unless the scope is paused.
-
-        Returns:
-            The count, or None if it is unknown or the actor may not access the whole scope.
+        Returns None if the count is unknown or the actor may not access the whole scope. With ``paused``, raises
+        :class:`NotFound` unless the scope is paused.
         """
         if event_types_of(actor) is not None:
             return None
@@ -159,31 +126,13 @@ class Pausing:
 
         return self._ledger.read_sync(query)
 
-    @operation(Role.VIEWER, "view pauses", BY_EVENT_TYPE)
     def active_pauses(self, *, tenant: str | None = None, actor: str = "library") -> ActivePauses:
-        """Return the active pauses.
-
-        Args:
-            tenant: Return only the pauses of everything, of this tenant and of its webhook destinations.
-            actor: User whose permissions apply.
-        """
+        """Return the active pauses that the actor may see, optionally only those that can concern ``tenant``."""
         now = self._ledger.estimate()
         return self._ledger.read_sync(lambda tx: _filter_visible(tx, pauses.load_active(tx, now), actor, tenant))
 
-    @operation(Role.OPERATOR, "hold deliveries", BY_EVENT_TYPE)
     def hold(self, delivery_id: str, *, reason: str, actor: str = "library", wait_s: float = 0.0) -> None:
-        """Hold a waiting delivery until :meth:`release` is called. Time on hold does not count toward ``max_age``.
-
-        Args:
-            delivery_id: Delivery ID.
-            reason: Explanation for the audit log.
-            actor: User to authorize and record in the audit log.
-            wait_s: Seconds to wait for a running attempt to end.
-
-        Raises:
-            Conflict: The delivery is still running after ``wait_s``, is already held, or has ended.
-            NotFound: The delivery does not exist.
-        """
+        """Hold a waiting delivery until :meth:`release`. Wait up to ``wait_s`` seconds for a running attempt to end."""
         check_reason(reason)
         check_label(actor, "actor")
         target = to_text("dlv", from_text("dlv", delivery_id))
@@ -206,27 +155,13 @@ class Pausing:
             if time.monotonic() >= deadline:
                 raise Conflict(
                     f"delivery {delivery_id} is being attempted",
-                    param="id",
-                    hint="pass --wait 1m to hold the delivery when the attempt ends, or cancel the delivery",
+                    param="wait",
+                    hint="set `wait` to a time such as 1m to hold the delivery when the attempt ends, or cancel it",
                 )
             time.sleep(_POLL_S)
 
-    @operation(Role.OPERATOR, "release deliveries", BY_EVENT_TYPE)
     def release(self, delivery_id: str, *, reason: str, actor: str = "library") -> bool:
-        """Remove an operator's hold from a delivery.
-
-        Args:
-            delivery_id: Delivery ID.
-            reason: Explanation for the audit log.
-            actor: User to authorize and record in the audit log.
-
-        Returns:
-            True if the delivery can start, or False if it stays held because its destination is disabled.
-
-        Raises:
-            Conflict: The delivery is not held by an operator.
-            NotFound: The delivery does not exist.
-        """
+        """Remove an operator's hold. Return False if the delivery stays held because its destination is disabled."""
         check_reason(reason)
         check_label(actor, "actor")
         target = to_text("dlv", from_text("dlv", delivery_id))

@@ -33,6 +33,7 @@ from redrive.operations.bulk.candidates import Deliveries, batches, describe, to
 from redrive.operations.bulk.report import BulkReport
 from redrive.operations.context import ManagementApis, sole_id
 from redrive.operations.filtering import Target, read_target, to_filter_fields
+from redrive.operations.pause.pausing import Pausing
 from redrive.operations.recover.report import RecoveryPreview, RecoveryReport, SeenRecovery, left_out_by_reason
 from redrive.operations.replays.access import can_be_tested, check_fixed, check_person
 from redrive.operations.replays.blocks import NOTHING_LIFTED, PAUSED, LiftedBlocks, RecoveryBlock, find_blocks
@@ -200,7 +201,7 @@ class Recovery:
         for block in blocks:
             if block.state == PAUSED:
                 with suppress(NotFound):  # the pause has just ended
-                    self._services.operations.pausing.resume(LiteralGate(*block.gate), reason=reason, actor=self._actor)
+                    Pausing(self._ledger).resume(LiteralGate(*block.gate), reason=reason, actor=self._actor)
             else:
                 self._services.destinations.enable(block.name, reason=reason, actor=self._actor)
 

@@ -22,6 +22,8 @@ from redrive.contrib.django.testing import DjangoSandbox
 from redrive.domain.limits import Gate, GateKind, Rate
 from redrive.errors import ConfigError, PayloadInvalid, TooMuchWaiting
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
+from redrive.operations.limits.scopes import scope_options
+from redrive.operations.pause.report import index_pauses
 from redrive.worker import pool_routes
 
 QUEUE = Gate(GateKind.HANDLER, "django.default")
@@ -52,22 +54,22 @@ class SandboxCase(TransactionTestCase):
 
 class QueueNames(SandboxCase):
     def test_pausing_a_task_stops_no_other_and_pausing_a_queue_stops_all_of_its_tasks(self):
-        app.operations.pausing.pause(Gate(GateKind.HANDLER, echo.module_path), reason="test")
+        app.pause(handler=echo.module_path, as_is=True, reason="test")
         paused, other = echo.enqueue(), urgent.enqueue()
         self.run_due()
         assert self.statuses(paused, other) == ["READY", "SUCCESSFUL"]
-        app.operations.pausing.pause(QUEUE, reason="test", stop_age=True)
-        app.operations.pausing.resume(Gate(GateKind.HANDLER, echo.module_path), reason="test")
+        app.pause(**scope_options(QUEUE), reason="test")
+        app.resume(handler=echo.module_path, reason="test")
         elsewhere = echo.using(queue_name="emails").enqueue()
         assert self.run_due().kept_back.count == 1
         assert self.statuses(paused, elsewhere) == ["READY", "SUCCESSFUL"]
         assert app.operations.due().due.count == app.operations.due().startable.count == 0
         (blocker,) = [blocker for blocker in app.insight.health().blockers if blocker.code != "no_worker"]
         assert (blocker.code, blocker.name, blocker.waiting.count) == ("paused", QUEUE.name, 1)
-        assert app.operations.pausing.active_pauses().for_delivery(echo.module_path, "", "default")
+        assert index_pauses(app.list_pauses()).for_delivery(echo.module_path, "", "default")
         self.box.clock.advance("3d")  # longer than the task's max_age
         self.run_due()
-        app.operations.pausing.resume(QUEUE, reason="test")
+        app.resume(**scope_options(QUEUE), reason="test")
         self.box.drain()
         assert self.statuses(paused) == ["SUCCESSFUL"]
 
@@ -95,7 +97,7 @@ class QueueNames(SandboxCase):
     def test_recovery_of_a_task_names_the_pause_of_its_queue(self):
         flaky.enqueue(1)
         self.box.drain(may_die=True)
-        app.operations.pausing.pause(QUEUE, reason="test")
+        app.pause(**scope_options(QUEUE), reason="test")
         flaky.enqueue(0)
         preview = app.preview_recovery(handler=flaky.module_path, allow_in_doubt=True, resume=True)
         assert preview.replay.resume_commands == (f"redrive resume --handler {QUEUE.name} --reason fixed",)

@@ -24,6 +24,7 @@ from redrive.domain.handlers import executor_of
 from redrive.domain.limits import Gate, GateKind, Rate
 from redrive.domain.ports import LaneDemand
 from redrive.domain.units import HOUR
+from redrive.operations.limits.scopes import scope_options
 from redrive.runtime.backlog import pool_routes, worker_routes
 from redrive.runtime.internals import AppInternals
 
@@ -167,7 +168,7 @@ class KindTests:
         assert (self.unfinished(), app.failures.list().groups) == ([], ())
 
     def test_pause_stops_only_this_work(self):
-        app.operations.pausing.pause(self.gate, reason="test")
+        app.pause(**scope_options(self.gate), reason="test")
         self.kind.enqueue()
         self.kind.enqueue_neighbour()
         app.run(burst=True)
