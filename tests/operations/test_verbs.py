@@ -70,7 +70,7 @@ def test_resume_enables_a_disabled_destination_only_with_force(rig, backend):
     assert backend.resume(destination="crm", reason="done").still_disabled
     with pytest.raises(NotFound) as caught:
         backend.resume(destination="crm", tenant="globex", reason="done")
-    assert "force=True" in caught.value.hint
+    assert "`force`" in caught.value.hint
     assert not backend.show("crm", tenant="globex").enabled
     assert backend.resume(destination="crm", tenant="globex", force=True, reason="done").ended == "disabled"
     assert backend.show("crm", tenant="globex").enabled
@@ -159,7 +159,7 @@ def test_mistakes_change_nothing_and_name_the_keyword(world):
         (app.cancel, [], {"tenant": own.name, "category": "typo"}, "category"),
         (app.cancel, [own.waiting], {"handler": "webhook"}, None),
         (app.cancel, [own.failure], {}, "id"),
-        (app.pause, [None], {"tenant": own.name}, "deliveries"),
+        (app.pause, [None], {"tenant": own.name}, "subject"),
         (app.pause, [own.waiting], {"duration": "1h"}, "duration"),
         (app.pause, [], {"handler": "webhook", "tenant": own.name}, "gate"),
         (app.pause, [], {"handler": "webhok"}, "handler"),

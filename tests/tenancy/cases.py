@@ -29,8 +29,6 @@ OPERATIONS = {
 """Every declaration, by the method's attribute path on ``Redrive``."""
 PAST = datetime(2026, 8, 2, tzinfo=UTC)
 REASON = {"reason": "testing"}
-RESOLVED_BY_THE_SERVER = {f"operations.naming.{name}" for name in ("resolve", "unknown", "labels", "destination_key")}
-"""The client leaves names as they are, because the server resolves them in the request that uses them."""
 
 
 def scopes(tenant, **extra):
@@ -160,7 +158,8 @@ def cases(world, tenant):
             *scopes(tenant, new_limit=True),
             {"destination": tenant.destination_name, "tenant": tenant.name},
         ],
-        "operations.naming.unknown": calls_with("filters", DeadLetterFilter(destination=f"{tenant.destination_name}x")),
+        "operations.naming.check_known": calls_with("destination", f"{tenant.destination_name}x"),
+        "operations.naming.find_destination": calls_with("name", tenant.destination_name, tenant.destination),
         "operations.naming.labels": whole_ledger,
         "operations.naming.destinations": whole_ledger,
         "operations.naming.destination_key": calls_with("name", tenant.destination_name, tenant.destination),

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 from tests.support.world import anonymous
 from tests.support.world import world as open_world
-from tests.tenancy.cases import OPERATIONS, RESOLVED_BY_THE_SERVER, attempt, cases, find
+from tests.tenancy.cases import OPERATIONS, attempt, cases, find
 
 from redrive import Redrive
 from redrive.client import Client
@@ -51,11 +51,8 @@ def test_the_client_has_every_operation_with_the_same_parameters(tmp_path):
 
 def differs_on_purpose(name, arguments, actor):
     """Return whether the manual lists this call as a difference between the client and the library."""
-    if name in RESOLVED_BY_THE_SERVER:
-        return True
-    takes_a_name = "gate" not in arguments or actor.is_unrestricted  # the library's filters and scopes take the ID
-    is_named = re.search(r"(Filter\(.*destination|Gate\(.*name)='acme-hooks'", repr(arguments))
-    return (name == "audit.list" and not actor.is_unrestricted) or (is_named and takes_a_name)
+    is_named = re.search(r"Filter\(.*destination='acme-hooks'", repr(arguments))  # the library's filters take the ID
+    return (name == "audit.list" and not actor.is_unrestricted) or is_named
 
 
 def timeline(history):

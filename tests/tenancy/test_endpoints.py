@@ -11,7 +11,7 @@ from tests.support.api_routes import call_route
 from tests.support.console_rig import SAME_ORIGIN
 from tests.support.endpoints_rig import saas_rig
 from tests.support.world import dump
-from tests.tenancy.cases import RESOLVED_BY_THE_SERVER, attempt, cases, find
+from tests.tenancy.cases import attempt, cases, find
 
 from redrive import DestinationSettings
 from redrive.access.declaration import declaration_of, operations_of
@@ -204,7 +204,7 @@ def test_customer_is_refused_every_other_operation(world):
         for arguments in calls[:1]
         if not isinstance(attempt(method, {**arguments, "actor": actor})[0], Forbidden)
     ]
-    sends_no_request = {"history.dead_letters", *RESOLVED_BY_THE_SERVER}
+    sends_no_request = {"history.dead_letters"}
     assert [name for name, backend in accepted if backend is not client or name not in sends_no_request] == []
     assert world.snapshot(world.own) == before
 

@@ -26,7 +26,7 @@ def routes() -> tuple[ApiRoute, ...]:
     modules = (
         work,
         batches,
-            bulk,
+        bulk,
         cancel,
         dead_letters,
         replays,

@@ -10,6 +10,7 @@ from redrive.cli.filter_help import FILTER_PANEL
 from redrive.cli.session import CliSession
 from redrive.cli.subjects import verb_context
 from redrive.cli.values import complete_destination, complete_handler
+from redrive.errors import NotFound
 from redrive.ledger.queries.criteria import (
     PARAMETERS,
     DeadLetterFilter,
@@ -120,14 +121,17 @@ def destination_id(session: CliSession, name: str | None, tenant: str | None, ha
 
 def empty_result_message(session: CliSession, what: str, filters: DeadLetterFilter | DeliveryFilter) -> str:
     """Return the message for an empty result, with a suggestion if a filter contains an unknown name."""
-    error = session.operations.naming.unknown(filters)
-    if error is None and (filters.error or filters.location):
+    try:
+        session.operations.naming.check_known(
+            destination=filters.destination or None, handler=filters.handler or None, tenant=filters.tenant or None
+        )
+    except NotFound as error:
+        return f"no {what} matches; {error.message}" + (f" ({error.hint})" if error.hint else "")
+    if filters.error or filters.location:
         return f"no {what} matches; write exception classes and locations in full, as redrive failures shows them"
-    if error is None and filters.scope is not None:
+    if filters.scope is not None:
         return f"no {what} matches; {SCOPE_HINT}"
-    if error is None:
-        return f"no {what} matches"
-    return f"no {what} matches; {error.message}" + (f" ({error.hint})" if error.hint else "")
+    return f"no {what} matches"
 
 
 def common_filter(session: CliSession, options: Mapping[str, Any]) -> dict[str, Any]:

@@ -1,32 +1,20 @@
 """Deliveries and dead letters over the REST API."""
 
-import time
-from collections.abc import Callable
-from itertools import chain
 from typing import Any
 
-from redrive.client.records import decode_record
 from redrive.client.remote import RemoteService, remote, remote_service
-from redrive.domain.delivery import Disposition
-from redrive.domain.limits import Gate, GateKind, LiteralGate
-from redrive.errors import InvalidInput, NotFound
-from redrive.ledger.limits.pauses import ActivePauses
+from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import (
-    NO_DESTINATION,
-    NO_DESTINATION_LABEL,
     PARAMETERS,
     DeadLetterFilter,
     DeliveryFilter,
 )
 from redrive.ledger.records import (
-    Count,
-    PauseView,
     format_iso,
 )
 from redrive.operations.deliveries.hangs import Hangs
 from redrive.operations.deliveries.service import Operations
 from redrive.operations.limits.naming import Naming
-from redrive.wire.paths import format_path
 
 PAGE_SIZE = 50
 _POLL_S = 0.2
@@ -90,38 +78,11 @@ class RemoteOperations(RemoteService):
     destination_names = Operations.destination_names
 
     @property
-    def naming(self) -> RemoteNaming:
+    def naming(self) -> Naming:
         """The interface for resolving scope names."""
-        return RemoteNaming(self._http)
+        return remote_service(Naming, self._http)
 
     @property
     def hangs(self) -> Hangs:
         """The interface for inspecting and interrupting hung attempts."""
         return remote_service(Hangs, self._http)
-
-
-class RemoteNaming(RemoteService):
-    """Scope name lookups over the REST API. The server resolves most names itself."""
-
-    def destinations(self, actor: str = "") -> dict[str, tuple[str, str]]:
-        """Map destination IDs to (tenant, name)."""
-        items = chain(
-            *(self._http.acting_as(actor).pages("/destinations", removed=removed) for removed in (None, True))
-        )
-        return {item["destination_id"]: (item["tenant"], item["name"]) for item in items}
-
-    def unknown(self, filters: DeadLetterFilter | DeliveryFilter, *, actor: str = "") -> NotFound | None:
-        """Return None. The API reports unknown names only for replays and discards."""
-        return None
-
-    def labels(self, *, actor: str = "") -> dict[str, str]:
-        """Map destination IDs to display names."""
-        return {destination_id: name for destination_id, (_, name) in self.destinations(actor).items()}
-
-    resolve = remote(Naming.resolve)
-
-    def destination_key(
-        self, name: str, *, tenant: str | None = None, handler: str | None = None, actor: str = ""
-    ) -> str:
-        """Convert a destination that a user entered to a filter value. The server resolves names in filters itself."""
-        return NO_DESTINATION if name == NO_DESTINATION_LABEL else name

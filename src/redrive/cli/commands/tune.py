@@ -127,8 +127,7 @@ def tune(
     with output.progress("reading deliveries") as progress:
         histories = _without_rehearsals(session, read_histories(ledger, selection, progress=progress))
     if not histories:
-        if unknown_name_error := session.operations.naming.unknown(filters):
-            raise unknown_name_error
+        session.operations.naming.check_known(destination=filters.destination, handler=handler, tenant=tenant)
         if html or save_scenario:
             raise NotFound("there is no history to write", hint="widen the filters, or wait for more deliveries")
     findings = []

@@ -24,7 +24,7 @@ from redrive.domain.identity import is_id
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.units import DAY
 from redrive.domain.values import check_reason
-from redrive.errors import Conflict, InvalidInput, LedgerReadOnly, RedriveError
+from redrive.errors import Conflict, InvalidInput, LedgerReadOnly, NotFound, RedriveError
 from redrive.health.bounded_queries import BoundedQueries
 from redrive.health.explanation import last_result, request_count
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
@@ -231,7 +231,11 @@ def search(visit: UserContext) -> Response:
 
 def _explain_unknown_handler(visit: UserContext) -> RedriveError | None:
     """Return an error with a spelling suggestion if the handler is unknown. Tenants are too many to compare."""
-    return visit.app.operations.naming.unknown(DeliveryFilter(handler=visit.param("handler")), actor=visit.actor)
+    try:
+        visit.app.operations.naming.check_known(handler=visit.param("handler"), actor=visit.actor)
+    except NotFound as error:
+        return error
+    return None
 
 
 def _result_messages(visit: UserContext) -> list[str]:

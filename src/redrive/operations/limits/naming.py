@@ -4,13 +4,12 @@ from typing import Final, Unpack
 from weakref import WeakKeyDictionary
 
 from redrive.access import lookup
-from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation, post
+from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, get, operation, post
 from redrive.domain.actor import Role, has_limited_scope, is_unrestricted_actor, tenants_of
 from redrive.domain.filters import ScopeOptions
-from redrive.errors import NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import scope_names
-from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import NO_DESTINATION, NO_DESTINATION_LABEL
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations as destinations_table
 from redrive.ledger.tx import Tx
@@ -52,20 +51,47 @@ class Naming:
             return self._ledger.read_sync(lambda tx: select_scope(tx, actor, options, is_limit=True))
         return self._ledger.read_sync(lambda tx: find_scopes(tx, actor, options))
 
-    @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
-    def unknown(self, filters: DeadLetterFilter | DeliveryFilter, *, actor: str = "library") -> NotFound | None:
-        """Return an error, with a suggestion, if the filters contain an unknown name. Use after an empty search."""
-        if not is_unrestricted_actor(actor):  # the answer would reveal names outside the actor's scope
-            return None
-        filter_names = {name: getattr(filters, name) for name in ("destination", "handler", "tenant")}
-        return self._ledger.read_sync(lambda tx: scope_names.unknown_name_error(tx, **filter_names))
+    @operation(
+        Role.VIEWER,
+        "view destinations",
+        BY_EVENT_TYPE,
+        get("/names/check", "check_names", wrapper="NamesChecked.checked"),
+    )
+    def check_known(
+        self,
+        *,
+        destination: str | None = None,
+        handler: str | None = None,
+        tenant: str | None = None,
+        actor: str = "library",
+    ) -> None:
+        """Explain an empty search: raise :class:`NotFound`, with a suggestion, if a filter's name is unknown.
 
-    @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
+        Nothing is reported to a restricted actor, because that would reveal names outside its scope.
+        """
+        lookup.resolve_tenants(actor, tenant)
+        if not is_unrestricted_actor(actor):
+            return
+        names = {"destination": destination, "handler": handler, "tenant": tenant}
+        if error := self._ledger.read_sync(lambda tx: scope_names.unknown_name_error(tx, **names)):
+            raise error
+
+    @operation(
+        Role.VIEWER,
+        "view destinations",
+        BY_EVENT_TYPE,
+        get("/names/labels", "list_destination_labels", wrapper="DestinationLabels.labels"),
+    )
     def labels(self, *, actor: str = "library") -> dict[str, str]:
         """Map destination IDs to unique display names, such as ``acme`` or ``acme of tenant one``."""
         return self._ledger.read_sync(lambda tx: scope_names.destination_labels(tx, tenants_of(actor)))
 
-    @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
+    @operation(
+        Role.VIEWER,
+        "view destinations",
+        BY_EVENT_TYPE,
+        get("/names/destinations", "list_destination_names", wrapper="DestinationNames.names"),
+    )
     def destinations(self, actor: str = "library") -> dict[str, tuple[str, str]]:
         """Map destination IDs to (tenant, name) for destinations within the actor's tenants and event types."""
         if not has_limited_scope(actor):
@@ -73,11 +99,31 @@ class Naming:
         rows = self._ledger.read_sync(lambda tx: lookup.visible_destinations(tx, actor))
         return {row.destination_id: (row.tenant, row.name) for row in rows}
 
-    @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
+    @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE, composed=True)
     def destination_key(
         self, name: str, *, tenant: str | None = None, handler: str | None = None, actor: str = "library"
     ) -> str:
-        """Convert a destination that a user entered to a filter value: a webhook destination's ID, or else the name.
+        """Convert a destination that a user entered to a filter value. ``-`` selects the jobs without one."""
+        if name == NO_DESTINATION_LABEL:  # a response cannot distinguish this value from a missing one
+            return NO_DESTINATION
+        return self.find_destination(name, tenant=tenant, handler=handler, actor=actor)
+
+    @operation(
+        Role.VIEWER,
+        "view destinations",
+        BY_EVENT_TYPE,
+        get("/names/destination", "find_destination", wrapper="FoundDestination.destination"),
+    )
+    def find_destination(
+        self, name: str, *, tenant: str | None = None, handler: str | None = None, actor: str = "library"
+    ) -> str:
+        """Return the ID of the webhook destination that a filter's name selects, or else the name itself.
+
+        Args:
+            name: Name or ID of a destination.
+            tenant: Tenant that the filters select.
+            handler: Handler that the filters select.
+            actor: User whose permissions apply.
 
         Raises:
             InvalidInput: Several destinations have this name, and ``tenant`` and ``handler`` do not select one.

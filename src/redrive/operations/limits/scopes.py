@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from redrive.access import lookup
-from redrive.access.destination_scopes import candidate_scopes, named_webhooks
+from redrive.access.destination_scopes import candidate_scopes, effective_scope, named_webhooks
 from redrive.domain.actor import Actor, is_unrestricted_actor
 from redrive.domain.filters import NamedTask, ScopeOptions
 from redrive.domain.handlers import is_http_job
@@ -107,6 +107,7 @@ def select_scope(tx: Tx, actor: str, options: ScopeOptions, *, is_limit: bool) -
     if not options.get("as_is"):
         for part in unknown_parts:
             warnings += _report_unknown(tx, actor, part, is_limit=is_limit)
+        effective_scope(tx, actor, scope)  # refuses a name that has a stored limit, but that only endpoints use
     warnings += _namesake_warnings(tx, actor, entered, scope, other_scopes)
     return ResolvedScopes((LimitScope.of(scope),), not unknown_parts, tuple(warnings))
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import asdict
 from typing import Any
 
 from redrive.domain.actor import Actor, Role
@@ -23,7 +22,7 @@ from redrive.operations.limits.scopes import (
     shared_scope_warnings,
 )
 from redrive.operations.pause.pausing import SCOPE_ACCESS, Pausing
-from redrive.operations.pause.report import NewPause, ResumePreview, ResumeReport
+from redrive.operations.pause.report import NewPause, ResumePreview, ResumeReport, pause_fields
 from redrive.process.dry_run import dry_run
 lazy from redrive.webhooks.model import Destination
 
@@ -48,7 +47,7 @@ class ScopePause:
         )
         if scope.is_template:
             warnings += (f"this pauses only the {pause.kind} whose name is *, not every {pause.kind}",)
-        return NewPause(**asdict(pause), warnings=warnings)
+        return NewPause(**pause_fields(pause), warnings=warnings)
 
     def resume(self, reason: str, *, force: bool, progress: Callable[[int], None] | None) -> ResumeReport:
         """End the scope's pause. If it has none, ``force`` confirms the change that :meth:`preview` describes.

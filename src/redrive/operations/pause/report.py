@@ -1,8 +1,8 @@
 """The results of ``pause`` and ``resume``, and the list of active pauses."""
 
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass
-from typing import Literal
+from dataclasses import dataclass, fields
+from typing import Any, Literal
 
 from redrive.ledger.limits.pauses import ActivePauses
 from redrive.ledger.records import Count, DeliveryView, PauseView
@@ -66,6 +66,11 @@ class ResumeReport:
     """The ways in which the scope may differ from the one that the caller meant."""
 
 
+def pause_fields(pause: PauseView) -> dict[str, Any]:
+    """Return the fields of a pause, from which to build one of its subclasses."""
+    return {field.name: getattr(pause, field.name) for field in fields(PauseView)}
+
+
 def to_pause_list(active: ActivePauses) -> list[ActivePause]:
     """Return the pauses as records from which :func:`index_pauses` can find those of a delivery."""
     members: dict[tuple[str, str], list[str]] = {}
@@ -74,7 +79,7 @@ def to_pause_list(active: ActivePauses) -> list[ActivePause]:
     for handler, queue in active.django_queues.items():
         members.setdefault(("handler", queue), []).append(handler)
     return [
-        ActivePause(**asdict(pause), members=tuple(sorted(members.get((pause.kind, pause.name), ()))))
+        ActivePause(**pause_fields(pause), members=tuple(sorted(members.get((pause.kind, pause.name), ()))))
         for pause in active.pauses
     ]
 
