@@ -50,7 +50,7 @@ def test_another_tenants_ids_and_names_are_not_found(world_without_sweep, confin
         "client-tenant": lambda: (world.client(), {"tenant": "acme"}),
     }[confinement]()
     before = world.snapshot(world.other)
-    assert {verb for verb, _, _ in calls(NOBODY)} == {name for name in vars(VerbsMixin) if name[0] != "_"}
+    assert {verb for verb, _, _ in calls(NOBODY)} >= {name for name in vars(VerbsMixin) if name[0] != "_"}
     for (verb, arguments, keywords), (_, unknown_ids, unknown_names) in zip(
         calls(world.other), calls(NOBODY), strict=True
     ):

@@ -258,7 +258,7 @@ class UserContext(RequestContext):
     @cached_property
     def destinations(self) -> dict[str, tuple[str, str]]:
         """The registered destinations visible to the user, as a mapping from ID to (tenant, name)."""
-        return self.app.operations.naming.destinations(self.actor)
+        return self.app.operations.naming.destinations(actor=self.actor)
 
     def pause_ids(self, destination: str) -> set[str]:
         """Return the IDs of a destination's pauses. Pass them to :meth:`page` as ``told`` to omit their banners."""

@@ -469,7 +469,7 @@ class Operations:
     @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE, composed=True)
     def destination_names(self, *, actor: str = "library") -> dict[str, str]:
         """Map destination IDs to names."""
-        return {destination_id: name for destination_id, (_, name) in self.naming.destinations(actor).items()}
+        return {destination_id: name for destination_id, (_, name) in self.naming.destinations(actor=actor).items()}
 
     @operation(Role.VIEWER, "view the ledger's status", route=get("/status", "show_status"))
     def status(self, *, actor: str = "library") -> StatusView:

@@ -92,7 +92,7 @@ class Naming:
         BY_EVENT_TYPE,
         get("/names/destinations", "list_destination_names", wrapper="DestinationNames.names"),
     )
-    def destinations(self, actor: str = "library") -> dict[str, tuple[str, str]]:
+    def destinations(self, *, actor: str = "library") -> dict[str, tuple[str, str]]:
         """Map destination IDs to (tenant, name) for destinations within the actor's tenants and event types."""
         if not has_limited_scope(actor):
             return dict(self._ledger.read_sync(self._all_destinations))
