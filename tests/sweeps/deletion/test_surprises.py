@@ -202,7 +202,9 @@ def test_legal_holds_on_very_many_tenants_take_one_lock(swept_postgres: Swept) -
     own_locks_query = "SELECT count(*) FROM pg_locks WHERE mode = 'ShareLock' AND pid = pg_backend_pid()"
     with swept_postgres.app(notes=NOTES), swept_postgres.engine.begin() as db:
         db.exec_driver_sql("INSERT INTO hold SELECT n, 't' || n, n, NULL FROM generate_series(1, 101) AS n")
-        assert db.exec_driver_sql(own_locks_query).scalar_one() == 1
+        assert db.exec_driver_sql(own_locks_query).scalar_one() == 2, (
+            "everybody's lock, and the one that every writer takes"
+        )
         assert db.exec_driver_sql("SELECT count(*) FROM redrive_hold_change").scalar_one() == 101
 
 
@@ -214,10 +216,10 @@ def test_legal_holds_placed_one_by_one_take_a_bounded_number_of_locks(swept_post
     with swept_postgres.app(notes=NOTES), swept_postgres.engine.begin() as db:
         for number in range(120):
             db.exec_driver_sql(f"INSERT INTO hold VALUES ({number}, 'acme', 1, NULL)")
-        assert db.exec_driver_sql(own_locks_query).scalar_one() == 1
+        assert db.exec_driver_sql(own_locks_query).scalar_one() == 2, "acme's lock, and the one that every writer takes"
         for number in range(120, 240):
             db.exec_driver_sql(f"INSERT INTO hold VALUES ({number}, 't{number}', 1, NULL)")
-        assert db.exec_driver_sql(own_locks_query).scalar_one() == 101, "a hundred tenants', and then everybody's"
+        assert db.exec_driver_sql(own_locks_query).scalar_one() == 102, "99 more tenants', and then everybody's"
 
 
 @pytest.mark.promise("sweep-gives-way")
