@@ -17,12 +17,15 @@ from redrive.jobs.tasks.lazy_imports import calling_module
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.log_redaction import redact_own_logs
 from redrive.operations.adoption.entry import AdoptionMixin
+from redrive.operations.correct.entry import CorrectMixin
 from redrive.operations.entry import VerbsMixin
 from redrive.operations.erasure.entry import EraseTenantMixin
 from redrive.operations.pause.entry import PauseMixin
 from redrive.operations.recover.entry import RecoverMixin
+from redrive.operations.show.entry import ShowMixin
 from redrive.process.argument_types import constructor_reports_wrong_types, require_type
 from redrive.runtime.app_state import AppState
+from redrive.runtime.diagnosis import DiagnoseMixin
 from redrive.runtime.engine_binding import UNSPECIFIED_LEDGER, sharing_engine
 from redrive.runtime.pools import selecting_pools
 from redrive.runtime.task_defaults import TaskDefaults, check_task_defaults
@@ -53,11 +56,8 @@ lazy from redrive.operations.show.history import History
 lazy from redrive.runtime import embedded, runner
 lazy from redrive.runtime.backlog import BurstResult
 lazy from redrive.runtime.runner import run
-lazy from redrive.sweeps.archives.stranded_archives import find_stranded_archives
 lazy from redrive.sweeps.policies.policy import RetentionPolicy
 lazy from redrive.sweeps.service import Sweeps
-lazy from redrive.tuning.doctor.diagnosis import Diagnosis
-lazy from redrive.tuning.doctor.ledger import examine_ledger, with_stranded_archives
 lazy from redrive.webhooks.catalog import DestinationCache
 lazy from redrive.webhooks.destinations import Destinations
 lazy from redrive.webhooks.endpoint_template import EndpointTemplate
@@ -73,6 +73,9 @@ class Redrive(
     EraseTenantMixin,
     PauseMixin,
     RecoverMixin,
+    CorrectMixin,
+    ShowMixin,
+    DiagnoseMixin,
     VerbsMixin,
     AdoptionMixin,
 ):
@@ -294,12 +297,6 @@ class Redrive(
         """Timelines of events, destinations and replays."""
         return History(self.ledger)
 
-    def diagnose(self) -> Diagnosis:
-        """Search for endless retry loops and for sweep archives that will not be erased, as ``redrive doctor`` does."""
-        findings = find_stranded_archives(self.cleanup_policies.known)
-        problems = ((finding.policy, finding.what, finding.hint or "") for finding in findings if finding.stops)
-        return with_stranded_archives(examine_ledger(self.ledger), problems)
-
     def metrics(self) -> str:
         """Return metrics for all workers in the Prometheus text format. Blocks while querying the ledger.
 
@@ -342,8 +339,8 @@ class Redrive(
 
     @property
     def dead_letters(self) -> DeadLetters:
-        """API to list, discard or export dead letters, or resend them with a corrected payload."""
-        return DeadLetters(self.ledger, self._correction, self._recovery, queues=self._describe_queues)
+        """API to acknowledge or export dead letters. To list them, use ``operations.dead_letters``."""
+        return DeadLetters(self.ledger, self._recovery)
 
     @property
     def tenant_schedules(self) -> TenantSchedules:

@@ -149,7 +149,7 @@ def test_raw_body_goes_to_the_handlers_decoder_and_cannot_be_corrected(
     ((delivery_id, payload),) = seen
     assert payload == [b"a", b"b"]
     with pytest.raises(InvalidInput):
-        app.dead_letters.correct(delivery_id, {}, reason="test")
+        app.correct(delivery_id, {}, reason="test")
 
 
 @pytest.mark.full

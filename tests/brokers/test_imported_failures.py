@@ -301,7 +301,7 @@ def test_imported_message_belongs_to_the_tenant_that_sent_it_unless_its_body_cha
 def test_correcting_a_celery_task_requires_its_whole_body_and_access_to_all_tenants(rig: FailureRig) -> None:
     rig.report(task_failure(1))
     (letter,) = rig.app.operations.dead_letters().items
-    correct = partial(rig.app.dead_letters.correct, letter.delivery, reason="typo", allow_in_doubt=True)
+    correct = partial(rig.app.correct, letter.delivery, reason="typo", allow_in_doubt=True)
     with pytest.raises(Forbidden):
         correct([[2], {}, {}], actor=Actor("ann", Role.OPERATOR, tenants=frozenset({"t1"})))
     for body in ({"amount": 5}, [[2]], "not JSON", b"\xff"):
@@ -313,7 +313,7 @@ def test_correcting_a_celery_task_requires_its_whole_body_and_access_to_all_tena
 def test_correction_of_a_celery_task_cannot_name_another_tenant(rig: FailureRig) -> None:
     rig.report(task_failure(1))
     (letter,) = rig.app.operations.dead_letters().items
-    correct = partial(rig.app.dead_letters.correct, letter.delivery, reason="typo", allow_in_doubt=True)
+    correct = partial(rig.app.correct, letter.delivery, reason="typo", allow_in_doubt=True)
     with pytest.raises(ConfigError):  # only the application can tell which tenant a body names
         correct([[1, "EUR"], {}, {}])
     rig.capture()
@@ -321,7 +321,7 @@ def test_correction_of_a_celery_task_cannot_name_another_tenant(rig: FailureRig)
         with pytest.raises(PayloadInvalid):
             correct(body)
     assert rig.keys() == ["task-1"]
-    assert rig.app.operations.show(correct([[1, "EUR"], {}, {}])).tenant == "t1"
+    assert correct([[1, "EUR"], {}, {}]).tenant == "t1"
 
 
 def test_correction_can_add_the_missing_tenant_of_a_celery_task(rig: FailureRig) -> None:
@@ -329,7 +329,7 @@ def test_correction_can_add_the_missing_tenant_of_a_celery_task(rig: FailureRig)
     rig.capture()
     (letter,) = rig.app.operations.dead_letters().items
     assert letter.tenant == "default"
-    rig.app.dead_letters.correct(letter.delivery, [[1], {}, {}], reason="no tenant", allow_in_doubt=True)
+    rig.app.correct(letter.delivery, [[1], {}, {}], reason="no tenant", allow_in_doubt=True)
     assert rig.keys() == []
 
 
@@ -363,7 +363,7 @@ def test_captured_celery_tasks_can_be_corrected_and_resent(rig: FailureRig) -> N
     rig.report(*map(task_failure, range(3)))
     *resent, corrected = (letter.delivery for letter in app.operations.dead_letters().items)
     rig.capture()
-    app.dead_letters.correct(corrected, [[0, 7], {}, {}], reason="typo", allow_in_doubt=True)
+    app.correct(corrected, [[0, 7], {}, {}], reason="typo", allow_in_doubt=True)
     replay = app.plans.create(Resend(deliveries=tuple(resent)), reason="lost", start=True).id
     copies = {lease.tenant: lease for lease in rig.publish(replay)}
     assert decode(copies["t0"].payload).body == b"[[0,7],{},{}]"

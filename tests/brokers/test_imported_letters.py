@@ -110,7 +110,7 @@ def test_imported_dead_letters_are_excluded_from_replay_by_default_unless_the_co
     assert app.plans.preview(ORDERS).selected == 2
     assert imports.desk.ask("SELECT actor, action FROM @audit") == [("ops", "queue.imported")]
     with pytest.raises(Conflict):
-        app.dead_letters.correct(imports.newest(), {}, reason="typo")
+        app.correct(imports.newest(), {}, reason="typo")
 
 
 def test_identical_messages_are_all_imported_and_only_redeliveries_flagged_as_duplicates(imports: Imports) -> None:

@@ -118,7 +118,7 @@ def test_broker_outage_exhausts_retries_but_keeps_the_message_payload(create: Fa
     assert [(attempt.outcome, attempt.category) for attempt in attempts] == [("retryable", "connect")] * 3
     assert json.loads(app.operations.payload(job.delivery_id)[1]) == {"body": "kept", "headers": {"trace": "t"}}
     with pytest.raises(InvalidInput, match="headers"):
-        app.dead_letters.correct(job.delivery_id, {"n": 1}, reason="test")
+        app.correct(job.delivery_id, {"n": 1}, reason="test")
     assert app.operations.show(job.delivery_id).disposition == "dead"
 
 

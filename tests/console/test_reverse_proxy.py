@@ -148,9 +148,9 @@ def test_correcting_a_dead_letter_payload_over_the_api_is_limited_by_max_payload
         try:
             with Client(server.address, scenario.token("ada")) as remote:
                 with pytest.raises(PayloadTooLarge):
-                    remote.dead_letters.correct(dead, json.dumps("x" * MIB).encode(), reason="too large")
+                    remote.correct(dead, json.dumps("x" * MIB).encode(), reason="too large")
                 payload = json.dumps("x" * 50_000).encode()
-                corrected = remote.dead_letters.correct(dead, payload, reason="was truncated")
+                corrected = remote.correct(dead, payload, reason="was truncated").id
                 assert remote.operations.payload(corrected)[1] == payload
         finally:
             server.close()

@@ -86,7 +86,7 @@ def test_replay_correction_and_resend_keep_the_version(saas):
     saas.work()
     saas.hooks.answers.clear()
     saas.acme.resend(replayed)
-    saas.app.dead_letters.correct(corrected, {"order": 7}, reason="typo")
+    saas.app.correct(corrected, {"order": 7}, reason="typo")
     saas.work(after=1)
     saas.acme.resend(replayed)
     saas.work(after=1)

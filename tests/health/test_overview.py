@@ -21,6 +21,7 @@ from redrive.domain.limits import Gate, GateKind
 from redrive.domain.units import HOUR, SECOND
 from redrive.health.overview import Overview
 from redrive.health.situation import HealthLevel, OverallStatus, SystemSummary
+from redrive.health.why import Insight
 from redrive.ledger.records import Count
 from redrive.ledger.tables import destinations
 from redrive.ledger.tables.destinations import DestinationRow
@@ -245,10 +246,10 @@ def test_overview_lists_a_destination_as_failing_only_for_unresolved_failures_in
     fail("old")
     harness.pass_time(2 * HOUR)
     fail("new")
-    overview = Overview(harness.ledger)
-    for window_us, expected in ((HOUR, ["new"]), (3 * HOUR, ["new", "old"])):
-        failing = [health.destination for health in overview.failing(window_us)]
-        assert failing == [health.destination for health in overview.system_summary(window_us).standings] == expected
-    assert overview.failing(3 * HOUR, tenant="zoe") == []
+    insight = Insight(harness.ledger)
+    for lately, expected in (("1h", ["new"]), ("3h", ["new", "old"])):
+        assert [state.destination for state in insight.overview(lately=lately).destinations] == expected
+    assert sorted(failing.destination for failing in insight.failing_destinations()) == ["new", "old"]
+    assert insight.overview(lately="3h", tenant="zoe").destinations == ()
     harness.change("UPDATE @dead_letter SET state = 'discarded' WHERE destination = 'new'")
-    assert [health.destination for health in overview.failing(3 * HOUR)] == ["old"]
+    assert [failing.destination for failing in insight.failing_destinations()] == ["old"]

@@ -162,7 +162,7 @@ def test_followers_of_a_blocking_dead_letter_wait_without_ageing(rig: Rig, resol
     elif resolution == "discard":
         rig.app.dead_letters.discard(Selection(deliveries=(dead,)), reason="obsolete")
     else:
-        rig.app.dead_letters.correct(dead, "a", reason="typo")
+        rig.app.correct(dead, "a", reason="typo")
     assert rig.drain() == (["b"] if resolution == "discard" else ["a", "b"])
     (attempt,) = rig.app.operations.attempts(follower)
     assert rig.app.operations.show(follower).deadline_at == attempt.started_at + HOUR

@@ -141,7 +141,7 @@ def test_corrected_callback_reads_its_batch_although_retention_ran(rig: Rig) -> 
     callback = spec("report", "report", payload="bad", policy=full_policy(POLICY, max_age=9 * DAY))
     batch = rig.app.batch([spec(1, payload=1)], on_success=callback, key=1)
     rig.work()
-    corrected = rig.app.dead_letters.correct(batch.status().callbacks[0].delivery, "good", reason="typo")
+    corrected = rig.app.correct(batch.status().callbacks[0].delivery, "good", reason="typo").id
     rig.harness.pass_time(2 * DAY)
     rig.app.operations.purge(RetentionRules.parse({"delivered": "1d"}), actor="ann")
     rig.work()
@@ -153,7 +153,7 @@ def test_corrected_member_takes_its_place_in_every_batch(rig: Rig) -> None:
     members = [spec(1, payload="bad", priority=0, lock="account"), spec(2, payload=2)]
     batches = [rig.app.batch(members, on_success=spec(key, "report"), key=key) for key in "ab"]
     rig.work()
-    corrected = rig.app.dead_letters.correct(next(batches[0].members("dead")).delivery, 1, reason="typo")
+    corrected = rig.app.correct(next(batches[0].members("dead")).delivery, 1, reason="typo").id
     assert rig.app.operations.verify().problems == ()
     assert batches[0].add(members) == 0
     rig.work()
@@ -274,7 +274,7 @@ def test_resend_orders_listed_and_corrected_events_by_position(rig: Rig) -> None
     dead, *others = rig.publish(9, 1, 2)
     rig.send(REFUSED)
     rig.app.ledger.transact_sync(turns.advance)
-    corrected = rig.app.dead_letters.correct(dead, 0, reason="typo")
+    corrected = rig.app.correct(dead, 0, reason="typo").id
     assert rig.harness.reserve(routes=[("webhook", 1)]) == []
     assert rig.drain() == [0, 1, 2]
     assert rig.drain(rig.resend(canary=1, deliveries=(*others, corrected))) == [0, 1, 2]

@@ -335,12 +335,12 @@ class Machine:
     def correct(self) -> None:
         job = self._pick(job for job in self.model.jobs if job.is_dead_letter)
         payload = {"corrects": job.number}
-        call = partial(self.app.dead_letters.correct, self.ids[job], payload, reason=REASON, allow_in_doubt=True)
+        call = partial(self.app.correct, self.ids[job], payload, reason=REASON, allow_in_doubt=True)
         if not job.may_run_again:
             self._expect_conflict(call)
             return
         self._log("->", correction := self.model.correct(job, payload))
-        self.comparison.bind(correction, call())
+        self.comparison.bind(correction, call().id)
 
     def toggle_hold(self) -> None:
         held = [job for job in self.model.jobs if job.is_held]

@@ -17,6 +17,7 @@ from redrive.domain.actor import Actor, Role
 
 pytestmark = pytest.mark.promise("client-as-library")
 LOCAL_ONLY = {
+    "insight.describe_blocks",
     *("audit.checkpoint", "audit.export", "audit.recent_activity", "audit.verify", "limits.apply"),
     *("operations.has_result", "operations.find_by_key", "operations.payload_size", "operations.policy"),
     *("operations.purge", "operations.repair_clock", "operations.verify", "releases.canary", "releases.list_running"),
@@ -55,17 +56,6 @@ def differs_on_purpose(name, arguments, actor):
     return (name == "audit.list" and not actor.is_unrestricted) or is_named
 
 
-def timeline(history):
-    """Return a function that reads a destination's whole timeline, which the client returns from ``destination``."""
-    return lambda **arguments: sorted(
-        [*history.destination(**arguments), *history.dead_letters(**arguments)], key=lambda entry: entry.at
-    )
-
-
-def method(backend, name):
-    return timeline(backend.history) if name in ("history.destination", "history.dead_letters") else find(backend, name)
-
-
 def comparable(world, error, output):
     """Remove the values that differ between two ledgers with the same history."""
     if error is not None:
@@ -92,8 +82,8 @@ def test_the_client_gives_the_same_results_as_the_library(tmp_path_factory, monk
             for remote_arguments, arguments in zip(calls, library_cases[name], strict=True):
                 if name in LOCAL_ONLY or differs_on_purpose(name, arguments, actor):
                     continue
-                remote = comparable(world, *attempt(method(client, name), remote_arguments))
-                local = comparable(twin, *attempt(method(twin.app, name), {**arguments, "actor": actor}))
+                remote = comparable(world, *attempt(find(client, name), remote_arguments))
+                local = comparable(twin, *attempt(find(twin.app, name), {**arguments, "actor": actor}))
                 if remote != local:
                     differences.append((name, remote, local, arguments))
     assert not differences, "\n".join(map(str, differences))

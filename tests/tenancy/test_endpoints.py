@@ -204,8 +204,7 @@ def test_customer_is_refused_every_other_operation(world):
         for arguments in calls[:1]
         if not isinstance(attempt(method, {**arguments, "actor": actor})[0], Forbidden)
     ]
-    sends_no_request = {"history.dead_letters"}
-    assert [name for name, backend in accepted if backend is not client or name not in sends_no_request] == []
+    assert accepted == []
     assert world.snapshot(world.own) == before
 
 

@@ -59,7 +59,7 @@ def test_schedules_corrections_and_moves_cannot_reach_another_tenant(app, harnes
         return app.tenant_schedules.set("hourly", tenant="acme", actor=ADA, **options)
 
     def correct(tenant):
-        return app.dead_letters.correct(delivery_id, {"tenant": tenant}, reason="typo", actor=ADA)
+        return app.correct(delivery_id, {"tenant": tenant}, reason="typo", actor=ADA).id
 
     delivery_id = app.send("inbox", {"tenant": "acme"}, key="key", tenant="acme").delivery_id
     harness.end(harness.reserve(1, routes=(("queue.inbox", 1),))[0], REFUSED)

@@ -61,7 +61,7 @@ def read_as(rig, actor):
     app, options = rig.app, {"actor": actor}
     destination = app.destinations.get("acme-hooks", tenant="acme").destination_id
     results = [app.insight.health(tenant="acme", **options), app.list_pauses(**options)]
-    results += [app.history.destination(destination, **options), app.history.dead_letters(destination, **options)]
+    results += [app.history.destination(destination, **options)]
     for delivery in app.operations.search(DeliveryFilter(tenant="acme")).items:
         results += [
             app.operations.timeline(delivery.id, **options),

@@ -226,7 +226,7 @@ def test_replay_keeps_the_value_and_correction_drops_it(app):
     drain(app)
     app.recover(job.delivery_id, reason="fixed")
     drain(app)
-    app.dead_letters.correct(job.delivery_id, {"version": 2}, reason="wrong version")
+    app.correct(job.delivery_id, {"version": 2}, reason="wrong version")
     drain(app)
     assert seen == [None, [7], None]
 

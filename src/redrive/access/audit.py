@@ -9,7 +9,7 @@ from typing import Final
 
 from redrive.access import lookup
 from redrive.access.audit_descriptions import REFUSED, AuditChange
-from redrive.access.declaration import BY_EVENT_TYPE, operation
+from redrive.access.declaration import BY_EVENT_TYPE, get, operation
 from redrive.domain.actor import Role, has_limited_scope, is_unrestricted_actor, tenants_of
 from redrive.domain.identity import is_id
 from redrive.errors import Forbidden
@@ -33,6 +33,8 @@ _FORMULA_PREFIXES: Final = tuple("=+-@\uff1d\uff0b\uff0d\uff20")
 """Characters that start a spreadsheet formula, including their full-width forms."""
 _EMBEDDED_FORMULA: Final = re.compile(rf"[;|\t\r\n][\s\"']*(?=[{re.escape(''.join(_FORMULA_PREFIXES))}])")
 """Matches the start of a formula inside a value, for spreadsheets that split cells on semicolons or tabs."""
+_LIST_ROUTE: Final = get("/audit", "list_changes", needs_all_tenants=True)
+"""Closed to restricted tokens even for their own objects, because entry numbers reveal other tenants' activity."""
 
 
 class Audit:
@@ -44,7 +46,7 @@ class Audit:
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
 
-    @operation(Role.VIEWER, "view the audit log", BY_EVENT_TYPE)
+    @operation(Role.VIEWER, "view the audit log", BY_EVENT_TYPE, _LIST_ROUTE)
     def list(
         self,
         filters: AuditFilter | None = None,
@@ -55,14 +57,12 @@ class Audit:
     ) -> Page[AuditChange]:
         """Return a page of audit entries, newest first.
 
-        A restricted actor must set ``target`` to the ID of a delivery, event, destination or replay that it may
-        access.
-
         Args:
             filters: Conditions to match. None matches all entries.
-            after: ``Page.next`` of the previous page.
+            after: ``next`` of the previous page.
             limit: Maximum number of entries to return.
-            actor: User whose permissions apply.
+            actor: User whose permissions apply. A restricted user must set ``target`` to the ID of one of their
+                deliveries, events, destinations or replays, and cannot use the API.
         """
 
         def query(tx: Tx) -> Page[AuditChange]:

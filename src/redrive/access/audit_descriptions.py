@@ -110,6 +110,14 @@ class AuditChange(Record):
         values = {"before": read(self.entry.before), "after": read(self.entry.after)}
         return {**self.entry.as_dict(), **values, "did": self.did, "change": self.change}
 
+    @staticmethod
+    def _fields_from_json(document: Mapping[str, Any]) -> dict[str, Any]:
+        entry = dict(document)
+        for name in ("before", "after"):
+            if not isinstance(entry[name], str | None):
+                entry[name] = json.dumps(entry[name])
+        return {**document, "entry": entry}
+
 
 def read(text: str | None) -> Any:
     """Decode an entry's ``before`` or ``after`` as JSON, falling back to the plain text."""

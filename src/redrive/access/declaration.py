@@ -70,6 +70,8 @@ class RouteDeclaration:
         removes_with: If None removes a setting, the parameter that lists the names of the settings to remove.
         waits_with: Argument with the time to wait for a conflict to end. The client repeats the request for that long,
             because an open request would occupy the server's thread and exceed timeouts.
+        needs_all_tenants: Whether the route refuses restricted tokens, although the method accepts restricted actors.
+        sends_id: Whether the wrapper contains only the result's ID, with which the client then calls ``show``.
     """
 
     method: str
@@ -86,6 +88,8 @@ class RouteDeclaration:
     omits: tuple[str, ...] = ()
     removes_with: str | None = None
     waits_with: str | None = None
+    needs_all_tenants: bool = False
+    sends_id: bool = False
 
     @property
     def resource(self) -> str:

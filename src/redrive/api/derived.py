@@ -6,14 +6,14 @@ Where a docstring's wording does not suit HTTP, ``descriptions.toml`` replaces i
 import inspect
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import make_dataclass
+from dataclasses import make_dataclass, replace
 from functools import cache
 from itertools import islice
 from operator import attrgetter
 from typing import Any, Final, get_args, get_origin
 
 from redrive.access.audit import Audit
-from redrive.access.declaration import RouteDeclaration, declaration_of, operations_of
+from redrive.access.declaration import AccessPartition, RouteDeclaration, declaration_of, operations_of
 from redrive.access.request import request_fields, to_markdown
 from redrive.access.tokens import Tokens
 from redrive.api.descriptions import find_description
@@ -78,6 +78,8 @@ def derived_routes() -> Iterator[ApiRoute]:
             if (route := declaration_of(method).route) is not None:
                 api_route = service_route(route.method, route.path, _build_view(attribute, method), method)
                 api_route.request = rest_request(method)
+                if route.needs_all_tenants:
+                    api_route.operation = replace(api_route.operation, partition=AccessPartition.NONE)
                 yield api_route
 
 
@@ -106,6 +108,8 @@ def _build_view(attribute: str, method: Callable[..., Any]) -> Callable[[Caller,
             return PageResponse(items, route.cursor(items[-1]) if len(items) == limit else None)
         if isinstance(result, Page):
             return PageResponse(result.items, result.next)
+        if route.sends_id:
+            result = result.id
         if response_type is None:
             return result
         content = True if request.result_type is type(None) else result
@@ -126,6 +130,8 @@ def response_class(result_type: Any, route: RouteDeclaration) -> Any:
         schema, _, name = route.wrapper.partition(".")
         text = find_description(schema) or f"The response of {route.name}."
         field_type = bool if result_type is type(None) else result_type
+        if route.sends_id:
+            field_type = str
         constant_fields = ((constant, type(value)) for constant, value in route.constants.items())
         return _wrapper_class(schema, text, (name, field_type), *constant_fields)
     if record_choices(result_type):

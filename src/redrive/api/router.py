@@ -10,7 +10,6 @@ from redrive.api.routes import (
     bulk,
     cancel,
     dead_letters,
-    fleet,
     replays,
     resends,
     work,
@@ -31,6 +30,5 @@ def routes() -> tuple[ApiRoute, ...]:
         dead_letters,
         replays,
         resends,
-        fleet,
     )
     return (*(route for module in modules for route in module.ROUTES), *derived_routes())

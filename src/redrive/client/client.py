@@ -26,27 +26,31 @@ from redrive.jobs.producer.inheritance import with_parent_tenant
 from redrive.jobs.producer.job_spec import JobSpec, check_callback_keys
 from redrive.jobs.producer.results import Job, Publication, with_state_reader
 from redrive.jobs.tasks.scalar_codec import dump_object
+from redrive.operations.correct.entry import CorrectMixin
 from redrive.operations.entry import VerbsMixin
 from redrive.operations.erasure.entry import EraseTenantMixin
 from redrive.operations.pause.entry import PauseMixin
 from redrive.operations.recover.entry import RecoverMixin
+from redrive.operations.show.entry import ShowMixin
 from redrive.process.argument_types import constructor_reports_wrong_types
+from redrive.runtime.diagnosis import DiagnoseMixin
 from redrive.worker.parent_tenant import parent_tenant, require_tenant
+lazy from redrive.access.audit import Audit
 lazy from redrive.access.tokens import Tokens
-lazy from redrive.client.audit import RemoteAudit
 lazy from redrive.client.batches import RemoteBatch
 lazy from redrive.client.bulk import RemoteBulk
-lazy from redrive.client.insight import RemoteFailures, RemoteHistory, RemoteInsight, fetch_diagnosis
 lazy from redrive.client.operations import RemoteOperations
 lazy from redrive.client.recovery import RemoteDeadLetters, RemotePlans, RemoteReleases
 lazy from redrive.endpoints.service import Endpoints
+lazy from redrive.health.failures.service import Failures
+lazy from redrive.health.why import Insight
 lazy from redrive.jobs.batches import Batches
 lazy from redrive.jobs.schedules.service import Schedules
 lazy from redrive.jobs.schedules.tenant_schedules import TenantSchedules
 lazy from redrive.operations.erasure.service import Erasures
 lazy from redrive.operations.limits.service import Limits
+lazy from redrive.operations.show.history import History
 lazy from redrive.sweeps.service import Sweeps
-lazy from redrive.tuning.doctor.diagnosis import Diagnosis
 lazy from redrive.webhooks.destinations import Destinations
 lazy from redrive.webhooks.proxy_setting import ProxySetting
 lazy from redrive.webhooks.publish import Event
@@ -54,7 +58,7 @@ lazy from redrive.webhooks.secrets import SecretUnavailable
 
 
 @constructor_reports_wrong_types
-class Client(EraseTenantMixin, VerbsMixin):
+class Client(EraseTenantMixin, ShowMixin, VerbsMixin):
     """A blocking, thread-safe REST API client that mirrors :class:`~redrive.Redrive`.
 
     The token identifies the caller, so the name in an ``actor`` argument is ignored. An ``Actor`` can only reduce the
@@ -312,6 +316,8 @@ class Client(EraseTenantMixin, VerbsMixin):
     resume = remote(PauseMixin.resume)
     preview_resume = remote(PauseMixin.preview_resume)
     list_pauses = remote(PauseMixin.list_pauses)
+    correct = remote(CorrectMixin.correct)
+    diagnose = remote(DiagnoseMixin.diagnose)
     recover = remote(RecoverMixin.recover)
     preview_recovery = remote(RecoverMixin.preview_recovery)
 
@@ -390,28 +396,24 @@ class Client(EraseTenantMixin, VerbsMixin):
         return remote_service(Sweeps, self._http)
 
     @property
-    def insight(self) -> RemoteInsight:
+    def insight(self) -> Insight:
         """The interface for explaining delays and reading worker statistics."""
-        return RemoteInsight(self._http)
+        return remote_service(Insight, self._http)
 
     @property
-    def failures(self) -> RemoteFailures:
+    def failures(self) -> Failures:
         """The interface for listing current failures."""
-        return RemoteFailures(self._http)
+        return remote_service(Failures, self._http)
 
     @property
-    def history(self) -> RemoteHistory:
+    def history(self) -> History:
         """The interface for timelines of events, destinations and replays."""
-        return RemoteHistory(self._http)
-
-    def diagnose(self) -> Diagnosis:
-        """Check recent deliveries for retry loops and report their causes, like ``redrive doctor``."""
-        return fetch_diagnosis(self._http)
+        return remote_service(History, self._http)
 
     @property
-    def audit(self) -> RemoteAudit:
+    def audit(self) -> Audit:
         """The interface for searching the audit log."""
-        return RemoteAudit(self._http)
+        return remote_service(Audit, self._http)
 
 
 class RemoteClock:

@@ -10,7 +10,6 @@ from redrive.ledger.queries.criteria import (
     DeliveryFilter,
 )
 from redrive.ledger.records import (
-    format_iso,
 )
 from redrive.operations.deliveries.hangs import Hangs
 from redrive.operations.deliveries.service import Operations
@@ -18,11 +17,6 @@ from redrive.operations.limits.naming import Naming
 
 PAGE_SIZE = 50
 _POLL_S = 0.2
-
-
-def time_range_params(since: int | None, until: int | None) -> dict[str, str | None]:
-    """Convert a time range in Unix microseconds to request parameters."""
-    return {name: None if at is None else format_iso(at) for name, at in (("since", since), ("until", until))}
 
 
 def _filter_query(filters: DeadLetterFilter | DeliveryFilter) -> dict[str, Any]:

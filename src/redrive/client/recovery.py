@@ -1,6 +1,5 @@
 """Replaying, discarding and correcting dead letters over the REST API."""
 
-import base64
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -228,21 +227,6 @@ class RemoteDeadLetters(RemoteService):
         """Allow a different user to discard exactly these dead letters."""
         body = {**_filter_params(selection), "reason": reason, "digest": None if seen is None else seen.digest}
         return decode_record(DiscardPreview, self._http.acting_as(actor).post("/dead-letters/discard/approve", body))
-
-    def correct(
-        self, delivery_id: str, payload: Any, *, reason: str, actor: str = "", allow_in_doubt: bool = False
-    ) -> str:
-        """Close a dead letter, enqueue a delivery with a corrected payload, and return the new delivery's ID."""
-        payload_field = {"payload": payload}
-        if isinstance(payload, str | bytes):
-            payload_bytes = payload.encode() if isinstance(payload, str) else payload
-            payload_field = {"payload_base64": base64.b64encode(payload_bytes).decode()}
-        request_body = {**payload_field, "reason": reason, "allow_in_doubt": allow_in_doubt}
-        return str(
-            self._http.acting_as(actor).post(
-                format_path("/deliveries/{delivery}/correct", delivery=delivery_id), request_body
-            )["delivery"]
-        )
 
     export = DeadLetters.export
     export_page = remote(DeadLetters.export_page)

@@ -105,6 +105,8 @@ def _send(service: RemoteService, request: RestRequest, arguments: Mapping[str, 
         response = http.send(route.method, path, params, repeat=repeat, headers=headers)
     if request.result_type is type(None):
         return None
+    if route.sends_id:
+        return cast("Any", service).show(response[route.wrapped_field], actor=arguments.get("actor", "library"))
     container = get_origin(request.result_type)
     if container is Page:
         return Page(_decode_items(request, response["items"]), response["next"])

@@ -19,11 +19,9 @@ from redrive.health.destination_survey import MAX_SAMPLED, DestinationSurvey
 from redrive.health.failures.snapshot import CurrentFailures
 from redrive.health.situation import (
     DestinationSummary,
-    FailingDestination,
     HealthLevel,
     OverallStatus,
     SystemSummary,
-    is_incident,
 )
 from redrive.health.stuck import handlers_without_worker, stuck_delivery_of
 from redrive.ledger.base import Ledger
@@ -116,21 +114,6 @@ class Overview:
             return _Snapshot(tx, ledger_now(tx, estimate), tenant, _ALL_TIME).brief()
 
         return self._ledger.read_sync(lambda tx: query(with_cached_reads(tx)))
-
-    def failing(self, window_us: int, *, tenant: str | None = None) -> list[FailingDestination]:
-        """Return the failing destinations of :meth:`system_summary` that have affected deliveries, worst first."""
-        estimate = self._ledger.estimate()
-
-        def query(tx: Tx) -> list[FailingDestination]:
-            now = ledger_now(tx, estimate)
-            snapshot = DestinationSurvey(tx, now, tenant, now - window_us)
-            return [
-                FailingDestination(health.destination, health.name, health.since_at)
-                for health in snapshot.summarize([row for row in snapshot.rank(snapshot.known) if row.has_problem])
-                if is_incident(health.destination, health.does, health.waits + health.total)
-            ]
-
-        return self._ledger.read_sync(query)
 
     def destinations(self, *, tenant: str | None = None, only: str | None = None) -> tuple[DestinationSummary, ...]:
         """Return the health and open dead-letter counts of every destination (or of ``only``), worst first."""

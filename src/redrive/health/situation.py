@@ -162,3 +162,29 @@ class SystemSummary(Record):
     def dead(self) -> int:
         """Number of dead letters in the time window."""
         return sum(health.total for health in self.standings) + self.unlisted_dead
+
+
+@dataclass(frozen=True, slots=True)
+class DestinationState(Record):
+    """A destination's health and backlog."""
+
+    destination: str
+    name: str
+    does: str
+    since_at: int | None
+    until_at: int | None
+    why: str | None
+    waits: int
+    more: bool
+    dead: int
+
+
+@dataclass(frozen=True, slots=True)
+class OverviewResponse(Record):
+    """A health overview for one tenant or all tenants."""
+
+    cause: OverallStatus
+    due: Count
+    oldest_due_us: int | None
+    running: Count
+    destinations: tuple[DestinationState, ...]

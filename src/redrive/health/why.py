@@ -6,6 +6,7 @@ ledgers.
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from datetime import timedelta
 from typing import Final
 
 from redrive.access import lookup
@@ -13,8 +14,8 @@ from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, get, operation
 from redrive.domain.actor import Role, event_types_of, is_unrestricted_actor
 from redrive.domain.limits import EACH, Gate, GateKind
 from redrive.domain.outcome import Category
-from redrive.domain.units import DAY, MINUTE
-from redrive.domain.values import check_label
+from redrive.domain.units import MINUTE
+from redrive.domain.values import check_label, duration_us
 from redrive.errors import InvalidInput, NotFound
 from redrive.health import capacity, explanation
 from redrive.health.blockers.records import BlockerCode, HealthReport, WorkBlocker
@@ -23,7 +24,7 @@ from redrive.health.blockers.wording import format_time
 from redrive.health.explanation import Explanation
 from redrive.health.overview import Overview
 from redrive.health.reasons import StateReason, describe_planned_replay, explain_delivery, explain_scope, parse
-from redrive.health.situation import FailingDestination
+from redrive.health.situation import DestinationState, FailingDestination, HealthLevel, OverviewResponse, is_incident
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import limit_scopes
 from redrive.ledger.limits.credentials import describe_rejected_credential, destinations_sharing
@@ -237,10 +238,43 @@ class Insight:
 
         return self._ledger.read_sync(query) if found else []
 
-    @operation(Role.VIEWER, "view destinations", BY_TENANT)
+    @operation(Role.VIEWER, "view destinations", BY_TENANT, get("/overview", "show_overview"))
+    def overview(
+        self, *, tenant: str | None = None, lately: timedelta | str = "24h", actor: str = "library"
+    ) -> OverviewResponse:
+        """Return a health overview: the most serious problem, the backlog and the affected destinations.
+
+        Args:
+            tenant: Examine only this tenant's work.
+            lately: Time window for counting dead letters, such as ``3h`` or ``7d``.
+            actor: User whose permissions apply.
+        """
+        window_us, tenant = duration_us(lately, "lately"), lookup.only_tenant(actor, tenant)
+        summary = Overview(self._ledger).system_summary(window_us, tenant=tenant)
+        states = tuple(
+            DestinationState(
+                destination=health.destination,
+                name=health.name,
+                does=health.does.label,
+                since_at=health.since_at,
+                until_at=health.until_at,
+                why=health.why,
+                waits=health.waits,
+                more=health.more,
+                dead=health.total,
+            )
+            for health in summary.standings
+        )
+        return OverviewResponse(summary.cause, summary.due, summary.oldest_due_us, summary.running, states)
+
+    @operation(Role.VIEWER, "view destinations", BY_TENANT, composed=True)
     def failing_destinations(self, *, actor: str = "library") -> list[FailingDestination]:
         """List failing destinations with waiting deliveries or dead letters from the last day, worst first."""
-        return Overview(self._ledger).failing(DAY, tenant=lookup.only_tenant(actor))
+        return [
+            FailingDestination(state.destination, state.name, state.since_at)
+            for state in self.overview(actor=actor).destinations
+            if is_incident(state.destination, HealthLevel[state.does.upper()], state.waits + state.dead)
+        ]
 
     @operation(Role.VIEWER, "view statistics", route=get("/figures", "show_figures"))
     def statistics(self, window_us: int = WINDOW_US, *, actor: str = "library") -> FleetStatistics:

@@ -10,12 +10,10 @@ from redrive.domain.selectors import OMITTED, refuse_missing
 from redrive.errors import InvalidInput
 from redrive.operations.context import VerbContext, create_context
 from redrive.process.argument_types import ReportsWrongTypes
-lazy from redrive.ledger.records import DeliveryView
 lazy from redrive.ledger.tables.replay_plans import ReplayView
 lazy from redrive.operations import selection
 lazy from redrive.operations.cancel import cancellation
 lazy from redrive.operations.cancel.cancellation import CancelReport
-lazy from redrive.operations.show import subjects
 
 
 class VerbsMixin(ReportsWrongTypes):
@@ -87,41 +85,6 @@ class VerbsMixin(ReportsWrongTypes):
             return None
         return plans.create(selected, reason=reason, actor=context.actor, pacing=pacing, seen=preview, start=True)
 
-    def correct(
-        self,
-        delivery_id: str,
-        payload: Any,
-        *,
-        reason: str,
-        allow_in_doubt: bool = False,
-        tenant: str | int = OMITTED,
-        actor: str = "library",
-    ) -> DeliveryView:
-        """Close a dead letter and resubmit it with a corrected payload, as ``redrive correct`` does.
-
-        Args:
-            delivery_id: ID of the dead-lettered delivery.
-            payload: Corrected payload. For a task, a dictionary of its arguments in their JSON form.
-            reason: Explanation for the audit log.
-            allow_in_doubt: Proceed although the original delivery may have taken effect. Check with the receiver first.
-            tenant: Tenant that must own the delivery.
-            actor: User to authorize and record in the audit log.
-
-        Returns:
-            The new delivery. It has a new ID, so the receiver cannot deduplicate it.
-
-        Raises:
-            PayloadInvalid: The payload does not match the task's parameters. The dead letter stays open.
-            Conflict: An attempt took effect, or may have and ``allow_in_doubt`` is false. Also raised in a job or hook
-                if the unchanged payload has failed in three replays, and there is no evidence of a fix.
-            NotFound: The delivery is not an open dead letter.
-        """
-        context = create_context(self, actor, **_selectors(tenant=tenant))
-        new_id = context.backend.dead_letters.correct(
-            delivery_id, payload, reason=reason, actor=context.actor, allow_in_doubt=allow_in_doubt
-        )
-        return context.backend.operations.show(new_id, actor=context.actor)
-
     def cancel(
         self,
         ids: str | Iterable[str] = OMITTED,
@@ -156,25 +119,6 @@ class VerbsMixin(ReportsWrongTypes):
         options = selection.check_filters("cancel", keywords, selection.STATE_FILTERS)
         options.update(dead=dead, resolved=resolved)
         return cancellation.cancel(context, listed_ids, options, reason, is_single=isinstance(ids, str))
-
-    def show(self, subject: str, /, *, tenant: str | int = OMITTED, actor: str = "library") -> Any:
-        """Return the delivery, batch, replay, destination, failure group, sweep or token that an ID refers to.
-
-        An event's ID returns its history. The ID of an attempt or a generation returns its delivery, if that is among
-        the newest 10,000. A client cannot show a token.
-
-        The result's class depends on the ID's value, so it is annotated ``Any``. ``operations.show`` takes only
-        delivery IDs, and is annotated ``DeliveryView``.
-
-        Args:
-            subject: Any ID that ``redrive show`` takes, or the name of a webhook destination.
-            tenant: Tenant that must own the subject. Without it, a name belongs to the tenant ``default``.
-            actor: User whose permissions apply.
-
-        Raises:
-            NotFound: The subject does not exist, or the actor may not access it.
-        """
-        return subjects.load(create_context(self, actor, **_selectors(tenant=tenant)), subject)
 
     def _select(
         self, ids: str | Iterable[str], selectors: dict[str, Any], actor: str

@@ -33,6 +33,7 @@ from redrive.wire.forms import (
 from redrive.wire.limit_scopes import limit_scope_form
 from redrive.wire.parser import REQUEST_CONFIG, RequestParser
 from redrive.wire.paths import PLACEHOLDER_DESCRIPTIONS, PLACEHOLDER_TYPES
+from redrive.wire.payloads import PayloadForm
 from redrive.wire.removals import Removals
 
 _CUSTOM_FORMS: Final[Mapping[type, Callable[[RequestField], ArgumentForm]]] = {
@@ -50,6 +51,8 @@ _FORMS_BY_RESOURCE: Final[Mapping[str, Mapping[str, FormFinder]]] = {
 
 def form_of(field: RequestField) -> ArgumentForm:
     """Return the form in which an argument, or a field of one, is sent."""
+    if field.types == (bytes, Any):
+        return PayloadForm(field)
     for member in field.types:
         if member in _CUSTOM_FORMS:
             return _CUSTOM_FORMS[member](field)

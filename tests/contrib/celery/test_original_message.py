@@ -49,7 +49,7 @@ def test_encrypted_task_stays_encrypted_and_is_replayed_as_it_arrived(
     assert (letter.tenant, letter.last_error) == ("acme", "ValueError")
     assert not any(b"4111-card" in file.read_bytes() for file in Path().glob("redrive.db*"))
     with pytest.raises(Conflict, match="JSON"):
-        shop.app.dead_letters.correct(letter.delivery, [[], {}, {}], reason="wrong card", allow_in_doubt=True)
+        shop.app.correct(letter.delivery, [[], {}, {}], reason="wrong card", allow_in_doubt=True)
     stored = decode(shop.app.operations.payload(letter.delivery)[1])
     assert stored.body == body
     assert publish(shop, stored) == ["delivered"]
@@ -99,8 +99,8 @@ def test_json_task_can_be_corrected(shop: Shop, protocol: int, compression: str 
         (letter,) = shop.dead_letters(1)
         other_task = {"task": "shop.note", "id": task_id, "args": [], "kwargs": {}}
         with pytest.raises(PayloadInvalid):
-            shop.app.dead_letters.correct(letter.delivery, other_task, reason="typo", allow_in_doubt=True)
-        shop.app.dead_letters.correct(letter.delivery, [[2], {}, None], reason="typo", allow_in_doubt=True)
+            shop.app.correct(letter.delivery, other_task, reason="typo", allow_in_doubt=True)
+        shop.app.correct(letter.delivery, [[2], {}, None], reason="typo", allow_in_doubt=True)
         assert until(shop.completed) == [[task_id, 2, "euro"]]
 
 

@@ -112,7 +112,7 @@ def discard(scenario):
 
 
 def correct(scenario):
-    scenario.app.dead_letters.correct(scenario.subject, NEW_PAYLOAD, reason=REASON)
+    scenario.app.correct(scenario.subject, NEW_PAYLOAD, reason=REASON)
 
 
 def resend(scenario):

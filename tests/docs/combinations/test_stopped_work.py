@@ -74,7 +74,7 @@ class Work:
         self.app.releases.halt(self.replay_id, reason=REASON)
 
     def correct(self):
-        self.id = self.app.dead_letters.correct(self.id, NEW_PAYLOAD, reason=REASON, allow_in_doubt=True)
+        self.id = self.app.correct(self.id, NEW_PAYLOAD, reason=REASON, allow_in_doubt=True).id
 
     def replace(self):
         self.id = self.scenario.submit(replace(self.scenario.spec, payload=NEW_PAYLOAD))

@@ -159,7 +159,7 @@ def test_options_survive_retries_replays_and_corrections(app: Redrive, harness: 
     app.releases.advance()
     run(app)
     replayed = len(seen) - 2
-    app.dead_letters.correct(job.delivery_id, {}, reason="fixed", allow_in_doubt=True)
+    app.correct(job.delivery_id, {}, reason="fixed", allow_in_doubt=True)
     run(app)
     assert replayed == 2
     assert seen == [("slow", {"user": "é\x00", "request": "r-1"})] * 6

@@ -23,6 +23,7 @@ from redrive.errors import Conflict, Forbidden, NotFound
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.stats.replay_scan import Scanner
+from redrive.operations.correct.entry import CorrectMixin
 from redrive.operations.dead_letters.service import DeadLetters, close_dead_letters
 from redrive.operations.deliveries.service import Operations
 from redrive.operations.replays import steps
@@ -46,7 +47,15 @@ def create_dead_letter(harness: LedgerHarness, key: str, outcome: Outcome = REFU
 
 
 def dead_letter_api(harness: LedgerHarness) -> DeadLetters:
-    return DeadLetters(harness.ledger, Redrive(harness.url, environment="test")._correction)
+    return DeadLetters(harness.ledger)
+
+
+class HarnessApp(CorrectMixin):
+    """``correct`` on the harness's ledger, which has its own clock."""
+
+    def __init__(self, harness: LedgerHarness) -> None:
+        self.ledger, self._describe_queues = harness.ledger, dict
+        self._correction = Redrive(harness.url, environment="test")._correction
 
 
 @pytest.mark.slow
@@ -96,7 +105,7 @@ def test_operator_discarding_a_dead_letter_can_record_that_its_side_effect_did_h
 def test_correcting_a_dead_letter_creates_a_new_job_and_resolves_the_original(harness: LedgerHarness) -> None:
     original_id = create_dead_letter(harness, "a")
     harness.pass_time(SECOND)
-    corrected_id = dead_letter_api(harness).correct(original_id, {"n": 2}, reason="the amount was text", actor="ann")
+    corrected_id = HarnessApp(harness).correct(original_id, {"n": 2}, reason="the amount was text", actor="ann").id
     operations = Operations(harness.ledger)
     old, new = operations.show(original_id), operations.show(corrected_id)
     assert (old.disposition, new.disposition, operations.payload(corrected_id)[1]) == ("dead", "waiting", b'{"n":2}')
@@ -106,17 +115,17 @@ def test_correcting_a_dead_letter_creates_a_new_job_and_resolves_the_original(ha
     assert operations.timeline(original_id)[-1].text.endswith(f"the new delivery is {corrected_id}")
     assert operations.dead_letters().items == []
     with pytest.raises(NotFound, match="closed"):
-        dead_letter_api(harness).correct(original_id, {"n": 3}, reason="again")
+        HarnessApp(harness).correct(original_id, {"n": 3}, reason="again")
 
 
 @pytest.mark.promise("dead-correct")
 def test_correcting_a_dead_letter_that_may_have_taken_effect_requires_an_override(harness: LedgerHarness) -> None:
     delivery_id = create_dead_letter(harness, "a", UNSURE)
     with pytest.raises(Conflict, match="may have taken effect") as raised:
-        dead_letter_api(harness).correct(delivery_id, 2, reason="the amount was text")
+        HarnessApp(harness).correct(delivery_id, 2, reason="the amount was text")
     assert "--allow-in-doubt" in str(raised.value.hint)
     assert len(Operations(harness.ledger).search().items) == 1
-    dead_letter_api(harness).correct(delivery_id, 2, reason="the amount was text", allow_in_doubt=True)
+    HarnessApp(harness).correct(delivery_id, 2, reason="the amount was text", allow_in_doubt=True)
     assert len(Operations(harness.ledger).search().items) == 2
 
 

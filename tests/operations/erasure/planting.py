@@ -230,7 +230,7 @@ class Planter:
         app.plans.reject(app.plans.create(rejected, **self.by_staff("staff_plan")).id, **self.by("reject"))
         app.plans.create(Resend(event_id=self.event_key), **self.by_staff("resend"))
         app.dead_letters.discard(discarded, **self.by_staff("discard"))
-        app.dead_letters.correct(self.dead[4], {"text": self.text("correction")}, **self.by("correct"))
+        app.correct(self.dead[4], {"text": self.text("correction")}, **self.by("correct"))
         app.recover(destination=self.endpoint.id, attended=True, **self.by_staff("recover"))
         app.bulk.retry([self.retrying], **self.by_staff("retry"))
         list(app.dead_letters.export(DeadLetterFilter(event_key=self.event_key), actor=self.user("export")))

@@ -123,7 +123,7 @@ def test_backfill_skips_an_event_already_sent_to_the_same_url_with_a_corrected_p
     add_destination(scenario, "invoices")
     (rejected,) = scenario.publish()
     scenario.work(INVALID)
-    scenario.app.dead_letters.correct(rejected, {"n": 2}, reason="wrong amount")
+    scenario.app.correct(rejected, {"n": 2}, reason="wrong amount")
     scenario.work()
     add_destination(scenario, "billing")
     assert preview(scenario) == (0, {"already_received": 1})

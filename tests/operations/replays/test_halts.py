@@ -428,7 +428,7 @@ def test_replay_counts_purged_deliveries_as_skipped_not_delivered(harness: Ledge
     Operations(harness.ledger).cancel(cancelled, reason="not wanted")
     harness.attempt(REFUSED)
     harness.pass_time(SECOND)
-    letters = DeadLetters(harness.ledger, lambda *_: pytest.fail("nothing is corrected"))
+    letters = DeadLetters(harness.ledger)
     assert letters.discard(Selection(), reason="test data") == 1
     harness.pass_time(72 * HOUR)
     purge(harness.ledger, RetentionRules.parse("delivered=1d,dead=1d,cancelled=1d"))
@@ -444,7 +444,7 @@ def test_plan_ignores_a_new_dead_letter_that_reuses_a_planned_row_id(harness: Le
     plans = Plans(harness.ledger)
     view = plans.create(Selection(), reason="mended", pacing=FAST, start=True)
     Releases(harness.ledger).halt(view.id, reason="they have them")
-    letters = DeadLetters(harness.ledger, lambda *_: pytest.fail("nothing is corrected"))
+    letters = DeadLetters(harness.ledger)
     assert letters.discard(Selection(), reason="they have them") == 2
     harness.pass_time(48 * HOUR)
     assert purge(harness.ledger, RetentionRules.parse("dead=1d")).deliveries == 2

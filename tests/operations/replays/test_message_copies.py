@@ -86,7 +86,7 @@ def test_halting_cancels_unstarted_copies_and_keeps_their_dead_letters(queues: Q
     app.releases.step(replay)
     assert app.plans.preview(TO_SPARE).left_out == {"elsewhere": 2}
     with pytest.raises(Conflict):
-        app.dead_letters.correct(newest, b"3", reason="typo", allow_in_doubt=True)
+        app.correct(newest, b"3", reason="typo", allow_in_doubt=True)
     app.releases.halt(replay, reason="wrong queue")
     assert (queues.publish(replay), queues.open_dead_letters()) == ({}, {"orders": 2})
     app.dead_letters.discard(Selection(deliveries=(newest,)), reason="obsolete")
@@ -184,8 +184,8 @@ def test_correction_replaces_only_the_body_of_an_imported_message(queues: Queues
     lost, original = queues.fail(b"lost", origin="unconfigured"), queues.fail(b"bad", trace=b"\xff")
     for delivery_id, is_settled in ((original, False), (lost, True)):
         with pytest.raises(Conflict):
-            app.dead_letters.correct(delivery_id, b"good", reason="typo", allow_in_doubt=is_settled)
-    corrected = app.dead_letters.correct(original, b"\x00good", reason="typo", allow_in_doubt=True)
+            app.correct(delivery_id, b"good", reason="typo", allow_in_doubt=is_settled)
+    corrected = app.correct(original, b"\x00good", reason="typo", allow_in_doubt=True).id
     message = queues.publish()[corrected]
     assert (message.body, message.headers["trace"]) == (b"\x00good", b"\xff")
     assert (message.origin["queue"], message.origin["routing_key"]) == ("orders", "order.paid")
@@ -198,7 +198,7 @@ def test_job_corrects_an_imported_message_without_changing_it_three_times(queues
     def correct(delivery_id: str) -> str:
         job = contextvars.copy_context()
         job.run(HANDLER.set, "nightly")
-        return job.run(queues.app.dead_letters.correct, delivery_id, b"bad", reason="again", allow_in_doubt=True)
+        return job.run(queues.app.correct, delivery_id, b"bad", reason="again", allow_in_doubt=True).id
 
     dead_letter = queues.fail(b"bad")
     for _ in range(3):
@@ -222,7 +222,7 @@ def test_client_exports_corrects_resends_and_replays_to_another_queue(
     ):
         exported = list(client.dead_letters.export())
         assert (exported, len(exported)) == (list(app.dead_letters.export()), 3)
-        client.dead_letters.correct(corrected, b"\xfe", reason="typo", allow_in_doubt=True)
+        client.correct(corrected, b"\xfe", reason="typo", allow_in_doubt=True)
         for selection in (Selection(deliveries=(moved,), to="spare"), Resend(deliveries=(resent,))):
             preview = client.plans.preview(selection)
             plan = client.plans.create(selection, reason="fixed", seen=preview, start=True)

@@ -170,7 +170,7 @@ def test_database_rejects_updates_that_would_skip_or_repeat_a_webhook_being_rese
 def test_backfill_sends_each_missed_event_once(scenario: ConsoleRig) -> None:
     (failed,) = scenario.publish()
     scenario.work(INVALID)
-    scenario.app.dead_letters.correct(failed, {"only": "crm"}, reason="fixed")
+    scenario.app.correct(failed, {"only": "crm"}, reason="fixed")
     publish_and_deliver(scenario, 2)
     since = scenario.desk.now
     scenario.app.destinations.remove("crm", tenant="acme", reason="replaced")

@@ -2,13 +2,12 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 from redrive.api.authorization import Caller, DeliveryId
 from redrive.api.requests import field_doc
 from redrive.api.route import service_route
 from redrive.api.routes.pagination import FilterParams, Reason, common_filters, with_filters
-from redrive.api.routes.work import Base64
 from redrive.domain.delivery import DeadLetterState
 from redrive.domain.recovery import MAX_GENERATIONS
 from redrive.domain.selectors import without_none
@@ -173,44 +172,9 @@ def acknowledge_dead_letters(caller: Caller, given: AcknowledgeRequest) -> Ackno
     return AcknowledgeResponse(count)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class CorrectionRequest:
-    """A request to correct a dead letter's payload."""
-
-    delivery: DeliveryId
-    payload: Annotated[Any, field_doc("Corrected JSON payload.")] = None
-    payload_base64: Annotated[
-        Base64, field_doc("Base64 bytes of an event or imported message to send instead of `payload`.")
-    ] = None
-    reason: Reason
-    allow_in_doubt: Annotated[
-        bool, field_doc("Proceed even if an attempt may have taken effect. Check with the receiver first.")
-    ] = False
-
-
-@dataclass(frozen=True, slots=True)
-class CorrectionResponse:
-    """The result of correcting a dead letter."""
-
-    delivery: str
-
-
-def correct_delivery(caller: Caller, given: CorrectionRequest) -> CorrectionResponse:
-    """Close a dead letter and enqueue a new delivery, with a new ID and a corrected payload."""
-    delivery_id = caller.app.dead_letters.correct(
-        given.delivery,
-        given.payload if given.payload_base64 is None else given.payload_base64,
-        reason=given.reason,
-        actor=caller.actor,
-        allow_in_doubt=given.allow_in_doubt,
-    )
-    return CorrectionResponse(delivery_id)
-
-
 ROUTES: Final = (
     service_route("POST", "/dead-letters/acknowledge", acknowledge_dead_letters, DeadLetters.acknowledge),
     service_route("POST", "/dead-letters/discard/preview", preview_discard, DeadLetters.preview),
     service_route("POST", "/dead-letters/discard/approve", approve_discard, DeadLetters.approve_discard),
     service_route("POST", "/dead-letters/discard", discard_dead_letters, DeadLetters.discard),
-    service_route("POST", "/deliveries/{delivery}/correct", correct_delivery, DeadLetters.correct),
 )

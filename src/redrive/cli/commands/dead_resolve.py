@@ -12,20 +12,22 @@ from redrive.cli.command import UnusedYes, Yes, check_reason, command
 from redrive.cli.commands import dead
 from redrive.cli.commands.replay_output import SELECTION, build_selection
 from redrive.cli.dry_run import PLACEHOLDER_REASON, check_change, run_dry
+from redrive.cli.operation_options import operation_options
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_event, read_payload
-from redrive.domain.effect import EffectVerdict
 from redrive.domain.message import CONTENT_TYPE as MESSAGE_TYPE
 from redrive.domain.message_copy import MAX_CORRECTED_BODY
 from redrive.domain.payload import parse_json_bytes
 from redrive.domain.recovery import CHECKPOINT_DROPPED
 from redrive.domain.text import event_types_text, tenants_text
-from redrive.errors import ConfigError, Conflict, NotFound
+from redrive.errors import ConfigError, NotFound
 from redrive.ledger.queries.timeline import result_text
 from redrive.ledger.records import DeliveryView
+from redrive.operations.correct.entry import CorrectMixin
 from redrive.process.dry_run import describe_change
 lazy from redrive.ledger.lifecycle.expected_causes import ExpectedCause
+lazy from redrive.operations.correct.correction import refuse_duplicate_effect
 lazy from redrive.operations.dead_letters.selected import DiscardPreview
 lazy from redrive.operations.replays.preview import Selection
 
@@ -63,7 +65,8 @@ CauseId = Annotated[str, typer.Argument(help="ID of the expected cause (exp_...)
 
 def register(app: typer.Typer) -> None:
     """Add ``correct`` to the top-level command group."""
-    command(app, "correct", settings=("actor", "tenant"))(correct)
+    options = operation_options(CorrectMixin.correct, without=("delivery_id", "payload", "reason", "tenant"))
+    command(app, "correct", settings=("actor", "tenant"), options=options)(correct)
 
 
 def _preview_selection(
@@ -291,17 +294,10 @@ def discard(
 
 def correct(
     session: CliSession,
+    options: dict[str, Any],
     delivery: Id,
     payload: Payload,
     reason: Reason = None,
-    allow_in_doubt: Annotated[
-        bool,
-        typer.Option(
-            "--allow-in-doubt",
-            help="Proceed although the original delivery may have taken effect. Check with the receiver first",
-            rich_help_panel="Duplicate risk",
-        ),
-    ] = False,
     dry_run: DryRun = False,
     yes: UnusedYes = False,
 ) -> int | None:
@@ -330,15 +326,14 @@ def correct(
         body = body if dead_delivery.event_type else parse_json_bytes(body, unique_keys=True)
 
     def submit() -> str:
-        dead_letters = session.backend().dead_letters
-        return dead_letters.correct(delivery, body, reason=reason, actor=session.actor, allow_in_doubt=allow_in_doubt)
+        return app.correct(delivery, body, reason=reason, actor=session.actor, **options).id
 
     if dead_delivery.event_type is None and session.out.is_table:
         _warn_about_checkpoint(session, dead_delivery)
     if dry_run:
         if dead_delivery.event_type is None:
             check_change(submit)
-        _preview_correction(session, dead_delivery, allow_in_doubt=allow_in_doubt)
+        _preview_correction(session, dead_delivery, allow_in_doubt=options.get("allow_in_doubt", False))
         return 0
     new_delivery_id = submit()
     if session.out.is_table:
@@ -357,12 +352,7 @@ def _warn_about_checkpoint(session: CliSession, view: DeliveryView) -> None:
 def _preview_correction(session: CliSession, view: DeliveryView, *, allow_in_doubt: bool) -> None:
     """Check that a delivery is an open dead letter that has not taken effect, and describe its correction."""
     session.backend().dead_letters.preview(Selection(deliveries=(view.id,)), actor=session.actor)
-    if view.effect == EffectVerdict.APPLIED:
-        hint = f"close it: redrive cancel {view.id} --resolved applied --reason ..."
-        raise Conflict(f"delivery {view.id} took effect", param="id", hint=hint)
-    if view.effect == EffectVerdict.IN_DOUBT and not allow_in_doubt:
-        hint = "check with the receiver first, then pass --allow-in-doubt"
-        raise Conflict(f"delivery {view.id} may have taken effect", param="id", hint=hint)
+    refuse_duplicate_effect(view, allow_in_doubt=allow_in_doubt)
     if session.out.is_table:
         session.out.line(f"would close {view.id} and create a delivery with the corrected payload")
     else:

@@ -25,7 +25,6 @@ from redrive.cli.values import complete_destination
 from redrive.config.settings import ENDPOINT_ADDRESS_SETTINGS
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.internal import destination_arguments
-from redrive.domain.limits import Gate, GateKind
 from redrive.domain.services import WRONG_SUCCESS_ADVICE, is_wrong_success
 from redrive.domain.units import duration_text
 from redrive.domain.values import duration_us
@@ -274,15 +273,11 @@ def show(session: CliSession, name: str) -> int | None:
 
 def _describe_blocks(session: CliSession, destination: Destination) -> list[str]:
     """Describe the blocks and open circuit breakers on a destination or its credential scope."""
-    scopes = (
-        Gate(GateKind.DESTINATION, destination.destination_id),
-        Gate(GateKind.CREDENTIAL, destination.settings.credential_scope or ""),
-    )
+    scopes = {("destination", destination.destination_id), ("credential", destination.settings.credential_scope)}
     try:
-        limit_views = [view for view in session.backend().limits.list() if view.gate in scopes]
+        return [scope.text for scope in session.backend().limits.list_blocked() if (scope.kind, scope.name) in scopes]
     except Forbidden:  # the API token is restricted to some tenants
         return []
-    return [text for text in session.backend().insight.describe_blocks(limit_views, session.now()) if text]
 
 
 def _active_pauses(session: CliSession, destination: Destination) -> list[PauseView]:

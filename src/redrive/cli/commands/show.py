@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Callable
-from typing import Annotated
+from typing import Annotated, cast
 
 import typer
 
@@ -11,10 +11,10 @@ from redrive.cli.command import command
 from redrive.cli.commands import delivery, destination, failures, plan, sweep, token
 from redrive.cli.commands.timeline import timeline
 from redrive.cli.session import CliSession
-from redrive.cli.subjects import verb_context
 from redrive.cli.values import complete_destination
 from redrive.errors import InvalidInput
-from redrive.operations.show.subjects import find_token, identify
+from redrive.operations.context import ManagementApis
+from redrive.operations.show.subjects import identify
 
 Subject = Annotated[
     str,
@@ -52,7 +52,7 @@ def show(
     """
     if only_timeline and (payload or result):
         raise InvalidInput("--timeline cannot be combined with --payload or --result", param="timeline")
-    kind, subject = identify(verb_context(session), subject)
+    kind, subject = identify(cast("ManagementApis", session.backend()), subject, session.actor)
     if metadata:
         if kind != "dlv" or payload or result or only_timeline:
             raise InvalidInput("--metadata requires a delivery ID (dlv_...) and no other option", param="metadata")
@@ -94,7 +94,7 @@ def _show_delivery(session: CliSession, delivery_id: str) -> int | None:
 
 
 def _show_token(session: CliSession, token_id: str) -> int:
-    view = find_token(verb_context(session), token_id)
+    view = session.backend().show(token_id, actor=session.actor)
     if session.out.is_table:
         token.print_tokens(session, [view])
     else:

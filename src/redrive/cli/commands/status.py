@@ -79,7 +79,7 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
         failures = session.backend().failures.list(limit=_LISTED_FAILURES)
         health = session.backend().insight.health()
     retention = session.operations.retention_status()
-    blocks = session.backend().insight.describe_blocks(view.closed, view.now_at)
+    blocks = _describe_blocks(session, view)
     explanation, is_healthy = status_headline(view, health), health.healthy
     if any(group.state is FailureState.RECOVERED and group.waiting for group in failures.groups):
         explanation = explanation.replace("| nothing to do", "| recover the backlog: redrive failures")
@@ -197,6 +197,13 @@ def _sweep_history_rows(session: CliSession) -> list[tuple[str, Any]]:
         names[_LISTED_POLICIES:] = [f"and {len(names) - _LISTED_POLICIES:,} more"]
     text = f"off for the sweep reports of {', '.join(names)}; to limit them, set history in the policy"
     return [("retention", text)] if names else []
+
+
+def _describe_blocks(session: CliSession, view: StatusView) -> list[str]:
+    """Explain the blocked scopes that a status lists."""
+    if session.api_client is None:
+        return session.app().insight.describe_blocks(view.closed, view.now_at)
+    return [scope.text for scope in session.backend().limits.list_blocked()][: len(view.closed)]
 
 
 def _status_rows(session: CliSession, view: StatusView, blocks: Sequence[str]) -> list[tuple[str, Any]]:

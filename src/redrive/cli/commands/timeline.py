@@ -19,16 +19,7 @@ def timeline(session: CliSession, subject: str) -> int | None:
     subject = subject.strip()
     if subject.startswith("dlv_"):
         return delivery.timeline(session, subject)
-    history = session.backend().history
-    if subject.startswith("evt_"):
-        entries = history.event(subject)
-    elif subject.startswith("rdr_"):
-        entries = history.redrive(subject)
-    else:
-        destination_id = session.backend().destinations.get(subject).destination_id
-        entries = sorted(
-            [*history.destination(destination_id), *history.dead_letters(destination_id)], key=lambda entry: entry.at
-        )
+    entries = session.backend().history.timeline(subject)
     if not session.out.is_table:
         session.out.records(entry.as_dict() for entry in entries)
         return 0
@@ -57,6 +48,9 @@ def timeline(session: CliSession, subject: str) -> int | None:
                 f"and {len(destination_by_delivery) - _MAX_SHOWN:,} more; inspect each with: redrive why dlv_..."
             )
     else:
-        name = subject if session.selected_tenant is None else destination_id  # other tenants may use the same name
+        # Other tenants may use the same name.
+        name = (
+            subject if session.selected_tenant is None else session.backend().destinations.get(subject).destination_id
+        )
         session.out.note(f"to see whether its deliveries are blocked: redrive why {name}")
     return 0

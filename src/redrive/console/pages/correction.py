@@ -54,14 +54,14 @@ def submit(visit: UserContext) -> Response:
         visit.form = {"payload": _original_payload(visit, view)}
         return show(visit)
     body = visit.form.get("payload", "").replace("\r\n", "\n").encode()  # browsers submit every line break as CRLF
-    new_delivery_id = visit.app.dead_letters.correct(
+    corrected = visit.app.correct(
         view.id,
         body if view.event_type or _is_message(view) else parse_json_bytes(body, unique_keys=True),
         reason=visit.form.get("reason", ""),
         actor=visit.actor,
         allow_in_doubt="allow_in_doubt" in visit.form,
     )
-    return visit.redirect(f"/deliveries/{new_delivery_id}")
+    return visit.redirect(f"/deliveries/{corrected.id}")
 
 
 def _original_payload(visit: UserContext, view: DeliveryView) -> str:

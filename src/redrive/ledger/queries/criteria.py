@@ -228,15 +228,22 @@ SELECTION_FIELDS: Final = tuple(parameter.field for parameter in PARAMETERS)
 
 @dataclass(frozen=True, slots=True)
 class AuditFilter:
-    """Filters for an audit log search. None matches any value. Times are microseconds UTC; ``until`` is exclusive."""
+    """Filters for an audit log search. None matches any value. Times are microseconds UTC.
+
+    Attributes:
+        actor: Filter by the user who made the change.
+        action: Filter by action, such as ``gate.paused``, or by a prefix such as ``gate``.
+        target: Filter by the ID or name of the affected destination, tenant, handler, credential scope or delivery.
+        text: Search the actor, target, destination name and reason for this text, ignoring case.
+        source: Filter by interface: ``cli``, ``api``, ``console`` or ``library``.
+        since: Only entries made at or after this time.
+        until: Only entries made before this time.
+    """
 
     actor: str | None = None
     action: str | None = None
-    """An action such as ``gate.paused``, or a prefix such as ``gate``."""
     target: str | None = None
-    """A stored target, or a name: ``acme`` matches any destination, tenant, handler or credential scope called acme."""
     text: str | None = None
-    """Case-insensitive text to find in the actor, target, destination name or reason."""
     source: str | None = None
     since: int | None = None
     until: int | None = None

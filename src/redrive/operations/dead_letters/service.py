@@ -1,74 +1,50 @@
-"""Handling dead letters without a replay: acknowledging, discarding, correcting and exporting them."""
+"""Handling dead letters without a replay: acknowledging, discarding and exporting them."""
 
 import json
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, Operation, get, operation, post
-from redrive.access.messages import require_message_permission
-from redrive.domain.actor import Role, require_work_permission
-from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, NewDelivery
-from redrive.domain.effect import Ambiguity, EffectVerdict
-from redrive.domain.handlers import QUEUE_PREFIX
-from redrive.domain.identity import to_text
-from redrive.domain.message import decode
-from redrive.domain.policy import ResolvedPolicy
-from redrive.domain.recovery import CHECKPOINT_DROPPED, ExclusionReason
+from redrive.domain.actor import Role
+from redrive.domain.recovery import ExclusionReason
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.text import plural
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, NotFound
-from redrive.ledger.base import EnqueueRequest, Ledger, PublishRequest
+from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.dead_letters import acknowledge, discard
-from redrive.ledger.lifecycle.eligibility import find_held, find_withdrawn
 from redrive.ledger.lifecycle.expected_causes import ExpectedCause, list_marks, mark_causes, remove_mark
-from redrive.ledger.lifecycle.successor import Succession, create_successor, load_predecessor, precede_newer
-from redrive.ledger.lifecycle.task_letters import close_duplicates, lock_queues
-from redrive.ledger.queries import timeline
 from redrive.ledger.queries.ambiguity import CONFIRMED
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.ledger.records import DeliveryView
 from redrive.ledger.statements import ledger_now
-from redrive.ledger.tables import message_copies
 from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.tables.policies import load_policy
 from redrive.ledger.tx import Tx
-from redrive.operations.correct.messages import enqueue_corrected_message
 from redrive.operations.dead_letters import export
 from redrive.operations.dead_letters.approval import APPROVED, require_approval, with_approval
 from redrive.operations.dead_letters.export import ExportPage
 from redrive.operations.dead_letters.selected import DiscardPreview, change_audited, preview_selected
-from redrive.operations.replays.copy_plans import FindQueues
 from redrive.operations.replays.preview import (
     Selection,
     non_dead_deliveries,
 )
-from redrive.operations.replays.renewals import automatic_caller, count_correction
 
 DISCARDED: Final = "discarded"
-CORRECTED: Final = "corrected"
 _MARKING: Final = Operation(Role.OPERATOR, "mark causes as expected", BY_TENANT)
 """A mark covers every event type."""
-WorkOf = Callable[[DeliveryView, Any, ResolvedPolicy], EnqueueRequest | PublishRequest]
-"""Function that builds a request to enqueue a delivery again with a new payload, for the same destination only."""
 
 
 class DeadLetters:
-    """Acknowledge, discard, correct or export dead letters. Available as ``app.dead_letters``.
+    """Acknowledge, discard or export dead letters. Available as ``app.dead_letters``.
 
     Methods block. In a coroutine, call them with ``asyncio.to_thread``.
     """
 
-    def __init__(
-        self, ledger: Ledger, work_of: WorkOf, rules: RecoveryRules | None = None, *, queues: FindQueues = dict
-    ) -> None:
-        self._queues = queues
-        self._rules = rules or RecoveryRules()
+    def __init__(self, ledger: Ledger, rules: RecoveryRules | None = None) -> None:
         self._ledger = ledger
-        self._build_correction = work_of
+        self._rules = rules or RecoveryRules()
 
     @operation(Role.OPERATOR, "close dead letters", BY_EVENT_TYPE, changes=False)
     def preview(self, selection: Selection, *, actor: str = "library") -> DiscardPreview:
@@ -252,78 +228,6 @@ class DeadLetters:
             pass
         return mark
 
-    @operation(Role.OPERATOR, "close dead letters", BY_EVENT_TYPE)
-    def correct(
-        self, delivery_id: str, payload: Any, *, reason: str, actor: str = "library", allow_in_doubt: bool = False
-    ) -> str:
-        """Close a dead letter and enqueue a new delivery with a corrected payload.
-
-        The new delivery has a new ID, so the receiver cannot deduplicate it. A corrected event is sent only to the
-        original delivery's destination. The new delivery inherits the original's options, lock, position in its
-        sequence and role in a batch. A correction with an unchanged payload counts as a replay. A job starts from the
-        beginning, without its checkpoint.
-
-        Args:
-            delivery_id: ID of the dead-lettered delivery.
-            payload: Corrected payload. For an imported message, the new body: bytes and strings are sent unchanged, and
-                other values as JSON.
-            reason: Explanation for the audit log.
-            actor: User to authorize and record in the audit log.
-            allow_in_doubt: Proceed even if an attempt may have taken effect. Check with the receiver first.
-
-        Returns:
-            The new delivery's ID.
-
-        Raises:
-            Conflict: An attempt took effect, or may have and ``allow_in_doubt`` is false. Also raised in a job or hook
-                if the unchanged payload has failed in three replays, and there is no evidence of a fix, or if the
-                delivery was on hold when it died.
-            NotFound: The delivery is not an open dead letter.
-            PayloadInvalid: The delivery is a job of one of the application's tasks, and these are not its arguments.
-        """
-        check_reason(reason)
-        check_label(actor, "actor")
-        selection, caller = Selection(deliveries=(delivery_id,)), automatic_caller()
-
-        def write(tx: Tx, now: int) -> str:
-            (number,) = preview_selected(tx, selection, actor).numbers
-            seq = timeline.resolve_seq(tx, delivery_id)
-            view = timeline.load_delivery(tx, seq)
-            require_work_permission(actor, view.handler)  # a new payload needs the same permission as a new job
-            for withdrawal in find_withdrawn(tx, [seq], lock=True).values():
-                raise Conflict(
-                    f"delivery {view.id} was withdrawn ({withdrawal.replace('_', ' ')}), and cannot be corrected",
-                    param="id",
-                    hint=f"close it: redrive cancel {view.id} --reason ...",
-                )
-            if caller is not None and find_held(tx, [seq]):
-                hint = f"a person must decide; to see the hold, run: redrive show {view.id}"
-                raise Conflict(f"{caller} cannot correct {view.id}, which died on hold", param="id", hint=hint)
-            applied = view.effect == EffectVerdict.APPLIED
-            if applied or (view.effect == EffectVerdict.IN_DOUBT and not allow_in_doubt):
-                allow_hint = "check with the receiver first, then pass --allow-in-doubt (Python: allow_in_doubt=True)"
-                close_hint = f"close it: redrive cancel {view.id} --resolved applied --reason ..."
-                risk = "a corrected delivery gets a new ID, so the receiver cannot deduplicate it"
-                if view.ambiguity == Ambiguity.CHECKPOINT:
-                    risk = CHECKPOINT_DROPPED
-                raise Conflict(
-                    f"delivery {view.id} {'took effect' if applied else 'may have taken effect'}",
-                    param="id",
-                    hint=f"{risk}; {close_hint if applied else allow_hint}",
-                )
-            new_delivery_id = self._enqueue_correction(tx, now, view, payload, actor)
-            new_seq = timeline.resolve_seq(tx, new_delivery_id)
-            count_correction(tx, now, seq, view.id, new_seq, caller)
-            if not close_dead_letters(tx, [number], (CORRECTED, now, new_delivery_id, str(actor), reason)):
-                raise Conflict(f"delivery {view.id} was replayed or closed by another request", param="id")
-            precede_newer(tx, now, [new_seq])
-            append_audit(
-                tx, now, actor, "dead.corrected", view.id, reason, None, json.dumps({"delivery": new_delivery_id})
-            )
-            return new_delivery_id
-
-        return self._ledger.transact_sync(write, "enqueue")
-
     @operation(Role.OPERATOR, "view payloads", BY_EVENT_TYPE, changes=False, composed=True)
     def export(self, filters: DeadLetterFilter | None = None, *, actor: str = "library") -> Iterator[dict[str, Any]]:
         """Yield dead letters with their payloads as JSON objects, newest first, holding one page in memory.
@@ -364,48 +268,6 @@ class DeadLetters:
                 lambda tx, now: append_audit(tx, now, actor, "dead.exported", "dead letters", None, None, facts)
             )
         return page
-
-    def _enqueue_correction(self, tx: Tx, now: int, view: DeliveryView, payload: Any, actor: str) -> str:
-        if original := message_copies.find_original(tx, view.id):
-            lock_queues(tx, [original.destination])
-            if close_duplicates(tx, now, [original.seq]):
-                raise Conflict(
-                    f"the task of {view.id} was already replayed through another delivery",
-                    param="id",
-                    hint=f"close it: redrive cancel {view.id} --reason duplicate",
-                )
-            return enqueue_corrected_message(tx, now, self._ledger, original, payload, self._queues(), actor)
-        request = self._build_correction(view, payload, load_policy(tx, int(view.policy_version)))
-        predecessor = load_predecessor(tx, timeline.resolve_seq(tx, view.id))
-        if isinstance(request, EnqueueRequest):
-            (item,), name, queues = request.items, view.handler.removeprefix(QUEUE_PREFIX), self._queues()
-            if name != view.handler and (name in queues or name == view.destination):
-                require_message_permission(actor, queues.get(name), decode(item.payload or b"", item.content_type))
-
-            def enqueue(job: NewDelivery) -> EnqueueResult:
-                corrected = replace(request, items=[job], is_ordered=job.ordering is not None)
-                return _require_created(view, self._ledger.submit_own(tx, now, corrected))
-
-            result = create_successor(tx, Succession.CORRECTION, predecessor, item, enqueue)
-        else:
-
-            def publish(event: EventToInsert) -> EnqueueResult:
-                corrected = replace(request, events=[event], is_ordered=event.ordering is not None)
-                return _require_created(view, self._ledger.submit_own(tx, now, corrected)[0].deliveries)
-
-            result = create_successor(tx, Succession.CORRECTION, predecessor, request.events[0], publish)
-        return to_text("dlv", result.delivery_id)
-
-
-def _require_created(view: DeliveryView, results: Sequence[EnqueueResult]) -> EnqueueResult:
-    """Return the one delivery that correcting ``view`` created, or raise :class:`Conflict`."""
-    if len(results) != 1 or results[0].decided is not AcceptResult.CREATED:
-        raise Conflict(
-            f"the destination no longer accepts {view.event_type or view.handler}",
-            param="id",
-            hint=f"nothing was changed; see: redrive show {view.destination}",
-        )
-    return results[0]
 
 
 def close_dead_letters(tx: Tx, letters: Sequence[int], entry: tuple[object, ...]) -> int:

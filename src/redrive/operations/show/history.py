@@ -6,9 +6,9 @@ from typing import Final
 
 from redrive.access import lookup
 from redrive.access.audit_descriptions import AuditChange
-from redrive.access.declaration import BY_TENANT, operation
-from redrive.domain.actor import Role, can_access, is_unrestricted_actor, tenants_of
-from redrive.domain.identity import to_text
+from redrive.access.declaration import BY_TENANT, get, operation
+from redrive.domain.actor import DEFAULT_TENANT, Role, can_access, has_limited_scope, is_unrestricted_actor, tenants_of
+from redrive.domain.identity import from_text, to_text
 from redrive.domain.limits import Gate, GateKind
 from redrive.domain.plan_wording import plan_wording
 from redrive.ledger.base import Ledger
@@ -21,11 +21,10 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables import replay_plans
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
+from redrive.operations.filtering import within_tenant
 
 MAX_ENTRIES: Final = 500
 """Maximum number of audit entries (the newest) and of deliveries in a timeline."""
-
-
 MAX_RECENT: Final = 100
 """Maximum number of recent dead letters and replays in a destination's timeline."""
 _RESULT_PHRASES: Final = {"delivered": "was delivered", "failed": "failed again", "skipped": "was skipped"}
@@ -40,111 +39,120 @@ class History:
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
 
-    @operation(Role.VIEWER, "view timelines", BY_TENANT)
+    @operation(Role.VIEWER, "view timelines", BY_TENANT, get("/history", "show_history"))
+    def timeline(self, subject: str, *, tenant: str = "default", actor: str = "library") -> Sequence[TimelineEntry]:
+        """Return the timeline of an event, destination or replay, oldest first.
+
+        Args:
+            subject: Event, replay or destination ID (``evt_``, ``rdr_``, ``dst_``), or a destination name.
+            tenant: Tenant that owns the subject. With ``default``, an ID can belong to any tenant.
+            actor: User whose permissions apply.
+
+        Raises:
+            NotFound: The subject does not exist, or the actor may not access it.
+        """
+        subject = subject.strip()
+        user = actor if tenant == "default" else within_tenant(actor, tenant)
+        read_entries = {"evt_": _event_entries, "rdr_": _replay_entries}.get(subject[:4], _destination_entries)
+        entries = self._ledger.read_sync(lambda tx: read_entries(tx, subject, user))
+        return sorted(entries, key=lambda entry: entry.at)
+
+    @operation(Role.VIEWER, "view timelines", BY_TENANT, composed=True)
     def event(self, event_id: str, *, actor: str = "library") -> Sequence[TimelineEntry]:
-        """Return the combined timeline of an event's deliveries. Each entry's ``facts`` identify the delivery.
+        """Return the combined timeline of an event's deliveries. Each entry's ``facts`` identify the delivery."""
+        from_text("evt", event_id.strip())
+        return self.timeline(event_id, actor=actor)
 
-        Raises:
-            NotFound: The event does not exist.
-        """
-
-        def query(tx: Tx) -> list[TimelineEntry]:
-            raw_id, labels = (
-                lookup.resolve_event(tx, actor, event_id),
-                scope_names.destination_labels(tx, tenants_of(actor)),
-            )
-            entries: list[TimelineEntry] = []
-            deliveries = tx.rows(sql("event_whole"), (raw_id, MAX_ENTRIES + 1))
-            for seq, delivery_id, destination in deliveries[:MAX_ENTRIES]:
-                delivery_facts = {"delivery": to_text("dlv", delivery_id), "destination": destination}
-                name = labels.get(destination, destination)
-                entries += (
-                    TimelineEntry(entry.at, entry.kind, f"{name}: {entry.text}", {**entry.facts, **delivery_facts})
-                    for entry in timeline.timeline(tx, seq, sees_all=is_unrestricted_actor(actor))
-                )
-            if len(deliveries) > MAX_ENTRIES:
-                text = f"showing the first {MAX_ENTRIES} deliveries; see: redrive delivery list --event-id {event_id}"
-                entries.append(TimelineEntry(max(entry.at for entry in entries), "cut", text, {"told": MAX_ENTRIES}))
-            return sorted(entries, key=lambda entry: entry.at)
-
-        return self._ledger.read_sync(query)
-
-    @operation(Role.VIEWER, "view timelines", BY_TENANT)
+    @operation(Role.VIEWER, "view timelines", BY_TENANT, composed=True)
     def destination(self, destination_id: str, *, actor: str = "library") -> Sequence[TimelineEntry]:
-        """Return a destination's audit entries, circuit breaker changes and throttling caused by its responses."""
+        """Return a destination's audit entries, throttling, circuit breaker changes, dead letters and replays."""
+        return self.timeline(destination_id, actor=actor)
 
-        def query(tx: Tx) -> list[TimelineEntry]:
-            scope = lookup.resolve_limit_scope(tx, actor, Gate(GateKind.DESTINATION, destination_id))
-            changes = limit_scopes.history(tx, scope, MAX_ENTRIES + 1)
-            scope_entries = [
-                TimelineEntry(
-                    at, kind, f"{kind.replace('_', ' ')}: {reason}" + _until_suffix(until), {"reason": reason}
-                )
-                for at, until, kind, reason in changes[:MAX_ENTRIES]
-            ]
-            if len(changes) > MAX_ENTRIES:
-                text = f"showing the latest {MAX_ENTRIES} circuit breaker and throttling changes"
-                scope_entries.insert(0, TimelineEntry(scope_entries[-1].at, "cut", text, {"told": MAX_ENTRIES}))
-            return sorted([*_audit_entries(tx, scope.name, actor), *scope_entries], key=lambda entry: entry.at)
-
-        return self._ledger.read_sync(query)
-
-    @operation(Role.VIEWER, "view timelines", BY_TENANT)
-    def dead_letters(self, destination_id: str, *, actor: str = "library") -> Sequence[TimelineEntry]:
-        """Return a timeline of a destination's recent dead letters and replays."""
-
-        def query(tx: Tx) -> list[TimelineEntry]:
-            resolved_id = lookup.resolve_limit_scope(tx, actor, Gate(GateKind.DESTINATION, destination_id)).name
-            entries, replays = (
-                list(_dead_letter_entries(tx, resolved_id, actor)),
-                replay_plans.list_replays(tx, limit=MAX_RECENT),
-            )
-            for replay in replays:
-                if lookup.can_view_replay(actor, replay) and any(
-                    group["destination"] == resolved_id for group in replay.shown.get("groups", ())
-                ):
-                    entries += _audit_entries(tx, replay.id, actor)
-            if len(replays) == MAX_RECENT and is_unrestricted_actor(actor):
-                text = f"only the latest {MAX_RECENT} replays were searched; see: redrive replay list"
-                entries.append(TimelineEntry(replays[-1].created_at, "cut", text, {"told": MAX_RECENT}))
-            return sorted(entries, key=lambda entry: entry.at)
-
-        return self._ledger.read_sync(query)
-
-    @operation(Role.VIEWER, "view timelines", BY_TENANT)
+    @operation(Role.VIEWER, "view timelines", BY_TENANT, composed=True)
     def redrive(self, replay_id: str, *, actor: str = "library") -> Sequence[TimelineEntry]:
-        """Return a replay's timeline: planning, approval, start, halts and delivery outcomes.
+        """Return a replay's timeline: planning, approval, start, halts and delivery outcomes."""
+        from_text("rdr", replay_id.strip())
+        return self.timeline(replay_id, actor=actor)
 
-        Raises:
-            NotFound: The replay does not exist.
-        """
 
-        def query(tx: Tx) -> list[TimelineEntry]:
-            replay = lookup.resolve_replay(tx, actor, replay_id)
-            fallback_name = plan_wording(replay.selection).missing_delivery
-            result_entries = [
-                TimelineEntry(
-                    at,
-                    state,
-                    f"{_delivery_id_text(raw_id) or fallback_name} {_RESULT_PHRASES[state]}"
-                    + (f": {reason}" if reason else ""),
-                    {"why": reason},
-                )
-                for raw_id, state, reason, at, *_ in tx.rows(sql("replay_items"), (replay.number, 0, 0, MAX_ENTRIES))
-                if state in _RESULT_PHRASES
-            ]
-            entries = sorted([*_audit_entries(tx, replay.id, actor), *result_entries], key=lambda entry: entry.at)
-            if replay.selected > MAX_ENTRIES:
-                text = (
-                    f"showing the first {MAX_ENTRIES} of {replay.selected:,} deliveries; "
-                    f"see: redrive replay items {replay.id}"
-                )
-                entries.append(
-                    TimelineEntry(entries[-1].at, "cut", text, {"told": MAX_ENTRIES, "selected": replay.selected})
-                )
-            return entries
+def _event_entries(tx: Tx, event_id: str, actor: str) -> list[TimelineEntry]:
+    raw_id = lookup.resolve_event(tx, actor, event_id)
+    labels = scope_names.destination_labels(tx, tenants_of(actor))
+    entries: list[TimelineEntry] = []
+    deliveries = tx.rows(sql("event_whole"), (raw_id, MAX_ENTRIES + 1))
+    for seq, delivery_id, destination in deliveries[:MAX_ENTRIES]:
+        delivery_facts = {"delivery": to_text("dlv", delivery_id), "destination": destination}
+        name = labels.get(destination, destination)
+        entries += (
+            TimelineEntry(entry.at, entry.kind, f"{name}: {entry.text}", {**entry.facts, **delivery_facts})
+            for entry in timeline.timeline(tx, seq, sees_all=is_unrestricted_actor(actor))
+        )
+    if len(deliveries) > MAX_ENTRIES:
+        text = f"showing the first {MAX_ENTRIES} deliveries; see: redrive delivery list --event-id {event_id}"
+        entries.append(TimelineEntry(max(entry.at for entry in entries), "cut", text, {"told": MAX_ENTRIES}))
+    return entries
 
-        return self._ledger.read_sync(query)
+
+def _replay_entries(tx: Tx, replay_id: str, actor: str) -> list[TimelineEntry]:
+    replay = lookup.resolve_replay(tx, actor, replay_id)
+    fallback_name = plan_wording(replay.selection).missing_delivery
+    entries = list(_audit_entries(tx, replay.id, actor))
+    for raw_id, state, reason, at, *_ in tx.rows(sql("replay_items"), (replay.number, 0, 0, MAX_ENTRIES)):
+        if state in _RESULT_PHRASES:
+            name = fallback_name if raw_id is None else to_text("dlv", bytes(raw_id))
+            text = f"{name} {_RESULT_PHRASES[state]}" + (f": {reason}" if reason else "")
+            entries.append(TimelineEntry(at, state, text, {"why": reason}))
+    if replay.selected > MAX_ENTRIES:
+        text = (
+            f"showing the first {MAX_ENTRIES} of {replay.selected:,} deliveries; see: redrive replay items {replay.id}"
+        )
+        facts = {"told": MAX_ENTRIES, "selected": replay.selected}
+        entries.append(TimelineEntry(max(entry.at for entry in entries), "cut", text, facts))
+    return entries
+
+
+def _destination_entries(tx: Tx, name: str, actor: str) -> list[TimelineEntry]:
+    destination = _resolve_destination(tx, name, actor)
+    return [
+        *_audit_entries(tx, destination, actor),
+        *_throttling_entries(tx, destination),
+        *_dead_letter_entries(tx, destination, actor),
+        *_recent_replay_entries(tx, destination, actor),
+    ]
+
+
+def _resolve_destination(tx: Tx, name: str, actor: str) -> str:
+    """Return a webhook destination's ID, or else the name of a job destination, which all tenants share."""
+    may_be_job_destination = not has_limited_scope(actor) and not lookup.find_destination(
+        tx, actor, name, DEFAULT_TENANT
+    )
+    if may_be_job_destination and scope_names.is_known_name(tx, Gate(GateKind.DESTINATION, name)):
+        return name
+    return lookup.resolve_destination(tx, actor, name, DEFAULT_TENANT).destination_id
+
+
+def _throttling_entries(tx: Tx, destination: str) -> Iterator[TimelineEntry]:
+    """Yield a destination's circuit breaker changes, and the throttling that its responses caused."""
+    changes = limit_scopes.history(tx, Gate(GateKind.DESTINATION, destination), MAX_ENTRIES + 1)
+    if len(changes) > MAX_ENTRIES:
+        oldest_at, *_ = changes[MAX_ENTRIES - 1]
+        text = f"showing the latest {MAX_ENTRIES} circuit breaker and throttling changes"
+        yield TimelineEntry(oldest_at, "cut", text, {"told": MAX_ENTRIES})
+    for at, until, kind, reason in changes[:MAX_ENTRIES]:
+        text = f"{kind.replace('_', ' ')}: {reason}" + ("" if until is None else f", until {format_utc(until)}")
+        yield TimelineEntry(at, kind, text, {"reason": reason})
+
+
+def _recent_replay_entries(tx: Tx, destination: str, actor: str) -> Iterator[TimelineEntry]:
+    """Yield the audit entries of the latest replays that include a destination."""
+    replays = replay_plans.list_replays(tx, limit=MAX_RECENT)
+    for replay in replays:
+        destinations = {group["destination"] for group in replay.shown.get("groups", ())}
+        if destination in destinations and lookup.can_view_replay(actor, replay):
+            yield from _audit_entries(tx, replay.id, actor)
+    if len(replays) == MAX_RECENT and is_unrestricted_actor(actor):
+        text = f"only the latest {MAX_RECENT} replays were searched; see: redrive replay list"
+        yield TimelineEntry(replays[-1].created_at, "cut", text, {"told": MAX_RECENT})
 
 
 def _audit_entries(tx: Tx, target: str, actor: str) -> Iterator[TimelineEntry]:
@@ -186,11 +194,3 @@ def _dead_letter_entries(tx: Tx, destination_id: str, actor: str) -> Iterator[Ti
         yield TimelineEntry(
             dead_letter.died_at, "dead_letter", text, {"delivery": dead_letter.delivery, "state": dead_letter.state}
         )
-
-
-def _delivery_id_text(delivery_id: bytes | None) -> str | None:
-    return None if delivery_id is None else to_text("dlv", bytes(delivery_id))
-
-
-def _until_suffix(at: int | None) -> str:
-    return "" if at is None else f", until {format_utc(at)}"

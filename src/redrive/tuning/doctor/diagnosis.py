@@ -1,13 +1,13 @@
 """Examines a log, groups its deliveries by finding, and picks the worst example of each group."""
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from redrive.errors import InvalidInput
 from redrive.ledger.times import format_iso
-from redrive.tuning.doctor.entry import MAX_ENTRIES, LogEntry
+from redrive.tuning.doctor.entry import MAX_ENTRIES, LogEntry, LogStep
 from redrive.tuning.doctor.history import LoggedDelivery, group_deliveries
 from redrive.tuning.doctor.rules import DoctorFinding, Rule, check_delivery, check_destinations, shows_successes
 
@@ -76,6 +76,28 @@ class Diagnosis:
             ],
             "notes": self.notes,
         }
+
+    @staticmethod
+    def _fields_from_json(document: Mapping[str, Any]) -> dict[str, Any]:
+        suspects = []
+        for suspect in document["suspects"]:
+            delivery = {
+                "event": suspect["event"] or "",
+                "destination": suspect["destination"] or "",
+                "budgets": [_series_fields(budget) for budget in suspect["budgets"]],
+            }
+            findings = [{**finding, "command": finding["advice"]} for finding in suspect["findings"]]
+            suspects.append({**suspect, "findings": findings, "delivery": delivery, "alike": suspect["deliveries"]})
+        return {**document, "suspects": suspects}
+
+
+def _series_fields(budget: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fields of a series of attempts from its JSON, which has its start but not each attempt."""
+    origin = {name: budget[name] or "" for name in ("producer", "release")}
+    entries = [{"at": budget["opened_at"], "job": budget["job"], "step": LogStep.ENQUEUED, **origin}]
+    if budget["delivered_at"] is not None:
+        entries.append({"at": budget["delivered_at"], "job": budget["job"], "step": LogStep.DELIVERED})
+    return {**budget, "entries": entries, "allowed": None, "failed_at": None}
 
 
 def examine(entries: Sequence[LogEntry]) -> Diagnosis:

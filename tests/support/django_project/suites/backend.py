@@ -143,9 +143,7 @@ class Run(TransactionTestCase):
         with mock.patch("redrive.ledger.tables.pools.time_in_django_key", return_value=None):  # as 0.8.0 enqueues
             echo.enqueue()
         self.drain()
-        app.dead_letters.correct(
-            corrected.id, {"task": flaky.module_path, "args": [0]}, reason="typo", allow_in_doubt=True
-        )
+        app.correct(corrected.id, {"task": flaky.module_path, "args": [0]}, reason="typo", allow_in_doubt=True)
         options = ["--handler", flaky.module_path, "--allow-in-doubt", "--reason", "fixed", "--yes"]
         call_command("redrive", "recover", *options, stdout=io.StringIO())
         assert self.drain(replayed)[0].status == "SUCCESSFUL"
