@@ -20,7 +20,6 @@ from redrive.ledger import opening
 lazy from redrive.app import Redrive
 lazy from redrive.cli.remote import RemoteApp
 lazy from redrive.client.insight import RemoteHistory, RemoteInsight
-lazy from redrive.client.operations import RemoteOperations
 lazy from redrive.health.why import Insight
 lazy from redrive.jobs.tasks.lazy_imports import describe_import_error, import_lazy_modules
 lazy from redrive.operations.deliveries.service import Operations
@@ -181,7 +180,7 @@ class CliSession:
         return backend if self.selected_tenant is None else bind(backend, self.actor)
 
     @property
-    def operations(self) -> Operations | RemoteOperations:
+    def operations(self) -> Operations:
         """The operator API of the ledger."""
         return self.backend().operations
 

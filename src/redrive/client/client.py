@@ -39,7 +39,6 @@ lazy from redrive.access.audit import Audit
 lazy from redrive.access.tokens import Tokens
 lazy from redrive.client.batches import RemoteBatch
 lazy from redrive.client.bulk import RemoteBulk
-lazy from redrive.client.operations import RemoteOperations
 lazy from redrive.client.recovery import RemoteDeadLetters, RemotePlans, RemoteReleases
 lazy from redrive.endpoints.service import Endpoints
 lazy from redrive.health.failures.service import Failures
@@ -47,6 +46,7 @@ lazy from redrive.health.why import Insight
 lazy from redrive.jobs.batches import Batches
 lazy from redrive.jobs.schedules.service import Schedules
 lazy from redrive.jobs.schedules.tenant_schedules import TenantSchedules
+lazy from redrive.operations.deliveries.service import Operations
 lazy from redrive.operations.erasure.service import Erasures
 lazy from redrive.operations.limits.service import Limits
 lazy from redrive.operations.show.history import History
@@ -322,9 +322,9 @@ class Client(EraseTenantMixin, ShowMixin, VerbsMixin):
     preview_recovery = remote(RecoverMixin.preview_recovery)
 
     @property
-    def operations(self) -> RemoteOperations:
+    def operations(self) -> Operations:
         """The interface for deliveries, dead letters, pauses, workers and ledger status."""
-        return RemoteOperations(self._http)
+        return remote_service(Operations, self._http)
 
     @property
     def destinations(self) -> Destinations:
