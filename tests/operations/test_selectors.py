@@ -1,5 +1,7 @@
 """An action refuses a selector that is None, null or blank, instead of treating it as omitted."""
 
+import copy
+import dataclasses
 from datetime import UTC, datetime
 
 import pytest
@@ -60,6 +62,24 @@ def test_library_and_client_refuse_missing_selectors(tmp_path):
                         act()
                     assert caught.value.param == selector
         assert world.app.audit.list().items == before
+
+
+@pytest.mark.parametrize("original", [DeadLetterFilter(handler="mail"), DeadLetterFilter("acme", handler="mail")])
+@pytest.mark.parametrize("replace", [dataclasses.replace, copy.replace, DeadLetterFilter.replace])
+def test_selection_refuses_none_in_a_copied_filter(original, replace):
+    widened = replace(original, tenant=None)
+    for filters in (widened, copy.deepcopy(widened), widened.replace(status=503)):
+        with pytest.raises(InvalidInput, match="tenant"):
+            Selection(filters)
+
+
+def test_selection_accepts_a_narrowed_filter_and_can_be_copied():
+    selection = Selection(DeadLetterFilter(handler="mail").replace(tenant="acme"))
+    assert dataclasses.replace(selection, allow_in_doubt=True).filter == DeadLetterFilter("acme", handler="mail")
+    for missing in (None, ()):
+        with pytest.raises(InvalidInput) as caught:
+            dataclasses.replace(selection, deliveries=missing)
+        assert caught.value.param == "deliveries"
 
 
 def test_missing_tenant_recovers_no_other_tenants_jobs(tmp_path):

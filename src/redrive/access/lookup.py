@@ -5,7 +5,6 @@ outside the scope raises :class:`Forbidden`, whether or not it exists.
 """
 
 from collections.abc import Collection, Sequence
-from dataclasses import replace
 from itertools import batched
 from typing import Final
 
@@ -23,6 +22,7 @@ from redrive.domain.handlers import WEBHOOK, runs_user_code
 from redrive.domain.identity import from_text
 from redrive.domain.internal import NO_OWNER
 from redrive.domain.limits import Gate, GateKind
+from redrive.domain.selectors import without_none
 from redrive.errors import Forbidden, InvalidInput, NotFound
 from redrive.ledger.limits import scope_names
 from redrive.ledger.queries import timeline
@@ -163,7 +163,7 @@ def restrict_filters[Filters: (DeadLetterFilter, DeliveryFilter)](tx: Tx, actor:
     if isinstance(filters, DeadLetterFilter) and filters.deliveries and has_limited_scope(actor):
         resolve_deliveries(tx, actor, filters.deliveries, filters.tenant)
     patterns = event_types_of(actor) if filters.event_types is None else filters.event_types
-    return replace(filters, tenant=tenant, event_types=patterns)
+    return filters.replace(**without_none(tenant=tenant, event_types=patterns))
 
 
 # Destinations

@@ -5,8 +5,7 @@ action refuses it instead of treating it as omitted.
 """
 
 from collections.abc import Mapping
-from dataclasses import fields
-from typing import Any, Final, Self
+from typing import Any, Final
 
 from redrive.errors import InvalidInput
 
@@ -37,25 +36,3 @@ def refuse_missing(selectors: Mapping[str, object]) -> None:
 def without_none(**options: Any) -> dict[str, Any]:
     """Return the options that are set, for an interface in which None stands for an omitted option."""
     return {name: value for name, value in options.items() if value is not None}
-
-
-class RemembersArguments:
-    """Base of the dataclasses that select deliveries, in which an omitted field and None would look the same."""
-
-    __slots__ = ("_arguments",)
-    _arguments: frozenset[str]
-
-    def __new__(cls, *args: Any, **kwargs: Any) -> Self:
-        """Create an instance that knows which fields its caller named."""
-        instance = super().__new__(cls)
-        all_fields = fields(cls)  # type: ignore[arg-type]
-        positional = [field.name for field in all_fields if not field.kw_only][: len(args)]
-        is_copy = len(kwargs) == len(all_fields)  # dataclasses.replace() names every field
-        object.__setattr__(instance, "_arguments", frozenset(() if is_copy else (*positional, *kwargs)))
-        return instance
-
-
-def refuse_missing_fields(selection: RemembersArguments, names: tuple[str, ...]) -> None:
-    """Apply :func:`refuse_missing` to those of a selection's fields that were not omitted."""
-    values = {name: getattr(selection, name) for name in names}
-    refuse_missing({name: value for name, value in values.items() if value is not None or name in selection._arguments})

@@ -1,6 +1,5 @@
 """``cancel``: choose the command that drops unfinished deliveries, dead letters or a replay."""
 
-from dataclasses import replace
 from typing import Annotated, Any
 
 import typer
@@ -75,7 +74,7 @@ def _refuse_ambiguous_since(session: CliSession, options: dict[str, Any]) -> Non
     context = verb_context(session)
     filters = DeadLetterFilter(**filter_fields(context, options))
     until = min(at for at in (filters.since, filters.accepted_until) if at is not None)
-    older = Selection(replace(filters, accepted_until=until))
+    older = Selection(filters.replace(accepted_until=until))
     if count := context.backend.dead_letters.preview(older, actor=context.actor).count:
         raise InvalidInput(
             f"--since would also cancel {plural(count, 'dead letter')} accepted before that time",

@@ -166,7 +166,7 @@ def _freeze_selection(
     """
     if selected.deliveries:
         return selected, dict(query)
-    fixed_filter = replace(selected.filter, until=selected.filter.until or visit.now + 1)
+    fixed_filter = selected.filter.replace(until=selected.filter.until or visit.now + 1)
     return replace(selected, filter=fixed_filter), {**query, **filters.absolute_times(fixed_filter)}
 
 

@@ -5,15 +5,15 @@ They are separate from the queries because importing SQLAlchemy doubles CLI star
 
 import shlex
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from datetime import datetime
 from enum import Enum
-from typing import Any, Final
+from typing import Any, Final, Self
 
 from redrive.domain.delivery import DeadLetterCause, DeadLetterState, Disposition, HoldReason
 from redrive.domain.ordering import OrderKey, key_name
 from redrive.domain.outcome import Category
-from redrive.domain.selectors import ExplicitEmpty, RemembersArguments
+from redrive.domain.selectors import OMITTED, ExplicitEmpty, refuse_missing
 from redrive.domain.units import refuse_unix_seconds
 from redrive.domain.values import tenant_name
 from redrive.errors import InvalidInput
@@ -30,28 +30,31 @@ def to_filter_value(value: Any) -> Any:
     return value.value if isinstance(value, Enum) else value
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _KeywordFilters(RemembersArguments):
+@dataclass(frozen=True, kw_only=True)
+class _KeywordFilters:
     """Keyword-only fields of both filter classes. Add new filters here, so that positional arguments do not move."""
 
-    accepted_since: int | None = None
-    accepted_until: int | None = None
+    accepted_since: int | None = OMITTED
+    accepted_until: int | None = OMITTED
     """Exclusive upper bound on the enqueue time. ``accepted_since`` is the inclusive lower bound."""
-    dead_since: int | None = None
-    dead_until: int | None = None
+    dead_since: int | None = OMITTED
+    dead_until: int | None = OMITTED
     """Exclusive upper bound on the time of dead-lettering. ``dead_since`` is the inclusive lower bound."""
-    error: str | None = None
+    error: str | None = OMITTED
     """Exception class of the last attempt, such as ``KeyError``, or ``-`` for none."""
-    location: str | None = None
+    location: str | None = OMITTED
     """The last exception's location: ``FILE`` or ``FILE:LINE``, optionally with ``in FUNCTION``, or ``-`` for none."""
-    response_lost: bool | None = None
+    response_lost: bool | None = OMITTED
     """Whether the outcome is unknown because an attempt's result was lost, as opposed to a reported failure."""
-    lock: OrderKey | None = None
+    lock: OrderKey | None = OMITTED
     """The lock that the job was enqueued with. Without ``tenant``, it matches that name in every tenant."""
-    sequence: OrderKey | None = None
+    sequence: OrderKey | None = OMITTED
     """The delivery's sequence. Without ``tenant`` and ``destination``, it matches every sequence of that name."""
 
     def __post_init__(self) -> None:
+        # Queries read an omitted field as None. Only an action needs to know the difference.
+        omitted = {field.name for field in fields(self) if getattr(self, field.name) is OMITTED}
+        vars(self).update(dict.fromkeys(omitted), _omitted=omitted)
         object.__setattr__(self, "tenant", tenant_name(getattr(self, "tenant")))  # noqa: B009 - a subclass's field
         if isinstance(event_type := getattr(self, "event_type", None), str) and "*" in event_type:
             raise InvalidInput(
@@ -64,80 +67,100 @@ class _KeywordFilters(RemembersArguments):
                 object.__setattr__(self, name, key_name(key, name))
         refuse_unix_seconds(self, "since", "until", "accepted_since", "accepted_until", "dead_since", "dead_until")
 
+    def replace(self, **changes: Any) -> Self:
+        """Return a copy with these fields changed. Unlike ``dataclasses.replace``, it leaves omitted fields omitted."""
+        return type(self)(**self._given_values() | changes)
 
-@dataclass(frozen=True, slots=True)
+    def refuse_missing_values(self) -> None:
+        """Raise :class:`InvalidInput` if a field was set to None or is blank, which would widen an action."""
+        values = self._given_values()
+        if missing := [name for name, value in values.items() if value is None]:
+            raise InvalidInput(
+                f"{', '.join(missing)} must not be None or null",
+                param=missing[0],
+                hint="check for a missing value, and omit a field only if it should not limit the action at all; "
+                "copy a filter with its replace() method, because dataclasses.replace() sets omitted fields to None",
+            )
+        refuse_missing(values)
+
+    def _given_values(self) -> dict[str, Any]:
+        omitted = vars(self)["_omitted"]
+        return {field.name: getattr(self, field.name) for field in fields(self) if field.name not in omitted}
+
+
+@dataclass(frozen=True)
 class DeliveryFilter(_KeywordFilters):
     """Filters for deliveries. Timestamps are in microseconds UTC.
 
     An omitted field matches any value. So does None in a search, but an action refuses it.
     """
 
-    tenant: str | None = None
-    scope: str | None = None
-    destination: str | None = None
-    handler: str | None = None
-    dispositions: Sequence[Disposition] | None = None
-    held: bool | None = None
+    tenant: str | None = OMITTED
+    scope: str | None = OMITTED
+    destination: str | None = OMITTED
+    handler: str | None = OMITTED
+    dispositions: Sequence[Disposition] | None = OMITTED
+    held: bool | None = OMITTED
     """Whether the delivery is held, so that workers cannot claim it."""
-    hold: HoldReason | None = None
-    event_type: str | None = None
-    event_key: str | None = None
+    hold: HoldReason | None = OMITTED
+    event_type: str | None = OMITTED
+    event_key: str | None = OMITTED
     """The event's idempotency key or ``evt_`` ID. With a key, also set ``tenant`` for an indexed lookup."""
-    key: str | None = None
+    key: str | None = OMITTED
     """The delivery's idempotency key. Also set ``handler`` and ``tenant`` for an indexed lookup."""
-    category: str | None = None
+    category: str | None = OMITTED
     """Category of the delivery's latest outcome."""
-    since: int | None = None
-    until: int | None = None
+    since: int | None = OMITTED
+    until: int | None = OMITTED
     """Exclusive upper bound on the enqueue time. ``since`` is the inclusive lower bound."""
-    ambiguous: bool | None = None
+    ambiguous: bool | None = OMITTED
     """Whether an attempt may have taken effect without being confirmed."""
-    event_types: Sequence[str] | None = None
+    event_types: Sequence[str] | None = OMITTED
     """Event type patterns such as ``order.**``. At least one must match."""
-    redrive: str | None = None
+    redrive: str | None = OMITTED
     """ID of a replay (``rdr_...``) that requeued the delivery."""
-    due_at: int | None = None
+    due_at: int | None = OMITTED
     """Match only waiting deliveries that are not held and are due by this time."""
-    cause: str | None = None
+    cause: str | None = OMITTED
     """Match only dead deliveries whose retries stopped for this reason."""
-    status: int | None = None
+    status: int | None = OMITTED
     """HTTP status of the last attempt."""
-    generation: int | None = None
-    active_since: int | None = None
+    generation: int | None = OMITTED
+    active_since: int | None = OMITTED
     """Match only deliveries that were accepted, or completed an attempt, at or after this time."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class DeadLetterFilter(_KeywordFilters):
     """Filters for dead letters. Timestamps are in microseconds UTC.
 
     An omitted field matches any value. So does None in a search, but an action refuses it.
     """
 
-    tenant: str | None = None
-    scope: str | None = None
-    destination: str | None = None
-    handler: str | None = None
-    cause: str | None = None
-    category: str | None = None
+    tenant: str | None = OMITTED
+    scope: str | None = OMITTED
+    destination: str | None = OMITTED
+    handler: str | None = OMITTED
+    cause: str | None = OMITTED
+    category: str | None = OMITTED
     state: DeadLetterState | None = DeadLetterState.OPEN
-    event_type: str | None = None
-    since: int | None = None
-    until: int | None = None
+    event_type: str | None = OMITTED
+    since: int | None = OMITTED
+    until: int | None = OMITTED
     """Exclusive upper bound on the time of dead-lettering. ``since`` is the inclusive lower bound."""
-    ambiguous: bool | None = None
-    status: int | None = None
+    ambiguous: bool | None = OMITTED
+    status: int | None = OMITTED
     """HTTP status of the last attempt."""
-    generation: int | None = None
-    deliveries: Sequence[str] | None = None
+    generation: int | None = OMITTED
+    deliveries: Sequence[str] | None = OMITTED
     """Match only the dead letters of these delivery IDs (``dlv_...``)."""
-    event_types: Sequence[str] | None = None
+    event_types: Sequence[str] | None = OMITTED
     """Event type patterns such as ``order.**``. At least one must match."""
-    redrive: str | None = None
+    redrive: str | None = OMITTED
     """ID of a replay (``rdr_...``) in which the delivery failed again."""
-    event_key: str | None = None
+    event_key: str | None = OMITTED
     """The event's idempotency key or ``evt_`` ID."""
-    key: str | None = None
+    key: str | None = OMITTED
     """The delivery's idempotency key."""
 
 

@@ -210,7 +210,7 @@ class _DueScanner:
         waiting_routes = pools.waiting_routes(tx, now)
         self._routes = {route.route_id: route for route in waiting_routes if mine is None or mine(route.route_id)}
         self._has_exceptions = bool(self._capacities) or len(self._routes) < len(waiting_routes)
-        self._shares = self._restricted_shares()
+        self._tenant_ids = self._restricted_tenant_ids()
         self._is_partial = False
 
     def scan(self) -> DueScan:
@@ -227,24 +227,37 @@ class _DueScanner:
                 groups += _merge([*self._group(part), *self._count_by_flow(is_parked)], max)
         return DueScan(groups, self._is_partial, self._capacities)
 
-    def _restricted_shares(self) -> str | None:
-        """Return the shares whose flows can have a restriction of their own, or None if any share can."""
-        names = defaultdict(list)
-        for scope in self._capacities.keys() - self._restrictions.templates.keys():
-            names[scope.kind].append(scope_of(scope).subject)
-        destinations = names[GateKind.DESTINATION]
-        rows = self._tx.rows(sql("failures_destination_names"), (json.dumps(destinations),)) if destinations else []
-        owners = [tenant for _, tenant, _ in rows if tenant]
-        if names[GateKind.CREDENTIAL] or len(owners) < len(destinations):
+    def _restricted_tenant_ids(self) -> str | None:
+        """Return the round-robin IDs of :meth:`_restricted_tenants` as an SQL array, or None for every tenant."""
+        tenants = self._restricted_tenants()
+        if tenants is None:
             return None
-        # The default tenant's jobs may name any tenant's destination. Deliveries from before 0.3.0 have share 0.
-        tenants = {*names[GateKind.TENANT], *owners, *([DEFAULT_TENANT] if owners else [])}
-        return int_array(self._tx, [*sorted(map(compute_share_id, tenants)), *([0] if tenants else [])])
+        tenant_ids = sorted(map(compute_share_id, tenants))
+        if tenant_ids:
+            tenant_ids.append(0)  # deliveries from before 0.3.0 have this ID, whatever their tenant
+        return int_array(self._tx, tenant_ids)
+
+    def _restricted_tenants(self) -> set[str] | None:
+        """Return the tenants that a tenant's or a destination's limit can delay, or None if that can be any tenant."""
+        limited_names = defaultdict(list)
+        for scope in self._capacities.keys() - self._restrictions.templates.keys():
+            limited_names[scope.kind].append(scope_of(scope).subject)
+        if limited_names[GateKind.CREDENTIAL]:
+            return None
+        tenants = set(limited_names[GateKind.TENANT])
+        destinations = limited_names[GateKind.DESTINATION]
+        if not destinations:
+            return tenants
+        rows = self._tx.rows(sql("failures_destination_names"), (json.dumps(destinations),))
+        owners = [tenant for _, tenant, _ in rows if tenant]
+        if len(owners) < len(destinations):  # every tenant can use a destination that has no owner
+            return None
+        return {*tenants, *owners, DEFAULT_TENANT}  # the default tenant's jobs may name any tenant's destination
 
     def _read(self, *, only_aside: bool = False) -> list[_ScanRow]:
         # An idle inherited limit cannot delay a tenant that has no more due deliveries than it allows.
         idle_capacity = _lowest(*chain.from_iterable(self._restrictions.templates.values()))
-        params = (self._now, self._cap + 1, self._shares, MAX_FLOWS + 1, only_aside, idle_capacity)
+        params = (self._now, self._cap + 1, self._tenant_ids, MAX_FLOWS + 1, only_aside, idle_capacity)
         rows = self._tx.rows(sql("due_scan"), params)
         self._is_partial |= len(rows) > MAX_FLOWS or (only_aside and sum(row[2] for row in rows) > self._cap)
         return list(map(_ScanRow._make, rows))

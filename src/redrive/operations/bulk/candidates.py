@@ -9,7 +9,7 @@ from redrive.access import lookup
 from redrive.domain.actor import can_access
 from redrive.domain.delivery import Disposition
 from redrive.domain.identity import from_text, to_text
-from redrive.domain.selectors import refuse_missing_fields, without_none
+from redrive.domain.selectors import without_none
 from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.queries.criteria import (
@@ -75,7 +75,7 @@ def validate(deliveries: Deliveries) -> Deliveries:
     if not isinstance(deliveries, DeliveryFilter):
         ids = [deliveries] if isinstance(deliveries, str) else deliveries
         return list(dict.fromkeys(to_text("dlv", from_text("dlv", delivery_id)) for delivery_id in ids))
-    refuse_missing_fields(deliveries, tuple(field.name for field in fields(deliveries)))
+    deliveries.refuse_missing_values()
     if deliveries.dispositions is not None and set(deliveries.dispositions).isdisjoint(_UNFINISHED):
         raise InvalidInput(
             "only unfinished deliveries can be retried or cancelled",
@@ -83,9 +83,7 @@ def validate(deliveries: Deliveries) -> Deliveries:
             hint="for dead letters, pass --dead to cancel them, or use redrive recover",
         )
     return (
-        replace(deliveries, destination=NO_DESTINATION)
-        if deliveries.destination == NO_DESTINATION_LABEL
-        else deliveries
+        deliveries.replace(destination=NO_DESTINATION) if deliveries.destination == NO_DESTINATION_LABEL else deliveries
     )
 
 

@@ -299,7 +299,7 @@ def _dead_between(selection: Selection, since: int | None, until: int | None) ->
     filters = selection.filter
     dead_since = max((at for at in (since, filters.dead_since) if at is not None), default=None)
     dead_until = min((at for at in (until, filters.dead_until) if at is not None), default=None)
-    return replace(selection, filter=replace(filters, dead_since=dead_since, dead_until=dead_until))
+    return replace(selection, filter=filters.replace(**without_none(dead_since=dead_since, dead_until=dead_until)))
 
 
 def _open_breakers(tx: Tx, now: int, targets: set[str], actor: str) -> tuple[str, ...]:

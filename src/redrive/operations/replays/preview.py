@@ -25,13 +25,7 @@ from redrive.domain.recovery import (
     exclusion_reason,
     recovery_option,
 )
-from redrive.domain.selectors import (
-    ExplicitEmpty,
-    RemembersArguments,
-    refuse_missing,
-    refuse_missing_fields,
-    without_none,
-)
+from redrive.domain.selectors import ExplicitEmpty, refuse_missing, without_none
 from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.eligibility import find_held, find_withdrawn
@@ -42,7 +36,6 @@ from redrive.ledger.queries.criteria import (
     NO_DESTINATION,
     NO_DESTINATION_LABEL,
     PARAMETERS,
-    SELECTION_FIELDS,
     DeadLetterFilter,
 )
 from redrive.ledger.records import DeadLetterView, DeliveryView, PauseView, Record
@@ -76,9 +69,18 @@ _WHY_NOT_DEAD: Final = {
 }
 
 
+class _NoIds(tuple[str, ...]):
+    """The IDs of a selection by filter. It is empty, but differs from the empty result of a lookup."""
+
+    __slots__ = ()
+
+
+_NO_IDS: Final = _NoIds()
+
+
 @constructor_reports_wrong_types
 @dataclass(frozen=True, slots=True)
-class Selection(RemembersArguments):
+class Selection:
     """A set of dead letters, selected by filter or by delivery ID.
 
     Attributes:
@@ -96,7 +98,7 @@ class Selection(RemembersArguments):
     """
 
     filter: DeadLetterFilter = field(default_factory=DeadLetterFilter)
-    deliveries: tuple[str, ...] | None = None
+    deliveries: tuple[str, ...] = _NO_IDS
     allow_in_doubt: bool = False
     generations: int = MAX_GENERATIONS
     to: str | None = field(default=None, kw_only=True)
@@ -104,15 +106,14 @@ class Selection(RemembersArguments):
 
     def __post_init__(self) -> None:
         require_type(self.filter, DeadLetterFilter, "filter")
-        refuse_missing(without_none(to=self.to))
-        refuse_missing_fields(self, ("deliveries",))
-        refuse_missing_fields(self.filter, (*SELECTION_FIELDS, "deliveries", "event_types"))
+        self.filter.refuse_missing_values()
+        refuse_missing({"deliveries": self.deliveries, **without_none(to=self.to)})
         if self.filter.destination == NO_DESTINATION_LABEL:
-            object.__setattr__(self, "filter", replace(self.filter, destination=NO_DESTINATION))
-        if self.deliveries is not None:
-            if not self.deliveries:
-                raise InvalidInput("the list of delivery IDs is empty", param="deliveries")
-            object.__setattr__(self, "filter", replace(self.filter, deliveries=self.deliveries))
+            object.__setattr__(self, "filter", self.filter.replace(destination=NO_DESTINATION))
+        if self.deliveries:
+            object.__setattr__(self, "filter", self.filter.replace(deliveries=self.deliveries))
+        elif not isinstance(self.deliveries, _NoIds):
+            raise InvalidInput("the list of delivery IDs is empty", param="deliveries")
 
     def as_dict(self) -> dict[str, Any]:
         """Return the stored form, omitting unset fields. Delivery IDs become a count, since the plan lists them."""
@@ -275,12 +276,6 @@ def build_preview(
         Forbidden: The selection names a tenant or event type outside the actor's scope.
     """
     return ledger.read_sync(lambda tx: PreviewBuilder(ledger, tx, selection, actor, besides, unpaused, lifted).build())
-
-
-def refuse_target(selection: Selection) -> None:
-    """Raise :class:`InvalidInput` if a selection for a recovery has ``to``, which only a replay supports."""
-    if selection.to is not None:
-        raise InvalidInput("a recovery cannot send to another queue", param="to", hint="use app.plans.create")
 
 
 def restrict_selection(tx: Tx, selection: Selection, actor: str) -> Selection:

@@ -20,7 +20,7 @@ from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import from_text, webhook_delivery_id
 from redrive.domain.internal import delivery_handler
 from redrive.domain.recovery import ExclusionReason
-from redrive.domain.selectors import RemembersArguments, refuse_missing_fields
+from redrive.domain.selectors import refuse_missing, without_none
 from redrive.domain.units import refuse_unix_seconds
 from redrive.domain.values import tenant_name
 from redrive.errors import InvalidInput
@@ -54,7 +54,7 @@ _SCAN_SIZE: Final = 20_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Resend(RemembersArguments):
+class Resend:
     """A selection of events to send as new deliveries. Pass it to ``app.plans`` in place of a ``Selection``.
 
     Attributes:
@@ -90,7 +90,7 @@ class Resend(RemembersArguments):
     def __post_init__(self) -> None:
         if self.tenant is not None:
             object.__setattr__(self, "tenant", tenant_name(self.tenant))
-        refuse_missing_fields(self, ("deliveries", *FILTERS))
+        refuse_missing(without_none(**{name: getattr(self, name) for name in ("deliveries", *FILTERS)}))
         refuse_unix_seconds(self, "since", "until")
         if self.backfill and self.destination is None:
             raise InvalidInput("a backfill requires a destination", param="destination")
