@@ -22,6 +22,7 @@ from redrive.operations.entry import VerbsMixin
 from redrive.operations.erasure.entry import EraseTenantMixin
 from redrive.operations.pause.entry import PauseMixin
 from redrive.operations.recover.entry import RecoverMixin
+from redrive.operations.resend.entry import ResendMixin
 from redrive.operations.show.entry import ShowMixin
 from redrive.process.argument_types import constructor_reports_wrong_types, require_type
 from redrive.runtime.app_state import AppState
@@ -76,6 +77,7 @@ class Redrive(
     CorrectMixin,
     ShowMixin,
     DiagnoseMixin,
+    ResendMixin,
     VerbsMixin,
     AdoptionMixin,
 ):

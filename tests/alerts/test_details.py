@@ -29,7 +29,7 @@ from redrive.domain.policy import JOBS
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.operations.limits.scopes import scope_options
 from redrive.operations.replays import steps
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 from redrive.testing import Clock
 

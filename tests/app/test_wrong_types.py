@@ -24,9 +24,8 @@ from redrive.domain.actor import Actor, Role
 from redrive.domain.limits import Gate, GateKind, Limit
 from redrive.errors import LedgerError
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
-from redrive.operations.replays.resend import Resend
 from redrive.portal import Portal
 
 WRONG_VALUES = (None, 1.5, "text", b"text", {"name": 1.5}, [1.5])
@@ -152,7 +151,6 @@ def test_exported_constructors_and_functions(tmp_path, monkeypatch):
         Console,
         Portal,
         Selection,
-        Resend,
         Pacing,
         Gate,
         Limit,
@@ -281,4 +279,4 @@ def test_integer_tenant_selects_the_same_work_in_operations_and_filters(rig):
     assert [letter.delivery for letter in app.operations.dead_letters(DeadLetterFilter(tenant=7)).items] == [job.id]
     assert [view.id for view in app.operations.search(DeliveryFilter(tenant=7)).items] == [job.id]
     assert [group.dead for group in app.failures.list(tenant=7).groups] == [1]
-    assert Resend(tenant=7) == Resend(tenant="7")
+    assert app.preview_resend(tenant=7) == app.preview_resend(tenant="7")

@@ -36,9 +36,8 @@ from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.retention import RetentionRules
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
-from redrive.operations.replays.resend import Resend
 
 pytestmark = pytest.mark.full_except("sqlite")
 QUEUE = QueueSettings("orders", "sqs", queue="orders.fifo", dead="dlq.fifo", idempotent=True)
@@ -108,10 +107,8 @@ class FailureRig:
         return self.app.plans.create(ORDERS, reason="fixed", pacing=pacing, start=True, attended=True).id
 
     def resend(self, canary: int) -> str:
-        selection = Resend(deliveries=tuple(letter.delivery for letter in self.app.operations.dead_letters().items))
-        return self.app.plans.create(
-            selection, reason="fixed", pacing=Pacing(canary=canary), start=True, attended=True
-        ).id
+        deliveries = [letter.delivery for letter in self.app.operations.dead_letters().items]
+        return self.app.resend(deliveries, reason="fixed", canary=canary, attended=True).id
 
     def publish(self, replay: str) -> list[Any]:
         """Publish everything that the replay releases, and return the leases."""
@@ -364,7 +361,7 @@ def test_captured_celery_tasks_can_be_corrected_and_resent(rig: FailureRig) -> N
     *resent, corrected = (letter.delivery for letter in app.operations.dead_letters().items)
     rig.capture()
     app.correct(corrected, [[0, 7], {}, {}], reason="typo", allow_in_doubt=True)
-    replay = app.plans.create(Resend(deliveries=tuple(resent)), reason="lost", start=True).id
+    replay = app.resend(tuple(resent), reason="lost").id
     copies = {lease.tenant: lease for lease in rig.publish(replay)}
     assert decode(copies["t0"].payload).body == b"[[0,7],{},{}]"
     rig.report(

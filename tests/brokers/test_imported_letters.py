@@ -26,7 +26,7 @@ from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tables.retention import RetentionRules
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 
 TABLE = {"kind": "rabbitmq", "url": "amqp://127.0.0.1", "dead": "dlq"}

@@ -35,7 +35,6 @@ from redrive.brokers.broker import OutgoingMessage
 from redrive.console import Console
 from redrive.domain.actor import Role
 from redrive.domain.message import QueueMessage
-from redrive.operations.replays.resend import Resend
 
 pytestmark = pytest.mark.slow
 
@@ -366,4 +365,4 @@ def test_bullmq_flow_jobs_are_copied_only_after_redis_has_lost_them(app: Redrive
     with worker():
         replay = run("replay", original, *CONFIRM, "--wait", "0s").json["id"]
         until(lambda: app.plans.show(replay).failed, TIMEOUT_S)
-    assert app.plans.preview(Resend(deliveries=(original,))).selected == 1
+    assert app.preview_resend(original).selected == 1

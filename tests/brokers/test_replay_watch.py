@@ -27,7 +27,7 @@ from redrive.domain.actor import Actor, Role
 from redrive.domain.limits import Rate
 from redrive.errors import Conflict
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 from redrive.testing import Clock
 

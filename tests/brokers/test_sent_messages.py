@@ -15,7 +15,7 @@ from tests.support.broker_rig import connect, new_queue
 
 from redrive import Conflict, PayloadInvalid, Redrive
 from redrive.domain.limits import Rate
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 
 QUICK = {"max_attempts": 5, "base": "1ms", "cap": "5ms"}

@@ -39,7 +39,7 @@ from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.retention import RetentionRules
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 
 pytestmark = pytest.mark.promise("import-one-letter-per-task")

@@ -26,7 +26,6 @@ from redrive.domain.actor import Actor, Role
 from redrive.domain.limits import Gate, GateKind
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.operations.replays.preview import Selection
-from redrive.operations.replays.resend import Resend
 
 pytestmark = pytest.mark.slow
 
@@ -120,12 +119,12 @@ def test_resend_selects_jobs_by_type_or_event_and_otherwise_mentions_them(saas):
     mail, invoice = saas.publish("jobs.mail"), saas.publish("invoice.paid")
     saas.publish("invoice.paid", destination="jobs")
     saas.work()
-    for selection, event in {
-        Resend(event_type="jobs.mail"): mail,
-        Resend(event_id=mail.event_id): mail,
-        Resend(event_type="invoice.paid"): invoice,
-    }.items():
-        assert [copy.event for copy in saas.app.plans.preview(selection).copies] == [event.event_id]
+    for selection, event in (
+        ({"event_type": "jobs.mail"}, mail),
+        ({"event_id": mail.event_id}, mail),
+        ({"event_type": "invoice.paid"}, invoice),
+    ):
+        assert [copy.event for copy in saas.app.preview_resend(**selection).copies] == [event.event_id]
     assert "jobs" in command(saas, "resend --tenant acme").err
     command(saas, "resend --event-type jobs.mail --reason restored --yes --wait 0s")
     saas.work(after=600)

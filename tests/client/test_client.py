@@ -26,7 +26,7 @@ from redrive.domain.policy import JOBS, policy_table
 from redrive.errors import Conflict, Forbidden, LedgerUnavailable, NotFound, Unauthenticated
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.records import Count
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 from redrive.testing import Sandbox
 

@@ -34,7 +34,7 @@ from redrive.domain.actor import Role
 from redrive.domain.limits import Gate, GateKind, Rate
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.operations.pause.pausing import Pausing
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 from redrive.webhooks.settings import SigningSecret
 

@@ -19,7 +19,7 @@ from redrive.domain.actor import Actor, Role
 from redrive.domain.schedule import DueDecision
 from redrive.ledger.tables import schedules
 from redrive.ledger.tx import Tx
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 
 FEW, MANY, DEAD = 12_000, 36_000, 200

@@ -11,13 +11,10 @@ from redrive.domain.limits import Rate
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.units import Microseconds
 from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, DeliveryFilter
-from redrive.operations.replays.resend import Resend
 
 NOW_S = 1_790_000_000
 TIMES = [
     (SigningSecret, {"ref": "env:A"}, "until"),
-    (Resend, {}, "since"),
-    (Resend, {}, "until"),
     (DeliveryFilter, {}, "since"),
     (DeliveryFilter, {}, "dead_until"),
     (DeadLetterFilter, {}, "until"),

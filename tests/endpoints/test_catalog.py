@@ -8,7 +8,6 @@ from tests.support.cli_rig import ok
 from tests.support.endpoints_rig import CUSTOMER
 
 from redrive import Conflict, DestinationSettings
-from redrive.operations.replays.resend import Resend
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("endpoint-catalog")]
 
@@ -40,7 +39,7 @@ def test_only_endpoints_miss_an_unlisted_type(saas, publisher):
 
     assert received_types(saas, "/everything") == received_types(saas, "/pattern") == ["order.paid"]
     assert received_types(saas, "/staff") == ["fraud.suspected", "order.flagged", "order.paid"]
-    assert not saas.app.plans.preview(Resend(destination=everything.id, backfill=True)).copies
+    assert not saas.app.preview_resend(destination=everything.id, backfill=True).copies
 
 
 @pytest.mark.parametrize("saas", ["postgres"], indirect=True)
@@ -75,7 +74,7 @@ def test_earlier_events_of_an_unlisted_type_are_not_sent_again(saas):
     assert not saas.acme.recover(endpoint, since="1h", actor=CUSTOMER).replayed
     saas.acme.resume(endpoint, actor=CUSTOMER)
     saas.app.recover(destination=endpoint.id, reason="fixed")
-    assert not saas.app.plans.preview(Resend(destination=endpoint.id)).copies
+    assert not saas.app.preview_resend(destination=endpoint.id).copies
     saas.work(after="1h")
 
     assert saas.acme.delivery(failed).status == "failed"

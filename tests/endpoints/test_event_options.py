@@ -16,7 +16,6 @@ from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.units import HOUR
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
-from redrive.operations.replays.resend import Resend
 from redrive.receiver import verify
 
 pytestmark = pytest.mark.slow
@@ -70,10 +69,10 @@ def test_delayed_event_is_never_sent_early(saas, endpoint):
     saas.app.bulk.retry([delivery_id], reason="fixed")
     view = saas.app.operations.show(delivery_id)
     assert (view.hold, view.available_at) == (None, view.first_queued_at + HOUR)
-    backfill = Resend(destination=saas.acme.create(saas.hooks.url("/new")).id, backfill=True)
-    assert not saas.app.plans.preview(backfill).copies
+    backfill = {"destination": saas.acme.create(saas.hooks.url("/new")).id, "backfill": True}
+    assert not saas.app.preview_resend(**backfill).copies
     saas.clock.advance("61m")
-    assert len(saas.app.plans.preview(backfill).copies) == 1
+    assert len(saas.app.preview_resend(**backfill).copies) == 1
 
 
 @pytest.mark.promise("event-version")
@@ -169,7 +168,7 @@ def test_sql_event_with_a_destination_reaches_no_other_destination(saas, endpoin
         ((delivery_id,),) = conn.execute(query, ["acme", jobs.id]).fetchone()
     assert saas.app.operations.show(delivery_id).destination == jobs.id
     assert not saas.app.publish("a", {}, event_id=1, tenant="acme", destination=jobs.id).created
-    assert not saas.app.plans.preview(Resend(destination=endpoint.id, backfill=True)).copies
+    assert not saas.app.preview_resend(destination=endpoint.id, backfill=True).copies
 
 
 def test_event_that_its_destination_does_not_subscribe_to_is_logged_and_can_be_backfilled(saas, caplog):
@@ -181,7 +180,7 @@ def test_event_that_its_destination_does_not_subscribe_to_is_logged_and_can_be_b
     [warning] = [record.getMessage() for record in caplog.records if record.name == "redrive.webhooks"]
     assert {"mail", jobs.id, "acme"} <= set(warning.split())
     saas.acme.update(jobs, event_types=["jobs.*", "mail"])
-    assert saas.app.plans.preview(Resend(destination=jobs.id, backfill=True)).selected == 2
+    assert saas.app.preview_resend(destination=jobs.id, backfill=True).selected == 2
 
 
 @on_postgres
@@ -208,8 +207,8 @@ def test_event_id_filter_takes_the_id_that_publish_returns(saas):
     publication, _ = saas.publish(), saas.publish()
     saas.work()
     operations, event_id = saas.app.operations, publication.event_id
-    backfill = Resend(destination=saas.acme.create(saas.hooks.url("/new")).id, backfill=True, event_id=event_id)
-    assert [copy.event for copy in saas.app.plans.preview(backfill).copies] == [event_id]
+    backfill = {"destination": saas.acme.create(saas.hooks.url("/new")).id, "backfill": True, "event_id": event_id}
+    assert [copy.event for copy in saas.app.preview_resend(**backfill).copies] == [event_id]
     for tenant, expected in ((None, publication.deliveries), ("acme", publication.deliveries), ("zenith", ())):
         deliveries = operations.search(DeliveryFilter(event_key=event_id, tenant=tenant)).items
         dead_letters = operations.dead_letters(DeadLetterFilter(event_key=event_id, tenant=tenant)).items

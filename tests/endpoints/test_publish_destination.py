@@ -8,7 +8,6 @@ from tests.endpoints.worker_thread import running
 from tests.support.waiting import until
 
 from redrive import Conflict, DestinationSettings, Event, InvalidInput, NotFound
-from redrive.operations.replays.resend import Resend
 
 pytestmark = pytest.mark.slow
 
@@ -106,9 +105,12 @@ def test_backfill_selects_a_targeted_event_only_for_its_own_destination(saas):
     )
     saas.work()
     for name, count in (("new", 1), ("billing", 2)):
-        backfill = Resend(tenant="acme", destination=name, backfill=True)
-        assert saas.app.plans.preview(backfill).selected == count
-        saas.app.plans.create(backfill, reason="new", start=True)
+        backfill = {"tenant": "acme", "destination": name, "backfill": True}
+        assert saas.app.preview_resend(**backfill).selected == count
+        saas.app.resend(
+            **backfill,
+            reason="new",
+        )
     with running(saas.app):
         until(lambda: saas.clock.advance(1) or len(saas.hooks.seen) == 5)
     received = sorted((path, body) for path, _, body in saas.hooks.seen if path != "/acme/crm")

@@ -42,7 +42,8 @@ from redrive.ledger.tables.deployments import Deployment
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.operations.limits.service import Limits
 from redrive.operations.pause.pausing import Pausing
-from redrive.operations.replays.plans import Pacing, Plans
+from redrive.operations.replays.pacing import Pacing
+from redrive.operations.replays.plans import Plans
 from redrive.operations.replays.preview import Selection
 from redrive.operations.replays.releases import Releases
 from redrive.runtime.deployment import refresh_deployment

@@ -24,7 +24,7 @@ from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.stats import backlog, load
 from redrive.ledger.stats.duties import DutyKind
 from redrive.operations.limits.scopes import scope_options
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 from redrive.worker.outcomes import outcome_of
 

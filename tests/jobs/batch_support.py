@@ -10,7 +10,7 @@ from tests.support.policies import full_policy
 from redrive import Batch, JobSpec
 from redrive.ledger.base import Ledger
 from redrive.ledger.queries.criteria import DeliveryFilter
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 from redrive.runtime.batch_watcher import _review_all
 

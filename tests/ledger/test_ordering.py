@@ -18,7 +18,7 @@ from redrive.ledger.lifecycle import turns
 from redrive.ledger.stats.fleet import count_due
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.operations.pause.pausing import Pausing
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 
 ROUTES = (("job", 1), ("other", 1), ("webhook", 1))

@@ -8,7 +8,6 @@ from tests.support.replay_rig import replay_rig
 
 from redrive import AddressPolicy, JobSpec, RedriveError
 from redrive.ledger.statements import reason_expressions, sql
-from redrive.operations.replays.resend import Resend
 
 pytestmark = pytest.mark.slow
 BY_CUSTOMER = "disabled through the endpoints API"
@@ -58,7 +57,7 @@ def test_system_reasons_are_stored_with_their_codes(rig):
     app, customer = rig.app, rig.app.endpoints("acme")
     app.publish("order.paid", {}, event_id=1, tenant="acme")
     endpoint = customer.create("https://127.0.0.1/hooks")
-    plan = app.plans.create(Resend(destination=endpoint.id, backfill=True), start=True, reason="missed")
+    plan = app.resend(destination=endpoint.id, backfill=True, reason="missed")
     rig.step()
     app.releases.halt(plan.id, reason="not yet")
     app.publish("order.paid", {}, event_id=2, tenant="acme")

@@ -18,8 +18,6 @@ from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.ledger.lifecycle import turns
 from redrive.ledger.tables.stored_request import dump_request
 from redrive.operations.pause.pausing import Pausing
-from redrive.operations.replays.plans import Pacing
-from redrive.operations.replays.resend import Resend
 
 pytestmark = pytest.mark.promise("successor-inherits")
 MERGING = {mode: {"if_pending": mode} for mode in ("keep", "replace", "reschedule")} | {"debounce": {"debounce": "4s"}}
@@ -76,8 +74,7 @@ class Rig:
         return [publication.deliveries[0] for publication in self.app.publish_many(events)]
 
     def resend(self, canary: int = 0, **selection: Any) -> str:
-        options = {"reason": "restored", "start": True, "attended": True, "pacing": Pacing(canary=canary)}
-        plan = self.app.plans.create(Resend(**selection), **options)
+        plan = self.app.resend(**selection, reason="restored", attended=True, canary=canary)
         self.app.releases.step(plan.id)
         return plan.id
 

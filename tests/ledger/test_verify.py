@@ -46,7 +46,7 @@ from redrive.ledger.opening import open_ledger
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import GENESIS, append_audit, audit_digest
 from redrive.operations.limits.service import Limits
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 
 
 def rules(report: IntegrityReport) -> set[str]:

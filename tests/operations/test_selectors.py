@@ -16,7 +16,6 @@ from redrive.domain.actor import Role
 from redrive.domain.limits import Gate
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.operations.replays.preview import Selection
-from redrive.operations.replays.resend import Resend
 
 pytestmark = pytest.mark.promise("missing-selectors")
 LATER = datetime(2040, 1, 1, tzinfo=UTC)
@@ -35,7 +34,7 @@ def actions(backend, world, missing):
     yield "tenant", lambda: backend.bulk.cancel(DeliveryFilter(missing, handler="webhook"), **why)
     yield "handler", lambda: backend.bulk.retry(DeliveryFilter(tenant=own.name, handler=missing), **why)
     yield "tenant", lambda: backend.plans.create(Selection(DeadLetterFilter(tenant=missing, status=503)), **why)
-    yield "event_type", lambda: backend.plans.create(Resend(tenant=own.name, event_type=missing), **why)
+    yield "event_type", lambda: backend.resend(tenant=own.name, event_type=missing, **why)
     yield "deliveries", lambda: backend.dead_letters.discard(Selection(deliveries=missing), **why)
     yield "handler", lambda: backend.limits.set(Gate.for_tenant(own.name, handler=missing), rate="1/h")
     yield "user", lambda: backend.tokens.revoke_sessions(tenant=own.name, user=missing)

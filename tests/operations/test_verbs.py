@@ -111,7 +111,8 @@ def test_recover_takes_a_failure_group_or_delivery_ids(rig, backend):
 
 
 def test_resend_starts_a_replay_of_delivered_events(rig, backend):
-    assert backend.resend(destination="crm", reason="restored") is None
+    with pytest.raises(InvalidInput, match="no events to send"):
+        backend.resend(destination="crm", reason="restored")
     first, _ = rig.publish(2, "globex")
     rig.work(OK)
     replay = backend.resend(first, canary=0, reason="restored")

@@ -18,7 +18,7 @@ from redrive.errors import LedgerBusy
 from redrive.ledger.maintenance import purge
 from redrive.ledger.stats.duties import DutyKind
 from redrive.operations.replays.driver import ReplayDriver
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 from redrive.runtime import dedicated_relay, periodic, relay_role, runner
 from redrive.runtime.internals import AppInternals

@@ -20,7 +20,7 @@ from redrive.domain.limits import Rate
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.ledger.stats.duties import DutyKind
 from redrive.operations.pause.pausing import Pausing
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 from redrive.testing import Sandbox
 

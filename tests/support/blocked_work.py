@@ -17,7 +17,7 @@ from redrive.domain.limits import Rate
 from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.ledger.lifecycle import turns
 from redrive.ledger.lifecycle.worker_report import store_report
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.settings import SigningSecret

@@ -20,7 +20,7 @@ from redrive.domain.limits import Rate
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import DeadLetterView
 from redrive.ledger.tables.replay_plans import ReplayView
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 
 SHOP = Path(__file__).parents[1] / "contrib" / "celery" / "shop.py"

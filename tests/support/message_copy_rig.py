@@ -4,6 +4,7 @@ import json
 from dataclasses import replace
 from typing import Any
 
+from tests.support.plans import AnySelection, start_replay_or_resend
 from tests.support.reads_support import OK, LedgerHarness
 
 from redrive import Redrive
@@ -19,9 +20,8 @@ from redrive.domain.outcome import Outcome
 from redrive.domain.units import MINUTE, SECOND
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.statements import sql
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
-from redrive.operations.replays.resend import Resend
 
 RABBIT = {"kind": "rabbitmq", "url": "amqp://127.0.0.1", "idempotent": True}
 QUEUES = {
@@ -52,9 +52,9 @@ class Queues:
         ledger.transact_sync(lambda tx, now: store(tx, now, ledger, source, letters, "ops"))
         return self.app.operations.dead_letters().items[0].delivery
 
-    def start(self, selection: Selection | Resend) -> str:
+    def start(self, selection: AnySelection) -> str:
         pacing = Pacing(Rate.parse("1000/s"), 2)
-        return self.app.plans.create(selection, reason="fixed", pacing=pacing, start=True, attended=True).id
+        return start_replay_or_resend(self.app, selection, pacing, reason="fixed", attended=True).id
 
     def publish(self, replay: str | None = None, outcome: Outcome = OK) -> dict[str, QueueMessage]:
         """Advance a replay, and publish the waiting deliveries. Return their messages by delivery ID."""

@@ -9,7 +9,7 @@ from redrive import UNIQUE, Redrive
 from redrive.domain.selectors import without_none
 from redrive.domain.units import SECOND
 from redrive.ledger.lifecycle import turns
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 
 

@@ -8,7 +8,8 @@ from redrive.domain.identity import to_text
 from redrive.domain.limits import Rate
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.tables.replay_plans import ReplayView
-from redrive.operations.replays.plans import Pacing, Plans
+from redrive.operations.replays.pacing import Pacing
+from redrive.operations.replays.plans import Plans
 from redrive.operations.replays.preview import Selection
 from redrive.operations.replays.releases import Releases
 

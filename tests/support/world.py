@@ -23,7 +23,7 @@ from redrive.domain.policy import JOBS
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.statements import sql
 from redrive.operations.limits.scopes import scope_options
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 from redrive.webhooks.settings import DestinationSettings
 

@@ -18,7 +18,6 @@ from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, Deliv
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.operations.filtering import to_filter_options
 from redrive.operations.replays.preview import Selection
-from redrive.operations.replays.resend import Resend
 
 OPERATIONS = {
     f"{attribute}.{method.__name__}".removeprefix("."): declaration_of(method)
@@ -89,11 +88,11 @@ def cases(world, tenant):
         {"deliveries": [tenant.dead], "tenant": world.own.name},
     ]
     resends = [
-        Resend(deliveries=(tenant.delivered,)),
-        Resend(tenant=tenant.name),
-        Resend(destination=tenant.destination),
-        Resend(destination=tenant.destination_name, backfill=True),
-        Resend(event_id=tenant.event_key),
+        {"deliveries": (tenant.delivered,)},
+        {"tenant": tenant.name},
+        {"destination": tenant.destination},
+        {"destination": tenant.destination_name, "backfill": True},
+        {"event_id": tenant.event_key},
     ]
     unfinished = [[tenant.waiting], *filters(DeliveryFilter)]
     whole_ledger, policy, sweep = [{}], [{"policy": "notes"}], [{"sweep": world.sweep}]
@@ -178,9 +177,10 @@ def cases(world, tenant):
         "destinations.version_schemas": whole_ledger,
         "plans.rules": whole_ledger,
         "plans.preview": [
-            *calls_with("selection", *selections, *resends),
+            *calls_with("selection", *selections),
             *calls_with("selection", selections[0], unpaused=True),
         ],
+        "preview_resend": resends,
         "plans.list": [{}, {"after": tenant.running}],
         "plans.show": replay(),
         "plans.items": replay(),
@@ -219,7 +219,8 @@ def cases(world, tenant):
         # Changes
         "resume": [*scopes(tenant, **REASON), *calls_with("subject", tenant.held, **REASON)],
         "destinations.test": destination(),
-        "plans.create": calls_with("selection", resends[0], *selections, *resends, **REASON),
+        "plans.create": calls_with("selection", *selections, **REASON),
+        "resend": [{**call, "start": False, **REASON} for call in (resends[0], *resends)],
         "pause": [
             *scopes(tenant, **REASON),
             *calls_with("subject", tenant.held, wait=1, **REASON),

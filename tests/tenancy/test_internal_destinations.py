@@ -9,7 +9,6 @@ from redrive.domain.actor import Actor, Role
 from redrive.domain.limits import Gate, GateKind
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.operations.limits.scopes import scope_options
-from redrive.operations.replays.resend import Resend
 
 pytestmark = pytest.mark.promise("tenant-scope")
 
@@ -75,7 +74,7 @@ def test_restricted_token_publishes_and_selects_only_its_own_jobs(world, jobs, l
         client.publish("jobs.reset", {}, event_id=2, tenant="zenith", destination="jobs")
     selection = DeliveryFilter(destination=client.operations.naming.destination_key("jobs"))
     assert [view.id for view in client.operations.search(selection).items] == [own]
-    assert client.plans.preview(Resend(destination="jobs")).tenants in ((), ("acme",))
+    assert client.preview_resend(destination="jobs").tenants in ((), ("acme",))
     assert client.bulk.cancel(selection, reason="testing").count == 1
     assert world.app.operations.show(foreign).disposition == "waiting"
 
@@ -86,4 +85,4 @@ def test_channel_of_the_same_name_does_not_join_two_tenants(world):
     event = world.client(tenants=["acme"]).publish("task.done", {}, event_id=1, tenant="acme", channels=["project-1"])
     reached = {world.app.operations.show(delivery_id).destination for delivery_id in event.deliveries}
     assert reached == {own.destination_id, world.own.destination}
-    assert not world.app.plans.preview(Resend(destination=foreign.destination_id, backfill=True)).copies
+    assert not world.app.preview_resend(destination=foreign.destination_id, backfill=True).copies

@@ -7,7 +7,7 @@ import pytest
 
 from redrive import Permanent, Redrive
 from redrive.domain.limits import Gate, GateKind, Rate
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 from redrive.testing import Clock, Sandbox, UnexpectedDeadLetters
 

@@ -13,7 +13,6 @@ from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
-from redrive.operations.replays.resend import Resend
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("unsent-reported")]
 
@@ -39,7 +38,7 @@ def test_result_and_status_report_it_until_a_backfill_sends_it(saas, crm):
     [blocker] = saas.app.insight.health().blockers
     saas.app.destinations.update(crm.destination_id, replace(crm.settings, event_types=()))
     assert ok(*shlex.split(blocker.command)[1:], "--ledger", saas.url, "-o", "json").json["selected"] == 3
-    saas.app.plans.create(Resend(destination=crm.destination_id, backfill=True), reason="subscribed", start=True)
+    saas.app.resend(destination=crm.destination_id, backfill=True, reason="subscribed")
     for _ in range(4):
         saas.work(after=30)
     assert (len(saas.received()), unsent(saas)) == (3, {})

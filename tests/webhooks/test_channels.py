@@ -15,7 +15,6 @@ from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
-from redrive.operations.replays.resend import Resend
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("channels")]
 
@@ -60,10 +59,13 @@ def test_channels_are_part_of_an_events_identity_in_any_order(saas):
 def test_backfill_follows_the_current_channels_until_it_sends(saas):
     in_a, in_b, _ = (saas.publish(channels=names).event_id for names in (["a"], ["b", "c"], []))
     endpoint = saas.acme.create(saas.hooks.url("/acme"), channels=["a", "b"])
-    backfill = Resend(destination=endpoint.id, backfill=True)
-    preview = saas.app.plans.preview(backfill)
+    backfill = {"destination": endpoint.id, "backfill": True}
+    preview = saas.app.preview_resend(**backfill)
     assert ({copy.event for copy in preview.copies}, preview.left_out) == ({in_a, in_b}, {"unsubscribed": 1})
-    saas.app.plans.create(backfill, reason="new project", start=True)
+    saas.app.resend(
+        **backfill,
+        reason="new project",
+    )
     saas.acme.update(endpoint, channels=["c"])
     for _ in range(3):
         saas.work(after=30)

@@ -37,7 +37,6 @@ from redrive.ledger.limits.probe_search import search_probe
 from redrive.ledger.limits.service_limits import limit_new_types
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
-from redrive.operations.replays.resend import Resend
 from redrive.testing import Sandbox
 from redrive.webhooks.sender.request import Timeouts
 from redrive.webhooks.service_options import parse_services
@@ -314,7 +313,7 @@ def test_most_specific_retry_policy_applies_to_published_and_resent_jobs(saas, c
     assert [budget(saas, name) for name in ("jobs.x", "jobs.a.x", "jobs.a.b", "jobs.a.c")] == [5, 1, 1, 2]
     saas.work(after=600)
     saas.hooks.answers["/jobs"] = 500
-    saas.app.plans.create(Resend(destination="jobs", event_type="jobs.a.x"), reason="testing", start=True)
+    saas.app.resend(destination="jobs", event_type="jobs.a.x", reason="testing")
     for _ in range(3):
         saas.work(after=5)
     assert saas.app.operations.show(saas.received()[4]).max_attempts == 1

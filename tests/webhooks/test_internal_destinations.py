@@ -13,6 +13,7 @@ from tests.support.cli_rig import ok
 from tests.support.copies import copy_of
 from tests.support.endpoints_rig import CUSTOMER, add_internal
 from tests.support.engine_support import SECRET, drain
+from tests.support.plans import start_replay_or_resend
 from tests.support.policies import full_policy
 
 from redrive import Conflict, DestinationSettings, InvalidInput, NotFound, Redrive
@@ -24,7 +25,6 @@ from redrive.domain.breaker import BreakerRules
 from redrive.domain.limits import Gate, GateKind, Limit, Rate
 from redrive.domain.worker_report import DestinationTally, WorkerReport
 from redrive.ledger.lifecycle.worker_report import store_report
-from redrive.operations.replays.resend import Resend
 from redrive.webhooks.settings import SigningSecret
 
 pytestmark = pytest.mark.slow
@@ -43,7 +43,7 @@ def recipients(saas, publication):
 
 
 def release(saas, selection):
-    saas.app.plans.create(selection, reason="testing", start=True)
+    start_replay_or_resend(saas.app, selection, reason="testing")
     for _ in range(3):
         saas.work(after=5)
 
@@ -81,12 +81,12 @@ def test_job_is_not_backfilled_or_resent_to_an_endpoint(saas):
     saas.publish("unlisted", destination="jobs")
     order = saas.publish("order.paid")
     saas.work()
-    backfill = Resend(destination=saas.acme.create(saas.hooks.url("/new")).id, backfill=True)
-    for selection in (backfill, Resend(destination=endpoint.id), Resend(tenant="acme")):
-        assert {copy.event for copy in saas.app.plans.preview(selection).copies} == {order.event_id}
+    backfill = {"destination": saas.acme.create(saas.hooks.url("/new")).id, "backfill": True}
+    for selection in (backfill, {"destination": endpoint.id}, {"tenant": "acme"}):
+        assert {copy.event for copy in saas.app.preview_resend(**selection).copies} == {order.event_id}
     saas.app.destinations.update("jobs", replace(jobs.settings, event_types=()), reason="no longer published")
     saas.app.destinations.remove("jobs", reason="replaced")
-    assert saas.app.plans.preview(backfill).event_types == ("jobs.early", "order.paid")
+    assert saas.app.preview_resend(**backfill).event_types == ("jobs.early", "order.paid")
 
 
 def test_subscription_to_a_type_that_tenants_receive_needs_a_reason(saas):
@@ -167,12 +167,12 @@ def test_resent_job_keeps_its_tenant_and_handler(saas):
     (original,) = saas.publish("unlisted", destination="jobs", version=2).deliveries
     saas.publish("jobs.other", tenant="zenith")
     saas.work()
-    release(saas, Resend(destination="jobs", tenant="acme"))
+    release(saas, {"destination": "jobs", "tenant": "acme"})
     copy = saas.app.operations.show(saas.received()[-1])
     assert (len(saas.received()), copy.id != original, copy.handler) == (3, True, "http/unlisted")
     assert jobs_received(saas)[-1] == {"type": "unlisted", "version": 2, "tenant": "acme", "data": {"order": 1}}
     with pytest.raises(InvalidInput):
-        saas.app.plans.preview(Resend(destination="jobs", backfill=True))
+        saas.app.preview_resend(destination="jobs", backfill=True)
 
 
 @on_sqlite

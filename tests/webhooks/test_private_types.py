@@ -10,7 +10,6 @@ from tests.support.endpoints_rig import CUSTOMER, add_internal
 
 from redrive import Conflict, Event, Forbidden, InvalidInput, Redrive
 from redrive.domain.actor import Actor, Role
-from redrive.operations.replays.resend import Resend
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("private-types")]
 
@@ -51,7 +50,7 @@ def test_job_type_stays_private_and_is_reported_until_it_is_released(saas, endpo
     assert saas.publish(name).warning
     assert saas.publish(name, sequence="order").warning
     assert (unsent(saas), unsent(saas, "acme"), unsent(saas, "other")) == ([f"http/{name}"], [f"http/{name}"], [])
-    assert not saas.app.plans.preview(Resend(destination=endpoint.id, backfill=True)).copies
+    assert not saas.app.preview_resend(destination=endpoint.id, backfill=True).copies
     assert not saas.publish(name, destination=endpoint.id).deliveries
     assert not customer_types(saas, endpoint)
 
@@ -113,7 +112,7 @@ def test_subscribing_makes_a_leaked_type_private_again(saas, endpoint):
     jobs = add_internal(saas, reason="it is a job")
     saas.publish("jobs.reset", destination="jobs")
     saas.app.destinations.update("jobs", replace(jobs.settings, event_types=()))
-    assert not saas.app.plans.preview(Resend(destination=endpoint.id)).copies
+    assert not saas.app.preview_resend(destination=endpoint.id).copies
     saas.acme.resend(leaked, actor=CUSTOMER)
     assert not saas.publish("jobs.reset").deliveries
 

@@ -72,6 +72,7 @@ class RouteDeclaration:
             because an open request would occupy the server's thread and exceed timeouts.
         needs_all_tenants: Whether the route refuses restricted tokens, although the method accepts restricted actors.
         sends_id: Whether the wrapper contains only the result's ID, with which the client then calls ``show``.
+        defaults: The values of omitted parameters, where they differ from the method's defaults.
     """
 
     method: str
@@ -90,6 +91,7 @@ class RouteDeclaration:
     waits_with: str | None = None
     needs_all_tenants: bool = False
     sends_id: bool = False
+    defaults: Mapping[str, Any] = frozendict()
 
     @property
     def resource(self) -> str:

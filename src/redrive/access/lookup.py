@@ -5,6 +5,7 @@ outside the scope raises :class:`Forbidden`, whether or not it exists.
 """
 
 from collections.abc import Collection, Sequence
+from dataclasses import replace
 from itertools import batched
 from typing import Final
 

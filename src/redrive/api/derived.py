@@ -28,6 +28,7 @@ from redrive.jobs.batches import Batches
 from redrive.jobs.schedules.service import Schedules
 from redrive.jobs.schedules.tenant_schedules import TenantSchedules
 from redrive.ledger.queries.search import Page
+from redrive.ledger.records import PageTuple
 from redrive.operations.bulk.actions import Bulk
 from redrive.operations.dead_letters.service import DeadLetters
 from redrive.operations.deliveries.hangs import Hangs
@@ -106,7 +107,7 @@ def _build_view(attribute: str, method: Callable[..., Any]) -> Callable[[Caller,
             limit = sent.get("limit", route.page_size if limit_field is None else limit_field.default)
             items = list(islice(result, limit))
             return PageResponse(items, route.cursor(items[-1]) if len(items) == limit else None)
-        if isinstance(result, Page):
+        if isinstance(result, Page | PageTuple):
             return PageResponse(result.items, result.next)
         if route.sends_id:
             result = result.id
@@ -136,7 +137,7 @@ def response_class(result_type: Any, route: RouteDeclaration) -> Any:
         return _wrapper_class(schema, text, (name, field_type), *constant_fields)
     if record_choices(result_type):
         return ChoiceResponse[result_type]
-    is_list = get_origin(result_type) in (Sequence, list, Iterator, Page)
+    is_list = get_origin(result_type) in (Sequence, list, Iterator, Page, PageTuple)
     return PageResponse[get_args(result_type)[0]] if is_list else None  # type: ignore[misc]
 
 

@@ -105,7 +105,7 @@ class ResponseSchemas:
             return {"anyOf": [self.of(part, name) for part in type_args]}
         if origin in (TaggedResponse, ChoiceResponse, PageResponse):
             return self._wrapper_schema(origin, type_args[0])
-        if isinstance(origin, type) and issubclass(origin, Sequence):
+        if isinstance(origin, type) and issubclass(origin, Sequence | frozenset):
             if origin is tuple and type_args[-1] is not Ellipsis:
                 return {"type": "array", "prefixItems": [self.of(part) for part in type_args]}
             return schemas.array_schema(self.of(type_args[0]))

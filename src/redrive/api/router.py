@@ -10,8 +10,6 @@ from redrive.api.routes import (
     bulk,
     cancel,
     dead_letters,
-    replays,
-    resends,
     work,
 )
 
@@ -28,7 +26,5 @@ def routes() -> tuple[ApiRoute, ...]:
         bulk,
         cancel,
         dead_letters,
-        replays,
-        resends,
     )
     return (*(route for module in modules for route in module.ROUTES), *derived_routes())

@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from redrive.access.audit_descriptions import AuditChange
+from redrive.domain.recovery_rules import RecoveryRules
 from redrive.ledger.limits.limit_scopes import LimitView
 from redrive.ledger.records import DeadLetterView, PauseView
 from redrive.ledger.tables.audit import AuditEntry
@@ -36,6 +37,7 @@ PROPERTY_OVERRIDES: Final[Mapping[type, Mapping[str, Any]]] = {
         "to_go": COUNT,
     },
     LimitView: {"etag": TEXT},
+    RecoveryRules: {"good_for": None, "good_for_us": COUNT},
     PlanPreview: {"letters": None, "died": None, "digest": DIGEST, "selected": COUNT, "in_doubt": COUNT},
     **{cls: {name: None} for cls, name in HIDDEN_FIELDS.items()},
 }

@@ -107,7 +107,6 @@ WRITE_ERRNOS: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO)
 _FLAG_DEFAULTS: Final = {
     "verbose": 0,
     **dict.fromkeys(("quiet", "no_input", "all_tenants", "dry_run", "help_all"), False),
-    **dict.fromkeys(("include_retryable", "allow_in_doubt"), False),
 }
 COMMON_SETTINGS: Final = tuple(_ROOT_SETTINGS)
 OPTIONS_WITH_VALUE: Final = frozenset(

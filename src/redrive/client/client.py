@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, Self, cast
 
 from redrive.client.http import Http
 from redrive.client.remote import remote, remote_service
@@ -31,6 +31,7 @@ from redrive.operations.entry import VerbsMixin
 from redrive.operations.erasure.entry import EraseTenantMixin
 from redrive.operations.pause.entry import PauseMixin
 from redrive.operations.recover.entry import RecoverMixin
+from redrive.operations.resend.entry import ResendMixin
 from redrive.operations.show.entry import ShowMixin
 from redrive.process.argument_types import constructor_reports_wrong_types
 from redrive.runtime.diagnosis import DiagnoseMixin
@@ -39,7 +40,8 @@ lazy from redrive.access.audit import Audit
 lazy from redrive.access.tokens import Tokens
 lazy from redrive.client.batches import RemoteBatch
 lazy from redrive.client.bulk import RemoteBulk
-lazy from redrive.client.recovery import RemoteDeadLetters, RemotePlans, RemoteReleases
+lazy from redrive.client.recovery import RemoteDeadLetters
+lazy from redrive.client.releases import RemoteReleases
 lazy from redrive.endpoints.service import Endpoints
 lazy from redrive.health.failures.service import Failures
 lazy from redrive.health.why import Insight
@@ -49,6 +51,8 @@ lazy from redrive.jobs.schedules.tenant_schedules import TenantSchedules
 lazy from redrive.operations.deliveries.service import Operations
 lazy from redrive.operations.erasure.service import Erasures
 lazy from redrive.operations.limits.service import Limits
+lazy from redrive.operations.replays.plans import Plans
+lazy from redrive.operations.replays.releases import Releases
 lazy from redrive.operations.show.history import History
 lazy from redrive.sweeps.service import Sweeps
 lazy from redrive.webhooks.destinations import Destinations
@@ -320,6 +324,8 @@ class Client(EraseTenantMixin, ShowMixin, VerbsMixin):
     diagnose = remote(DiagnoseMixin.diagnose)
     recover = remote(RecoverMixin.recover)
     preview_recovery = remote(RecoverMixin.preview_recovery)
+    resend = remote(ResendMixin.resend)
+    preview_resend = remote(ResendMixin.preview_resend)
 
     @property
     def operations(self) -> Operations:
@@ -346,14 +352,14 @@ class Client(EraseTenantMixin, ShowMixin, VerbsMixin):
         return remote_service(Endpoints, self._http.raising(SecretUnavailable), name)
 
     @property
-    def plans(self) -> RemotePlans:
+    def plans(self) -> Plans:
         """The interface for previewing, creating and approving replay plans."""
-        return RemotePlans(self._http)
+        return remote_service(Plans, self._http)
 
     @property
-    def releases(self) -> RemoteReleases:
+    def releases(self) -> Releases:
         """The interface for starting, halting and resuming replays."""
-        return RemoteReleases(self._http)
+        return cast("Releases", RemoteReleases(self._http))
 
     @property
     def bulk(self) -> RemoteBulk:

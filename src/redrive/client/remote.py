@@ -14,6 +14,7 @@ from redrive.errors import ConfigError, Conflict
 from redrive.process.argument_types import ReportsWrongTypes, read_signature, reports_wrong_types
 lazy from redrive.access.request import refuse_unknown_options, type_hints
 lazy from redrive.ledger.queries.search import Page
+lazy from redrive.ledger.records import PageTuple
 lazy from redrive.wire.paths import format_path
 lazy from redrive.wire.request import RestRequest, rest_request
 
@@ -31,11 +32,12 @@ class RemoteService(ReportsWrongTypes):
 
 def remote_service[S](service: type[S], http: Http, tenant: str | None = None) -> S:
     """Return an object that has a service's operations, and calls them over the API."""
-    return cast("S", _remote_class(cast("type", service))(http, tenant))
+    return cast("S", remote_class(cast("type", service))(http, tenant))
 
 
 @functools.cache
-def _remote_class(service: type) -> type[RemoteService]:
+def remote_class(service: type) -> Any:
+    """Return the subclass of :class:`RemoteService` that has a service's operations."""
     methods: dict[str, Any] = {}
     for method in operations_of(service):
         methods[method.__name__] = method if declaration_of(method).composed else remote(method)
@@ -108,8 +110,8 @@ def _send(service: RemoteService, request: RestRequest, arguments: Mapping[str, 
     if route.sends_id:
         return cast("Any", service).show(response[route.wrapped_field], actor=arguments.get("actor", "library"))
     container = get_origin(request.result_type)
-    if container is Page:
-        return Page(_decode_items(request, response["items"]), response["next"])
+    if container in (Page, PageTuple):
+        return container(_decode_items(request, response["items"]), response["next"])
     if container in (Sequence, list):
         return _decode_items(request, response[route.wrapped_field or "items"])
     return decode(request.result_type, response[route.wrapped_field] if route.wrapped_field else response)

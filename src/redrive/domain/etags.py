@@ -57,8 +57,3 @@ def check_etag(seen: object, current: str, subject: str, *, exists: bool = True)
     if isinstance(seen, ETag):
         raise PreconditionFailed(message, param="if-match", hint=hint)
     raise Conflict(message, hint=hint)
-
-
-def threshold_etag(approve_over: int | None) -> str:
-    """Return the ETag of the approval threshold."""
-    return f'"{"never" if approve_over is None else approve_over}"'

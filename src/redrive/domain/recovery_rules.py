@@ -11,6 +11,9 @@ from redrive.domain.units import HOUR, MINUTE, Microseconds
 from redrive.domain.values import duration_us, duration_with_unit
 from redrive.errors import ConfigError, InvalidInput
 
+type ApprovalThreshold = int | None
+"""The largest plan that needs no approval. None stands for ``"never"``."""
+
 
 def is_same_person(one: str, other: str) -> bool:
     """Return whether two actors have the same user name, such as ``ann@laptop`` and ``Ann@bastion``."""
@@ -108,6 +111,26 @@ class RecoveryRules:
             f"{threshold_text} without approval; at most {roles}{extra_rules}; "
             f"plans are good for {self.good_for // MINUTE} min"
         )
+
+    @property
+    def etag(self) -> str:
+        """The ETag of the approval threshold, which is the only rule that an operation changes."""
+        return f'"{"never" if self.approve_over is None else self.approve_over}"'
+
+    def as_dict(self) -> dict[str, Any]:
+        """Return the rules as JSON values."""
+        limits = {"operator": self.operator, "approver": self.approver}
+        return {
+            "approve_over": self.approve_over,
+            "approve_discard_over": self.approve_discard_over,
+            "proof_for": sorted(self.proof_for),
+            "good_for_us": self.good_for,
+            **{role: {"deliveries": limit.deliveries, "rate": str(limit.rate)} for role, limit in limits.items()},
+        }
+
+    @staticmethod
+    def _fields_from_json(rules: Mapping[str, Any]) -> dict[str, Any]:
+        return {**rules, "good_for": rules["good_for_us"], "proof_for": frozenset(rules["proof_for"])}
 
     def needs_second(self, count: int) -> bool:
         """Return whether a plan of ``count`` deliveries needs a second person's approval."""

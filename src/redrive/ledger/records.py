@@ -8,7 +8,7 @@ a header or a response body.
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, Final, Self
+from typing import Any, Final, NamedTuple, Self
 
 from redrive.domain.delivery import Disposition, HoldReason, Lane
 from redrive.domain.effect import EffectVerdict
@@ -460,3 +460,10 @@ class PauseView(Record):
     def in_force(self, now: int) -> bool:
         """Return whether the pause is active at ``now`` (microseconds UTC)."""
         return self.over_at is None or self.over_at > now
+
+
+class PageTuple[T](NamedTuple):
+    """A page of results that unpacks into its items and the next page's cursor, which is None on the last page."""
+
+    items: Sequence[T]
+    next: str | None

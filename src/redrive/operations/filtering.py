@@ -70,6 +70,12 @@ def to_filter_fields(services: ManagementApis, filters: Mapping[str, Any], actor
     return fields
 
 
+def read_filters(filters: Mapping[str, Any], now: int) -> dict[str, Any]:
+    """Check and convert the values of filter options, keeping their names."""
+    given = (parameter for parameter in PARAMETERS if parameter.name in filters)
+    return {parameter.name: _read_filter(parameter, filters[parameter.name], now) for parameter in given}
+
+
 def to_filter_options(filters: DeadLetterFilter | DeliveryFilter) -> dict[str, Any]:
     """Convert the fields that both filter records share to options, which are also JSON values."""
     values = {parameter: getattr(filters, parameter.field) for parameter in PARAMETERS}

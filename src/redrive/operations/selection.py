@@ -10,7 +10,6 @@ from typing import Any, Final
 
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.delivery import Disposition
-from redrive.domain.limits import Rate
 from redrive.domain.selectors import without_none
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import (
@@ -20,10 +19,8 @@ from redrive.ledger.queries.criteria import (
 )
 from redrive.operations.context import VerbContext
 from redrive.operations.filtering import check_ids as check_ids
-from redrive.operations.filtering import read_time, to_filter_fields
+from redrive.operations.filtering import to_filter_fields
 from redrive.worker.parent_tenant import require_tenant
-lazy from redrive.operations.replays.plans import Pacing
-lazy from redrive.operations.replays.resend import Resend
 
 _PER_TENANT_FILTERS: Final = ("key", "event_id", "lock", "sequence")
 STATE_FILTERS: Final = ("state", "held")
@@ -75,34 +72,3 @@ def require_ids_or_filters(context: VerbContext, ids: Sequence[str] | None, opti
             hint=f"for example {context.option('destination', 'orders')}, or {context.option('state', 'waiting')} "
             "for all waiting deliveries",
         )
-
-
-# Selections of the verbs
-
-
-def select_resend(context: VerbContext, ids: Sequence[str] | None, options: Mapping[str, Any]) -> Resend:
-    """Select the events to resend. ``options`` also has ``backfill``, ``include_received`` and ``allow_in_doubt``."""
-    now = context.backend.ledger.estimate()
-    filters = without_none(
-        tenant=options["tenant"],
-        destination=options["destination"],
-        event_type=options["event_type"],
-        event_id=options["event_key"],
-        since=read_time(options["since"], now, "since"),
-        until=read_time(options["until"], now, "until"),
-    )
-    return Resend(
-        deliveries=tuple(ids or ()),
-        **filters,
-        backfill=options["backfill"],
-        include_received=options["include_received"],
-        allow_in_doubt=options["allow_in_doubt"],
-    )
-
-
-def select_pacing(options: Mapping[str, Any]) -> Pacing:
-    """Build a replay's pacing from ``rate``, ``canary``, ``halt_percent`` and ``attempts``. None means the default."""
-    overrides = {name: options[name] for name in ("canary", "halt_percent", "attempts") if options[name] is not None}
-    if (rate := options["rate"]) is not None:
-        overrides["rate"] = rate if isinstance(rate, Rate) else Rate.parse(rate)
-    return Pacing(**overrides)

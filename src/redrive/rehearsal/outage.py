@@ -13,7 +13,7 @@ from redrive.domain.release import ReplayState
 from redrive.errors import Conflict, Forbidden, RedriveError
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.tables.replay_plans import ReplayView
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 from redrive.rehearsal.names import APPROVER, EVENT_TYPE, OPERATOR, OTHER_TENANT, TENANT, actor
 from redrive.rehearsal.receiver import BROKEN, WORKING, Behaviour, RehearsalRequest

@@ -14,8 +14,10 @@ from redrive.access.request import RequestField, request_fields, to_markdown, ty
 from redrive.domain.etags import ETag, etag_of
 from redrive.domain.filters import FILTER_NAMES
 from redrive.domain.limits import Gate
+from redrive.domain.recovery_rules import ApprovalThreshold
 from redrive.domain.selectors import OMITTED
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
+from redrive.operations.replays.preview import Selection
 from redrive.wire.caller import Caller
 from redrive.wire.destinations import DESTINATION_FORMS
 from redrive.wire.endpoints import ENDPOINT_FORMS, TENANT_FIELD
@@ -35,11 +37,14 @@ from redrive.wire.parser import REQUEST_CONFIG, RequestParser
 from redrive.wire.paths import PLACEHOLDER_DESCRIPTIONS, PLACEHOLDER_TYPES
 from redrive.wire.payloads import PayloadForm
 from redrive.wire.removals import Removals
+from redrive.wire.replays import SelectionForm, ThresholdForm
 
-_CUSTOM_FORMS: Final[Mapping[type, Callable[[RequestField], ArgumentForm]]] = {
+_CUSTOM_FORMS: Final[Mapping[Any, Callable[[RequestField], ArgumentForm]]] = {
     DeadLetterFilter: FilterForm,
     DeliveryFilter: FilterForm,
     Gate: limit_scope_form,
+    Selection: SelectionForm,
+    ApprovalThreshold: ThresholdForm,
 }
 """The types whose parameters are not simply their value or their fields."""
 _FORMS_BY_RESOURCE: Final[Mapping[str, Mapping[str, FormFinder]]] = {
@@ -53,7 +58,7 @@ def form_of(field: RequestField) -> ArgumentForm:
     """Return the form in which an argument, or a field of one, is sent."""
     if field.types == (bytes, Any):
         return PayloadForm(field)
-    for member in field.types:
+    for member in (field.annotation, *field.types):
         if member in _CUSTOM_FORMS:
             return _CUSTOM_FORMS[member](field)
     record = record_type(field)
@@ -75,6 +80,9 @@ class RestRequest:
         self.condition = next((field for field in fields if ETag in field.types), None)
         """The argument that is sent as If-Match, if any."""
         fields = [field for field in fields if field is not self.condition]
+        defaults = self.route.defaults
+        self._method_defaults = {field.name: field.default for field in fields if field.name in defaults}
+        fields = [dataclasses.replace(field, default=defaults.get(field.name, field.default)) for field in fields]
         self._forms: dict[str, ArgumentForm] = {}
         resource_forms = _FORMS_BY_RESOURCE.get(self.route.resource, {})
         for field, placeholder in zip_longest(fields, self.placeholders):
@@ -128,14 +136,14 @@ class RestRequest:
         """Return the method's arguments from the result of :attr:`parser`."""
         if self._removals is not None:
             sent = self._removals.read(sent)
-        arguments = read_arguments(self._forms, sent, caller)
+        arguments = {**self.route.defaults, **read_arguments(self._forms, sent, caller)}
         if self.condition is not None and caller.if_match is not None:
             arguments[self.condition.name] = ETag(caller.if_match)
         return arguments
 
     def write(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """Return the JSON parameters that carry the method's arguments, including those of the path."""
-        params = write_arguments(self._forms, arguments)
+        params = write_arguments(self._forms, {**self._method_defaults, **arguments})
         return params if self._removals is None else self._removals.write(params)
 
     def headers(self, arguments: Mapping[str, Any]) -> dict[str, str]:

@@ -20,7 +20,7 @@ from tests.support.celery_deployment import (
 from tests.support.waiting import until
 
 from redrive.domain.limits import Rate
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 
 BROKERS = {"redis": CeleryRedis, "rabbitmq": CeleryRabbit}

@@ -21,7 +21,7 @@ from tests.support.waiting import until
 from redrive import AddressPolicy, DestinationSettings, Redrive, SigningSecret
 from redrive.domain.limits import Rate
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 from redrive.testing.inbox import SandboxReceiver
 

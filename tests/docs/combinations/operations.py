@@ -11,7 +11,6 @@ from redrive.domain.limits import Gate, GateKind
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.operations.pause.pausing import Pausing
 from redrive.operations.replays.preview import Selection
-from redrive.operations.replays.resend import Resend
 
 NEW_PAYLOAD = {"name": SUBJECT, "version": 2}
 REASON = "test"
@@ -116,7 +115,7 @@ def correct(scenario):
 
 
 def resend(scenario):
-    scenario.app.releases.step(_start_plan(scenario, Resend(deliveries=(scenario.subject,))))
+    scenario.app.releases.step(scenario.app.resend(scenario.subject, reason=REASON).id)
 
 
 def resend_as_customer(scenario):

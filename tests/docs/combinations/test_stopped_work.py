@@ -23,7 +23,6 @@ from redrive.api import Api
 from redrive.domain.actor import Role
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.operations.replays.preview import Selection
-from redrive.operations.replays.resend import Resend
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("stopped-stays-stopped")]
 DAY_S = 24 * 3600
@@ -153,8 +152,8 @@ class Work:
         if self.kind == "message":
             calls.append(self.start_move)
         elif self.kind not in JOBS:
-            backfill = Resend(destination=app.operations.show(self.id).destination, tenant=TENANT, backfill=True)
-            calls.append(lambda: app.plans.create(backfill, start=True, **CONSENT))
+            backfill = {"destination": app.operations.show(self.id).destination, "tenant": TENANT, "backfill": True}
+            calls.append(lambda: app.resend(**backfill, **CONSENT))
         if self.kind == "event":
             calls += [
                 lambda: scenario.customer.recover(scenario.endpoint, since="7d"),

@@ -16,7 +16,7 @@ from redrive.domain.units import DAY, SECOND
 from redrive.errors import NotFound
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.tables.retention import RetentionRules
-from redrive.operations.replays.plans import Selection
+from redrive.operations.replays.preview import Selection
 
 TWICE = Policy(max_attempts=2, base=0)
 ERRORS = {error.__name__: error for error in (ConnectionResetError, KeyError, ValueError, Retry, FileNotFoundError)}

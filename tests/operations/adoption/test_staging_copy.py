@@ -9,6 +9,7 @@ from tests.support.cleanup_rig import DUE
 from tests.support.copies import copy_of
 from tests.support.duties import run_duties
 from tests.support.every_feature import POLICIES, create_application_tables, every_feature
+from tests.support.plans import start_replay_or_resend
 from tests.support.swept_support import Swept
 from tests.support.table_scan import read_tables
 
@@ -19,7 +20,6 @@ from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.stats.duties import DutyKind
 from redrive.operations.adoption.rules import RULES
 from redrive.operations.replays.preview import Selection
-from redrive.operations.replays.resend import Resend
 
 pytestmark = pytest.mark.promise("adoption-stops-inherited-work")
 HISTORY = ("delivery", "event", "dead_letter", "job_result", "batch", "redrive", "tenant_schedule", "redrive_archive")
@@ -98,11 +98,11 @@ def try_to_reach_receivers(app, destination):
             action(destination, tenant="zenith")
     for selection in (
         Selection(DeadLetterFilter(destination=destination)),
-        Resend(tenant="zenith"),
-        Resend(tenant="zenith", destination=destination, backfill=True),
+        {"tenant": "zenith"},
+        {"tenant": "zenith", "destination": destination, "backfill": True},
     ):
         with suppress(RedriveError):
-            app.plans.create(selection, reason="test", start=True, attended=True)
+            start_replay_or_resend(app, selection, reason="test", attended=True)
 
 
 def configure_staging(saas):

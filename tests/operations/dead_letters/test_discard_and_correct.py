@@ -27,7 +27,8 @@ from redrive.operations.correct.entry import CorrectMixin
 from redrive.operations.dead_letters.service import DeadLetters, close_dead_letters
 from redrive.operations.deliveries.service import Operations
 from redrive.operations.replays import steps
-from redrive.operations.replays.plans import Pacing, Plans
+from redrive.operations.replays.pacing import Pacing
+from redrive.operations.replays.plans import Plans
 from redrive.operations.replays.preview import Selection
 from redrive.operations.replays.releases import Releases
 

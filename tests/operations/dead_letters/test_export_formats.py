@@ -17,7 +17,6 @@ from tests.support.reads_support import LEDGERS, ledger_location
 from redrive.access.audit import csv_lines
 from redrive.api import Api
 from redrive.operations.replays.preview import Selection
-from redrive.operations.replays.resend import Resend
 
 pytestmark = pytest.mark.slow
 
@@ -38,7 +37,7 @@ def scenario(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Console
         ledger.work(INVALID)
         ledger.app.plans.create(Selection(), reason=REASON, start=True)
         ledger.release()
-        ledger.app.plans.create(Resend(tenant=TENANT), reason=REASON, start=True)
+        ledger.app.resend(tenant=TENANT, reason=REASON)
         ledger.release(INVALID)
         yield ledger
 

@@ -27,7 +27,6 @@ from redrive.ledger.stats.duties import DutyKind
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.operations.limits.scopes import scope_options
 from redrive.operations.replays.preview import Selection
-from redrive.operations.replays.resend import Resend
 
 SCHEMA = (
     "CREATE TABLE note (id TEXT PRIMARY KEY, tenant TEXT NOT NULL, at {time} NOT NULL, body TEXT, file {blob})",
@@ -228,7 +227,7 @@ class Planter:
         app.releases.step(replay)
         app.releases.halt(replay, **self.by("halt"))
         app.plans.reject(app.plans.create(rejected, **self.by_staff("staff_plan")).id, **self.by("reject"))
-        app.plans.create(Resend(event_id=self.event_key), **self.by_staff("resend"))
+        app.resend(event_id=self.event_key, **self.by_staff("resend"), start=False)
         app.dead_letters.discard(discarded, **self.by_staff("discard"))
         app.correct(self.dead[4], {"text": self.text("correction")}, **self.by("correct"))
         app.recover(destination=self.endpoint.id, attended=True, **self.by_staff("recover"))

@@ -18,7 +18,6 @@ from redrive.operations.erasure.engine import TenantEraser
 from redrive.operations.erasure.records import ErasureStepResult
 from redrive.operations.erasure.rules import RULES
 from redrive.operations.replays.preview import Selection
-from redrive.operations.replays.resend import Resend
 
 on_sqlite = pytest.mark.parametrize("url", ["sqlite"], indirect=True)
 
@@ -208,7 +207,10 @@ def test_shared_plan_continues_for_the_other_tenant(rig, kind):
         if kind == "replay":
             rig.clock.advance("30d")  # the deliveries expire
         app.run(burst=True)
-        plan = app.plans.create(Selection() if kind == "replay" else Resend(event_type="order.paid"), reason="fixed")
+        if kind == "replay":
+            plan = app.plans.create(Selection(), reason="fixed")
+        else:
+            plan = app.resend(event_type="order.paid", reason="fixed", start=False)
         assert plan.id in [remainder.name for remainder in rig.erase().remaining]
         assert {table for table, _ in rig.rows_with("acme")} == {"audit", "tenant_erasure"}
         with pytest.raises(NotFound):

@@ -19,7 +19,7 @@ from redrive.domain.limits import Gate, GateKind
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.operations.limits.scopes import scope_options
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 
 pytestmark = pytest.mark.slow

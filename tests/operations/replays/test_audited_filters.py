@@ -13,7 +13,6 @@ from tests.support.recovery_rig import SLOW, fail_webhooks
 from redrive.domain.units import HOUR
 from redrive.ledger.queries.criteria import AuditFilter
 from redrive.ledger.times import format_iso
-from redrive.operations.replays.resend import Resend
 
 
 def newest_details(rig: ConsoleRig, action: str) -> dict[str, Any]:
@@ -43,7 +42,7 @@ def test_filters_are_audited_until_the_tenant_is_erased(rig: ConsoleRig) -> None
 
     rig.destination("billing")
     for options in ({"destination": "crm"}, {"destination": "billing", "backfill": True}):
-        app.plans.create(Resend(**filters, **options), reason="lost")
+        app.resend(tenant="acme", since=format_iso(since), **options, reason="lost", start=False)
         assert newest_details(rig, "redrive.plan")["selection"].items() >= (filters | options).items()
 
     app.erase_tenant("acme", reason="left")

@@ -21,7 +21,7 @@ from redrive.ledger.tables.retention import RetentionRules
 from redrive.operations.replays.resend import Resend
 
 URL = "https://example.com/hooks"
-BACKFILL = Resend(tenant="acme", destination="billing", backfill=True)
+BACKFILL = {"tenant": "acme", "destination": "billing", "backfill": True}
 sqlite_only = pytest.mark.parametrize("scenario", ["sqlite"], indirect=True)
 
 
@@ -49,8 +49,8 @@ def deliver(scenario: ConsoleRig, count: int) -> None:
     scenario.work()
 
 
-def preview(scenario: ConsoleRig, selection: Resend = BACKFILL) -> tuple[int, Mapping[str, int]]:
-    survey = scenario.app.plans.preview(selection)
+def preview(scenario: ConsoleRig) -> tuple[int, Mapping[str, int]]:
+    survey = scenario.app.preview_resend(**BACKFILL)
     return survey.selected, survey.left_out
 
 
@@ -73,10 +73,13 @@ def test_backfill_to_a_recreated_destination_sends_only_the_missed_events(scenar
     assert preview(scenario) == (3, {"already_received": 3, "in_doubt": 2})
     for selection, sent in (
         (BACKFILL, 3),
-        (replace(BACKFILL, allow_in_doubt=True), 2),
-        (replace(BACKFILL, include_received=True), 3),
+        (BACKFILL | {"allow_in_doubt": True}, 2),
+        (BACKFILL | {"include_received": True}, 3),
     ):
-        plan = scenario.app.plans.create(selection, reason="added again", start=True)
+        plan = scenario.app.resend(
+            **selection,
+            reason="added again",
+        )
         assert scenario.app.plans.diff(plan.id).new == 0
         scenario.release()
         assert scenario.app.plans.show(plan.id).delivered == sent
@@ -150,7 +153,7 @@ def test_concurrent_backfills_to_one_url_send_each_event_once(scenario: ConsoleR
     for name in ("billing", "invoices"):
         add_destination(scenario, name)
     for name in ("billing", "invoices"):
-        scenario.app.plans.create(replace(BACKFILL, destination=name), reason="new", start=True)
+        scenario.app.resend(**BACKFILL | {"destination": name}, reason="new")
     scenario.release()
     plans = scenario.app.plans.list()
     assert (sum(plan.delivered for plan in plans), sum(plan.skipped for plan in plans)) == (3, 3)
@@ -168,10 +171,11 @@ def test_backfill_skips_an_event_whose_delivery_was_purged_by_retention(scenario
     assert preview(scenario) == (0, {"already_received": 1})
 
 
+@sqlite_only
 @pytest.mark.parametrize("option", ["include_received", "allow_in_doubt"])
-def test_backfill_only_options_are_rejected_on_a_plain_resend(option: str) -> None:
+def test_backfill_only_options_are_rejected_on_a_plain_resend(scenario: ConsoleRig, option: str) -> None:
     with pytest.raises(InvalidInput) as raised:
-        Resend(destination="billing", **{option: True})
+        scenario.app.preview_resend(destination="billing", **{option: True})
     assert raised.value.param == option
 
 
@@ -197,7 +201,7 @@ def test_client_cli_and_console_can_backfill_events_that_were_already_received(s
             ({"include_received": True}, ("--include-received",), "received", 8),
         ):
             with Client(server.address, token) as client:
-                assert client.plans.preview(replace(BACKFILL, **fields)).selected == selected
+                assert client.preview_resend(**BACKFILL, **fields).selected == selected
             env = {"REDRIVE_LEDGER": server.address, "REDRIVE_TOKEN": token}
             assert ok(*command, *flags, env=env).json["selected"] == selected
             page = browser.get("/resends/new", params=query | {"include": include}).text

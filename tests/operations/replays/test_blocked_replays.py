@@ -9,7 +9,6 @@ from redrive.domain.limits import Rate
 from redrive.domain.units import DAY
 from redrive.ledger.stats import replay_scan
 from redrive.operations.replays.releases import Releases
-from redrive.operations.replays.resend import Resend
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.promise("replay-passes-blocked-work")]
 OTHERS = list("abcde")
@@ -125,7 +124,7 @@ def test_resend_passes_over_a_busy_sequence(rig, backfill):
         rig.app.destinations.add("crm", DestinationSettings("https://example.com/b"))
     publish(5, "order:7")
     (running,) = rig.claim()
-    plan = rig.app.plans.create(Resend(destination="crm", backfill=backfill), reason="lost", start=True).id
+    plan = rig.app.resend(destination="crm", backfill=backfill, reason="lost").id
     assert rig.drain() == [4]
     assert obstacles(rig, plan, "order:7") == [("sequence", True)]
     assert rig.app.plans.show(plan).progress.in_flight == 1

@@ -54,7 +54,8 @@ from redrive.ledger.tx import Tx
 from redrive.operations.dead_letters.service import DeadLetters
 from redrive.operations.deliveries.service import Operations
 from redrive.operations.pause.pausing import Pausing
-from redrive.operations.replays.plans import Pacing, Plans
+from redrive.operations.replays.pacing import Pacing
+from redrive.operations.replays.plans import Plans
 from redrive.operations.replays.preview import Selection
 from redrive.operations.replays.releases import Releases
 from redrive.tuning.doctor.ledger import examine_ledger

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from tests.support.message_copy_rig import ORDERS, QUEUES, TO_SPARE, Queues
+from tests.support.plans import preview_replay_or_resend, start_replay_or_resend
 from tests.support.reads_support import LEDGERS, REFUSED, ledger_location, opened
 
 from redrive import Redrive
@@ -23,7 +24,6 @@ from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.tables import foreign_letters
 from redrive.operations.dead_letters import export
 from redrive.operations.replays.preview import Selection
-from redrive.operations.replays.resend import Resend
 from redrive.worker.context import HANDLER
 
 pytestmark = pytest.mark.full_except("sqlite")
@@ -160,8 +160,8 @@ def test_imported_message_can_be_resent_before_and_after_it_counts_as_delivered(
     assert app.plans.show(replay).delivered == 1
     discarded, dead = queues.fail(b"discarded"), queues.fail(b"dead")
     app.dead_letters.discard(Selection(deliveries=(discarded,)), reason="obsolete")
-    selection = Resend(deliveries=(delivered, discarded, dead))
-    assert app.plans.preview(selection).left_out == {"closed": 1}
+    selection = {"deliveries": (delivered, discarded, dead)}
+    assert app.preview_resend(**selection).left_out == {"closed": 1}
     resend = queues.start(selection)
     copies = queues.publish(resend)
     assert sorted((item.body, item.origin["queue"]) for item in copies.values()) == [
@@ -172,11 +172,11 @@ def test_imported_message_can_be_resent_before_and_after_it_counts_as_delivered(
     queues.outlast_watch("orders")
     queues.publish(resend)
     assert (app.plans.show(resend).delivered, queues.open_dead_letters()) == (2, {})
-    assert app.plans.preview(Resend(deliveries=(delivered, *copies))).selected == 3
+    assert app.preview_resend((delivered, *copies)).selected == 3
     with pytest.raises(InvalidInput):
-        app.plans.preview(Resend(destination="orders"))
+        app.preview_resend(destination="orders")
     with pytest.raises(InvalidInput):
-        app.plans.preview(Resend(deliveries=(delivered, to_text("dlv", queues.harness.enqueue("job").delivery_id))))
+        app.preview_resend((delivered, to_text("dlv", queues.harness.enqueue("job").delivery_id)))
 
 
 def test_correction_replaces_only_the_body_of_an_imported_message(queues: Queues) -> None:
@@ -223,9 +223,9 @@ def test_client_exports_corrects_resends_and_replays_to_another_queue(
         exported = list(client.dead_letters.export())
         assert (exported, len(exported)) == (list(app.dead_letters.export()), 3)
         client.correct(corrected, b"\xfe", reason="typo", allow_in_doubt=True)
-        for selection in (Selection(deliveries=(moved,), to="spare"), Resend(deliveries=(resent,))):
-            preview = client.plans.preview(selection)
-            plan = client.plans.create(selection, reason="fixed", seen=preview, start=True)
+        for selection in (Selection(deliveries=(moved,), to="spare"), {"deliveries": (resent,)}):
+            preview = preview_replay_or_resend(client, selection)
+            plan = start_replay_or_resend(client, selection, reason="fixed", seen=preview)
             assert (preview.copies_messages, plan.target_queue) == (True, preview.to)
             app.releases.step(plan.id)
     published = {message.body: message.origin["queue"] for message in queues.publish().values()}

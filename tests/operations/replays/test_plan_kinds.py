@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from tests.support.message_copy_rig import QUEUES, ROUTES, TO_SPARE, Queues
+from tests.support.plans import preview_replay_or_resend, start_replay_or_resend
 from tests.support.reads_support import LEDGERS, OK, REFUSED, ledger_location, opened
 from tests.support.replay_support import assert_consistent, create_dead_letters
 
@@ -15,9 +16,9 @@ from redrive.domain.outcome import Outcome
 from redrive.domain.units import SECOND
 from redrive.errors import Conflict
 from redrive.operations.replays.kinds.registry import KINDS, kind_of
-from redrive.operations.replays.plans import Pacing, PlanDiff
+from redrive.operations.replays.pacing import Pacing
+from redrive.operations.replays.plans import PlanDiff
 from redrive.operations.replays.preview import Selection
-from redrive.operations.replays.resend import Resend
 
 COUNT = 8
 PACING = Pacing(rate=Rate.parse("30/s"), canary=2)  # allows a burst of 3
@@ -52,12 +53,12 @@ def dead_jobs(rig: Queues) -> Selection:
     return Selection()
 
 
-def delivered_events(rig: Queues) -> Resend:
+def delivered_events(rig: Queues) -> dict[str, str]:
     rig.app.destinations.add("crm", DestinationSettings("https://example.com/hooks"), tenant="acme")
     for number in range(COUNT):
         rig.app.publish("order.paid", {}, event_id=str(number), tenant="acme")
     attempt(rig, OK)
-    return Resend(destination="crm")
+    return {"destination": "crm"}
 
 
 def imported_messages(rig: Queues) -> Selection:
@@ -73,8 +74,8 @@ CASES = {"redrive": dead_jobs, "resend": delivered_events, "copy": imported_mess
 def test_plan_obeys_approval_canary_rate_halt_and_resume(rig: Queues, name: str) -> None:
     assert name in CASES, f"add a case for the plan kind {name!r}"
     plans, releases, selection = rig.app.plans, rig.app.releases, CASES[name](rig)
-    preview = plans.preview(selection)
-    plan = plans.create(selection, reason="fixed", pacing=PACING, seen=preview, start=True)
+    preview = preview_replay_or_resend(rig.app, selection)
+    plan = start_replay_or_resend(rig.app, selection, PACING, reason="fixed", seen=preview)
     assert (kind_of(plan), plan.selected, plan.digest) == (KINDS[name], COUNT, preview.digest)
     assert plans.diff(plan.id) == PlanDiff(gone={}, left_out={}, new=0)
 

@@ -25,7 +25,7 @@ from redrive.domain.policy import OnUnknown
 from redrive.domain.units import DAY, HOUR
 from redrive.ledger.lifecycle import expected_causes
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
 from redrive.runtime.expected_causes import review_expected_causes
 from redrive.worker.outcomes import TIMED_OUT

@@ -25,7 +25,8 @@ from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.operations.deliveries.service import Operations
 from redrive.operations.limits.service import Limits
 from redrive.operations.pause.pausing import Pausing
-from redrive.operations.replays.plans import Pacing, Plans
+from redrive.operations.replays.pacing import Pacing
+from redrive.operations.replays.plans import Plans
 from redrive.operations.replays.preview import Selection
 from redrive.operations.replays.releases import Releases
 from redrive.operations.show import history

@@ -53,7 +53,8 @@ from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.tx import Tx, int_array
 from redrive.operations.deliveries.service import Operations
 from redrive.operations.pause.pausing import Pausing
-from redrive.operations.replays.plans import Pacing, Plans, ReplayItem
+from redrive.operations.replays.pacing import Pacing
+from redrive.operations.replays.plans import Plans, ReplayItem
 from redrive.operations.replays.preview import Selection
 from redrive.operations.replays.releases import Releases
 

@@ -3,7 +3,6 @@
 import html
 import re
 from collections.abc import Iterator
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -12,6 +11,7 @@ from unittest import mock
 import pytest
 from tests.support.cli_rig import LOCAL, ok, receiver, run
 from tests.support.console_rig import BUSY, HOUR, INVALID, OK, SECOND, ConsoleRig, console_rig
+from tests.support.plans import AnySelection, start_replay_or_resend
 from tests.support.policies import full_policy
 from tests.support.reads_support import LEDGERS, ledger_location
 from tests.support.replay_support import assert_consistent
@@ -28,16 +28,16 @@ from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, DeliveryFilter
 from redrive.ledger.stats import replay_scan
 from redrive.ledger.tables.retention import RetentionRules
+from redrive.ledger.times import format_iso
 from redrive.operations.limits.scopes import scope_options
 from redrive.operations.replays import resend
-from redrive.operations.replays.plans import Pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
-from redrive.operations.replays.resend import Resend
 from redrive.webhooks import removal
 
 FAST = Pacing(rate=Rate.parse("100/s"), canary=2)
-CRM = Resend(destination="crm")
-BACKFILL = Resend(destination="new", backfill=True)
+CRM = {"destination": "crm"}
+BACKFILL = {"destination": "new", "backfill": True}
 RETRYING = full_policy(max_attempts=5, max_age=24 * HOUR)
 THROTTLED = Outcome(OutcomeKind.RETRYABLE, Category.HTTP_429, status=429, retry_after_us=600 * SECOND)
 sqlite_only = pytest.mark.parametrize("scenario", ["sqlite"], indirect=True)
@@ -65,8 +65,8 @@ def publish_and_deliver(scenario: ConsoleRig, count: int, **options: Any) -> lis
     return deliveries
 
 
-def start_plan(scenario: ConsoleRig, selection: Resend | Selection, pacing: Pacing = FAST) -> str:
-    return scenario.app.plans.create(selection, reason="restored", pacing=pacing, start=True).id
+def start_plan(scenario: ConsoleRig, selection: AnySelection, pacing: Pacing = FAST) -> str:
+    return start_replay_or_resend(scenario.app, selection, pacing, reason="restored").id
 
 
 def states(scenario: ConsoleRig, **filters: Any) -> list[str]:
@@ -79,7 +79,7 @@ def states(scenario: ConsoleRig, **filters: Any) -> list[str]:
 def test_resend_creates_linked_deliveries_of_the_same_event(scenario: ConsoleRig) -> None:
     originals, operations = publish_and_deliver(scenario, 3), scenario.app.operations
     plan = start_plan(scenario, CRM)
-    assert scenario.app.plans.preview(CRM).left_out == {"elsewhere": 3}
+    assert scenario.app.preview_resend(**CRM).left_out == {"elsewhere": 3}
     scenario.release()
     first_page, cursor = scenario.app.plans.items(plan, limit=2)
     second_page, last_cursor = scenario.app.plans.items(plan, after=cursor)
@@ -90,7 +90,7 @@ def test_resend_creates_linked_deliveries_of_the_same_event(scenario: ConsoleRig
         assert operations.payload(copy.id) == operations.payload(original.id)
         assert any(copy.id in entry.text for entry in operations.timeline(original.id))
         assert any(original.id in entry.text for entry in operations.timeline(copy.id))
-    assert scenario.app.plans.preview(CRM).selected == 3
+    assert scenario.app.preview_resend(**CRM).selected == 3
     assert list(scenario.app.publish("lease.paid", {"n": 1}, event_id="E-1", tenant="acme").deliveries) == originals[:1]
 
 
@@ -130,7 +130,7 @@ def test_repeated_resend_leaves_its_dead_letters_to_a_recovery(scenario: Console
     failed_plan = start_plan(scenario, CRM)
     scenario.release(INVALID)
     scenario.app.releases.end(failed_plan, reason="the receiver was not ready")
-    preview = scenario.app.plans.preview(CRM)
+    preview = scenario.app.preview_resend(**CRM)
     assert (preview.selected, preview.left_out) == (4, {"not_delivered": 2})
     start_plan(scenario, CRM)
     scenario.release()
@@ -145,15 +145,15 @@ def test_cancelling_a_failed_copy_allows_another_resend(scenario: ConsoleRig) ->
     start_plan(scenario, CRM)
     scenario.release(INVALID)
     scenario.app.cancel(destination="crm", dead=True, reason="resending instead")
-    assert scenario.app.plans.preview(CRM).selected == 1
+    assert scenario.app.preview_resend(**CRM).selected == 1
 
 
 def test_resend_is_refused_if_another_was_planned_since_its_preview(scenario: ConsoleRig) -> None:
     publish_and_deliver(scenario, 3)
-    preview = scenario.app.plans.preview(CRM)
+    preview = scenario.app.preview_resend(**CRM)
     start_plan(scenario, CRM)
     with pytest.raises(Conflict):
-        scenario.app.plans.create(CRM, reason="restored", pacing=FAST, seen=preview, start=True)
+        start_replay_or_resend(scenario.app, CRM, FAST, reason="restored", seen=preview)
     scenario.release()
     assert states(scenario) == ["delivered"] * 6
 
@@ -180,14 +180,18 @@ def test_backfill_sends_each_missed_event_once(scenario: ConsoleRig) -> None:
     new = scenario.destination("new")
     scenario.app.destinations.update(new, DestinationSettings("https://example.org/", ("lease.*",)), tenant="acme")
     publish_and_deliver(scenario, 1)
-    preview = scenario.app.plans.preview(BACKFILL)
+    preview = scenario.app.preview_resend(**BACKFILL)
     assert (preview.selected, preview.left_out) == (4, {"already_sent": 1, "unsubscribed": 1})
-    assert scenario.app.plans.preview(replace(BACKFILL, since=since)).selected == 1
+    assert scenario.app.preview_resend(**BACKFILL, since=format_iso(since)).selected == 1
     for _ in range(2):
-        scenario.app.plans.create(BACKFILL, reason="new endpoint", seen=preview, start=True)
+        scenario.app.resend(
+            **BACKFILL,
+            reason="new endpoint",
+            seen=preview,
+        )
     scenario.release()
     assert states(scenario, destination=new) == ["delivered"] * 5
-    assert scenario.app.plans.preview(BACKFILL).selected == 0
+    assert scenario.app.preview_resend(**BACKFILL).selected == 0
 
 
 @pytest.mark.slow
@@ -220,8 +224,8 @@ def test_resend_since_includes_earlier_events_that_were_delivered_late(
     start_plan(scenario, Selection(deliveries=(replayed,)))
     scenario.release()
     (recent,) = publish_and_deliver(scenario, 1)
-    for selection in (Resend(destination="crm", since=since), Resend(tenant="acme", since=since), Resend(since=since)):
-        assert [copy.original for copy in scenario.app.plans.preview(selection).copies] == [
+    for selection in (CRM, {"tenant": "acme"}, {}):
+        assert [copy.original for copy in scenario.app.preview_resend(**selection, since=format_iso(since)).copies] == [
             replayed,
             backlogged,
             recent,
@@ -243,15 +247,16 @@ def test_backfill_is_not_repeated_after_retention_deletes_its_delivery(
     scenario.desk.pass_time(31 * 24 * HOUR)
     scenario.app.operations.purge(RetentionRules.parse({"delivered": "30d", "cancelled": "30d"}), actor="ada")
     assert states(scenario, destination=new) == []
-    assert scenario.app.plans.preview(BACKFILL).left_out == {"already_sent": 1}
+    assert scenario.app.preview_resend(**BACKFILL).left_out == {"already_sent": 1}
 
 
+@sqlite_only
 @pytest.mark.parametrize(
-    "fields", [{}, {"destination": " "}, {"tenant": "a", "backfill": True}, {"deliveries": ("x",), "since": 0}]
+    "fields", [{}, {"destination": " "}, {"tenant": "a", "backfill": True}, {"deliveries": ("x",), "since": "1h"}]
 )
-def test_resend_with_an_underspecified_filter_is_rejected(fields: dict[str, Any]) -> None:
+def test_resend_with_an_underspecified_filter_is_rejected(scenario: ConsoleRig, fields: dict[str, Any]) -> None:
     with pytest.raises(InvalidInput):
-        Resend(**fields)
+        scenario.app.preview_resend(**fields)
 
 
 @pytest.mark.slow
@@ -272,9 +277,7 @@ def test_removing_a_destination_stops_fan_out_cancels_pending_deliveries_and_kee
     assert scenario.publish() == registry.list() == list(scenario.app.list_pauses()) == []
     assert states(scenario) == ["cancelled"] * 3 + ["dead", "delivered"]
     assert scenario.app.plans.show(replay).skipped == 1
-    assert (
-        scenario.app.plans.preview(Selection()).left_out == scenario.app.plans.preview(Resend(destination=crm)).left_out
-    )
+    assert scenario.app.plans.preview(Selection()).left_out == scenario.app.preview_resend(destination=crm).left_out
     assert crm not in str(scenario.app.operations.status().as_dict())
     for revive in (
         registry.enable,
@@ -324,17 +327,17 @@ def test_resend_and_destination_removal_enforce_roles_and_tenants(scenario: Cons
         actor = Actor("eve", role, tenants=frozenset({tenant}))
         with Client(address, scenario.token(tenant, role, [tenant])) as client:
             for backend in (client, scenario.app):
-                for selection in (Resend(destination=crm), Resend(tenant="acme"), Resend(deliveries=(original,))):
+                for selection in ({"destination": crm}, {"tenant": "acme"}, {"deliveries": (original,)}):
                     with pytest.raises((Forbidden, NotFound)):
-                        backend.plans.create(selection, reason="no", actor=actor)
+                        backend.resend(**selection, reason="no", actor=actor)
                 with pytest.raises((Forbidden, NotFound)):
                     backend.destinations.remove(crm, reason="no", actor=actor)
     with Client(address, scenario.token("ada", Role.OPERATOR, ["acme"])) as client:
-        preview = client.plans.preview(replace(CRM, since=0))
+        preview = client.preview_resend(**CRM, since=format_iso(0))
         publish_and_deliver(scenario, 1)
         with pytest.raises(Conflict):
-            client.plans.create(CRM, reason="restored", seen=preview)
-        plan = client.plans.create(Resend(deliveries=(original,)), reason="restored", start=True)
+            client.resend(**CRM, reason="restored", seen=preview)
+        plan = client.resend(original, reason="restored")
         scenario.release()
         assert [(item.original, item.state) for item in client.plans.items(plan.id)[0]] == [(original, "delivered")]
         scenario.publish()
@@ -485,7 +488,8 @@ def test_resend_by_event_id_sends_the_last_correction(saas: Any) -> None:
     saas.hooks.answers["/acme"] = 400
     for number in (1, 2):
         saas.work()
-        assert saas.app.resend(event_id="order-1", reason="restored") is None
+        with pytest.raises(InvalidInput, match="no events to send"):
+            saas.app.resend(event_id="order-1", reason="restored")
         delivery = saas.app.correct(delivery, {"try": number}, reason="typo").id
     saas.hooks.answers.clear()
     saas.work()

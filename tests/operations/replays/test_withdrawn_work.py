@@ -15,7 +15,6 @@ from redrive import UNIQUE, AddressPolicy, Conflict, InvalidInput, JobSpec, NotF
 from redrive.domain.units import DAY, MINUTE
 from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, DeliveryFilter
 from redrive.operations.replays.preview import Selection
-from redrive.operations.replays.resend import Resend
 from redrive.worker.context import HANDLER
 
 pytestmark = pytest.mark.promise("withdrawn-stays-withdrawn")
@@ -63,7 +62,7 @@ class Work:
         self.plan = self.rig.replay(start=False)
 
     def plan_resend(self):
-        self.plan = self.app.plans.create(Resend(deliveries=(self.id,)), **WHY).id
+        self.plan = self.app.resend(self.id, **WHY, start=False).id
 
     def start(self):
         self.app.releases.start(self.plan or "", attended=True)
@@ -118,7 +117,7 @@ RERUNS = {
     "recover": lambda work: work.app.recover(tenant="acme", allow_in_doubt=True, resume=True, attended=True, **WHY),
     "correct": lambda work: work.app.correct(work.id, ["original", 2], allow_in_doubt=True, **WHY),
     "resend": lambda work: (work.plan_resend(), work.start()),
-    "backfill": lambda work: work.app.plans.create(Resend(destination=work.endpoint, backfill=True), start=True, **WHY),
+    "backfill": lambda work: work.app.resend(destination=work.endpoint, backfill=True, **WHY),
     "endpoint_resend": lambda work: work.customer.resend(work.id),
     "endpoint_recover": lambda work: work.customer.recover(work.endpoint, since="1d"),
     "endpoint_resume": lambda work: work.customer.resume(work.endpoint),

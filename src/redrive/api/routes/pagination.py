@@ -10,7 +10,6 @@ from redrive.api.authorization import Caller, ReplayId, Whose
 from redrive.api.requests import FieldFormat, field_doc, read_text
 from redrive.api.responses import PageResponse
 from redrive.domain.etags import PreconditionFailed
-from redrive.domain.limits import Rate
 from redrive.domain.selectors import without_none
 from redrive.ledger.queries.criteria import (
     PARAMETERS,
@@ -23,11 +22,6 @@ from redrive.ledger.times import read_past
 Past = Annotated[
     int | None,
     FieldFormat({"type": "string"}, lambda value, param, caller: _parse_past_time(value, param, caller)),
-]
-Pace = Annotated[
-    Rate,
-    FieldFormat({"type": "string"}, lambda value, param, caller: Rate.parse(read_text(value, param, caller))),
-    field_doc("Replay rate, such as `10/s` or `100/min`."),
 ]
 Limit = Annotated[int, field_doc("Maximum number of items to return.", minimum=1, maximum=1000)]
 After = Annotated[str | None, field_doc("Pagination cursor: the `next` value of the previous page.")]

@@ -6,16 +6,13 @@ from typing import Annotated, Any
 import typer
 
 from redrive.cli.bulk import Ids, show_event_types
-from redrive.cli.command import Reason, WhyNot, check_reason, command
+from redrive.cli.command import WhyNot, check_reason, command
 from redrive.cli.commands.replay_groups import print_groups, subject_names
+from redrive.cli.commands.replay_options import PLAN_OPTIONS, read_selection
 from redrive.cli.commands.replay_output import (
     EXCLUSION_LABELS,
-    PACING,
-    SELECTION,
-    TARGET,
     Mended,
     ReplayId,
-    build_selection,
     format_replay,
     print_approval_steps,
     print_replay_change,
@@ -26,7 +23,7 @@ from redrive.cli.commands.replay_output import (
     show_sample,
     target_text,
 )
-from redrive.cli.filters import After
+from redrive.cli.operation_options import operation_command
 from redrive.cli.output import format_time, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.domain.plan_wording import plan_wording
@@ -34,14 +31,10 @@ from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.release import ReplayState
 from redrive.domain.values import utc_us
 from redrive.ledger.records import format_span
-from redrive.operations.selection import select_pacing
+from redrive.operations.replays.pacing import Pacing
+from redrive.operations.replays.plans import Plans
 from redrive.process.dry_run import describe_change
 lazy from redrive.operations.replays.rules import is_stored
-
-Digest = Annotated[
-    str | None,
-    typer.Option("--digest", help="Approve only if the plan has this digest or digest prefix", metavar="SHA256"),
-]
 
 
 def create(session: CliSession, options: dict[str, Any], deliveries: Ids = None, reason: Mended = None) -> int | None:
@@ -52,8 +45,8 @@ def create(session: CliSession, options: dict[str, Any], deliveries: Ids = None,
 
     Example: redrive replay plan --destination orders --since 3h --reason 'receiver fixed'
     """
-    plans, replay_pacing = session.backend().plans, select_pacing(options)
-    selected = build_selection(session, options, deliveries)
+    plans, replay_pacing = session.backend().plans, Pacing.from_options(options)
+    selected = read_selection(session, options, deliveries)
     preview = plans.preview(selected, actor=session.actor)
     if session.out.is_table:
         show_preview(session, preview, replay_pacing, handler=selected.filter.handler)
@@ -81,15 +74,12 @@ def create(session: CliSession, options: dict[str, Any], deliveries: Ids = None,
     return 0
 
 
-def list_(
-    session: CliSession,
-    limit: Annotated[int, typer.Option("--limit", help="Maximum number of results", min=1, max=1000)] = 50,
-) -> int | None:
+def list_(session: CliSession, options: dict[str, Any]) -> int | None:
     """List replay plans, newest first.
 
     Example: redrive replay list --limit 5
     """
-    replays = session.backend().plans.list(limit=limit)
+    replays = session.backend().plans.list(**options)
     now = session.now()
     if not session.out.is_table:
         session.out.records({**view.as_dict(), "state": view.standing(now).value} for view in replays)
@@ -173,17 +163,12 @@ def show(session: CliSession, replay_id: str) -> int | None:
     return 0
 
 
-def items(
-    session: CliSession,
-    replay_id: ReplayId,
-    after: After = None,
-    limit: Annotated[int, typer.Option("--limit", help="Maximum number of results", min=1, max=1000)] = 50,
-) -> int | None:
+def items(session: CliSession, options: dict[str, Any], replay_id: ReplayId) -> int | None:
     """List the result of each delivery in a replay, oldest first.
 
     Example: redrive replay items rdr_01j9x6m2q8r4t7v0w3y5z8b1cd
     """
-    replay_items, next_cursor = session.backend().plans.items(replay_id, actor=session.actor, after=after, limit=limit)
+    replay_items, next_cursor = session.backend().plans.items(replay_id, actor=session.actor, **options)
     if not session.out.is_table:
         session.out.records((item.as_dict() for item in replay_items), {"next": next_cursor})
         return 0
@@ -226,28 +211,26 @@ def diff(session: CliSession, replay_id: ReplayId) -> int | None:
     return 0
 
 
-def approve(session: CliSession, replay_id: ReplayId, reason: Reason, digest: Digest = None) -> int | None:
+def approve(session: CliSession, options: dict[str, Any], replay_id: ReplayId) -> int | None:
     """Approve another person's replay plan.
 
     The approval covers only the plan's deliveries, at its rate, until it expires.
 
     Example: redrive replay approve rdr_01j9x6m2q8r4t7v0w3y5z8b1cd --reason reviewed
     """
-    check_reason(reason)
     if session.out.is_table:
         show_event_types(session, session.backend().plans.show(replay_id).shown.get("event_types", ()))
-    view = session.backend().plans.approve(replay_id, reason=reason, actor=session.actor, digest=digest)
+    view = session.backend().plans.approve(replay_id, actor=session.actor, **options)
     print_replay_change(session, view, f"approved by {view.approver}; start it with: redrive replay start {view.id}")
     return 0
 
 
-def reject(session: CliSession, replay_id: ReplayId, reason: Reason) -> int | None:
+def reject(session: CliSession, options: dict[str, Any], replay_id: ReplayId) -> int | None:
     """Reject a replay plan, leaving its dead letters unchanged.
 
     Example: redrive replay reject rdr_01j9x6m2q8r4t7v0w3y5z8b1cd --reason 'too wide'
     """
-    check_reason(reason)
-    view = session.backend().plans.reject(replay_id, reason=reason, actor=session.actor)
+    view = session.backend().plans.reject(replay_id, actor=session.actor, **options)
     print_replay_change(session, view, f"rejected: {view.id}; nothing was sent")
     return 0
 
@@ -292,10 +275,10 @@ def rules(
 
 def register(app: typer.Typer) -> None:
     """Register this module's commands."""
-    command(app, "replay plan", settings=("actor",), options={**SELECTION, **PACING, **TARGET}, changes=True)(create)
-    command(app, "replay list", settings=("tenant",))(list_)
-    command(app, "replay items", settings=("tenant",))(items)
+    command(app, "replay plan", settings=("actor",), options=PLAN_OPTIONS, changes=True)(create)
+    operation_command(app, "replay list", list_, Plans.list, without=("before", "after"), settings=("tenant",))
+    operation_command(app, "replay items", items, Plans.items, settings=("tenant",))
     command(app, "replay diff", settings=("tenant",))(diff)
-    command(app, "replay approve", settings=("actor", "tenant"), changes=True)(approve)
-    command(app, "replay reject", settings=("actor", "tenant"), changes=True)(reject)
+    operation_command(app, "replay approve", approve, Plans.approve, settings=("tenant",))
+    operation_command(app, "replay reject", reject, Plans.reject, settings=("tenant",))
     command(app, "replay rules", settings=("actor",), changes=True)(rules)

@@ -30,7 +30,7 @@ from redrive.errors import InvalidInput, RedriveError
 from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.operations.recover.entry import RecoveryOptions
 lazy from redrive.operations.recover.report import RecoveryPreview, RecoveryReport
-lazy from redrive.operations.replays.plans import Pacing
+lazy from redrive.operations.replays.pacing import Pacing
 
 Subjects = Annotated[
     list[str] | None,
@@ -89,7 +89,7 @@ def recover(
         options, preview = _offer_in_doubt(session, options, preview, load_preview)
     if output.is_table:
         is_starting = reason is not None and not dry_run and preview.has_effect and preview.refusal is None
-        _print_preview(session, preview, options.get("handler"), is_starting=is_starting)
+        _print_preview(session, preview, is_starting=is_starting)
     if dry_run and preview.refusal is not None:
         check_change(lambda: session.backend().recover(ids, reason=PLACEHOLDER_REASON, seen=preview, **options))
     if reason is None or dry_run or not preview.has_effect:
@@ -143,7 +143,7 @@ def _question(preview: RecoveryPreview) -> str:
     return f"{' and '.join(actions) or 'recover'}?"
 
 
-def _print_preview(session: CliSession, preview: RecoveryPreview, handler: str | None, *, is_starting: bool) -> None:
+def _print_preview(session: CliSession, preview: RecoveryPreview, *, is_starting: bool) -> None:
     output, retry, when = session.out, preview.retry, partial(format_time, now=session.now())
     for block in preview.blocks:
         verb = "resume" if block.state == "paused" else "enable"
@@ -166,7 +166,11 @@ def _print_preview(session: CliSession, preview: RecoveryPreview, handler: str |
         output.note("an open circuit breaker will send one trial delivery now")
     if preview.replay.groups or preview.replay.left_out:
         show_preview(
-            session, preview.replay, Pacing(Rate.parse(str(retry.rate))), handler=handler, is_starting=is_starting
+            session,
+            preview.replay,
+            Pacing(Rate.parse(str(retry.rate))),
+            handler=preview.handler,
+            is_starting=is_starting,
         )
     if preview.refusal is not None:
         output.warn(f"the recovery would be refused: {preview.refusal}")

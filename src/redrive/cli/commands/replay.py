@@ -7,13 +7,10 @@ import typer
 from redrive.cli.bulk import Ids
 from redrive.cli.command import Yes, check_reason, command
 from redrive.cli.commands.release import follow_replay
+from redrive.cli.commands.replay_options import PLAN_OPTIONS, read_selection
 from redrive.cli.commands.replay_output import (
-    PACING,
-    SELECTION,
-    TARGET,
     Mended,
     Wait,
-    build_selection,
     is_interactive,
     show_preview,
     target_text,
@@ -22,14 +19,14 @@ from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_seconds
 from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter
-from redrive.operations.selection import select_pacing
+from redrive.operations.replays.pacing import Pacing
 from redrive.process.dry_run import current_dry_run, describe_change
 lazy from redrive.operations.bulk.candidates import to_waiting_filter
 
 
 def register(app: typer.Typer) -> None:
     """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "replay", settings=("actor",), options={**SELECTION, **PACING, **TARGET}, changes=True)(replay)
+    command(app, "replay", settings=("actor",), options=PLAN_OPTIONS, changes=True)(replay)
 
 
 def replay(
@@ -56,9 +53,9 @@ def replay(
 
     Example: redrive replay --destination orders --since 3h --reason 'receiver fixed'
     """
-    replay_pacing, wait_s = select_pacing(options), read_seconds(wait, "wait")
+    replay_pacing, wait_s = Pacing.from_options(options), read_seconds(wait, "wait")
     plans = session.backend().plans
-    selected = build_selection(session, options, deliveries)
+    selected = read_selection(session, options, deliveries)
     preview = plans.preview(selected, actor=session.actor)
     if session.out.is_table:
         is_starting = reason is not None and preview.selected > 0 and current_dry_run() is None
@@ -91,9 +88,6 @@ def replay(
 def _suggest_retry(session: CliSession, filters: DeadLetterFilter, options: dict[str, Any]) -> None:
     """Print the equivalent ``retry`` command if matching deliveries are still waiting."""
     if session.operations.search(to_waiting_filter(filters), limit=1).items:
-        filter_args = " ".join(
-            parameter.option(options[parameter.field])
-            for parameter in PARAMETERS
-            if options[parameter.field] is not None
-        )
+        given = (parameter for parameter in PARAMETERS if parameter.name in options)
+        filter_args = " ".join(parameter.option(options[parameter.name]) for parameter in given)
         session.out.note(f"matching deliveries are still waiting; to include them, run: redrive recover {filter_args}")

@@ -1,4 +1,4 @@
-"""Options and output shared by the replay commands: previews, progress and reports."""
+"""Output shared by the replay commands: previews, progress and reports."""
 
 import sys
 from collections import Counter
@@ -17,9 +17,8 @@ from redrive.domain.delivery import DeadLetterCause
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, EffectVerdict
 from redrive.domain.limits import Rate
 from redrive.domain.plan_wording import plan_wording, resend_wording
-from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS, MAX_GENERATIONS, ExclusionReason, RecoveryOption
-from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT, ReplayState
-from redrive.domain.selectors import without_none
+from redrive.domain.recovery import MAX_GENERATIONS, ExclusionReason, RecoveryOption
+from redrive.domain.release import ReplayState
 from redrive.domain.text import tenants_text
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import DeadLetterFilter
@@ -27,7 +26,7 @@ from redrive.ledger.records import ErrorGroup, format_span
 from redrive.ledger.tables.replay_plans import ReplayView, build_failed_command
 from redrive.operations.replays.evidence import CELERY_SENDER, ORIGIN_DEPTH
 from redrive.operations.replays.preview_text import checkpoint_text, chord_text, last_replay_text, retryable_text
-lazy from redrive.operations.replays.plans import Pacing
+lazy from redrive.operations.replays.pacing import Pacing
 lazy from redrive.operations.replays.preview import PlanPreview, Selection
 
 EXCLUSION_LABELS: Final[Mapping[str, str]] = {
@@ -111,59 +110,6 @@ _VERDICTS: Final[Mapping[str, str]] = {
 }
 SELECTION: Final[Mapping[str, Any]] = {name: option for name, option in FILTERS.items() if name != "state"}
 _MAX_SUGGESTIONS: Final = 5
-_PANEL: Final = "Replay options"
-
-
-def _replay_option(
-    annotation: Any, flag: str, text: str, *aliases: str, panel: str = _PANEL, **option_kwargs: Any
-) -> Any:
-    return Annotated[annotation, typer.Option(flag, *aliases, help=text, rich_help_panel=panel, **option_kwargs)]
-
-
-PACING: Final[Mapping[str, Any]] = {
-    "rate": _replay_option(str | None, "--rate", "Maximum rate of replayed deliveries (default: 10/s)", metavar="RATE"),
-    "canary": _replay_option(
-        int | None,
-        "--canary",
-        f"Deliveries to send first as a trial, before the rest (default: {DEFAULT_CANARY_SIZE})",
-        metavar="N",
-    ),
-    "halt_percent": _replay_option(
-        int | None,
-        "--halt-at",
-        f"Halt when more than this percentage of deliveries fail again (default: {HALT_PERCENT})",
-        metavar="PERCENT",
-    ),
-    "attempts": _replay_option(
-        int | None,
-        "--attempts",
-        f"Maximum attempts per replayed delivery (default: {DEFAULT_REPLAY_ATTEMPTS})",
-        metavar="N",
-    ),
-    "include_retryable": _replay_option(
-        bool,
-        "--include-retryable",
-        "Include the jobs excluded only because they raised an exception that their own policy retries",
-        panel="Duplicate risk",
-    ),
-    "allow_in_doubt": _replay_option(
-        bool,
-        "--allow-in-doubt",
-        "Include the deliveries excluded because they may already have taken effect. Check with the receiver first",
-        panel="Duplicate risk",
-    ),
-    "generations": _replay_option(
-        int | None,
-        "--generations",
-        f"Maximum times that one delivery may be replayed (default: {MAX_GENERATIONS})",
-        metavar="N",
-    ),
-}
-TARGET: Final[Mapping[str, Any]] = {
-    "to": _replay_option(
-        str | None, "--to", "Send imported messages to this configured queue instead of their origin", metavar="QUEUE"
-    )
-}
 ReplayId = Annotated[str, typer.Argument(help="Replay ID (rdr_...)", metavar="ID")]
 Mended = Annotated[
     str | None,
@@ -175,30 +121,17 @@ Wait = Annotated[
 
 
 def build_selection(
-    session: CliSession,
-    options: Mapping[str, Any],
-    deliveries: list[str] | None,
-    *,
-    what: str = "replay",
-    example: str = "replay --destination accounting --since 3h --reason 'new secret'",
+    session: CliSession, options: Mapping[str, Any], deliveries: list[str] | None, *, what: str, example: str
 ) -> Selection:
-    """Build a selection of dead letters from either delivery IDs or filters.
-
-    Raises :class:`InvalidInput` if both or neither are given. Its message uses the verb ``what`` and ``example``.
-    """
+    """Select dead letters by either delivery IDs or filters. The error for both or neither names the verb ``what``."""
     filter_values = {name: options[name] for name in SELECTION}
     if bool(deliveries) is any(value not in (None, []) for value in filter_values.values()):
         raise InvalidInput(
             f"select the dead letters to {what} with either delivery IDs or filters, but not both",
             hint=f"for example: redrive {example}",
         )
-    return Selection(
-        dead_filter(session, {**filter_values, "state": None}),
-        **without_none(deliveries=read_ids(deliveries)),
-        allow_in_doubt=options["allow_in_doubt"],
-        generations=MAX_GENERATIONS if options["generations"] is None else options["generations"],
-        to=options.get("to"),
-        include_retryable=options.get("include_retryable", False),
+    return Selection.from_options(
+        dead_filter(session, {**filter_values, "state": None}), read_ids(deliveries) or (), {}
     )
 
 

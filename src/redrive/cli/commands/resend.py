@@ -5,64 +5,50 @@ from typing import Annotated, Any, Final
 import typer
 
 from redrive.cli.bulk import read_ids
-from redrive.cli.command import Yes, check_reason, command
+from redrive.cli.command import Yes, check_reason
 from redrive.cli.commands.release import follow_replay
-from redrive.cli.commands.replay_output import PACING, Wait, is_interactive, show_resend
-from redrive.cli.filters import LIST_FILTERS, filter_option
+from redrive.cli.commands.replay_output import Wait, is_interactive, show_resend
+from redrive.cli.operation_options import operation_command
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
-from redrive.cli.subjects import verb_context
-from redrive.cli.values import complete_destination, read_seconds
+from redrive.cli.values import read_seconds
 from redrive.domain.plan_wording import resend_wording
 from redrive.domain.recovery import ExclusionReason
-from redrive.operations.selection import select_pacing, select_resend
+from redrive.domain.selectors import OMITTED
+from redrive.ledger.times import format_iso, read_past
+from redrive.operations.replays.pacing import Pacing
+from redrive.operations.resend.entry import ResendMixin, ResendOptions
 from redrive.process.dry_run import describe_change
+lazy from redrive.operations.replays.preview import PlanPreview
 
-_OPTIONS: Final = {
-    "destination": filter_option(
-        str | None, "--destination", "Destination name or ID", autocompletion=complete_destination
+Subjects = Annotated[
+    list[str] | None,
+    typer.Argument(
+        help="IDs of delivered webhooks or imported messages (dlv_...), @FILE, or - for stdin", metavar="[ID]..."
     ),
-    **{name: LIST_FILTERS[name] for name in ("tenant", "event_type", "event_key")},
-    "since": filter_option(str | None, "--since", "Earliest delivery (backfill: acceptance) time or age", "TIME"),
-    "until": LIST_FILTERS["until"],
-    **{name: PACING[name] for name in ("rate", "canary", "halt_percent", "attempts")},
+]
+OptionalReason = Annotated[
+    str | None, typer.Option("--reason", help="Explanation for the audit log; omit for a preview", metavar="TEXT")
+]
+_EXPECTED_IN_BACKFILL: Final = {
+    ExclusionReason.ALREADY_SENT,
+    ExclusionReason.ALREADY_RECEIVED,
+    ExclusionReason.UNSUBSCRIBED,
+    ExclusionReason.CLOSED,
 }
 
 
 def register(app: typer.Typer) -> None:
     """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "resend", settings=("actor",), options=_OPTIONS, changes=True)(resend)
+    without, flags = ("seen", "start", "attended"), {"halt_percent": "--halt-at"}
+    operation_command(app, "resend", resend, ResendMixin.resend, without=without, flags=flags)
 
 
 def resend(
     session: CliSession,
     options: dict[str, Any],
-    deliveries: Annotated[
-        list[str] | None,
-        typer.Argument(
-            help="IDs of delivered webhooks or imported messages (dlv_...), @FILE, or - for stdin", metavar="[ID]..."
-        ),
-    ] = None,
-    backfill: Annotated[
-        bool, typer.Option("--backfill", help="Send the events that --destination has not received")
-    ] = False,
-    include_received: Annotated[
-        bool,
-        typer.Option(
-            "--include-received",
-            help="In a backfill, also send the events that the same URL received through another destination",
-        ),
-    ] = False,
-    allow_in_doubt: Annotated[
-        bool,
-        typer.Option(
-            "--allow-in-doubt",
-            help="In a backfill, also send the events that the same URL may have received through another one",
-        ),
-    ] = False,
-    reason: Annotated[
-        str | None, typer.Option("--reason", help="Explanation for the audit log; omit for a preview", metavar="TEXT")
-    ] = None,
+    deliveries: Subjects = None,
+    reason: OptionalReason = None,
     wait: Wait = "1m",
     yes: Yes = False,
 ) -> int | None:
@@ -77,47 +63,35 @@ def resend(
 
     Example: redrive resend --destination orders --since 3h --reason 'receiver restored from backup'
     """
-    replay_pacing, wait_s = select_pacing(options), read_seconds(wait, "wait")
-    overrides = {"backfill": backfill, "include_received": include_received, "allow_in_doubt": allow_in_doubt}
-    selection = select_resend(verb_context(session), read_ids(deliveries), options | overrides)
-    plans = session.backend().plans
-    preview = plans.preview(selection, actor=session.actor)
+    ids, backend, output = read_ids(deliveries) or OMITTED, session.backend(), session.out
+    rate, wait_s = Pacing.from_options(options).rate, read_seconds(wait, "wait")
+    for name in options.keys() & {"since", "until"}:  # an age must select the same events after the prompt
+        options[name] = format_iso(read_past(options[name], session.now(), name) or 0)
+    selection = {name: value for name, value in options.items() if name in ResendOptions.__annotations__}
+    preview = backend.preview_resend(ids, actor=session.actor, **selection)
     noun = resend_wording(preview.as_dict()).noun
-    expected_exclusions = (
-        {
-            ExclusionReason.ALREADY_SENT,
-            ExclusionReason.ALREADY_RECEIVED,
-            ExclusionReason.UNSUBSCRIBED,
-            ExclusionReason.CLOSED,
-        }
-        if backfill
-        else set()
-    )
-    status = 5 if reason is not None and preview.left_out.keys() - expected_exclusions else 0
-    if session.out.is_table:
-        show_resend(session, preview.as_dict(), replay_pacing.rate, backfill=backfill)
-        if not (selection.deliveries or selection.destination or selection.event_id):
-            session.out.note("HTTP jobs are included only if you name their destination, event or a job-only type")
-        for warning in preview.order_warnings:
-            session.out.warn(f"order: {warning}")
-        if preview.selected and (include_received or allow_in_doubt):
-            session.out.warn("the receiver may already have these events; each gets a new webhook-id")
+    unexpected = preview.left_out.keys() - (_EXPECTED_IN_BACKFILL if options.get("backfill") else set())
+    status = 5 if reason is not None and unexpected else 0
+    if output.is_table:
+        show_resend(session, preview.as_dict(), rate, backfill="backfill" in options)
+        _print_notes(session, preview, options, has_ids=bool(deliveries))
     if reason is None or not preview.selected:
-        if not session.out.is_table:
-            session.out.document(preview.as_dict())
+        if not output.is_table:
+            output.document(preview.as_dict())
         elif preview.selected:
-            session.out.note(f"preview only; pass --reason to send these {noun}s")
+            output.note(f"preview only; pass --reason to send these {noun}s")
         return status
     check_reason(reason)
     describe_change(preview=preview.as_dict())
-    session.out.confirm(f"send {plural(preview.selected, noun)} at {replay_pacing.rate}?", yes=yes)
-    view = plans.create(
-        selection,
-        reason=reason,
-        actor=session.actor,
-        pacing=replay_pacing,
-        seen=preview,
-        start=True,
-        attended=is_interactive(),
-    )
+    output.confirm(f"send {plural(preview.selected, noun)} at {rate}?", yes=yes)
+    view = backend.resend(ids, reason=reason, seen=preview, attended=is_interactive(), actor=session.actor, **options)
     return follow_replay(session, view, wait_s) or status
+
+
+def _print_notes(session: CliSession, preview: PlanPreview, options: dict[str, Any], *, has_ids: bool) -> None:
+    if not (has_ids or options.keys() & {"destination", "event_id"}):
+        session.out.note("HTTP jobs are included only if you name their destination, event or a job-only type")
+    for warning in preview.order_warnings:
+        session.out.warn(f"order: {warning}")
+    if preview.selected and options.keys() & {"include_received", "allow_in_doubt"}:
+        session.out.warn("the receiver may already have these events; each gets a new webhook-id")

@@ -26,7 +26,7 @@ from redrive.health.bounded_queries import BoundedQueries
 from redrive.ledger.records import DeadLetterCount
 from redrive.operations.bulk.candidates import to_waiting_filter
 from redrive.operations.replays.evidence import ORIGIN_DEPTH
-from redrive.operations.replays.plans import DEFAULT_RATE, Pacing
+from redrive.operations.replays.pacing import DEFAULT_RATE, Pacing
 from redrive.operations.replays.preview import PlanPreview, Selection
 from redrive.operations.show.history import History
 

@@ -45,10 +45,7 @@ def count_unapproved(replays: Iterable[ReplayView], now: int) -> int:
 
 def list_replays(visit: UserContext) -> Response:
     """List replays, newest first."""
-    after, before = visit.param("after"), None
-    if after is not None:
-        before = visit.app.plans.show(after, actor=visit.actor).number
-    replays = visit.app.plans.list(before=before, limit=_PAGE_SIZE, actor=visit.actor)
+    replays = visit.app.plans.list(after=visit.param("after"), limit=_PAGE_SIZE, actor=visit.actor)
     running_count = sum(view.standing(visit.now) is ReplayState.RELEASING for view in replays)
     unapproved_count = count_unapproved(replays, visit.now)
     parts = [f"{plural(running_count, 'replay')} running"] if running_count else []

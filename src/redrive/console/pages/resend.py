@@ -13,11 +13,11 @@ from redrive.domain.plan_wording import resend_wording
 from redrive.domain.recovery import DEFAULT_REPLAY_ATTEMPTS
 from redrive.domain.release import DEFAULT_CANARY_SIZE, HALT_PERCENT
 from redrive.domain.selectors import without_none
-from redrive.errors import Conflict, InvalidInput, NotFound
+from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.times import format_iso
-from redrive.operations.replays.plans import DEFAULT_RATE
-from redrive.operations.replays.resend import Resend
+from redrive.operations.replays.pacing import DEFAULT_RATE
+from redrive.operations.replays.preview import SeenPlan
 
 SEARCH: Final = Search(
     "Resend events",
@@ -31,24 +31,23 @@ _RESUBMIT_S: Final = 60
 """Seconds during which resubmitting the same form returns the existing plan."""
 
 
-def _selection(visit: UserContext) -> Resend | None:
-    """Build the selection, with a fixed end time. Return None until the user has chosen a destination and a start."""
+def _selection(visit: UserContext) -> dict[str, Any] | None:
+    """Return the selection's arguments, with a fixed end time, or None until there is a destination and a start."""
     filters.refuse_mistyped_filters(visit)
     if delivery := visit.param("delivery"):
-        return Resend(deliveries=(visit.app.operations.show(delivery, actor=visit.actor).id,))
+        return {"deliveries": visit.app.operations.show(delivery, actor=visit.actor).id}
     if not (visit.param("destination") and (visit.param("since") or visit.param("event_id"))):
         return None
     backfill = visit.param("backfill") == "1"
-    selectors = without_none(
+    since = filters.parse_past_time(visit, "since", visit.now)
+    until = filters.parse_past_time(visit, "until", visit.now) or visit.now + 1
+    return without_none(
         tenant=visit.param("tenant"),
         destination=visit.param("destination"),
         event_type=visit.param("event"),
         event_id=visit.param("event_id"),
-        since=filters.parse_past_time(visit, "since", visit.now),
-        until=filters.parse_past_time(visit, "until", visit.now) or visit.now + 1,
-    )
-    return Resend(
-        **selectors,
+        since=None if since is None else format_iso(since),
+        until=format_iso(until),
         backfill=backfill,
         include_received=backfill and visit.param("include") == "received",
         allow_in_doubt=backfill and visit.param("include") == "in_doubt",
@@ -62,8 +61,7 @@ def new(visit: UserContext) -> Response:
     preview_variables: dict[str, Any] = {"found": None}
     try:
         if selection := _selection(visit):
-            plan_preview = visit.app.plans.preview(selection, actor=visit.actor)
-            times = {"since": selection.since, "until": selection.until}
+            plan_preview = visit.app.preview_resend(**selection, actor=visit.actor)
             preview_variables = {
                 "found": plan_preview,
                 "wording": resend_wording(plan_preview.as_dict()),
@@ -72,7 +70,7 @@ def new(visit: UserContext) -> Response:
                     if plan_preview.copies_messages
                     else (group.destination for group in plan_preview.groups)
                 ),
-                "frozen": query | {name: format_iso(at) for name, at in times.items() if at is not None},
+                "frozen": query | {name: selection[name] for name in ("since", "until") if name in selection},
                 "second": visit.app.plans.rules().needs_second(plan_preview.selected),
                 "left_out": [(count, *EXCLUSION_LABELS[cause]) for cause, count in plan_preview.left_out.items()],
                 "takes": round(plan_preview.selected * 1e6 / DEFAULT_RATE.per_second),
@@ -103,24 +101,23 @@ def new(visit: UserContext) -> Response:
 def create(visit: UserContext) -> Response:
     """Create the previewed plan, and start it unless it needs approval. A double submission creates one plan."""
     filters.check_bulk_filters(visit)
-    selection, plans = _selection(visit), visit.app.plans
+    selection = _selection(visit)
     if selection is None:
         raise InvalidInput("choose a destination and a start time")
-    replay_pacing, reason = parse_pacing(visit), visit.form.get("reason", "")
+    pacing, reason = parse_pacing(visit), visit.form.get("reason", "")
 
     def create_plan() -> str:
-        preview = plans.preview(selection, actor=visit.actor)
-        if visit.displayed_values.get("digest") != preview.digest:
-            raise Conflict("the selection has changed since the preview", hint="review it and submit again")
-        should_start = visit.displayed_values.get("action") == "send"
-        return plans.create(
-            selection,
+        return visit.app.resend(
+            **selection,
             reason=reason,
-            actor=visit.actor,
-            pacing=replay_pacing,
-            seen=preview,
-            start=should_start,
+            rate=pacing.rate,
+            canary=pacing.canary,
+            halt_percent=pacing.halt_percent,
+            attempts=pacing.attempts,
+            seen=SeenPlan(visit.displayed_values.get("digest", "")),
+            start=visit.displayed_values.get("action") == "send",
             attended=True,
+            actor=visit.actor,
         ).id
 
     submission = (str(visit.actor), visit.requested_path, frozenset(visit.form.items()))

@@ -297,7 +297,7 @@ class _DueScanner:
         A restricted flow is read only as far as its limits allow it to start, or for an even share of the budget.
         """
         groups = [] if is_parked else self._group(self._read(only_aside=True))
-        shares = None if self._restrictions.templates else self._shares
+        shares = None if self._restrictions.templates else self._tenant_ids
         rows = self._tx.rows(sql("due_flows"), (is_parked, shares, MAX_FLOWS + 1))
         self._is_partial |= len(rows) > MAX_FLOWS
         flows = [(row[:4], self._scopes(row[0], *row[4:])) for row in rows if row[0] in self._routes]

@@ -43,7 +43,7 @@ from redrive.operations.bulk.candidates import (
 )
 from redrive.operations.bulk.report import BulkReport
 from redrive.operations.replays.blocks import NOTHING_LIFTED, LiftedBlocks
-from redrive.operations.replays.plans import DEFAULT_RATE
+from redrive.operations.replays.pacing import DEFAULT_RATE
 
 _SAMPLE_SIZE: Final = 5
 

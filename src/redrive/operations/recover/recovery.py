@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from redrive.domain.actor import Actor, event_types_of, is_unrestricted_actor, role_of, tenants_of
 from redrive.domain.limits import Breaker, GateKind, LiteralGate
-from redrive.domain.recovery import MAX_GENERATIONS, ExclusionReason
+from redrive.domain.recovery import ExclusionReason
 from redrive.domain.selectors import without_none
 from redrive.domain.units import SECOND
 from redrive.domain.values import check_label, check_reason
@@ -37,7 +37,8 @@ from redrive.operations.pause.pausing import Pausing
 from redrive.operations.recover.report import RecoveryPreview, RecoveryReport, SeenRecovery, left_out_by_reason
 from redrive.operations.replays.access import can_be_tested, check_fixed, check_person
 from redrive.operations.replays.blocks import NOTHING_LIFTED, PAUSED, LiftedBlocks, RecoveryBlock, find_blocks
-from redrive.operations.replays.plans import Pacing, check_plan
+from redrive.operations.replays.pacing import Pacing
+from redrive.operations.replays.planner import check_plan
 from redrive.operations.replays.preview import (
     PlanPreview,
     Selection,
@@ -81,7 +82,7 @@ class Recovery:
         except (Conflict, Forbidden, InvalidInput) as exc:
             refusal = _explain(exc)
         breakers = tuple(sorted({*preview.breakers, *retry.breakers}))
-        return replace(preview, retry=retry, breakers=breakers, refusal=refusal)
+        return replace(preview, retry=retry, breakers=breakers, refusal=refusal, handler=self._selection.filter.handler)
 
     def start(self, reason: str, seen: SeenRecovery | None) -> RecoveryReport:
         """Check the recovery, apply it and record it."""
@@ -249,9 +250,9 @@ class Recovery:
 def _select(services: ManagementApis, target: Target, options: Mapping[str, Any]) -> Selection:
     """Select the dead letters by a failure group, by delivery IDs or by filters."""
     ids, filters, actor = target
-    include_retryable = options.get("include_retryable", False)
     if failure_id := sole_id(ids, "flr"):
-        ids, filters, include_retryable = (), _failure_filters(services, failure_id, actor), True
+        ids, filters = (), _failure_filters(services, failure_id, actor)
+        options = {**options, "include_retryable": True}
     if ids and options.get("resume"):
         raise InvalidInput("`resume` does not apply to delivery IDs", param="resume", hint="remove `resume`")
     if not ids and not filters:
@@ -260,14 +261,7 @@ def _select(services: ManagementApis, target: Target, options: Mapping[str, Any]
             param="selection",
             hint="to see the current failures, run: redrive failures",
         )
-    generations = options.get("generations")
-    return Selection(
-        DeadLetterFilter(**to_filter_fields(services, filters, actor)),
-        **without_none(deliveries=ids or None),
-        allow_in_doubt=options.get("allow_in_doubt", False),
-        generations=MAX_GENERATIONS if generations is None else generations,
-        include_retryable=include_retryable,
-    )
+    return Selection.from_options(DeadLetterFilter(**to_filter_fields(services, filters, actor)), ids, options)
 
 
 def _failure_filters(services: ManagementApis, failure_id: str, actor: str) -> dict[str, Any]:

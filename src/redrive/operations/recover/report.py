@@ -46,6 +46,8 @@ class RecoveryPreview(SeenRecovery):
     """Whether the replay would wait for a second person's approval. The rest of the recovery does not wait."""
     refusal: str | None
     """Why the replay, and with it the whole recovery, would be refused. None if it is allowed."""
+    handler: str | None = None
+    """The handler that the filters or the failure group name, if any."""
 
     @property
     def has_effect(self) -> bool:

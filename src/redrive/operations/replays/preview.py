@@ -59,6 +59,7 @@ MAX_LISTED_APPLIED: Final = 20
 """Maximum number of already applied deliveries that a preview lists by ID, so that an operator can close them."""
 _MAX_COMMAND_IDS: Final = 20
 """Maximum number of delivery IDs in a preview's ``admin_command``, which uses the filters if there are more."""
+_MAX_ADMIN_GENERATIONS: Final = 100
 _MAX_RESUME_COMMANDS: Final = 5
 _PAGE_SIZE: Final = 1000
 _WHY_NOT_DEAD: Final = {
@@ -88,7 +89,7 @@ class Selection:
         deliveries: IDs of specific deliveries.
         allow_in_doubt: Include deliveries that would be excluded because they may already have taken effect. Check with
             the receiver first.
-        generations: Maximum total replays per delivery. Exceeding the default of 3 requires the admin role.
+        generations: Maximum total replays per delivery. Exceeding the default requires the admin role.
         to: For a replay of imported messages, the configured queue that gets them instead of their origin.
         include_retryable: Include jobs that may have taken effect only because they raised an exception that their own
             policy retries.
@@ -108,12 +109,20 @@ class Selection:
         require_type(self.filter, DeadLetterFilter, "filter")
         self.filter.refuse_missing_values()
         refuse_missing({"deliveries": self.deliveries, **without_none(to=self.to)})
+        if not 1 <= self.generations <= _MAX_ADMIN_GENERATIONS:
+            raise InvalidInput(f"generations must be 1 to {_MAX_ADMIN_GENERATIONS}", param="generations")
         if self.filter.destination == NO_DESTINATION_LABEL:
             object.__setattr__(self, "filter", self.filter.replace(destination=NO_DESTINATION))
         if self.deliveries:
             object.__setattr__(self, "filter", self.filter.replace(deliveries=self.deliveries))
         elif not isinstance(self.deliveries, _NoIds):
             raise InvalidInput("the list of delivery IDs is empty", param="deliveries")
+
+    @classmethod
+    def from_options(cls, filters: DeadLetterFilter, ids: Sequence[str], options: Mapping[str, Any]) -> Self:
+        """Build a selection from the options that are named after its fields. Without ``ids``, select by filter."""
+        chosen = without_none(**{field.name: options.get(field.name) for field in fields(cls)})
+        return cls(filters, tuple(ids) or _NO_IDS, **chosen)
 
     def as_dict(self) -> dict[str, Any]:
         """Return the stored form, omitting unset fields. Delivery IDs become a count, since the plan lists them."""
@@ -165,6 +174,17 @@ class PreviewGroup(Record):
     """Number of eligible deliveries that may already have taken effect."""
     recognised: bool = False
     """Whether the receiver is known to deduplicate: it has reported duplicates, and its URL has not changed since."""
+
+
+@dataclass(frozen=True, slots=True)
+class SeenPlan:
+    """The part of a preview that a plan confirms.
+
+    Attributes:
+        digest: The preview's digest. The request fails with a conflict if the selection has changed.
+    """
+
+    digest: str
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,7 +4,7 @@ from redrive.domain.recovery import MAX_GENERATIONS
 
 
 def retryable_text(count: int) -> str:
-    """Explain why ``include_retryable`` includes ``count`` jobs."""
+    """Explain why a replay includes ``count`` jobs whose own policy retries their exception."""
     jobs = "1 job raised an exception that its" if count == 1 else f"{count:,} jobs raised an exception that their"
     return f"{jobs} own policy retries; like a retry, the replay repeats any steps before the exception"
 

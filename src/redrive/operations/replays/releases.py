@@ -33,7 +33,7 @@ from redrive.operations.replays.access import can_be_tested, check_fixed, check_
 from redrive.operations.replays.driver import ReplayDriver
 from redrive.operations.replays.evidence import unchanged_destinations
 from redrive.operations.replays.obstacles import Obstacle, describe, describe_reservations
-from redrive.operations.replays.plans import audit_facts, begin_release
+from redrive.operations.replays.planner import audit_facts, begin_release
 from redrive.operations.replays.sequence_order import check_group_order
 from redrive.operations.replays.steps import POLL_INTERVAL_S, halt, set_state, withdraw_unstarted
 
@@ -211,8 +211,9 @@ class Releases:
             replay_id: Replay ID.
             reason: Explanation for the audit log.
             actor: User to authorize and record in the audit log.
-            rate: New rate, at most the planned rate. None keeps the current rate.
-            attended: See :meth:`start`.
+            rate: New rate, such as ``4/s``, at most the planned rate. Defaults to the current rate.
+            attended: A person has confirmed this replay, so deliveries that failed in an earlier one need no evidence
+                of a fix.
 
         Raises:
             Conflict: The replay is not halted, its approval has expired, it needs evidence of a fix, or it would
@@ -250,7 +251,7 @@ class Releases:
 
         Args:
             replay_id: Replay ID.
-            rate: New rate.
+            rate: New rate, such as ``10/s`` or ``100/min``.
             reason: Explanation for the audit log.
             actor: User to authorize and record in the audit log.
 

@@ -20,9 +20,6 @@ from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import from_text, webhook_delivery_id
 from redrive.domain.internal import delivery_handler
 from redrive.domain.recovery import ExclusionReason
-from redrive.domain.selectors import refuse_missing, without_none
-from redrive.domain.units import refuse_unix_seconds
-from redrive.domain.values import tenant_name
 from redrive.errors import InvalidInput
 from redrive.ledger.lifecycle import event_copies
 from redrive.ledger.lifecycle.continuation import find_continuations
@@ -46,8 +43,8 @@ from redrive.operations.replays.order_warnings import RESEND_WARNING
 from redrive.operations.replays.preview import MAX_PLAN_SIZE, PlanPreview, PreviewGroup, selection_digest
 lazy from redrive.ledger.queries import events, search
 
-FILTERS: Final = ("tenant", "destination", "event_type", "event_id", "since", "until")
-OVERRIDES: Final = ("include_received", "allow_in_doubt")
+_FILTERS: Final = ("tenant", "destination", "event_type", "event_id", "since", "until")
+_OVERRIDES: Final = ("include_received", "allow_in_doubt")
 _PAGE_SIZE: Final = 1000
 _SCAN_SIZE: Final = 20_000
 """Deliveries examined per statement. Any old delivery may have been sent recently, so ``since`` bounds no index."""
@@ -55,26 +52,7 @@ _SCAN_SIZE: Final = 20_000
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Resend:
-    """A selection of events to send as new deliveries. Pass it to ``app.plans`` in place of a ``Selection``.
-
-    Attributes:
-        deliveries: IDs of delivered webhooks, or of messages imported from a broker, instead of filters.
-        tenant: Tenant that owns the events.
-        destination: Destination name or ID.
-        event_type: Event type, such as ``order.paid``.
-        event_id: The event ID that the publisher supplied, or the ``evt_`` ID.
-        since: Earliest time of delivery, or in a backfill of acceptance, in microseconds UTC.
-        until: Exclusive upper bound on the time of acceptance.
-        backfill: Select the events that ``destination`` has not received, instead of the delivered ones.
-        include_received: In a backfill, also send the events that the same URL received through another destination
-            of the tenant, such as a removed one. The receiver cannot deduplicate them by delivery ID.
-        allow_in_doubt: In a backfill, also send the events that the URL may have received in that way, for example
-            before a timeout. ``include_received`` implies it.
-
-    Raises:
-        InvalidInput: There are both IDs and filters or neither, one of them is None or empty, or a backfill has no
-            destination.
-    """
+    """The events that a resend selects. See ``ResendOptions`` for the fields. Times are in microseconds UTC."""
 
     deliveries: tuple[str, ...] = ()
     tenant: str | None = None
@@ -88,16 +66,12 @@ class Resend:
     allow_in_doubt: bool = False
 
     def __post_init__(self) -> None:
-        if self.tenant is not None:
-            object.__setattr__(self, "tenant", tenant_name(self.tenant))
-        refuse_missing(without_none(**{name: getattr(self, name) for name in ("deliveries", *FILTERS)}))
-        refuse_unix_seconds(self, "since", "until")
         if self.backfill and self.destination is None:
             raise InvalidInput("a backfill requires a destination", param="destination")
-        for name in OVERRIDES:
+        for name in _OVERRIDES:
             if getattr(self, name) and not self.backfill:
-                raise InvalidInput(f"{name} applies only to a backfill", param=name)
-        if bool(self.deliveries) is any(getattr(self, name) is not None for name in FILTERS):
+                raise InvalidInput(f"`{name}` applies only to a backfill", param=name)
+        if bool(self.deliveries) is any(getattr(self, name) is not None for name in _FILTERS):
             raise InvalidInput(
                 "select the events to resend with either delivery IDs or filters, but not both",
                 hint="for example: redrive resend --destination orders --since 3h",
@@ -106,7 +80,7 @@ class Resend:
     def as_dict(self) -> dict[str, Any]:
         """Return the stored form, omitting unset fields. Delivery IDs become a count, since the plan lists them."""
         stored = {**asdict(self), "deliveries": len(self.deliveries) or None, "resend": True}
-        stored |= {name: stored[name] or None for name in OVERRIDES}
+        stored |= {name: stored[name] or None for name in _OVERRIDES}
         stored["doubts_settled"] = stored.pop("allow_in_doubt")  # its key in plans and audit entries
         return {name: value for name, value in stored.items() if value is not None}
 

@@ -7,9 +7,9 @@ import json
 from dataclasses import replace
 from typing import Final
 
+from redrive.domain.etags import ETag, check_etag
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.values import check_label, check_reason
-from redrive.errors import Conflict
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Tx
@@ -39,7 +39,7 @@ def approve_over(
     *,
     reason: str,
     actor: str,
-    seen: RecoveryRules | None = None,
+    seen: RecoveryRules | ETag | None = None,
 ) -> None:
     """Require approval for plans with more than ``most`` deliveries.
 
@@ -49,14 +49,9 @@ def approve_over(
     check_reason(reason)
     check_label(actor, "actor")
     tx.rows(sql("audit_lock"))  # before reading, so that a concurrent change is detected
-    before = effective_rules(tx, configured).approve_over
-    if seen is not None and seen.approve_over != before:
-        raise Conflict(
-            "the approval threshold was changed by another request",
-            param="approve_over",
-            hint="review the current value and try again",
-        )
-    append_audit(tx, now, actor, RULES, RULES, reason, _rule_json(before), _rule_json(most))
+    before = effective_rules(tx, configured)
+    check_etag(seen, before.etag, "the approval threshold")
+    append_audit(tx, now, actor, RULES, RULES, reason, _rule_json(before.approve_over), _rule_json(most))
 
 
 def _rule_json(threshold: int | None) -> str:

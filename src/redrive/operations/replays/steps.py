@@ -22,7 +22,7 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tx import Tx
 from redrive.operations.replays.kinds.registry import kind_of
-from redrive.operations.replays.plans import audit_facts
+from redrive.operations.replays.planner import audit_facts
 
 SYSTEM_ACTOR: Final = "redrive"
 """Actor name recorded for automatic actions, such as halting a failing replay."""

@@ -1,0 +1,1 @@
+"""The operation ``resend``. Its plans run as replays, so :mod:`redrive.operations.replays` has their logic."""
