@@ -66,7 +66,7 @@ def imported_messages(rig: Queues) -> Selection:
     return TO_SPARE
 
 
-CASES = {"redrive": dead_jobs, "resend": delivered_events, "copy": imported_messages}
+CASES = {"replay": dead_jobs, "resend": delivered_events, "copy": imported_messages}
 
 
 @pytest.mark.slow
