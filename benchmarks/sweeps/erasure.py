@@ -41,7 +41,7 @@ def fill(app: Redrive, tenant_count: int) -> tuple[str, list[str]]:
     tenants = [f"tenant-{number:05}" for number in range(tenant_count)]
     measured = tenants[:: tenant_count // (2 * SAMPLES)][: 2 * SAMPLES]
     app.init()
-    target = app.cleanup_policies.target("notes")
+    target = app.cleanup_policies._target("notes")
     with target.write_transaction() as db:
         for statement in SCHEMA:
             db.exec_driver_sql(statement)

@@ -232,7 +232,7 @@ def test_event_type_scope_limits_search_counts_and_replays(harness: LedgerHarnes
 @pytest.mark.promise("console-refusals")
 def test_denied_access_is_audited_with_actor_action_and_reason(harness: LedgerHarness) -> None:
     audit = Audit(harness.ledger)
-    number = audit.refuse(Actor("ada", Role.VIEWER, "console"), "halt a redrive", "a viewer cannot halt a redrive")
+    number = audit._refuse(Actor("ada", Role.VIEWER, "console"), "halt a redrive", "a viewer cannot halt a redrive")
     (record,) = audit.list(AuditFilter(action="access")).items
     assert (record.entry.entry, record.entry.actor, record.entry.role) == (number, "ada", "viewer")
     assert mentions(record.did, "refused", "halt a redrive")

@@ -154,7 +154,7 @@ def test_access_log_of_a_mounted_console_has_no_link(tmp_path):
 def test_access_record_with_named_arguments_has_no_link(tmp_path, caplog):
     with make_app(tmp_path) as app:
         Console(app)
-        link = app.tokens.create_portal_link("ada", "acme", 60_000_000)
+        link = app.tokens._create_portal_link("ada", "acme", 60_000_000)
     logging.getLogger("gunicorn.access").warning("%(r)s %(s)d", {"r": f"GET /login?token={link}", "s": 303})
     assert caplog.messages[-1] == "GET /login?token=*** 303"
 

@@ -55,7 +55,7 @@ def test_dead_letters_imported_by_an_older_version_are_replayed_only_to_a_verifi
         with pytest.MonkeyPatch.context() as patch:  # a replay that was started before the upgrade has all four
             patch.setattr("redrive.ledger.tables.foreign_letters.origin_of", lambda queues, name, origin: queues[name])
             replay = app.plans.create(BILLING, reason="fixed", start=True, attended=True).id
-            app.releases.step(replay)
+            app.releases._step(replay)
         with running_worker(app):
             until(lambda: app.plans.show(replay).failed == 2)
             until(lambda: app.operations.status().dispositions["delivered"].count == 2)

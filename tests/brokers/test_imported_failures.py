@@ -115,7 +115,7 @@ class FailureRig:
         published = []
         while True:
             self.harness.pass_time(SECOND)
-            self.app.releases.step(replay)
+            self.app.releases._step(replay)
             self.ledger.transact_sync(turns.advance)
             if not (leases := self.harness.reserve(100, routes=ROUTES)):
                 return published
@@ -427,10 +427,10 @@ def test_replay_resumes_if_its_failures_are_in_other_fifo_groups(rig: FailureRig
 @pytest.mark.parametrize("start", [FailureRig.start, FailureRig.resend])
 def test_each_failure_in_a_fifo_group_restarts_the_watch_of_its_later_messages(rig: FailureRig, start) -> None:
     def results_after(seconds: int) -> tuple[int, int]:
-        rig.app.releases.step(replay)
+        rig.app.releases._step(replay)
         rig.harness.pass_time(seconds * SECOND)
         rig.mark_drained()
-        rig.app.releases.step(replay)
+        rig.app.releases._step(replay)
         view = rig.app.plans.show(replay)
         return view.failed, view.delivered
 

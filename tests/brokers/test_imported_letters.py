@@ -71,10 +71,10 @@ class Imports:
     def advance(self, replay: str, outcome: Outcome = OK) -> ReplayView:
         """Release what the replay allows, publish it, and let the replay see the results."""
         self.desk.pass_time(SECOND)
-        self.app.releases.step(replay)
+        self.app.releases._step(replay)
         for lease in self.desk.reserve(100, routes=(("queue.orders", 1),)):
             self.desk.end(lease, outcome)
-        self.app.releases.step(replay)
+        self.app.releases._step(replay)
         return self.app.plans.show(replay)
 
     def newest(self) -> str:
@@ -181,7 +181,7 @@ def test_one_early_failure_does_not_halt_a_replay_while_many_messages_have_no_kn
     while imports.advance(replay).released < 25:
         assert imports.desk.now < START + 2 * MINUTE
     imports.store(message(10))
-    imports.app.releases.step(replay)
+    imports.app.releases._step(replay)
     view = imports.app.plans.show(replay)
     assert view.progress.remaining
     assert (view.state, view.delivered, view.failed) == ("releasing", 1, 1)

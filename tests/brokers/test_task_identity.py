@@ -112,7 +112,7 @@ class TaskRig:
 
     def publish(self, replay: str) -> list[Any]:
         self.harness.pass_time(SECOND)
-        self.app.releases.step(replay)
+        self.app.releases._step(replay)
         leases = self.harness.reserve(100, routes=ROUTES)
         for lease in leases:
             self.harness.end(lease, OK)
@@ -192,7 +192,7 @@ def test_success_stops_planned_and_waiting_replays(rig: TaskRig) -> None:
     replay = rig.start()
     rig.report(success(planned, START))
     rig.harness.pass_time(SECOND)
-    rig.app.releases.step(replay)
+    rig.app.releases._step(replay)
     assert rig.app.plans.show(replay).progress.in_flight == 1
     rig.report(success(waiting, START))
     assert rig.publish(replay) == []
@@ -245,7 +245,7 @@ def test_each_failed_replay_has_one_dead_letter_and_counts_towards_the_limit(rig
         replay = rig.start()
         (lease,) = rig.publish(replay)
         fail(lease.delivery_id)
-        rig.app.releases.step(replay)
+        rig.app.releases._step(replay)
         assert rig.app.plans.show(replay).failed == 1
     assert rig.app.plans.preview(Selection()).left_out == {"generations_spent": 1}
 
@@ -260,7 +260,7 @@ def test_existing_duplicates_replay_once(rig: TaskRig) -> None:
     replays = [rig.start(first), rig.start(second, seen=stale_preview)]
     assert rig.app.plans.preview(Selection(deliveries=(third,))).left_out == {"duplicate": 1}
     with ThreadPoolExecutor(2) as pool:
-        list(pool.map(rig.app.releases.step, replays))
+        list(pool.map(rig.app.releases._step, replays))
     assert sum(len(rig.publish(replay)) for replay in replays) == 1
     assert (rig.open_ids(), rig.app.operations.show(third).disposition) == ([], "dead")
     rig.report_without_keys(failure())

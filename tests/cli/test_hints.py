@@ -102,8 +102,8 @@ def test_warning_about_a_destination_disabled_by_http_410_says_how_many_deliveri
     app = Redrive("sqlite:///redrive.db")
     try:
         (destination,) = app.destinations.list()
-        app.destinations.disable_gone(destination.destination_id)
-        app.destinations.disable_gone(destination.destination_id)
+        app.destinations._disable_gone(destination.destination_id)
+        app.destinations._disable_gone(destination.destination_id)
     finally:
         app.close()
     (message,) = [record.getMessage() for record in caplog.records if record.name == "redrive.webhooks"]

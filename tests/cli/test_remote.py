@@ -217,7 +217,7 @@ def check_recovery(remote: RemoteCli, dead: list[str]) -> None:
     remote("replay", "resume", plan, "--reason", "go", "--rate", "5/s")
     remote("replay", "set-rate", plan, "4/s", "--reason", "slower")
     while remote.app.releases.list_running():
-        remote.app.releases.step(plan)
+        remote.app.releases._step(plan)
         remote.work(burst=True)
     assert "1 delivered" in remote("replay", "watch", plan).out
     assert "1 delivered" in remote("replay", "report", plan).out

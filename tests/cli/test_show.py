@@ -26,7 +26,7 @@ def test_show_accepts_every_kind_of_id(tmp_path: Path, monkeypatch: pytest.Monke
         replay = ok("replay", "plan", delivery, "--reason", "fixed", "-o", "json").json["id"]
         ok("replay", "start", replay)
         with Redrive(shop.url) as app:
-            app.releases.step(replay)
+            app.releases._step(replay)
             attempt = app.operations.attempts(delivery)[0].id
     ok("sweep", "install")
     ok("sweep", "run", "notes", "--at", AT)

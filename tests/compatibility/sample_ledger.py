@@ -119,7 +119,7 @@ def finish_replay(shop: Shop) -> None:
     replay = shop.app.plans.create(selection, reason="fixed", start=True)
     list_running = getattr(shop.app.releases, "list_running", None) or shop.app.releases.going_out  # earlier releases
     while list_running():
-        shop.app.releases.step(replay.id)
+        shop.app.releases._step(replay.id)
         shop.app.run(burst=True)
 
 

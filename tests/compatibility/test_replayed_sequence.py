@@ -33,7 +33,7 @@ def replay_sequence(url: str) -> list[int]:
         is_fixed = True
         replay = app.plans.create(Selection(deliveries=dead), reason="fixed", start=True)
         for _ in dead:
-            app.releases.step(replay.id)
+            app.releases._step(replay.id)
             app.run(burst=True)
             clock.advance(0.1)
     return applied

@@ -99,7 +99,7 @@ def test_stored_work_keeps_its_order_and_runs_once(version: str, url: str, hooks
         shop.enqueue("reconcile", sequence="order:1", destination="payments")
         shop.enqueue("deliver", sequence="order:1", destination="warehouse")
         shop.enqueue("forget", sequence="order:3")
-        app.releases.step(app.releases.list_running()[0].id)
+        app.releases._step(app.releases.list_running()[0].id)
         app.run(burst=True)
         assert set(shop.calls) == RUNNABLE
         check_webhooks(hooks)

@@ -135,7 +135,7 @@ def test_upgrade_keeps_an_obsolete_column_that_others_read(swept: Swept, stateme
 @pytest.mark.parametrize("url", ["postgres"], indirect=True)
 def test_upgrade_leaves_the_obsolete_objects_of_another_role(swept: Swept) -> None:
     stored.load(LAST_BUILD, swept.url, "swept")
-    with without_installing(swept, LAST_BUILD) as app, app.cleanup_policies.target("notes").write_transaction() as db:
+    with without_installing(swept, LAST_BUILD) as app, app.cleanup_policies._target("notes").write_transaction() as db:
         statements = plan_install(db, [app.sweeps.policy("notes")]).statements
         obsolete = ("DROP due_at", "DROP TABLE", "DROP FUNCTION")
         SchemaChange([sql for sql in statements if not any(drop in sql for drop in obsolete)]).apply(db)
@@ -179,7 +179,7 @@ def test_archive_follows_its_stored_samples_to_a_renamed_tenant(version: str, sw
         if route == "install":
             app.sweeps.install()
         else:
-            with app.cleanup_policies.target("notes").write_transaction() as db:
+            with app.cleanup_policies._target("notes").write_transaction() as db:
                 plan_install(db, [app.sweeps.policy("notes")]).apply(db)
         if route == "archived":
             swept.do("UPDATE note SET at = '2020-01-01' WHERE tenant = 'apex'")

@@ -88,7 +88,7 @@ def finish_replay(app: Redrive, replay_id: str) -> None:
     """Release and run a replay's deliveries until no replay is running."""
 
     def step() -> bool:
-        app.releases.step(replay_id)
+        app.releases._step(replay_id)
         app.run(until_idle=True)
         return not app.releases.list_running()
 

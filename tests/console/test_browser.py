@@ -168,7 +168,7 @@ def test_pages_are_accessible_and_fit_the_viewport(chromium: Browser, testbed: C
         pacing = Pacing(rate=Rate(1, per_us=SECOND), canary=0)
         running_plan = plans.create(Selection(deliveries=tuple(new_ids)), reason="mended", actor="dev", pacing=pacing)
         releases.start(running_plan.id)
-        releases.step(running_plan.id)
+        releases._step(running_plan.id)
         page.goto(f"{address}/redrives/{running_plan.id}")
         assert " sent, " in page.inner_text("h1")
         problems += page_problems(page, "a redrive that goes out", frame=True)

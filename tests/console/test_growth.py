@@ -90,7 +90,7 @@ def test_rows_read_per_page_do_not_grow_with_the_ledger(
         app.ledger.transact_sync(partial(record_runs, seqs=dead[:40]))
         redrive = app.plans.create(Selection(), reason="mended", pacing=Pacing(canary=0)).id
         app.releases.start(redrive)
-        app.releases.step(redrive)
+        app.releases._step(redrive)
         costs: list[dict[str, tuple[int, int]]] = []
         for count in (FEW, MANY - FEW):
             ledger_fill.fill(database, count, "bill", finished=True, destination=target)

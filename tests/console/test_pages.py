@@ -111,7 +111,7 @@ def test_operator_replays_dead_letters_end_to_end(testbed: ConsoleRig) -> None:
     running = press(approver, waiting, "Approve and start", name="accounting", reason="checked", decision="approve")
     assert "0 sent, 0 failed again" in visible(running)
 
-    testbed.app.releases.step(testbed.app.plans.list()[0].id)
+    testbed.app.releases._step(testbed.app.plans.list()[0].id)
     assert mentions(page_text(ops, "/audit"), "accounting", "running", "1 of 25", "10/s")
     testbed.work({"accounting": INVALID})
     halted = press(ops, ops.get("/").text, "Pause replay")

@@ -90,7 +90,7 @@ def advance_replay(rig: ConsoleRig, max_steps: int) -> None:
     for number in range(max_steps):
         if not (active_replays := rig.app.releases.list_running()):
             return
-        rig.app.releases.step(active_replays[0].id)
+        rig.app.releases._step(active_replays[0].id)
         rig.work({"accounting": INVALID if number % 200 == 120 else OK}, took=40 * SECOND // 1000)
         rig.desk.pass_time(60 * SECOND // 1000)
 
@@ -147,7 +147,7 @@ def capture_other_pages(rig: ConsoleRig, album: Screenshots, page: Page, address
     dead = rig.app.operations.dead_letters().items[0].delivery
     plan = rig.app.plans.create(Selection(), reason="the bank is back", actor="ops@example.com")
     rig.app.releases.start(plan.id)
-    rig.app.releases.step(plan.id)
+    rig.app.releases._step(plan.id)
     rig.app.releases.halt(plan.id, reason="one at a time", actor="ops@example.com")
     paths = {
         "deliveries": "/deliveries?tenant=harbour",

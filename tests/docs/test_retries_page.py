@@ -62,7 +62,7 @@ def test_documented_worker_concurrency_matches_the_default_settings() -> None:
         section("operate/deploy.md", "Choose the concurrency"),
         section("reference/workers.md", "Job slots and webhook slots"),
     ):
-        assert {settings.slots, settings.for_threads().slots} <= set(map(int, re.findall(r"\d+", text)))
+        assert {settings.slots, settings._for_threads().slots} <= set(map(int, re.findall(r"\d+", text)))
     assert settings.spare == settings.slots // 5
 
 

@@ -165,9 +165,9 @@ def test_one_more_failure_never_reverses_a_decision_to_open_the_breaker(
 
 @pytest.mark.promise("breaker-opens-at-its-share")
 def test_open_duration_doubles_up_to_a_maximum() -> None:
-    assert [RULES.open_for(n) // SECOND for n in range(1, 8)] == [30, 60, 120, 240, 480, 600, 600]
-    assert RULES.open_for(10**9) == 600 * SECOND
-    assert BreakerRules(open_us=SECOND, open_most_us=SECOND).open_for(7) == SECOND
+    assert [RULES._open_for(n) // SECOND for n in range(1, 8)] == [30, 60, 120, 240, 480, 600, 600]
+    assert RULES._open_for(10**9) == 600 * SECOND
+    assert BreakerRules(open_us=SECOND, open_most_us=SECOND)._open_for(7) == SECOND
 
 
 @pytest.mark.promise("breaker-old-news")

@@ -37,7 +37,7 @@ def test_timestamp_in_seconds_or_milliseconds_instead_of_microseconds_is_refused
 
 def test_stored_secret_with_an_expiry_in_seconds_can_be_loaded() -> None:
     settings = DestinationSettings("https://example.com/", secrets=(SigningSecret("env:A", Microseconds(NOW_S)),))
-    assert DestinationSettings.from_json(settings.to_json(), url=settings.url, scope=None, event_types=()) == settings
+    assert DestinationSettings._from_json(settings._to_json(), url=settings.url, scope=None, event_types=()) == settings
 
 
 @pytest.mark.parametrize(("rules", "field"), [(RecoveryRules, "good_for"), (RetentionRules, "delivered")])

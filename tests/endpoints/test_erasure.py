@@ -42,7 +42,7 @@ def test_erasure_deletes_the_bytes_and_nothing_more_is_sent(saas):
     for event_id in ("personal", event.event_id):
         saas.acme.erase_payload(event_id, actor=CUSTOMER)
     saas.acme.enable(endpoints[-1])
-    saas.app.releases.step(replay.id)
+    saas.app.releases._step(replay.id)
     for endpoint in endpoints:
         assert saas.acme.recover(endpoint, since="1h").replayed == 0
     for delivery_id in event.deliveries:

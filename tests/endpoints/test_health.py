@@ -96,7 +96,7 @@ def test_several_workers_enqueue_one_durable_notice_for_a_typed_task(saas):
     saas.app.configure_webhooks(endpoint_template=EndpointTemplate(notify=notice))
     endpoints = [saas.acme.create(saas.hooks.url("/acme").replace("//", "//user:password@")) for _ in range(5)]
     for endpoint in endpoints:
-        saas.app.destinations.disable_gone(endpoint.id)
+        saas.app.destinations._disable_gone(endpoint.id)
     handlers = [saas.app._handlers, {}] * 2  # a relay may lack the handler
     results = concurrently(*(partial(upkeep.maintain, saas.app.ledger, known, threading.Event()) for known in handlers))
     assert set(results) <= {True, False}

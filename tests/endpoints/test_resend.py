@@ -163,7 +163,7 @@ def test_dead_letter_in_an_operators_replay_is_sent_once(saas, stage):
     selection = Selection(deliveries=tuple(delivery_ids), allow_in_doubt=True)
     replay = saas.app.plans.create(selection, reason="fixed", start=True, attended=True)
     if stage != "started":
-        releases.step(replay.id)
+        releases._step(replay.id)
     if stage == "halted":
         releases.halt(replay.id, reason="check")
         with pytest.raises(Conflict):
@@ -173,9 +173,9 @@ def test_dead_letter_in_an_operators_replay_is_sent_once(saas, stage):
         releases.resume(replay.id, reason="checked", attended=True)
     saas.acme.resend(delivery_ids[0])
     for _ in range(3):
-        releases.step(replay.id)
+        releases._step(replay.id)
         saas.work(after=1)
-    releases.step(replay.id)
+    releases._step(replay.id)
     assert sorted(saas.received()) == sorted(delivery_ids)
     assert saas.app.plans.show(replay.id).state == "done"
 

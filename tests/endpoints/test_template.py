@@ -110,7 +110,7 @@ def test_toml_python_and_stored_forms_are_equal():
         "failing_after": timedelta(hours=1),
     }
     assert EndpointTemplate(**{**table, **python}) == template
-    assert EndpointTemplate.parse(json.loads(template.spec)) == template
+    assert EndpointTemplate.parse(json.loads(template._spec)) == template
 
 
 @pytest.mark.parametrize(

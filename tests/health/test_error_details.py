@@ -51,7 +51,7 @@ def test_console_groups_dead_letters_by_failing_source_line_and_replays_one_grou
     for _ in range(3):
         scenario.desk.pass_time(SECOND)
         for replay in scenario.app.releases.list_running():
-            scenario.app.releases.step(replay.id)
+            scenario.app.releases._step(replay.id)
         deploy(scenario, [], lambda ctx, order: executed_ids.append(ctx.delivery_id), idempotent=True)
     assert sorted(executed_ids) == sorted(ids[:2])
     assert {dead_letter.delivery for dead_letter in scenario.app.operations.dead_letters().items} == set(ids[2:])

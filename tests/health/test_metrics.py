@@ -288,7 +288,7 @@ def test_dead_letter_gauge_counts_only_unresolved_dead_letters(harness: LedgerHa
     page = scrape(harness)
     assert page.all("redrive_release_items", "state") == {("to_go",): 2}
     assert (page("redrive_releases", state="releasing"), page("redrive_release_rate_limit")) == (1, 10)
-    Releases(harness.ledger).step(plan.id)
+    Releases(harness.ledger)._step(plan.id)
     page = scrape(harness)
     assert page("redrive_release_items", state="under_way") == 2 - page("redrive_deliveries", disposition="dead") > 0
     run_delivery(harness, REFUSED)

@@ -62,7 +62,7 @@ def assert_exact(rig):
 
 def replay(rig, selection, *, halt):
     plan = rig.app.plans.create(replace(selection, allow_in_doubt=True), reason="fixed", start=True, attended=True)
-    rig.app.releases.step(plan.id)
+    rig.app.releases._step(plan.id)
     if halt:
         rig.app.releases.halt(plan.id, reason="not yet")
 

@@ -46,4 +46,4 @@ def replay(rig: ConsoleRig, *deliveries: str) -> None:
     rig.app.releases.start(plan.id, attended=True)
     for _ in deliveries:
         rig.desk.pass_time(SECOND)
-        rig.app.releases.step(plan.id)
+        rig.app.releases._step(plan.id)

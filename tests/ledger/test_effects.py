@@ -141,9 +141,9 @@ def test_jobs_that_raised_are_not_replayed_until_an_operator_confirms_checking_f
     assert plans.preview(Selection()).left_out == {"in_doubt": 2}, "nobody can tell a job's repeat"
     plan = plans.create(Selection(allow_in_doubt=True), reason="mended", start=True)
     assert plan.selected == 2
-    Releases(harness.ledger).step(plan.id)
+    Releases(harness.ledger)._step(plan.id)
     harness.pass_time(SECOND)
-    Releases(harness.ledger).step(plan.id)
+    Releases(harness.ledger)._step(plan.id)
     assert harness.state(job.seq)["ambiguous"] == 1
     assert verify(harness.ledger).ok
 

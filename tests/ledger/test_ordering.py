@@ -58,7 +58,7 @@ class Rig:
     def replay(self, *delivery_ids: str, **options: Any) -> str:
         selection = Selection(deliveries=delivery_ids, allow_in_doubt=True)
         plan = self.app.plans.create(selection, reason="fixed", start=True, attended=True, **options)
-        self.app.releases.step(plan.id)
+        self.app.releases._step(plan.id)
         return plan.id
 
     def is_outstanding(self, handler: str) -> bool:
@@ -175,13 +175,13 @@ def test_replay_keeps_the_order_although_the_first_delivery_failed_last(rig: Rig
     assert [rig.run(REFUSED) for _ in dead] == [["a"], ["b"], ["c"]]
     plan = rig.replay(dead[0])
     assert rig.run(REFUSED) == ["a"]
-    rig.app.releases.step(plan)
+    rig.app.releases._step(plan)
     rig.enqueue("d", sequence=1, delay="30m")
     plan, order = rig.replay(*dead, pacing=Pacing(canary=1)), []
     for _ in range(4):
         order += rig.drain()
         rig.harness.pass_time(MINUTE)
-        rig.app.releases.step(plan)
+        rig.app.releases._step(plan)
     rig.harness.pass_time(30 * MINUTE)
     assert order + rig.drain() == ["a", "b", "c", "d"]
 
@@ -280,7 +280,7 @@ def test_verify_reports_a_job_that_overtook_a_replay_but_not_one_that_preceded_i
     overtaking = rig.enqueue("during", sequence=1)
     assert rig.run() == ["during"]
     rig.harness.pass_time(SECOND)
-    rig.app.releases.step(plan)
+    rig.app.releases._step(plan)
     assert list(rig.claim()) == ["b"]
     (problem,) = rig.app.operations.verify().problems
     assert (problem.rule, problem.delivery) == ("order", overtaking)

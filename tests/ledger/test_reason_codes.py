@@ -98,7 +98,7 @@ def test_customer_cannot_reverse_an_operators_disable_whatever_its_reason(rig, e
 def test_reworded_disable_reasons_keep_their_meaning(rig, endpoint, monkeypatch):
     monkeypatch.setattr("redrive.webhooks.destinations.GONE", "reworded")
     monkeypatch.setattr("redrive.endpoints.service.DISABLED_MANUALLY", "reworded too")
-    rig.app.destinations.disable_gone(endpoint)
+    rig.app.destinations._disable_gone(endpoint)
     assert disabled_reason(rig, endpoint) == "gone"
     assert rig.app.ledger.read_sync(lambda tx: tx.rows(sql("destination_gone"), (endpoint,)))[0][0]
     rig.app.endpoints("acme").disable(endpoint, actor=CUSTOMER)

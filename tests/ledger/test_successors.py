@@ -61,7 +61,7 @@ class Rig:
         sent: list[Any] = []
         while True:
             if plan_id is not None:
-                self.app.releases.step(plan_id)
+                self.app.releases._step(plan_id)
             if not (payloads := self.send()):
                 return sent
             sent += payloads
@@ -75,7 +75,7 @@ class Rig:
 
     def resend(self, canary: int = 0, **selection: Any) -> str:
         plan = self.app.resend(**selection, reason="restored", attended=True, canary=canary)
-        self.app.releases.step(plan.id)
+        self.app.releases._step(plan.id)
         return plan.id
 
 
@@ -259,7 +259,7 @@ def test_resent_events_keep_their_order_through_a_retry_and_a_halt(rig: Rig, kin
     plan_id = rig.resend(destination=name, backfill=kind == "backfill")
     assert rig.harness.reserve(routes=[("webhook", 1)]) == []
     assert rig.send(BUSY) == [0]
-    rig.app.releases.step(plan_id)
+    rig.app.releases._step(plan_id)
     rig.app.releases.halt(plan_id, reason="checking")
     rig.app.releases.resume(plan_id, reason="fine", attended=True)
     assert rig.drain(plan_id) == [0, 1, 2, 3, 4]

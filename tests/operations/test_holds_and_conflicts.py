@@ -72,9 +72,9 @@ def test_reconcile_puts_the_remaining_deliveries_on_hold_after_disabling_a_desti
             app.publish("t.x", {}, event_id=n)
         stop = threading.Event()
         stop.set()
-        app.destinations.disable_automatically(destination.destination_id, "it fails", stop=stop)
+        app.destinations._disable_automatically(destination.destination_id, "it fails", stop=stop)
         assert count_held(app) == 10
-        assert app.destinations.reconcile() == 25
+        assert app.destinations._reconcile() == 25
 
 
 def test_republishing_an_event_without_deliveries_with_another_payload_counts_as_a_conflict(tmp_path: Path) -> None:

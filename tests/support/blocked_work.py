@@ -77,7 +77,7 @@ class World:
         for _ in range(3):
             self.wait(SECOND)
             for replay in self.app.releases.list_running():
-                self.app.releases.step(replay.id)
+                self.app.releases._step(replay.id)
         self.advance_turns()
 
     def hang(self, count, activity, **fields):

@@ -94,7 +94,7 @@ class Shop:
         replay = self.app.plans.create(selection, reason="fixed", pacing=pacing, start=True, attended=True).id
 
         def has_ended() -> bool:
-            self.app.releases.step(replay)
+            self.app.releases._step(replay)
             return self.app.plans.show(replay).state in ("done", "halted")
 
         until(has_ended, TIMEOUT_S)

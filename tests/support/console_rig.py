@@ -125,7 +125,7 @@ class ConsoleRig:
             if not active_replays:
                 return
             for replay in active_replays:
-                self.app.releases.step(replay.id)
+                self.app.releases._step(replay.id)
             self.work(answers)
             self.desk.pass_time(SECOND)
 

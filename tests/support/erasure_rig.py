@@ -56,7 +56,7 @@ class ErasureRig:
             app.tenant_schedules.set(text, tenant=tenant, handler="job", every="1h")
             app.tokens.revoke(app.tokens.create(text, Role.OPERATOR, tenants=[tenant])[1].id)
             app.tokens.revoke_sessions(user=text)
-            app.audit.refuse(Actor(text, Role.OPERATOR, "api", frozenset({tenant})), "list tokens", "not an admin")
+            app.audit._refuse(Actor(text, Role.OPERATOR, "api", frozenset({tenant})), "list tokens", "not an admin")
             app.pause(tenant=tenant, as_is=True, reason=text)
 
     def dump(self):

@@ -60,7 +60,7 @@ class Queues:
         """Advance a replay, and publish the waiting deliveries. Return their messages by delivery ID."""
         if replay:
             self.harness.pass_time(SECOND)
-            self.app.releases.step(replay)
+            self.app.releases._step(replay)
         leases = self.harness.reserve(100, routes=tuple(ROUTES))
         for lease in leases:
             self.harness.end(lease, outcome)

@@ -56,7 +56,7 @@ def finish(rig: ConsoleRig) -> None:
     for _ in range(4):  # a burst worker does not advance replays
         rig.desk.pass_time(SECOND)
         for replay in rig.app.releases.list_running():
-            rig.app.releases.step(replay.id)
+            rig.app.releases._step(replay.id)
     run_worker(rig)
 
 

@@ -41,7 +41,7 @@ class ReplayRig:
         """Let a tenth of a second pass, and step the running replays."""
         self.harness.pass_time(SECOND // 10)
         for replay in self.app.releases.list_running():
-            self._releases.step(replay.id)
+            self._releases._step(replay.id)
 
     def pass_turns(self):
         while self.harness.ledger.transact_sync(turns.advance).reviewed:

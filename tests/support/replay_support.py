@@ -51,5 +51,5 @@ def start_replay(harness: LedgerHarness, selection: Selection | None = None, pac
 
 
 def step_replay(harness: LedgerHarness, plan: ReplayView) -> ReplayView:
-    Releases(harness.ledger).step(plan.id)
+    Releases(harness.ledger)._step(plan.id)
     return Plans(harness.ledger).show(plan.id)

@@ -56,7 +56,7 @@ def end_undo_period(swept: Swept) -> None:
 def errors_after_installing(app: Redrive, names: Collection[str]) -> list[str]:
     """Return the errors that some policies of one database would have after ``sweep install``, and change nothing."""
     policies = [app.sweeps.policy(name) for name in names]
-    with app.cleanup_policies.target(policies[0].name).dry_run_transaction() as db:
+    with app.cleanup_policies._target(policies[0].name).dry_run_transaction() as db:
         plan_install(db, policies).apply(db)
         return [finding.what for policy in policies for finding in check_policy(db, policy) if finding.stops]
 

@@ -36,7 +36,7 @@ def notes(swept: Swept, columns: str, *values: Any) -> None:
 def sweep(swept: Swept, policy: dict[str, Any], **other_policies: dict[str, Any]) -> SweepSurvey:
     """Run one policy to completion, and return the survey taken beforehand."""
     with swept.app(notes=policy, **other_policies) as app:
-        view, target = app.sweeps.run("notes"), app.cleanup_policies.target("notes")
+        view, target = app.sweeps.run("notes"), app.cleanup_policies._target("notes")
         rows = target.rows(app.sweeps.policy("notes"))
         with target.read_transaction() as db:
             preview = count_sweep_rows(db, rows, view.cutoff_at)

@@ -107,7 +107,7 @@ def test_referenced_row_or_row_with_unexpired_children_is_kept_while_others_are_
     table(swept, "invoice", "note INTEGER REFERENCES note", (2,), indexes=("note",))
     sweep(swept, NOTES, lines={**UNTENANTED, "table": "line", "keep": "10y"})
     assert (swept.notes(), swept.notes("line")) == ([1, 2], [1])
-    with swept.app(notes=NOTES) as app, app.cleanup_policies.target("notes").read_transaction() as db:
+    with swept.app(notes=NOTES) as app, app.cleanup_policies._target("notes").read_transaction() as db:
         assert db.execute(sa.select(PARTITION.c.bounds)).scalar_one()["blocked_by"] == {"line": 1, "invoice": 1}
 
 

@@ -18,13 +18,10 @@ RESTRICTED = Actor("ada", Role.ADMIN, tenants=frozenset({"acme"}))
 SEVERAL = Actor("ada", Role.ADMIN, tenants=frozenset({"acme", "default"}))
 SELECTED = Actor("ada", Role.ADMIN).within("acme")
 INTERNAL = {
-    "audit": "refuse",
-    "destinations": "disable_automatically disable_gone reconcile record_probe",
-    "operations": "event_payload exceeded_limits",
-    "releases": "advance run step",
-    "schedules": "rules",
+    "operations": "event_payload",
+    "releases": "advance",
     "sweeps": "backlogs describe_failure describe_problem find_policy policy",
-    "tokens": "authenticate create_portal_link create_sign_in_link sign_in sign_out",
+    "tokens": "authenticate create_sign_in_link sign_in sign_out",
 }
 """Public methods that only redrive itself calls, on behalf of no user."""
 

@@ -33,10 +33,10 @@ def act_on_both_tenants(rig):
     rig.release()
     app.cancel(event_type="order.discarded", dead=True, **why("discard"))
     replay = app.recover(event_type="order.withdrawn", **why("second replay")).replay
-    app.releases.step(replay.id)
+    app.releases._step(replay.id)
     app.cancel(replay.id, **why("end of the replay"))
     resend = app.resend(event_type="order.replayed", **why("resend"))
-    app.releases.step(resend.id)
+    app.releases._step(resend.id)
 
     publish("order.cancelled")
     app.cancel(event_type="order.cancelled", **why("bulk cancellation"))

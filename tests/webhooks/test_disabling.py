@@ -655,7 +655,7 @@ def test_destinations_that_cannot_be_announced_do_not_prevent_other_probes(
     with app_with_receiver(url, lambda request, number: 410) as (app, receiver):
         for name in ("a", "b"):
             added = app.destinations.add(name, unsigned_settings(receiver, f"/{name}", event_types=("order.**",)))
-            app.destinations.disable_gone(added.destination_id, 3_600_000_000)
+            app.destinations._disable_gone(added.destination_id, 3_600_000_000)
         execute(url, "UPDATE {s}destination SET probe_at = 1, announced_at = NULL")
 
         def publish(*args: Any) -> None:

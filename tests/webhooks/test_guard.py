@@ -69,12 +69,12 @@ def test_denied_ipv4_ranges_are_blocked_exactly_to_their_boundaries(row: str) ->
     network, first, last = edges(row)
     middle = network.network_address + network.num_addresses // 2
     for address in (first, last, str(middle)):
-        assert PUBLIC.judge(address) is not None
-        assert PUBLIC.judge(ipaddress.ip_address(address)) == PUBLIC.judge(address)
+        assert PUBLIC._judge(address) is not None
+        assert PUBLIC._judge(ipaddress.ip_address(address)) == PUBLIC._judge(address)
     for number in (int(network.network_address) - 1, int(network.broadcast_address) + 1):
         if 0 <= number < 2**32:
             outside = ipaddress.IPv4Address(number)
-            assert (PUBLIC.judge(outside) is None) == (not in_any(outside, IPV4_ROWS)), outside
+            assert (PUBLIC._judge(outside) is None) == (not in_any(outside, IPV4_ROWS)), outside
 
 
 @pytest.mark.promise("guard-table")
@@ -82,14 +82,14 @@ def test_denied_ipv4_ranges_are_blocked_exactly_to_their_boundaries(row: str) ->
 def test_denied_ipv6_ranges_are_blocked_exactly_to_their_boundaries(row: str) -> None:
     network, first, last = edges(row)
     for address in (first, last):
-        assert PUBLIC.judge(address) is not None, address
-        assert PUBLIC.judge(ipaddress.ip_address(address)) == PUBLIC.judge(address)
+        assert PUBLIC._judge(address) is not None, address
+        assert PUBLIC._judge(ipaddress.ip_address(address)) == PUBLIC._judge(address)
     unicast = ipaddress.IPv6Network("2000::/3")
     for number in (int(network.network_address) - 1, int(network.broadcast_address) + 1):
         if 0 <= number < 2**128:
             outside = ipaddress.IPv6Address(number)
             allowed = outside in unicast and not in_any(outside, IPV6_ROWS)
-            assert (PUBLIC.judge(outside) is None) == allowed, outside
+            assert (PUBLIC._judge(outside) is None) == allowed, outside
 
 
 @pytest.mark.promise("guard-table")
@@ -171,7 +171,7 @@ def test_denied_ipv6_ranges_are_blocked_exactly_to_their_boundaries(row: str) ->
     ],
 )
 def test_blocked_address_reports_the_reason(address: object, reason: str | None) -> None:
-    assert PUBLIC.judge(address) == reason
+    assert PUBLIC._judge(address) == reason
 
 
 @pytest.mark.promise("guard-table")
@@ -180,23 +180,23 @@ def test_blocked_address_reports_the_reason(address: object, reason: str | None)
     ["64:ff9b::7f00:1", "2002:7f00:1::1", "::7f00:1", "::ffff:0:7f00:1", "fec0::1", "5f00::1", "224.0.0.1"],
 )
 def test_reserved_addresses_that_older_python_versions_called_global_are_blocked(address: str) -> None:
-    assert PUBLIC.judge(address) is not None
+    assert PUBLIC._judge(address) is not None
 
 
 @pytest.mark.parametrize("row", ALLOWED_IPV6)
 def test_globally_routable_subnets_inside_denied_ip_ranges_are_allowed(row: str) -> None:
     _, first, last = edges(row)
-    assert PUBLIC.judge(first) is None
-    assert PUBLIC.judge(last) is None
+    assert PUBLIC._judge(first) is None
+    assert PUBLIC._judge(last) is None
 
 
 @pytest.mark.promise("guard-table")
 @given(st.integers(0, 2**32 - 1))
 def test_every_ipv4_address_matches_the_reference_rules(number: int) -> None:
     address = ipaddress.IPv4Address(number)
-    assert (PUBLIC.judge(address) is None) == (not in_any(address, IPV4_ROWS))
+    assert (PUBLIC._judge(address) is None) == (not in_any(address, IPV4_ROWS))
     # The same address behind every embedding is never easier to reach.
-    if PUBLIC.judge(address) is not None:
+    if PUBLIC._judge(address) is not None:
         for form in (
             f"::{address}",
             f"::ffff:{address}",
@@ -205,8 +205,8 @@ def test_every_ipv4_address_matches_the_reference_rules(number: int) -> None:
             f"2606:4700::5efe:{address}",
             f"2606:4700::200:5efe:{address}",
         ):
-            assert PUBLIC.judge(form) is not None, form
-        assert PUBLIC.judge(ipaddress.IPv6Address(0x2002 << 112 | number << 80 | 1)) is not None
+            assert PUBLIC._judge(form) is not None, form
+        assert PUBLIC._judge(ipaddress.IPv6Address(0x2002 << 112 | number << 80 | 1)) is not None
 
 
 @pytest.mark.promise("guard-table")
@@ -226,7 +226,7 @@ def test_every_ipv6_address_matches_the_reference_rules(number: int) -> None:
         )
         if (number >> 32) & 0xFFFFFFFF in (0x5EFE, 0x2005EFE):
             allowed = allowed and not in_any(ipaddress.IPv4Address(number & 0xFFFFFFFF), IPV4_ROWS)
-    assert (PUBLIC.judge(address) is None) == allowed
+    assert (PUBLIC._judge(address) is None) == allowed
 
 
 def test_deny_list_entries_are_valid_networks_with_a_reason() -> None:
@@ -247,7 +247,7 @@ def test_allowlist_permits_only_the_listed_networks() -> None:
         "fd00:1::ffff:ffff:ffff:ffff",
         "8.8.8.8",
     ):
-        assert policy.judge(address) is None, address
+        assert policy._judge(address) is None, address
     for address in (
         "10.0.255.255",
         "10.2.0.0",
@@ -262,16 +262,16 @@ def test_allowlist_permits_only_the_listed_networks() -> None:
         "2606:4700::5efe:10.1.0.1",
         "::ffff:127.0.0.1",
     ):
-        assert policy.judge(address) is not None, address
+        assert policy._judge(address) is not None, address
 
 
 @pytest.mark.promise("guard-ports-and-cidr")
 def test_allowing_an_ipv6_mapped_range_does_not_allow_the_plain_ipv4_address() -> None:
     policy = AddressPolicy.build(["::ffff:10.0.0.0/104", "64:ff9b::10.0.0.0/104"])
-    assert policy.judge("::ffff:10.0.0.1") is None
-    assert policy.judge("64:ff9b::10.0.0.1") is None
-    assert policy.judge("10.0.0.1") == "private"
-    assert policy.judge("64:ff9b::127.0.0.1") == "nat64:loopback"
+    assert policy._judge("::ffff:10.0.0.1") is None
+    assert policy._judge("64:ff9b::10.0.0.1") is None
+    assert policy._judge("10.0.0.1") == "private"
+    assert policy._judge("64:ff9b::127.0.0.1") == "nat64:loopback"
 
 
 @pytest.mark.parametrize("cidr", ["10.0.0.1/8", "10.0.0.0/33", "nonsense", "", "fe80::1%eth0/64", "10.0.0.0/8/8"])
@@ -302,7 +302,7 @@ def test_invalid_port_or_network_type_in_the_address_policy_is_rejected(port: ob
     ],
 )
 def test_public_urls_are_allowed_by_default(url: str) -> None:
-    PUBLIC.check_target(parse_url(url))
+    PUBLIC._check_target(parse_url(url))
 
 
 @pytest.mark.promise("guard-ports-and-cidr")
@@ -337,7 +337,7 @@ def test_public_urls_are_allowed_by_default(url: str) -> None:
 )
 def test_forbidden_urls_are_rejected_with_a_hint(url: str) -> None:
     with pytest.raises(ForbiddenAddress) as caught:
-        PUBLIC.check_target(parse_url(url))
+        PUBLIC._check_target(parse_url(url))
     assert caught.value.param == "url"
     assert caught.value.hint
 
@@ -345,19 +345,19 @@ def test_forbidden_urls_are_rejected_with_a_hint(url: str) -> None:
 @pytest.mark.promise("guard-ports-and-cidr")
 def test_plain_http_and_custom_ports_are_allowed_only_when_configured() -> None:
     with_http = AddressPolicy(allow_http=True)
-    with_http.check_target(parse_url("http://a.example/"))
-    with_http.check_target(parse_url("https://a.example/"))
+    with_http._check_target(parse_url("http://a.example/"))
+    with_http._check_target(parse_url("https://a.example/"))
     for url in ("http://a.example:8080/", "https://a.example:80/", "https://a.example:8443/"):
         with pytest.raises(ForbiddenAddress):
-            with_http.check_target(parse_url(url))
+            with_http._check_target(parse_url(url))
     listed = AddressPolicy(allowed_ports=frozenset({443, 8443}))
-    listed.check_target(parse_url("https://a.example:8443/"))
+    listed._check_target(parse_url("https://a.example:8443/"))
     for url in ("http://a.example:8443/", "http://a.example/", "https://a.example:8444/"):
         with pytest.raises(ForbiddenAddress):
-            listed.check_target(parse_url(url))
+            listed._check_target(parse_url(url))
     only = AddressPolicy(allowed_ports=frozenset({8443}))
     with pytest.raises(ForbiddenAddress):
-        only.check_target(parse_url("https://a.example/"))
+        only._check_target(parse_url("https://a.example/"))
 
 
 @pytest.mark.promise("guard-ports-and-cidr")
@@ -369,17 +369,17 @@ def test_loopback_urls_are_allowed_when_their_network_is_allowlisted() -> None:
         "http://127.1:9000/",
         "https://2130706433/",
     ):
-        local.check_target(parse_url(url))
+        local._check_target(parse_url(url))
     for url in ("http://10.0.0.1:9000/", "http://[::1]:9000/", "http://127.0.0.1:9001/"):
         with pytest.raises(ForbiddenAddress):
-            local.check_target(parse_url(url))
+            local._check_target(parse_url(url))
 
 
 @pytest.mark.promise("guard-url-parsing")
 @pytest.mark.parametrize("text", ["2130706433", "0x7f000001", "0177.0.0.1", "127.1", "0"])
 def test_unusual_ipv4_notations_resolve_to_refused_addresses(text: str) -> None:
     address = socket.inet_ntoa(socket.inet_aton(text))
-    assert PUBLIC.judge(address) is not None
+    assert PUBLIC._judge(address) is not None
 
 
 def test_policies_compare_and_hash_by_value() -> None:

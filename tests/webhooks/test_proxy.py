@@ -248,7 +248,7 @@ def test_connecting_by_name_keeps_the_ssrf_checks(host, addresses, is_requested)
         return ["127.0.0.3"] if name == "jobs.example" else addresses
 
     async def send(proxy):
-        guard = AddressPolicy.build(["127.0.0.1/32", "127.0.0.3/32"]).judge
+        guard = AddressPolicy.build(["127.0.0.1/32", "127.0.0.3/32"])._judge
         excluded = InternalHosts(frozenset({"jobs.example"}), exempt=frozenset({ip_address("127.0.0.1")}))
         sender = Sender(resolver=SystemResolver(getaddrinfo=lookup))
         endpoint = HttpEndpoint("http", host, proxy.port, guard, proxy=proxy, excluded=excluded)

@@ -320,7 +320,7 @@ def test_delivery_to_an_automatically_disabled_destination_expires(tmp_path: Pat
     clock = ManualClock()
     with rig(tmp_path, clock=clock) as (app, receiver):
         destination = app.destinations.add("a", unsigned_settings(receiver, "/a"))
-        app.destinations.disable_gone(destination.destination_id, probe_us=30 * 86_400 * 10**6)
+        app.destinations._disable_gone(destination.destination_id, probe_us=30 * 86_400 * 10**6)
         app.publish("order.paid", 1, event_id=1)
         clock.advance(4 * 86_400)
 

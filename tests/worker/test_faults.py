@@ -417,14 +417,14 @@ def test_failed_release_of_held_deliveries_is_retried_without_blocking_other_wor
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     tries_left = threading.Semaphore(0)
-    reconcile = Destinations.reconcile
+    reconcile = Destinations._reconcile
 
     def busy(self: Destinations, stop: threading.Event | None = None) -> int:
         if not tries_left.acquire(blocking=False):
             raise LedgerBusy("busy")
         return reconcile(self, stop)
 
-    monkeypatch.setattr(Destinations, "reconcile", busy)
+    monkeypatch.setattr(Destinations, "_reconcile", busy)
     monkeypatch.setattr(periodic, "RECONCILE_INTERVAL_S", 0.05)
     with rig(tmp_path) as (app, receiver):
 

@@ -21,7 +21,7 @@ from redrive.worker.maintenance import Maintenance
 from redrive.worker.queues.database import DatabaseMechanism
 
 pytestmark = pytest.mark.slow
-SETTINGS = WorkerSettings().for_threads()
+SETTINGS = WorkerSettings()._for_threads()
 STATEMENT_US = 5000
 JOB_COUNT, WARM_UP = 600, 100
 

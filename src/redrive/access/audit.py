@@ -99,7 +99,7 @@ class Audit:
             yield from entries
             last_entry = entries[-1].entry
 
-    def refuse(self, actor: str, doing: str, why: str) -> int:
+    def _refuse(self, actor: str, doing: str, why: str) -> int:
         """Record a denied request and return the audit entry's number.
 
         Args:

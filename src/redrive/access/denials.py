@@ -48,4 +48,4 @@ class DenialRecorder:
             self._logged_counts[key] += 1
             suppressed_count = self._suppressed_counts.pop(key, 0)
         suffix = f"; {suppressed_count:,} more were refused since the last such entry" if suppressed_count else ""
-        return self._app.audit.refuse(actor, doing, why + suffix)
+        return self._app.audit._refuse(actor, doing, why + suffix)

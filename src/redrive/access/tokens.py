@@ -238,7 +238,7 @@ class Tokens:
             "operator",
         )
 
-    def create_portal_link(self, name: str, tenant: str, lasts_us: int, *, read_only: bool = False) -> str:
+    def _create_portal_link(self, name: str, tenant: str, lasts_us: int, *, read_only: bool = False) -> str:
         """Return the secret for a single-use link that signs in a tenant's customer. This checks no permissions."""
         grant = (check_label(name, "user"), Role.CUSTOMER, [tenant], None)
         return self._ledger.transact_sync(

@@ -104,7 +104,7 @@ class Api:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         await self._router(scope, receive, send)
 
-    async def answer(self, request: Request, by_method: Mapping[str, ApiRoute]) -> Response:
+    async def _answer(self, request: Request, by_method: Mapping[str, ApiRoute]) -> Response:
         """Handle a request, converting any exception to an error response."""
         caller: Caller | None = None
         user: Actor | None = None
@@ -284,7 +284,7 @@ class _PathHandler:
         self._by_method = by_method
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        response = await self._api.answer(Request(scope, receive, send), self._by_method)
+        response = await self._api._answer(Request(scope, receive, send), self._by_method)
         await response(scope, receive, send)
 
 

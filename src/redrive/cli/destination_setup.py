@@ -25,7 +25,7 @@ def check_address(session: CliSession, settings: DestinationSettings) -> None:
         return  # The server applies its own policy.
     policy = session.app().address_policy
     try:
-        settings.target(policy)
+        settings._target(policy)
     except ForbiddenAddress as exc:
         target = parse_url(settings.url)
         config_lines = []
@@ -82,7 +82,7 @@ def warn_of_files(session: CliSession, settings: DestinationSettings) -> None:
     """Warn about an unusable certificate file. This is not an error, because it may exist only on worker hosts."""
     if session.api_client is not None:
         return  # the server reads them
-    problem = find_unusable_file(settings.tls())
+    problem = find_unusable_file(settings._tls())
     if problem is not None:
         setting, code = problem
         advice = "save it as PEM (Base-64)" if code == "not_pem" else "workers need a PEM (Base-64) file at that path"
@@ -92,8 +92,8 @@ def warn_of_files(session: CliSession, settings: DestinationSettings) -> None:
 def _missing_networks(policy: AddressPolicy, host: str) -> list[str]:
     """Return the networks to allow for a loopback or private host. Other blocked ranges are never suggested."""
     if host == "localhost" or host.endswith(".localhost"):
-        return ["127.0.0.0/8", "::1/128"] if policy.judge("127.0.0.1") and policy.judge("::1") else []
-    reason = policy.judge(host)
+        return ["127.0.0.0/8", "::1/128"] if policy._judge("127.0.0.1") and policy._judge("::1") else []
+    reason = policy._judge(host)
     if reason == "loopback":
         return ["::1/128" if ":" in host else "127.0.0.0/8"]
     if reason == "private":

@@ -70,14 +70,14 @@ class BreakerRules:
         if not SECOND <= self.probe_us <= DAY:
             raise InvalidInput("breaker probe_every must be 1 s to 1 day", param="probe_every")
 
-    def window_start(self, now: int, longest_us: int) -> int:
+    def _window_start(self, now: int, longest_us: int) -> int:
         """Return the start of the time window in which the circuit breaker counts failures.
 
         The window spans at least three times the longest attempt, because timeouts are reported in bursts.
         """
         return now - max(self.window_us, 3 * longest_us)
 
-    def open_for(self, opens: int) -> int:
+    def _open_for(self, opens: int) -> int:
         """Return how many microseconds the circuit breaker stays open after opening ``opens`` times in a row."""
         return min(self.open_us << min(opens - 1, 20), self.open_most_us)
 
@@ -155,12 +155,12 @@ def evaluate_breaker(
             return None
         window_s = max(rules.window_us, now - (window.since or now)) / SECOND
         reason = f"{window.failed} of {window.completed} attempts failed within {window_s:.3g} s"
-        return BreakerTransition(Breaker.OPEN, now + rules.open_for(1), 1, "opened", reason)
+        return BreakerTransition(Breaker.OPEN, now + rules._open_for(1), 1, "opened", reason)
     if standing.breaker is Breaker.HALF_OPEN:
         if seen.succeeded_started_at is not None and seen.succeeded_started_at >= standing.since:
             return BreakerTransition(Breaker.CLOSED, 0, 0, "closed", "the trial delivery succeeded")
         if seen.failed_started_at is not None and seen.failed_started_at >= standing.since:
             opens = standing.opens + 1
             reason = f"the trial delivery failed ({standing.opens} in a row)"
-            return BreakerTransition(Breaker.OPEN, now + rules.open_for(opens), opens, "reopened", reason)
+            return BreakerTransition(Breaker.OPEN, now + rules._open_for(opens), opens, "reopened", reason)
     return None

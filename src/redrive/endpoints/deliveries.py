@@ -340,7 +340,7 @@ class EndpointDeliveries(TenantService):
 
 def _choose_example(endpoint: StoredEndpoint, catalog: Sequence[CatalogEntry], event_type: str | None) -> CatalogEntry:
     """Return the catalog's entry for an event type, or for the first one that the endpoint subscribes to."""
-    filters = endpoint.settings.filters()
+    filters = endpoint.settings._filters()
     if event_type is None:
         fallback = CatalogEntry(re.sub(r"\*+", "example", filters[0].text))
         return next((entry for entry in catalog if matches_any(filters, entry.name)), fallback)

@@ -41,7 +41,7 @@ def read_url(raw: object, addresses: EndpointAddresses) -> EndpointUrl:
         user, _, password = user_info.encode("utf-8", "replace").partition(b":")
         token = b64encode(unquote_to_bytes(user) + b":" + unquote_to_bytes(password)).decode()
         url = EndpointUrl(scheme + remainder, bool(user_info), None if user_info in (MASK, "") else f"Basic {token}")
-    addresses.check_target(parse_url(url.address))
+    addresses._check_target(parse_url(url.address))
     return url
 
 
@@ -104,5 +104,5 @@ def read_secret(raw: object, signatures: Iterable[str], schemes: Mapping[str, Sc
             if name == STANDARD:
                 Signer([secret], text_keys=True)
             elif isinstance(scheme := schemes.get(name), SignatureFormat):
-                scheme.key(secret)
+                scheme._key(secret)
     return secret

@@ -122,8 +122,8 @@ class Endpoints(EndpointDeliveries):
                 headers=store.store_headers(tx, secrets, None, target, custom_headers),
                 signatures=own_signatures or template.signatures,
             )
-            settings = template.apply(settings, own_signatures=bool(own_signatures))
-            details = (note, int(target.has_credentials), int(bool(own_signatures)), template.digest)
+            settings = template._apply(settings, own_signatures=bool(own_signatures))
+            details = (note, int(target.has_credentials), int(bool(own_signatures)), template._digest)
             tx.run(sql("endpoint_save"), (endpoint_id, *details))
             if key is not None:
                 tx.run(sql("endpoint_key_save"), (endpoint_id, *key))
@@ -318,7 +318,7 @@ class Endpoints(EndpointDeliveries):
             schemes = self._config.signing.schemes
             inputs.read_secret(new_secret, current.settings.signatures, schemes)
             until = now + overlap_us if any(current.overlap_support(schemes)) else now
-            expiring = current.settings.expiring_secrets(now, until)[: MAX_SECRETS - 1]
+            expiring = current.settings._expiring_secrets(now, until)[: MAX_SECRETS - 1]
             usable = [old for old in expiring if (old.until or 0) > now and secrets.is_readable(old.ref)]
             signing_secrets = (SigningSecret(secrets.add(tx, new_secret)), *usable)
             return current._replace(settings=replace(current.settings, secrets=signing_secrets))
@@ -361,7 +361,7 @@ class Endpoints(EndpointDeliveries):
         if "?" in base or "#" in base:
             raise InvalidInput("portal_url must not have a query or fragment", param="portal_url")
         describe_change(f"create a {'read-only ' if read_only else ''}link to the portal of tenant {self.tenant}")
-        secret = Tokens(self._ledger).create_portal_link(user, self.tenant, lasts_us, read_only=read_only)
+        secret = Tokens(self._ledger)._create_portal_link(user, self.tenant, lasts_us, read_only=read_only)
         return f"{base}/login?token={secret}"
 
     def _edit(self, endpoint: str | Endpoint, actor: str, edit: _Edit) -> StoredEndpoint:
@@ -371,9 +371,9 @@ class Endpoints(EndpointDeliveries):
             current, template = find_endpoint(tx, self.tenant, endpoint, lock=True), self._template(tx)
             secrets = self._secrets(tx, current)
             edited = edit(tx, now, current, secrets)
-            settings = template.apply(edited.settings, own_signatures=edited.own_signatures)
+            settings = template._apply(edited.settings, own_signatures=edited.own_signatures)
             store.delete_unused_secrets(tx, secrets, settings)
-            details = (edited.description, int(edited.url_credentials), int(edited.own_signatures), template.digest)
+            details = (edited.description, int(edited.url_credentials), int(edited.own_signatures), template._digest)
             tx.run(sql("endpoint_save"), (current.id, *details))
             if settings != current.settings:
                 update_destination(tx, now, current.row, current.settings, settings, actor=actor, reason=None)

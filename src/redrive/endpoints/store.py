@@ -93,7 +93,7 @@ class StoredEndpoint(NamedTuple):
 
     def subscribes_to(self, event_type: str) -> bool:
         """Return whether the endpoint's filters match an event type."""
-        return not event_type.startswith(_OWN_EVENTS) and matches_any(self.settings.filters(), event_type)
+        return not event_type.startswith(_OWN_EVENTS) and matches_any(self.settings._filters(), event_type)
 
     def receives(self, event_type: str) -> bool:
         """Return whether the endpoint subscribes to an event type that the stored catalog allows."""
@@ -308,8 +308,8 @@ def spend_quota(tx: Tx, now: int, tenant: str, action: str, limit: Rate | str | 
 def save_template(tx: Tx, now: int, template: EndpointTemplate, actor: str) -> None:
     """Store the template, so that workers apply it to every endpoint and processes without one use it."""
     destinations.bump_revision(tx)  # the catalog decides the recipients
-    tx.run(sql("endpoint_template_save"), (template.spec,))
-    details = {name: value for name, value in json.loads(template.spec).items() if name != "event_types"}
+    tx.run(sql("endpoint_template_save"), (template._spec,))
+    details = {name: value for name, value in json.loads(template._spec).items() if name != "event_types"}
     append_audit(tx, now, actor, "endpoint.template", "endpoints", None, None, json.dumps(details))
 
 
@@ -318,11 +318,11 @@ def apply_template(tx: Tx, now: int, endpoint_ids: list[str], template: Endpoint
     for endpoint_id in endpoint_ids:
         ((text, url, own_signatures),) = tx.rows(sql("endpoint_lock_settings"), (endpoint_id,))
         try:
-            settings = DestinationSettings.from_json(text, url=url, scope=None, event_types=())
+            settings = DestinationSettings._from_json(text, url=url, scope=None, event_types=())
         except InvalidInput:
             continue
-        settings = template.apply(settings, own_signatures=bool(own_signatures))
-        tx.post(sql("destination_update"), (endpoint_id, None, url, settings.to_json(), now))
+        settings = template._apply(settings, own_signatures=bool(own_signatures))
+        tx.post(sql("destination_update"), (endpoint_id, None, url, settings._to_json(), now))
         destinations.store_policy(tx, endpoint_id, settings.policy)
-        tx.post(sql("endpoint_template_applied"), (endpoint_id, template.digest))
+        tx.post(sql("endpoint_template_applied"), (endpoint_id, template._digest))
     destinations.bump_revision(tx)

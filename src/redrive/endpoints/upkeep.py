@@ -51,7 +51,7 @@ def adopt_template(ledger: Ledger, template: EndpointTemplate, stop: threading.E
         deployments.lock(tx, now)
         stored = stored_template(tx)
         merged = template if stored is None else _with_catalog(template, stored.catalog)
-        if stored is None or stored.spec != merged.spec:
+        if stored is None or stored._spec != merged._spec:
             store.save_template(tx, now, merged, SYSTEM_ACTOR)
 
     ledger.transact_sync(write, "operator")
@@ -92,7 +92,7 @@ def _update_endpoints(ledger: Ledger, template: EndpointTemplate, stop: threadin
     after = ""
 
     def read_batch(tx: Tx) -> list[str]:
-        return [row[0] for row in tx.rows(sql("endpoints_outdated"), (template.digest, after, _BATCH_SIZE))]
+        return [row[0] for row in tx.rows(sql("endpoints_outdated"), (template._digest, after, _BATCH_SIZE))]
 
     while not stop.is_set() and (endpoint_ids := ledger.read_sync(read_batch)):
         ledger.transact_sync(partial(store.apply_template, endpoint_ids=endpoint_ids, template=template), "operator")

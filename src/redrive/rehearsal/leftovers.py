@@ -34,7 +34,7 @@ def clean_up(app: Redrive, reason: str) -> Iterator[str]:
             app.operations.cancel(delivery_id, reason=reason, actor=actor())
         app.ledger.transact_sync(partial(_revoke_lease, delivery_id))
     for replay in replays:
-        app.releases.step(replay.id)  # records the outcomes of its last deliveries
+        app.releases._step(replay.id)  # records the outcomes of its last deliveries
     if dead_letters := _dead_letters(app):
         app.dead_letters.discard(Selection(deliveries=tuple(dead_letters)), reason=reason, actor=actor())
     if workers := [worker.name for worker in app.operations.workers() if worker.routes == ROUTES]:

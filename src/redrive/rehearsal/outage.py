@@ -178,7 +178,7 @@ class OutageDrill:
         """Step this replay, and no other, until the goal is reached."""
 
         def probe() -> ReplayView | None:
-            self._app.releases.step(self._replay_id)
+            self._app.releases._step(self._replay_id)
             replay = self._app.plans.show(self._replay_id)
             return replay if is_reached(replay) else None
 

@@ -99,7 +99,7 @@ class AppState(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Conf
         """Finish queued writes and close the ledger. The object can be used again afterwards."""
         self._schema_catalog = None
         if self._cleanup_policies is not None:
-            self._cleanup_policies.close()
+            self._cleanup_policies._close()
         super().close()
 
     def _move_ledger(self, url: str) -> None:
@@ -185,7 +185,7 @@ class AppState(TaskRegistry, QueueRegistry, WebhookRegistry, BatchRegistry, Conf
         """Register the tasks, hooks and schedules behind lazy imports. ``modules`` belong to the application."""
 
         def application_modules() -> list[str]:
-            hooks = self.hooks.registered
+            hooks = self.hooks._registered
             functions = [job.function for job in self._handlers.values()]
             functions += hooks.enqueue + hooks.job + hooks.dead_letter + hooks.start + hooks.stop
             return [self._home_module, *modules, *map(package_of, functions)]

@@ -33,7 +33,7 @@ def build_burst_result(app: AppInternals, next_due_at: int | None, kept: Count) 
     ``kept`` counts the due deliveries that a pause, circuit breaker or rate limit delays.
     """
     now = app.ledger.estimate()
-    runs = app.worker_settings.runs
+    runs = app.worker_settings._runs
     served = duties.Served(
         {name for name, _ in worker_routes(app)},
         {name for name, schedule in app.known_schedules.items() if runs(schedule.handler)},
@@ -68,7 +68,7 @@ def is_idle(app: AppInternals) -> bool:
 
 def worker_routes(app: AppInternals) -> list[fleet.Route]:
     """Return the ``(handler, envelope version)`` pairs that this application's workers run."""
-    runs = app.worker_settings.runs
+    runs = app.worker_settings._runs
     jobs = [job for job in app.job_handlers.values() if runs(job.name, job.django_queues)]
     routes = [(job.name, version) for job in jobs for version in sorted(job.envelope_versions)]
     return [*routes, (WebhookHandler.name, CURRENT_VERSION)] if runs(WebhookHandler.name) else routes

@@ -51,7 +51,7 @@ class WorkerChildren:
 
     async def _check_pauses(self, pool: isolation.IsolatedProcessPool) -> None:
         ledger, settings, previous = self._app.ledger, self._app.worker_settings, self._availability
-        handlers = set(filter(settings.runs, [*self._app.job_handlers, WEBHOOK]))
+        handlers = set(filter(settings._runs, [*self._app.job_handlers, WEBHOOK]))
         try:
             self._is_paused = await ledger.read(lambda tx: is_isolated_work_paused(tx, ledger.estimate(), handlers))
         except LedgerError:  # a child's own claim still obeys the pauses

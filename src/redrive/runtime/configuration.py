@@ -22,7 +22,7 @@ _KEPT_FOR_TEST_DATABASES: Final = ("secret_keys", "signature_formats", "endpoint
 """The settings that tests of endpoints need. They name no ledger, broker or receiver."""
 _COMPARED_BY: Final[Mapping[str, Callable[[Any], object]]] = {
     "secret_keys": lambda keys: keys._sources,
-    "endpoint_template": lambda template: template.spec,
+    "endpoint_template": lambda template: template._spec,
     "schedules": lambda table: {name: replace(entry, timing=str(entry.timing)) for name, entry in table.items()},
 }
 """The content of the values that have no equality of their own."""

@@ -57,7 +57,7 @@ class Consumers:
         self._read_queues: list[QueueSettings] = []
         wait_s = _BOUNDED_WAIT_S if bounded else _WAIT_S
         for queue in queues:
-            if queue.consume and queue.consume in app.job_handlers and app.worker_settings.runs(queue.consume):
+            if queue.consume and queue.consume in app.job_handlers and app.worker_settings._runs(queue.consume):
                 self._consumers.append(self._create_consumer(app, queue, app.job_handlers[queue.consume], wait_s))
                 self._read_queues.append(queue)
             elif queue.consume:

@@ -127,7 +127,7 @@ class EngineBinding(HandlerRegistry):
 
     def _fit_slots(self, settings: WorkerSettings) -> WorkerSettings:
         connections = self._max_connections
-        jobs = (job for job in self._handlers.values() if settings.runs(job.name, job.django_queues))
+        jobs = (job for job in self._handlers.values() if settings._runs(job.name, job.django_queues))
         if connections is None or all(job.isolate for job in jobs):  # an isolated process has its own pool
             return settings
         if _SHARES_ENGINE.get():

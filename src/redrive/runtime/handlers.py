@@ -38,7 +38,7 @@ class WorkerHandlers(NamedTuple):
 
 def wrap_jobs(app: AppInternals) -> dict[str, JobHandler]:
     """Return the application's job handlers inside its middleware."""
-    return {name: with_middleware(job, app.hooks.registered.job) for name, job in app.job_handlers.items()}
+    return {name: with_middleware(job, app.hooks._registered.job) for name, job in app.job_handlers.items()}
 
 
 @contextlib.asynccontextmanager
@@ -62,7 +62,7 @@ async def open_handlers(
             outbox.refusal = jobs[name].refusal
         handlers: dict[str, Handler] = {**jobs, **isolated, **outboxes}
         handlers[WebhookHandler.name] = _webhook_handler(app, destination_cache, sender)
-        runs, queues = app.worker_settings.runs, {name: job.django_queues for name, job in jobs.items()}
+        runs, queues = app.worker_settings._runs, {name: job.django_queues for name, job in jobs.items()}
         selected = {name: handler for name, handler in handlers.items() if runs(name, queues.get(name, ()))}
         yield WorkerHandlers(selected, destination_cache)
 
@@ -86,7 +86,7 @@ def _webhook_handler(app: AppInternals, destination_cache: DestinationCache, sen
     breaker_rules, auto_disabler = app.worker_settings.breaker, create_auto_disabler(app)
 
     async def on_gone(destination_id: str) -> None:
-        await to_daemon_thread(app.destinations.disable_gone, destination_id, breaker_rules.probe_us)
+        await to_daemon_thread(app.destinations._disable_gone, destination_id, breaker_rules.probe_us)
         destination_cache.invalidate()
 
     async def on_trial_result(destination_id: str, seq: int, delivered: bool) -> None:

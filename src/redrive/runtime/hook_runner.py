@@ -40,7 +40,7 @@ class HookRunner:
 
     def __init__(self, app: AppInternals) -> None:
         self._app = app
-        self._hooks = app.hooks.registered
+        self._hooks = app.hooks._registered
         self._loop = asyncio.get_running_loop()
         self._queue: asyncio.Queue[DeadLetterRef] = asyncio.Queue()
         self._pending = 0

@@ -52,7 +52,7 @@ async def isolated_handlers(
     Raises:
         ConfigError: A child process could not import the application.
     """
-    runs = app.worker_settings.runs
+    runs = app.worker_settings._runs
     jobs = {name: job for name, job in jobs.items() if job.isolate and runs(name, job.django_queues)}
     launch = None
     if jobs and not app.is_sandboxed and (launch := build_launch(app, command, IDLE_TIMEOUT_S)) is None:

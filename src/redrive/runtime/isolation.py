@@ -352,7 +352,7 @@ def build_launch(app: AppInternals, command: Sequence[str] | None, idle_s: float
         return _own_launch._replace(environment=environment)
     settings = app.worker_settings
     jobs = app.job_handlers.values()
-    hooks = app.hooks.registered
+    hooks = app.hooks._registered
     functions = (
         [job.function for job in jobs] + hooks.enqueue + hooks.job + hooks.dead_letter + hooks.start + hooks.stop
     )

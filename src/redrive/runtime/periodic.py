@@ -181,7 +181,7 @@ def _alert_duty_factory(app: AppInternals) -> Callable[[], Duty] | None:
 
 def alert_receiver(app: AppInternals, setting: AlertTarget) -> JobHandler | AlertWebhook:
     """Return the URL that receives notices, or the handler with the application's middleware."""
-    target, middleware = resolve_alert_target(setting, app.job_handlers), app.hooks.registered.job
+    target, middleware = resolve_alert_target(setting, app.job_handlers), app.hooks._registered.job
     if isinstance(target, str):
         return with_middleware(app.job_handlers[target], middleware)
     return replace(target, proxy=app.signing.proxy)
@@ -201,7 +201,7 @@ def _maintain_services(app: AppInternals, services: DeclaredServices | None, sto
 
 def _reconcile_deliveries(app: AppInternals, stop: threading.Event) -> None:
     """Hold, release or delete the deliveries that missed a change to their destination."""
-    app.destinations.reconcile(stop)
+    app.destinations._reconcile(stop)
     erased_after = app.ledger.estimate() - _LATE_PUBLISH_US
     for (tenant,) in app.ledger.peek_sync(lambda tx: tx.rows(sql("erase_late_tenants"), (erased_after,))):
         if not stop.is_set():
@@ -237,7 +237,7 @@ def create_scheduler(app: AppInternals, number: Callable[[], int]) -> Scheduler:
     check_schedules(app)
     enqueue = partial(prepare_scheduled_job, app.job_handlers, app.max_payload_bytes)
     has_events = any(schedule.event_type for schedule in app.known_schedules.values())
-    prepare = app.prepare_runs if has_events or app.hooks.registered.enqueue else None
+    prepare = app.prepare_runs if has_events or app.hooks._registered.enqueue else None
     return Scheduler(app.ledger, app.known_schedules.values(), enqueue, number, prepare=prepare, application=app.name)
 
 

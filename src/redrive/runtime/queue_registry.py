@@ -31,6 +31,7 @@ lazy from redrive.brokers.settings import QueueSettings, parse_queues
 lazy from redrive.domain.message import CONTENT_TYPE
 lazy from redrive.domain.message_copy import ConfiguredQueue
 lazy from redrive.ledger.records import DeliveryView
+lazy from redrive.runtime.internals import AppInternals
 
 
 async def _publish(context: object, payload: object) -> None:
@@ -53,7 +54,7 @@ class QueueRegistry(HandlerRegistry):
         for name, settings in parse_queues(queues).items():
             if name in self.queues:
                 del self._handlers[settings.handler]
-            register_built_in(self, settings.handler, settings.policy, _publish)
+            register_built_in(AppInternals(self), settings.handler, settings.policy, _publish)
             self._handlers[settings.handler].admit = partial(admit_job, settings)
             versions = envelope_versions(settings) | copy_versions(settings)
             self._handlers[settings.handler].decoders = Decoders(dict.fromkeys(versions, decode_json))

@@ -30,7 +30,7 @@ def create_recycler(
     A supervisor replaces its workers, and a worker replaces its ``solo`` children on demand.
     """
     notice_fd = inherited_notice_pipe()
-    if not settings.recycles:
+    if not settings._recycles:
         return None
     if notice_fd is None and not solo:
         if not any(job.isolate for job in jobs.values()):

@@ -362,10 +362,10 @@ class HandlerRegistry(Producer):
     def worker_settings(self) -> WorkerSettings:
         """The settings for this application's workers."""
         is_threaded = any(
-            (job.isolate or not job.is_async) and self._worker.runs(job.name, job.django_queues)
+            (job.isolate or not job.is_async) and self._worker._runs(job.name, job.django_queues)
             for job in self._handlers.values()
         )
-        return with_selected_pools(self, self._fit_slots(self._worker.for_threads() if is_threaded else self._worker))
+        return with_selected_pools(self, self._fit_slots(self._worker._for_threads() if is_threaded else self._worker))
 
     @worker_settings.setter
     def worker_settings(self, settings: WorkerSettings) -> None:

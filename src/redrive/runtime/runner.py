@@ -120,7 +120,7 @@ def run(
         finally:
             # Outcomes have been recorded where possible. Leftover handler threads get the remaining drain time.
             threads.patience_s = max(0.0, min(drain_s, drain_deadline - time.monotonic()))
-            if owned and (stop.is_set() or app.worker_settings.recycles):
+            if owned and (stop.is_set() or app.worker_settings._recycles):
                 force_exit_after(threads.patience_s + EXIT_TIMEOUT_S)
 
     if solo is None:
@@ -373,7 +373,7 @@ async def prepare_ledger(app: AppInternals, stopping: asyncio.Event, *, is_burst
     # First, so that a refused worker changes nothing.
     await register_with_retry(partial(to_daemon_thread, announce), stopping, app.random)
     with contextlib.suppress(LedgerBusy):  # a maintenance task retries this
-        await run_unless_stopped(stopping, to_daemon_thread(app.destinations.reconcile))
+        await run_unless_stopped(stopping, to_daemon_thread(app.destinations._reconcile))
     if app.services is not None:
         services = DeclaredServices(app.ledger, app.services, app.address_policy)
         await run_unless_stopped(stopping, to_daemon_thread(_apply_services, services))

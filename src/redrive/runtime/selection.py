@@ -24,7 +24,7 @@ def select_handlers(app: AppInternals) -> list[str]:
     if app.alerts is not None and not app.is_sandboxed:
         resolve_alert_target(app.alerts, app.job_handlers)
     if schedules_retention(app):
-        app.cleanup_policies.serve_schedules()
+        app.cleanup_policies._serve_schedules()
     settings, names = app.worker_settings, [*sorted(app.job_handlers), WEBHOOK]
     for param, patterns in (("handler", settings.handlers), ("exclude_handler", settings.exclude_handlers)):
         for pattern in patterns:
@@ -32,7 +32,7 @@ def select_handlers(app: AppInternals) -> list[str]:
                 hint = did_you_mean(pattern, names, f"choose from: {', '.join(names)}")
                 raise ConfigError(f"{param} {pattern!r} matches no handler of this application", param=param, hint=hint)
     queues = {name: job.django_queues for name, job in app.job_handlers.items()}
-    if selected := [name for name in names if settings.runs(name, queues.get(name, ()))]:
+    if selected := [name for name in names if settings._runs(name, queues.get(name, ()))]:
         return selected
     raise ConfigError("exclude_handler leaves no handler to run", param="exclude_handler", hint="remove an exclusion")
 

@@ -100,7 +100,7 @@ class CleanupPolicies(ReportsWrongTypes):
         for policy in policies.values():
             _retry_policy(policy)  # raises ConfigError now instead of in the first sweep
         if policies and not self._has_cleanup_handler:
-            self.serve_schedules()
+            self._serve_schedules()
             register_built_in(self._app, HANDLER, SWEEP_RETRY_POLICY, self._clean)
             self._has_cleanup_handler = True
         self._declared = policies
@@ -108,13 +108,13 @@ class CleanupPolicies(ReportsWrongTypes):
         for name in self._policies.keys() - policies.keys():
             del self._policies[name]
 
-    def serve_schedules(self) -> None:
+    def _serve_schedules(self) -> None:
         """Register the ``sweep`` handler that schedules use."""
         if not self._has_sweep_handler:
             register_built_in(self._app, SWEEP, SWEEP_RETRY_POLICY, self._start_sweep)
             self._has_sweep_handler = True
 
-    def target(self, policy: str) -> SweptDatabase:
+    def _target(self, policy: str) -> SweptDatabase:
         """Return the database that a policy deletes from."""
         return self._targets.for_policy(self.sweeps.policy(policy))
 
@@ -122,7 +122,7 @@ class CleanupPolicies(ReportsWrongTypes):
         """Return an eraser of tenants that covers the ledger and the archives of current and removed policies."""
         return TenantEraser(self._app.ledger, TenantArchives(self.known, self._app.ledger.estimate))
 
-    def close(self) -> None:
+    def _close(self) -> None:
         """Close the connections to swept databases."""
         self._targets.close()
 
@@ -211,7 +211,7 @@ class CleanupPolicies(ReportsWrongTypes):
         app, first_partition = self._app, partitions[0]
         policy = self._policies[first_partition.policy]
         tenants = {partition.tenant for partition in partitions}
-        separate = job_separator(self.target(policy.name), policy, tenants)
+        separate = job_separator(self._target(policy.name), policy, tenants)
         payload = {"policy": first_partition.policy, "sweep": first_partition.sweep}
         spec = JobSpec(
             HANDLER,

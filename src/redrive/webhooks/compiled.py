@@ -47,7 +47,7 @@ _WITHOUT_STANDARD: Final = PER_REQUEST_HEADERS[: STANDARD_HEADERS.start] + PER_R
 @lru_cache(maxsize=256)
 def _address_check(policy: AddressPolicy) -> Guard:
     """Return the policy's SSRF check, cached so that endpoints with equal policies can share connections."""
-    return policy.judge
+    return policy._judge
 
 
 class CompiledDestination:
@@ -68,7 +68,7 @@ class CompiledDestination:
         self.destination = destination
         self.settings: DestinationSettings = settings
         self.enabled = destination.enabled
-        self.table: OutcomeTable = settings.table()
+        self.table: OutcomeTable = settings._table()
         self.fresh = settings.policy.on_unknown is OnUnknown.HOLD
         """Whether to use a new connection per request. A stale one could cause an unknown outcome and a manual review.
         """
@@ -83,7 +83,7 @@ class CompiledDestination:
         self._address_policy = guard.for_service(target.port) if destination.service else settings.address_policy(guard)
         self.forbidden = False
         try:
-            self._address_policy.check_target(target)
+            self._address_policy._check_target(target)
         except Exception:
             self.forbidden = True
         self.path = target.target
@@ -183,7 +183,7 @@ class CompiledDestination:
                 target.host,
                 target.port,
                 _address_check(self._address_policy),
-                settings.tls(),
+                settings._tls(),
                 proxy,
                 local_names=bool(self._address_policy.allowed_private),
                 excluded=self._excluded,
@@ -223,7 +223,7 @@ class CompiledDestination:
         refs = self._current_refs(now_us)
         current_secrets = [self._resolve(ref) for ref in refs]
         if self._signer is None or self._signer[0] != current_secrets:
-            text_keys = self.settings.allows_text_keys
+            text_keys = self.settings._allows_text_keys
             try:
                 signer = Signer(current_secrets, self.destination.destination_id, text_keys=text_keys)
             except InvalidInput:

@@ -164,7 +164,7 @@ class Destinations:
         if is_masked(settings.url):
             raise incomplete_url()
         permit_settings(actor, DestinationSettings(settings.url), settings)
-        settings.target(self._guard)
+        settings._target(self._guard)
         refuse_malformed_secrets(settings, None, self._signing.schemes)
         destination_id = new_destination_id()
 
@@ -255,7 +255,7 @@ class Destinations:
 
         def edit(tx: Tx, now: int, row: DestinationRow) -> DestinationSettings:
             settings = load(tx, row).settings
-            return replace(settings, secrets=(SigningSecret(ref), *settings.expiring_secrets(now, now + overlap_us)))
+            return replace(settings, secrets=(SigningSecret(ref), *settings._expiring_secrets(now, now + overlap_us)))
 
         return self._update(name, tenant, actor, reason, edit)
 
@@ -287,7 +287,7 @@ class Destinations:
             previous = _readable_settings(tx, row)
             service = service_after_edit(row.name, row.service, previous, settings)
             if service is None:
-                settings.target(self._guard)
+                settings._target(self._guard)
             job_filters = destinations_table.filters_of(tx, row.destination_id) if row.is_internal else []
             if row.is_internal:
                 take_over_types(tx, [text for text in settings.event_types if text not in job_filters], reason)
@@ -480,11 +480,11 @@ class Destinations:
         destination_id = self._set_enabled(name, tenant, True, actor, reason)
         return switching.set_holds(self._ledger, destination_id, False, actor, "enabled", progress)
 
-    def disable_gone(self, destination_id: str, probe_us: int = destination_state.FIRST_PROBE_US) -> None:
+    def _disable_gone(self, destination_id: str, probe_us: int = destination_state.FIRST_PROBE_US) -> None:
         """Disable a destination that returned 410 Gone, and hold its pending deliveries. Called by workers."""
         switching.disable_automatically(self._ledger, destination_id, GONE, probe_us, None, None, ReasonCode.GONE)
 
-    def disable_automatically(
+    def _disable_automatically(
         self,
         destination_id: str,
         why: str,
@@ -499,11 +499,11 @@ class Destinations:
             why: Reason recorded in the audit log.
             probe_us: Microseconds until the first probe.
             still: Called in the transaction to check that the reason still applies.
-            stop: When set, the remaining deliveries are left for :meth:`reconcile` to hold.
+            stop: When set, the remaining deliveries are left for :meth:`_reconcile` to hold.
         """
         switching.disable_automatically(self._ledger, destination_id, why, probe_us, still, stop)
 
-    def record_probe(self, destination_id: str, seq: int, *, delivered: bool) -> int | None:
+    def _record_probe(self, destination_id: str, seq: int, *, delivered: bool) -> int | None:
         """Record the result of probing an automatically disabled destination. Called by workers.
 
         Args:
@@ -516,7 +516,7 @@ class Destinations:
         """
         return switching.record_probe(self._ledger, destination_id, seq, delivered=delivered)
 
-    def reconcile(self, stop: threading.Event | None = None) -> int:
+    def _reconcile(self, stop: threading.Event | None = None) -> int:
         """Finish any :meth:`enable`, :meth:`disable` or :meth:`remove` call that was interrupted by a crash.
 
         Args:

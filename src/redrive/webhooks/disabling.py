@@ -89,7 +89,7 @@ class AutoDisabler:
                 return False
             reason = f"failed for {format_span(last_at - first_at)} without a success, since {format_iso(first_at)}"
             is_still_overdue = partial(self._overdue_destinations, destination_id=destination_id)
-            self._destinations.disable_automatically(destination_id, reason, self._probe_us, is_still_overdue, stop)
+            self._destinations._disable_automatically(destination_id, reason, self._probe_us, is_still_overdue, stop)
         rows = self._ledger.peek_sync(lambda tx: tx.rows(sql("destinations_to_tell"), (now, BATCH_SIZE)))
         has_worked = False
         for row in map(_DisabledRow._make, rows):
@@ -171,7 +171,7 @@ class AutoDisabler:
 
     def record_probe(self, destination_id: str, seq: int, *, delivered: bool) -> None:
         """Record a probe's result. On success, enable the destination and release its held deliveries."""
-        released = self._destinations.record_probe(destination_id, seq, delivered=delivered)
+        released = self._destinations._record_probe(destination_id, seq, delivered=delivered)
         if released is not None:
             _log.warning(
                 "destination %s has recovered and is enabled; deliveries released: %d", destination_id, released

@@ -34,7 +34,7 @@ class InternalHosts:
     exempt: frozenset[IPAddress]
 
     def applies_to(self, address: IPAddress) -> bool:
-        return _PUBLIC_ONLY.judge(address) is not None and address not in self.exempt
+        return _PUBLIC_ONLY._judge(address) is not None and address not in self.exempt
 
     def matches(self, address: IPAddress, resolved: Iterable[str]) -> bool:
         return _canonical(address) in {_canonical(ipaddress.ip_address(text)) for text in resolved}
@@ -76,13 +76,13 @@ class EndpointAddresses:
         networks = self.policy.allowed_private
         return InternalHosts(names, frozenset(network[0] for network in networks if network.num_addresses == 1))
 
-    def check_target(self, target: ParsedUrl) -> None:
+    def _check_target(self, target: ParsedUrl) -> None:
         """Check a URL against the policy. Raises :class:`ForbiddenAddress` with a message for the customer."""
         if target.scheme == "http" and not self.policy.allow_http:
             hint = "to accept http:// URLs, set endpoint_allow_http"
             raise ForbiddenAddress("the URL must start with https://", param="url", hint=hint)
         try:
-            self.policy.check_target(target)
+            self.policy._check_target(target)
         except ForbiddenAddress as exc:
             if is_port_allowed(self.policy, target):
                 raise _not_public_error(target) from None

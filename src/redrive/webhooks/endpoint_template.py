@@ -259,7 +259,7 @@ class EndpointTemplate:
             object.__setattr__(self, name, read(getattr(self, name), name))
         if self.notify is not None and self.notify_destination is not None:
             raise InvalidInput("set either notify or notify_destination, not both", param="notify_destination")
-        self.apply(DestinationSettings(_ANY_URL))  # validates ca_file and proxy_authorization
+        self._apply(DestinationSettings(_ANY_URL))  # validates ca_file and proxy_authorization
 
     @classmethod
     def parse(cls, table: EndpointTemplate | Mapping[str, Any]) -> Self:
@@ -283,7 +283,7 @@ class EndpointTemplate:
         """The names in :attr:`catalog`."""
         return frozenset(entry.name for entry in self.catalog)
 
-    def apply(self, settings: DestinationSettings, *, own_signatures: bool = False) -> DestinationSettings:
+    def _apply(self, settings: DestinationSettings, *, own_signatures: bool = False) -> DestinationSettings:
         """Return an endpoint's settings with the template's values. The address policy alone decides on plain HTTP."""
         names = (name for name in _DESTINATION_FIELDS if not (own_signatures and name == "signatures"))
         headers = own_headers(settings)
@@ -294,14 +294,14 @@ class EndpointTemplate:
         )
 
     @cached_property
-    def digest(self) -> str:
-        """A hash of the options that :meth:`apply` copies."""
-        table = json.loads(self.spec)
+    def _digest(self) -> str:
+        """A hash of the options that :meth:`_apply` copies."""
+        table = json.loads(self._spec)
         values = [table[name] for name in (*_DESTINATION_FIELDS, "headers") if name in table]
         return hashlib.sha256(json.dumps(values).encode()).hexdigest()[:16]
 
     @cached_property
-    def spec(self) -> str:
+    def _spec(self) -> str:
         """The template as JSON text, in the form that :func:`stored_template` reads."""
         table = {name: _to_json_value(getattr(self, name)) for name in TEMPLATE_OPTIONS}
         table["event_types"] = {

@@ -184,7 +184,7 @@ class AddressPolicy:
         """Return the policy for a declared service's own URL, which may be private. Link-local ranges stay blocked."""
         return AddressPolicy((*self.allowed_private, *_SERVICE_NETWORKS), frozenset({port}), allow_http=True)
 
-    def judge(self, address: object) -> str | None:
+    def _judge(self, address: object) -> str | None:
         """Return None if the address is allowed, or a reason code if it is blocked. Never raises.
 
         ``address`` is an ``ipaddress`` object or a string; anything else is blocked. The code comes from the tables
@@ -212,7 +212,7 @@ class AddressPolicy:
             return None if self._opened6.find(number) else _ipv6_block_reason(number)
         return None if self._opened4.find(number) else _IPV4.find(number)
 
-    def check_target(self, target: ParsedUrl) -> None:
+    def _check_target(self, target: ParsedUrl) -> None:
         """Check a URL without resolving it, and raise :class:`ForbiddenAddress` if it is blocked.
 
         Covers the scheme, the port, IP literals (including forms such as ``0x7f.1`` that C libraries accept) and
@@ -225,12 +225,12 @@ class AddressPolicy:
             raise _forbidden_error(f"port {target.port} is not allowed", "add the port to the allowed_ports setting")
         host = target.host
         if target.is_literal:
-            reason = self.judge(host)
+            reason = self._judge(host)
         elif looks_numeric(host):
             numeric_address = inet_aton(host)
-            reason = NOT_AN_ADDRESS if numeric_address is None else self.judge(numeric_address)
+            reason = NOT_AN_ADDRESS if numeric_address is None else self._judge(numeric_address)
         elif host == "localhost" or host.endswith(".localhost"):
-            reason = self.judge("127.0.0.1") and self.judge("::1")
+            reason = self._judge("127.0.0.1") and self._judge("::1")
         else:
             reason = None
         if reason is not None:

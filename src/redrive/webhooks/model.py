@@ -90,7 +90,7 @@ class Destination:
     def _fields_from_json(shown: Mapping[str, Any]) -> dict[str, Any]:
         """Undo :meth:`as_dict`, with a masked URL."""
         stored_names = {field.name for field in fields(DestinationSettings)} - {"url", "scope", "event_types"}
-        settings = DestinationSettings.from_json(
+        settings = DestinationSettings._from_json(
             json.dumps({name: value for name, value in shown.items() if name in stored_names}),
             url=MaskedUrl.of(shown["destination_id"], shown["origin"], shown["etag"]),
             scope=shown["scope"],
@@ -118,7 +118,7 @@ class DestinationRecord(NamedTuple):
     def parse(self) -> Destination:
         """Build the destination. Raises :class:`InvalidInput` if this version cannot read its settings."""
         row = self.row
-        settings = DestinationSettings.from_json(
+        settings = DestinationSettings._from_json(
             row.settings, url=row.url, scope=row.scope, event_types=self.event_types
         )
         return Destination(

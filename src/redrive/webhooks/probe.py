@@ -144,8 +144,8 @@ def send(
     assert compiled is not None
     if compiled.forbidden:
         if destination.is_endpoint:
-            EndpointAddresses(endpoint_policy).check_target(parse_url(destination.settings.url))
-        destination.settings.target(guard)  # raises with the specific reason, if the URL itself is blocked
+            EndpointAddresses(endpoint_policy)._check_target(parse_url(destination.settings.url))
+        destination.settings._target(guard)  # raises with the specific reason, if the URL itself is blocked
         raise ForbiddenAddress("SSRF protection blocks this destination", param="url")
     return run_coroutine(_exchange(catalog, lease or new_lease(destination), compiled))
 

@@ -31,7 +31,7 @@ def insert_destination(
     service: ServiceRules | None = None,
 ) -> DestinationRow:
     """Store a new destination. Raises :class:`Conflict` if the tenant already uses the name."""
-    stored = with_service(settings.to_json(), service)
+    stored = with_service(settings._to_json(), service)
     row = DestinationRow(destination_id, tenant, name, settings.scope, settings.url, 1, stored, None, None, now, now)
     _check_reported_outcomes(row, settings)
     if not destinations.insert(tx, row, settings.event_types, settings.policy):
@@ -64,7 +64,7 @@ def update_destination(
     before, after = (None, describe_new_destination(settings)) if previous is None else differences(previous, settings)
     if service != row.service:
         before, after = before and with_service(before, row.service), with_service(after, service)
-    stored = with_service(settings.to_json(), service)
+    stored = with_service(settings._to_json(), service)
     updated_row = row._replace(scope=settings.scope, url=settings.url, settings=stored, updated_at=now)
     destinations.update(tx, updated_row, settings.event_types, settings.policy)
     destinations.set_credential(tx, row.destination_id, settings.credential_scope)

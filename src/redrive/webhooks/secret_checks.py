@@ -51,9 +51,9 @@ def refuse_malformed_secrets(
         if param == "secrets":
             try:
                 if STANDARD in settings.signatures:
-                    Signer([secret], text_keys=settings.allows_text_keys)
+                    Signer([secret], text_keys=settings._allows_text_keys)
                 for signature_format in formats:
-                    signature_format.key(secret.reveal().decode("utf-8", "surrogateescape"))
+                    signature_format._key(secret.reveal().decode("utf-8", "surrogateescape"))
             except InvalidInput as exc:
                 hint = exc.hint or "--generate-secret FILE creates a valid secret"
                 raise InvalidInput(f"the secret {ref} cannot be used: {exc.message}", param=param, hint=hint) from None

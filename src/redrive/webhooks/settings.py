@@ -152,7 +152,7 @@ class DestinationSettings:
         if self.signatures != _STANDARD_ONLY:
             object.__setattr__(self, "signatures", read_signatures(self.signatures))
         object.__setattr__(self, "channels", read_channels(self.channels))
-        self.table()
+        self._table()
         if type(self.policy) is not ResolvedPolicy:
             object.__setattr__(self, "policy", WEBHOOKS.overlay(self.policy))
         if self.policy.on_unknown is OnUnknown.CONFIRM and self.confirm is None:
@@ -178,21 +178,21 @@ class DestinationSettings:
         if not 0 <= self.max_response_body <= 16 * 1024 * 1024:
             raise InvalidInput("max_response_body must be 0 to 16 MiB", param="max_response_body")
 
-    def filters(self) -> tuple[EventFilter, ...]:
+    def _filters(self) -> tuple[EventFilter, ...]:
         """Return the parsed event type filters. The default matches all events."""
         return filters_of(self.event_types)
 
     @property
-    def allows_text_keys(self) -> bool:
+    def _allows_text_keys(self) -> bool:
         """Whether a signing secret can be any text. Otherwise, one without a known prefix is probably a mistake."""
         return self.signatures != _STANDARD_ONLY or bool(self.secrets and self.secrets[0].ref.startswith("stored:"))
 
-    def expiring_secrets(self, now: int, until: int) -> tuple[SigningSecret, ...]:
+    def _expiring_secrets(self, now: int, until: int) -> tuple[SigningSecret, ...]:
         """Return the secrets that have not expired by ``now``, set to expire no later than ``until``."""
         unexpired = (secret for secret in self.secrets if secret.until is None or secret.until > now)
         return tuple(replace(secret, until=min(secret.until or until, until)) for secret in unexpired)
 
-    def table(self) -> OutcomeTable:
+    def _table(self) -> OutcomeTable:
         """Return the table that maps responses to outcomes. Destinations with equal rules share one table."""
         rules = (self.acknowledge, self.duplicate_status, self.overrides, self.duplicate_header, self.certificate)
         try:
@@ -200,21 +200,21 @@ class DestinationSettings:
         except TypeError:  # a rule is not hashable, such as overrides given as a list
             return _shared_table.__wrapped__(*rules)
 
-    def target(self, guard: AddressPolicy) -> ParsedUrl:
+    def _target(self, guard: AddressPolicy) -> ParsedUrl:
         """Parse the URL and check it against the SSRF policy. Raises ``ForbiddenAddress`` if it is blocked."""
         target = parse_url(self.url)
-        self.address_policy(guard).check_target(target)
+        self.address_policy(guard)._check_target(target)
         return target
 
     def address_policy(self, guard: AddressPolicy) -> AddressPolicy:
         """Return the SSRF policy for this destination, which allows plain HTTP only if the destination does too."""
         return _https_only(guard) if guard.allow_http and not self.allow_http else guard
 
-    def tls(self) -> Tls:
+    def _tls(self) -> Tls:
         """Return the paths of the CA bundle, client certificate and client key."""
         return Tls(self.ca_file, self.client_cert_file, self.client_key_file)
 
-    def to_json(self) -> str:
+    def _to_json(self) -> str:
         """Serialize the settings for storage, except the URL, scope and event types, which are stored separately."""
         data = asdict(self)
         for name in ("url", "scope", "event_types"):
@@ -231,8 +231,8 @@ class DestinationSettings:
         return json.dumps(data, sort_keys=True, separators=(",", ":"))
 
     @classmethod
-    def from_json(cls, text: str, *, url: str, scope: str | None, event_types: tuple[str, ...]) -> Self:
-        """Load settings stored by :meth:`to_json`."""
+    def _from_json(cls, text: str, *, url: str, scope: str | None, event_types: tuple[str, ...]) -> Self:
+        """Load settings stored by :meth:`_to_json`."""
         # Destinations often differ only in their secrets, so the rest of the text is parsed once for all of them.
         before, _, after = text.partition(',"secrets":')
         if after.startswith("[") and text.count('"secrets"') == 1:
@@ -246,7 +246,7 @@ class DestinationSettings:
 
     def digest(self) -> str:
         """Return a hash of the settings, used to detect concurrent updates."""
-        state = (self.to_json(), self.url, self.scope, self.event_types)
+        state = (self._to_json(), self.url, self.scope, self.event_types)
         return hashlib.sha256(repr(state).encode()).hexdigest()[:24]
 
     @property
@@ -256,7 +256,7 @@ class DestinationSettings:
 
     def redacted(self) -> Mapping[str, Any]:
         """Return the settings for display or logging. Secrets appear only as references."""
-        data: dict[str, Any] = json.loads(self.to_json())
+        data: dict[str, Any] = json.loads(self._to_json())
         return {"event_types": list(self.event_types) or ["*"], "scope": self.scope, **data}
 
 

@@ -130,7 +130,7 @@ class SignatureFormat:
             for text, name in _parse_template(self.content)
         )
         signatures = (
-            _ENCODERS[self.encoding](hmac.digest(self.key(secret), content, self.algorithm)).decode()
+            _ENCODERS[self.encoding](hmac.digest(self._key(secret), content, self.algorithm)).decode()
             for secret in (webhook.secrets[:1] if self.separator is None else webhook.secrets)
         )
         values = (self.value.format(signature=signature, **request_fields) for signature in signatures)
@@ -139,7 +139,7 @@ class SignatureFormat:
             self.header: self.prefix.format(**request_fields) + (self.separator or "").join(values),
         }
 
-    def key(self, secret: str) -> bytes:
+    def _key(self, secret: str) -> bytes:
         """Return the HMAC key for a secret. Raises :class:`InvalidInput` if it cannot be decoded."""
         return hmac_key(secret) if self.decode_key else secret.encode("utf-8", "surrogateescape")
 

@@ -183,11 +183,11 @@ class WorkerSettings:
             )
 
     @property
-    def recycles(self) -> bool:
+    def _recycles(self) -> bool:
         """Whether processes are replaced after ``max_jobs`` jobs or above ``max_memory`` bytes."""
         return self.max_jobs is not None or self.max_memory is not None
 
-    def runs(self, handler: str, django_queues: Collection[str] = ()) -> bool:
+    def _runs(self, handler: str, django_queues: Collection[str] = ()) -> bool:
         """Return whether ``handlers`` and ``exclude_handlers`` select the handler with this name.
 
         Args:
@@ -198,11 +198,11 @@ class WorkerSettings:
         if handler == WEBHOOK and not serves(self.pools, None):
             return False
         is_included = any(fnmatchcase(handler, pattern) for pattern in self.handlers) or (
-            any(map(self.runs, django_queues)) if django_queues else not self.handlers
+            any(map(self._runs, django_queues)) if django_queues else not self.handlers
         )
         return is_included and not any(fnmatchcase(handler, pattern) for pattern in self.exclude_handlers)
 
-    def for_threads(self) -> WorkerSettings:
+    def _for_threads(self) -> WorkerSettings:
         """Return these settings with the default slot count for sync handlers, unless slots or threads are set."""
         return replace(self, slots=SYNC_HANDLER_SLOTS) if self.has_default_slots and self.threads is None else self
 

@@ -94,7 +94,7 @@ def resume_endpoint(scenario):
 
 def _stop_replay(scenario, stop):
     replay_id = _start_plan(scenario, Selection(deliveries=(scenario.subject,)))
-    scenario.app.releases.step(replay_id)
+    scenario.app.releases._step(replay_id)
     return stop(replay_id, reason=REASON).id
 
 
@@ -115,7 +115,7 @@ def correct(scenario):
 
 
 def resend(scenario):
-    scenario.app.releases.step(scenario.app.resend(scenario.subject, reason=REASON).id)
+    scenario.app.releases._step(scenario.app.resend(scenario.subject, reason=REASON).id)
 
 
 def resend_as_customer(scenario):

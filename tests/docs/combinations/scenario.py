@@ -186,7 +186,7 @@ class MessageScenario(JobScenario):
         self._harness.change("UPDATE @worker SET seen_at = ?", self._harness.clock())
         self._harness.reap()
         for replay in self.app.releases.list_running():
-            self.app.releases.step(replay.id)
+            self.app.releases._step(replay.id)
         published = self._queues.publish(outcome=OK if self.outcome == "success" else REFUSED)
         self.runs += [Run(json.loads(message.body)["name"], delivery) for delivery, message in published.items()]
 

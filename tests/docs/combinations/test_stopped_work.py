@@ -66,7 +66,7 @@ class Work:
         self.start_replay(to="spare")
 
     def requeue(self):
-        self.app.releases.step(self.replay_id)
+        self.app.releases._step(self.replay_id)
         self.use_newest()
 
     def halt(self):

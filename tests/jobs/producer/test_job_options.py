@@ -70,7 +70,7 @@ def test_task_overrides_the_defaults_and_call_overrides_the_task(tmp_path: Path)
 def test_defaults_do_not_apply_to_built_in_handlers() -> None:
     queues = {"orders": {"kind": "redis-stream", "url": "env:ORDERS_URL"}}
     app = Redrive(task_defaults={"pool": "bulk", "isolate": True, "timeout": 1}, queues=queues)
-    app.cleanup_policies.serve_schedules()
+    app.cleanup_policies._serve_schedules()
     assert [(job.pool, job.isolate, job.timeout_s) for job in app._handlers.values()] == [(None, False, None)] * 2
 
 

@@ -195,7 +195,7 @@ def test_installed_package_that_requires_redrive_is_part_of_the_application(proj
     project(plugin, "site-packages")
     project({"lz_core.py": CORE, "lz_shop.py": "import lz_plugin"})
     with Sandbox(app := load()):
-        assert len(app.hooks.registered.job) == 1
+        assert len(app.hooks._registered.job) == 1
 
 
 def test_lazy_imports_within_a_library_stay_lazy(project):

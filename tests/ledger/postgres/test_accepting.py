@@ -157,7 +157,7 @@ def test_reconcile_releases_a_delivery_published_while_disabled_but_committed_af
         assert app.destinations.enable("a") == 0
         conn.commit()
         assert query(url, "SELECT hold FROM redrive.delivery_state") == [(1,)]
-        assert app.destinations.reconcile() == 1
+        assert app.destinations._reconcile() == 1
         assert query(url, "SELECT hold FROM redrive.delivery_state") == [(0,)]
         assert_verified(app)
 

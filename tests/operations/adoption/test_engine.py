@@ -97,7 +97,7 @@ def test_adoption_handles_ten_thousand_destinations_and_a_large_backlog(rig, url
         assert (counts["destinations"], counts["deliveries"], active_records(staging)) == (10_000, 100_000, 0)
         searched = []
         monkeypatch.setattr(destinations, "has_waiting", lambda tx, destination_id: searched.append(destination_id))
-        staging.destinations.reconcile()
+        staging.destinations._reconcile()
         assert set(searched) <= {model.destination_id}  # workers must not search each destination every minute
 
 

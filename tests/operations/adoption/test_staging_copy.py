@@ -77,7 +77,7 @@ def leave_work_unfinished(saas, files, elsewhere):
 
     assert asyncio.run(claim()).leases
     replay = app.plans.create(Selection(deliveries=tuple(failed)), reason="fixed", start=True, attended=True)
-    app.releases.step(replay.id)
+    app.releases._step(replay.id)
     app.pause(app.enqueue("job", {}, tenant="zenith").delivery_id, reason="on hold")
     app.batch([JobSpec("job", {}, "member")], on_complete=JobSpec("job", {}, "callback"), key=1, tenant="zenith")
     saas.publish(tenant="zenith")

@@ -71,7 +71,7 @@ def test_discarded_dead_letter_is_never_replayed_and_records_the_actor(harness: 
     assert dead_letter_api(harness).discard(Selection(deliveries=(first, second)), reason="test data", actor="ann") == 1
     assert [dead_letter.delivery for dead_letter in Operations(harness.ledger).dead_letters().items] == [remaining]
     Releases(harness.ledger).start(plan.id)
-    Releases(harness.ledger).step(plan.id)
+    Releases(harness.ledger)._step(plan.id)
     progress = Plans(harness.ledger).show(plan.id).progress
     assert (progress.skipped, progress.released) == (1, 1)
     with pytest.raises(NotFound, match="closed"):
@@ -154,7 +154,7 @@ def test_only_one_of_a_concurrent_replay_and_discard_wins(harness: LedgerHarness
         second = lambda: dead_letter_api(harness).discard(Selection(), reason="test data", seen=preview)  # noqa: E731
     else:
         step = lambda tx, now: close_dead_letters(tx, preview.numbers, ("discarded", now, None, "ann", "test data"))  # noqa: E731
-        second = lambda: releases.step(plan.id)  # noqa: E731
+        second = lambda: releases._step(plan.id)  # noqa: E731
     with ThreadPoolExecutor(2) as threads:
         first_future = threads.submit(harness.ledger.transact_sync, hold, "operator")
         first_started.wait(DEADLINE_S)

@@ -224,7 +224,7 @@ class Planter:
         replay = app.plans.create(halted, **self.by("plan")).id
         app.plans.approve(replay, **self.by("approve"))
         app.releases.start(replay, actor=self.user("start"))
-        app.releases.step(replay)
+        app.releases._step(replay)
         app.releases.halt(replay, **self.by("halt"))
         app.plans.reject(app.plans.create(rejected, **self.by_staff("staff_plan")).id, **self.by("reject"))
         app.resend(event_id=self.event_key, **self.by_staff("resend"), start=False)

@@ -21,7 +21,7 @@ REDACT = "actor = '[erased]', target = '[erased]', reason = NULL, before = NULL,
 
 def write_entries(rig):
     for tenant in ("zenith", "acme", "acme", "zenith"):
-        rig.app.audit.refuse(Actor("admin", Role.CUSTOMER, "portal", frozenset({tenant})), "publish", "not allowed")
+        rig.app.audit._refuse(Actor("admin", Role.CUSTOMER, "portal", frozenset({tenant})), "publish", "not allowed")
 
 
 def tamper(rig, change):

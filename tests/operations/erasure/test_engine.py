@@ -93,7 +93,7 @@ def test_first_transaction_ends_access_and_pauses_work(rig):
     own, _ = tokens.create("own", Role.ADMIN, tenants=[tenant])
     shared, _ = tokens.create("shared", Role.ADMIN, tenants=[tenant, "zenith"])
     shared_session = tokens.sign_in(shared)
-    link, used_link = (tokens.create_portal_link("user", tenant, 10**9) for _ in range(2))
+    link, used_link = (tokens._create_portal_link("user", tenant, 10**9) for _ in range(2))
     session = tokens.sign_in(used_link, source="portal")
     for name in (tenant, "zenith"):
         rig.app.enqueue("job", key=1, tenant=name)

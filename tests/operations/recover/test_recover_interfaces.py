@@ -179,7 +179,7 @@ def test_halted_replay_shows_the_new_exception(testbed: ConsoleRig) -> None:
     selection = Selection(DeadLetterFilter(handler="job"), allow_in_doubt=True)
     replay = testbed.app.plans.create(selection, reason="fixed", pacing=Pacing(canary=1), start=True)
     finish(testbed)
-    testbed.app.releases.step(replay.id)
+    testbed.app.releases._step(replay.id)
     assert testbed.app.plans.show(replay.id).state == "halted"
     assert "ZeroDivisionError" in testbed.browser().get(f"/redrives/{replay.id}").text
     assert "ZeroDivisionError" in run("replay", "report", replay.id).out

@@ -74,7 +74,7 @@ def test_recovery_delivers_each_webhook_once_after_an_outage(rig: ConsoleRig, bl
     fail_webhooks(rig)
     open_breaker(rig, "crm")
     if block == "disabled":
-        rig.app.destinations.disable_automatically(destination, "failing")
+        rig.app.destinations._disable_automatically(destination, "failing")
     elif block == "tenant":
         rig.app.pause(tenant="acme", as_is=True, reason="outage")
     with receiver() as server:
@@ -96,7 +96,7 @@ def test_recovery_of_only_dead_letters_ends_the_breakers_cooldown(rig: ConsoleRi
     open_breaker(rig, "crm")
     result = rig.app.recover(destination=destination, reason="back")
     assert result.breakers == (destination,)
-    rig.app.releases.step(result.replay.id)
+    rig.app.releases._step(result.replay.id)
     assert rig.work() >= 1
 
 
@@ -230,7 +230,7 @@ def test_replay_reports_the_new_exception(rig: ConsoleRig) -> None:
     jobs.error = ZeroDivisionError
     replay = rig.app.recover(handler="job", allow_in_doubt=True, reason="x").replay
     finish(rig)
-    rig.app.releases.step(replay.id)
+    rig.app.releases._step(replay.id)
     assert [(group.error, group.count) for group in rig.app.releases.errors(replay.id)] == [("ZeroDivisionError", 2)]
 
 

@@ -33,7 +33,7 @@ def main(url: str, clock: str, redrive: str, number: str) -> None:
     )
     releases = Releases(ledger)
     while True:
-        releases.step(redrive)
+        releases._step(redrive)
 
 
 if __name__ == "__main__":

@@ -72,7 +72,7 @@ def test_retry_in_a_long_sequence_delays_no_other_tenant_whichever_process_steps
     assert obstacles(rig, plan, "order:7") == [("sequence", True)]
     rig.harness.pass_time(DAY // 1000)
     assert rig.run() == [0]
-    Releases(rig.harness.ledger).step(plan)
+    Releases(rig.harness.ledger)._step(plan)
     assert rig.drain() == list(range(1, 12))
 
 

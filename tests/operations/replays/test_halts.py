@@ -222,7 +222,7 @@ def test_stopped_replay_sends_nothing_when_the_destination_is_reenabled(
     harness: LedgerHarness, app: Redrive, stop: Stop
 ) -> None:
     view = start_replay(harness)
-    app.destinations.disable_gone("billing", SECOND)
+    app.destinations._disable_gone("billing", SECOND)
     assert stop(Releases(harness.ledger), view).progress == (4, 0, 0, 0, 0)
     assert len(Operations(harness.ledger).dead_letters().items) == 4
     harness.pass_time(2 * SECOND)
@@ -537,13 +537,13 @@ def test_random_operator_and_worker_actions_never_leave_a_stopped_replay_with_qu
         with contextlib.suppress(Conflict, InvalidInput, IndexError):
             rng.choice(actions)()
         for view in views if rng.random() < 0.7 else ():
-            releases.step(view.id)
+            releases._step(view.id)
         assert harness.ask(UNATTEMPTED) == []
     harness.pass_time(HOUR)
     harness.reap()
     harness.reap()
     for view in views:
-        while plans.show(view.id).progress.in_flight and releases.step(view.id) == 0.0:
+        while plans.show(view.id).progress.in_flight and releases._step(view.id) == 0.0:
             pass
         progress = plans.show(view.id).progress
         states = [item.state for item in plans.items(view.id)[0]]

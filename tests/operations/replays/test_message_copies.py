@@ -83,7 +83,7 @@ def test_halting_cancels_unstarted_copies_and_keeps_their_dead_letters(queues: Q
     newest = queues.fail(b"1", b"2")
     replay = queues.start(TO_SPARE)
     assert app.plans.preview(ORDERS).left_out == {"elsewhere": 2}
-    app.releases.step(replay)
+    app.releases._step(replay)
     assert app.plans.preview(TO_SPARE).left_out == {"elsewhere": 2}
     with pytest.raises(Conflict):
         app.correct(newest, b"3", reason="typo", allow_in_doubt=True)
@@ -143,7 +143,7 @@ def test_replay_to_another_queue_respects_that_queues_limits(queues: Queues) -> 
     app.pause(destination="orders", as_is=True, reason="broken")
     assert app.plans.preview(TO_SPARE).selected == 2
     replay = queues.start(TO_SPARE)
-    app.releases.step(replay)
+    app.releases._step(replay)
     app.pause(destination="spare", as_is=True, reason="maintenance")
     assert [obstacle.code for obstacle in app.releases.obstacles(replay)] == ["paused"]
     app.releases.end(replay, reason="later")
@@ -227,6 +227,6 @@ def test_client_exports_corrects_resends_and_replays_to_another_queue(
             preview = preview_replay_or_resend(client, selection)
             plan = start_replay_or_resend(client, selection, reason="fixed", seen=preview)
             assert (preview.copies_messages, plan.target_queue) == (True, preview.to)
-            app.releases.step(plan.id)
+            app.releases._step(plan.id)
     published = {message.body: message.origin["queue"] for message in queues.publish().values()}
     assert published == {b"moved": "spare", b"\xfe": "orders", b"resent": "orders"}

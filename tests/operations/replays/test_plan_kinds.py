@@ -80,7 +80,7 @@ def test_plan_obeys_approval_canary_rate_halt_and_resume(rig: Queues, name: str)
     assert plans.diff(plan.id) == PlanDiff(gone={}, left_out={}, new=0)
 
     def step() -> tuple[str, int]:
-        releases.step(plan.id)
+        releases._step(plan.id)
         view = plans.show(plan.id)
         return view.state, view.progress.in_flight
 

@@ -65,7 +65,7 @@ def test_replay_requiring_evidence_of_a_fix_accepts_a_url_change_unless_a_later_
     harness: LedgerHarness, app: Redrive
 ) -> None:
     harness.attempt(REFUSED, harness.publish("a", ["billing"])[0])
-    harness.change("UPDATE @destination SET settings = ?", DestinationSettings("https://example.com/").to_json())
+    harness.change("UPDATE @destination SET settings = ?", DestinationSettings("https://example.com/")._to_json())
     plans = Plans(harness.ledger, RecoveryRules(proof_for=frozenset({"permanent"})))
 
     def assert_refused() -> None:
@@ -148,7 +148,7 @@ def test_url_change_resets_whether_the_receiver_is_known_to_deduplicate(harness:
     harness.attempt(SEEN, harness.publish("a", ["billing"])[0])
     harness.attempt(UNSURE, harness.publish("b", ["billing"], policy=replace(POLICY, max_attempts=1))[0])
     settings = DestinationSettings("https://example.com/")
-    harness.change("UPDATE @destination SET settings = ?", settings.to_json())
+    harness.change("UPDATE @destination SET settings = ?", settings._to_json())
 
     def recognised(**changes: Any) -> bool:
         harness.pass_time(SECOND)

@@ -50,9 +50,9 @@ def replay(saas):
     saas.app.recover((open_id(saas),), reason="fixed", attended=True)
     for running in saas.app.releases.list_running():
         saas.clock.advance(1)
-        saas.app.releases.step(running.id)
+        saas.app.releases._step(running.id)
         saas.work(1)
-        saas.app.releases.step(running.id)
+        saas.app.releases._step(running.id)
 
 
 @pytest.mark.parametrize("is_async", [False, True], ids=["sync", "async"])

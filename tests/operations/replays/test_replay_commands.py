@@ -173,7 +173,7 @@ def test_running_replay_can_be_halted_slowed_and_ended(shop: Path) -> None:
     redrive = ok("replay", "plan", *ACCOUNTING, "--reason", "new secret", "--canary", "0", "-o", "json").json["id"]
     ok("replay", "start", redrive)
     with Redrive() as app:
-        app.releases.step(redrive)
+        app.releases._step(redrive)
     (delivery_id, *_) = (item["delivery"] for item in ok("replay", "items", redrive, "-o", "json").json["items"])
     assert redrive in ok("replay", "halt", "--all", "--reason", "wrong one").err
     explanation = ok("show", "--timeline", delivery_id, "-o", "json").json["explanation"]
@@ -260,7 +260,7 @@ def test_non_interactive_replay_of_jobs_that_failed_a_previous_replay_requires_a
 
         app.run(until_idle=True)
         while (view := app.plans.list()[0]).failed < 12:
-            app.releases.step(view.id)
+            app.releases._step(view.id)
             app.run(until_idle=True)
         restarted = ("w2", "host", 1, "0.4.0", '[["bill",1]]', app.ledger.estimate() + 1, 1, None)
         app.ledger.transact_sync(lambda tx, now: tx.rows(sql("worker_insert"), restarted))

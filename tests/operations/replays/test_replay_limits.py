@@ -109,7 +109,7 @@ def test_large_replay_keeps_to_its_rate_in_every_second(harness: LedgerHarness) 
     releases, starts = Releases(harness.ledger), []
     releases.start(plan.id)
     while not (view := plans.show(plan.id)).state.is_final:
-        pause = releases.step(plan.id)
+        pause = releases._step(plan.id)
         while leases := harness.reserve(500):
             starts += [lease.started_at for lease in leases]
             harness.end_all([harness.closing(lease, OK) for lease in leases])

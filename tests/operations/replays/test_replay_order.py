@@ -189,7 +189,7 @@ def test_ending_a_replay_keeps_the_reservations_of_its_replacement(rig):
     rig.harness.pass_time(3 * HOUR)
     rig.app.plans.set_approval_threshold(None, reason="test")
     rig.replay()
-    rig.app.releases.step(expired)
+    rig.app.releases._step(expired)
     assert rig.drain() == [0, 1, 2]
 
 

@@ -294,7 +294,7 @@ def test_replay_does_not_exceed_its_rate_limit(harness: LedgerHarness) -> None:
     releases.start(plan.id)
     begin = harness.now
     while (view := Plans(harness.ledger).show(plan.id)).progress.remaining:
-        harness.pass_time(round(releases.step(plan.id) * 1e6) + 1)
+        harness.pass_time(round(releases._step(plan.id) * 1e6) + 1)
         attempt_all(harness)
         assert view.released <= 1 + 5 * (harness.now - begin) / 1e6
     assert 5.8 <= (harness.now - begin) / 1e6 < 6.5
@@ -754,7 +754,7 @@ def test_background_replay_loop_runs_a_started_replay_to_completion(harness: Led
                 harness.end(lease, OK)
             return self.is_set()
 
-    releases.run(Clock())
+    releases._run(Clock())
     assert Plans(harness.ledger).show(first.id).progress == (5, 5, 0, 5, 0)
 
 
@@ -778,7 +778,7 @@ def test_new_replay_begins_within_a_second_even_while_another_replay_is_making_n
                 self.set()
             return self.is_set()
 
-    releases.run(Clock())
+    releases._run(Clock())
     ((opened_at,),) = harness.ask("SELECT max(opened_at) FROM @generation")
     assert 0 < opened_at - started[0] <= SECOND
 

@@ -104,7 +104,7 @@ def test_approving_halting_and_resuming_a_resend_leaves_no_dead_letters(scenario
     assert scenario.app.plans.diff(plan).new == 1
     scenario.app.plans.approve(plan, reason="checked", actor="grace")
     releases.start(plan)
-    releases.step(plan)
+    releases._step(plan)
     assert states(scenario, redrive=plan) == ["waiting"] * 2
     assert releases.halt(plan, reason="wait").progress.remaining == 11
     assert scenario.work() == 0
@@ -160,7 +160,7 @@ def test_resend_is_refused_if_another_was_planned_since_its_preview(scenario: Co
 
 def test_database_rejects_updates_that_would_skip_or_repeat_a_webhook_being_resent(scenario: ConsoleRig) -> None:
     publish_and_deliver(scenario, 3)
-    scenario.app.releases.step(start_plan(scenario, CRM))
+    scenario.app.releases._step(start_plan(scenario, CRM))
     for change in ("'skipped', why = 'purged' WHERE state = 'to_go'", "'to_go' WHERE state = 'under_way'"):
         with pytest.raises(RedriveError, match="goes out once"):
             scenario.desk.change(f"UPDATE @redrive_item SET state = {change}")
@@ -201,7 +201,7 @@ def test_purge_keeps_payloads_already_queued_for_resending_and_the_resend_skips_
     publish_and_deliver(scenario, 3)
     scenario.desk.pass_time(100 * 24 * HOUR)
     plan = start_plan(scenario, CRM)
-    scenario.app.releases.step(plan)
+    scenario.app.releases._step(plan)
     scenario.desk.pass_time(3 * HOUR)
     scenario.app.operations.purge(RetentionRules.parse({"delivered": "30d"}), actor="ada")
     scenario.release()
@@ -240,7 +240,7 @@ def test_backfill_is_not_repeated_after_retention_deletes_its_delivery(
     scenario.publish()
     scenario.work(INVALID)  # the dead letter keeps the event
     new = scenario.destination("new")
-    scenario.app.releases.step(start_plan(scenario, BACKFILL))
+    scenario.app.releases._step(start_plan(scenario, BACKFILL))
     if is_cancelled:
         scenario.app.cancel(destination="new", tenant="acme", reason="not wanted")
     scenario.release()
@@ -315,7 +315,7 @@ def test_reconcile_cancels_deliveries_left_pending_when_removing_a_destination_w
     with monkeypatch.context() as patch:
         patch.setattr(removal, "cancel_pending", lambda *_: (0, 0))
         scenario.app.destinations.remove("crm", tenant="acme", reason="left")
-    assert scenario.app.destinations.reconcile() == 5
+    assert scenario.app.destinations._reconcile() == 5
     assert states(scenario) == ["cancelled"] * 5
 
 
@@ -381,7 +381,7 @@ def test_replay_reports_a_blocked_destination_and_keeps_sending_to_the_others(sc
         scenario.app.limits.set(gate, rate=Rate.parse("1/h"))
     releases.set_rate(plan, Rate.parse("4/s"), reason="small batches")
     for _ in range(20):
-        releases.step(plan)
+        releases._step(plan)
         scenario.work({"crm": THROTTLED if code == "blocked" else OK})
         scenario.desk.pass_time(SECOND)
     assert states(scenario, destination=healthy) == ["delivered"] * 12
@@ -412,10 +412,10 @@ def test_replay_reaches_other_destinations_behind_many_deliveries_to_a_disabled_
         scenario.work(INVALID)
     plan, releases = start_plan(scenario, Selection()), scenario.app.releases
     scenario.app.destinations.disable("crm", tenant="acme", reason="down")
-    releases.step(plan)
-    scenario.app.destinations.reconcile()
+    releases._step(plan)
+    scenario.app.destinations._reconcile()
     for _ in range(5):
-        releases.step(plan)
+        releases._step(plan)
         scenario.work()
     assert states(scenario, tenant="zoe") == ["delivered"]
     assert [obstacle.code for obstacle in releases.obstacles(plan)] == ["disabled"]

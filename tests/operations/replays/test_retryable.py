@@ -152,9 +152,9 @@ def test_previews_warn_of_the_last_replay_and_then_give_the_admins_command(
         texts += [ok("show", plan_id).err, browser.get(f"/redrives/{plan_id}").text]
         assert {last_replay_text(count) in text for text in texts} == {is_last}
         app.releases.start(plan_id, attended=True)
-        app.releases.step(plan_id)
+        app.releases._step(plan_id)
         assert testbed.work(INVALID) == count
-        app.releases.step(plan_id)
+        app.releases._step(plan_id)
         testbed.desk.pass_time(2 * SECOND)
     assert all("--generations 4" in text for text in previews())
     monkeypatch.setattr("redrive.cli.commands.recover.is_interactive", lambda: True)

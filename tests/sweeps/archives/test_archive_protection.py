@@ -79,11 +79,11 @@ def test_reference_protects_its_target_while_it_is_being_archived(swept_postgres
 
     def batch_of(app: Redrive, name: str) -> Any:
         (partition,) = app.sweeps.tenants(app.sweeps.run(name, AT).id)
-        rows = app.cleanup_policies.target(name).rows(app.sweeps.policy(name))
+        rows = app.cleanup_policies._target(name).rows(app.sweeps.policy(name))
         return lambda db, size: process_batch(db, rows, rows.policy, partition.delivery, 0, size, app.ledger.estimate)
 
     with swept.app(uploads=UPLOADS if archive == "installed" else {**POLICY, "table": "upload", "holds": False}) as app:
-        delete_uploads, target = batch_of(app, "uploads"), app.cleanup_policies.target("uploads")
+        delete_uploads, target = batch_of(app, "uploads"), app.cleanup_policies._target("uploads")
         with swept.app(notes=ARCHIVED) as other:
             archive_notes = batch_of(other, "notes")
             with target.write_transaction() as archiving:

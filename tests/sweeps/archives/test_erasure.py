@@ -190,7 +190,7 @@ def test_uncommitted_legal_hold_wins_a_race_with_archive_erasure(swept_postgres:
 def test_after_delete_jobs_are_enqueued_exactly_when_the_deletion_commits(swept: Swept, monkeypatch: Any) -> None:
     add_files(swept)
     with swept.app(notes=PLAIN | AFTER_DELETE) as app:
-        jobs, target, policy = record_jobs(app), app.cleanup_policies.target("notes"), app.sweeps.policy("notes")
+        jobs, target, policy = record_jobs(app), app.cleanup_policies._target("notes"), app.sweeps.policy("notes")
         sweep = app.sweeps.run("notes", AT).id
         deliveries, rows = [view.delivery for view in app.sweeps.tenants(sweep)], target.rows(policy)
         with target.dry_run_transaction() as db:  # rolled back

@@ -349,7 +349,7 @@ def test_late_jobs_share_a_second_check_and_a_released_one_runs(swept: Swept, de
             if delay == "replay":
                 replay = app.plans.create(Selection(), reason="storage is back", start=True)
                 for _ in range(6):
-                    app.releases.step(replay.id)
+                    app.releases._step(replay.id)
                     app.run(burst=True)
                     clock.offset_us += MINUTE // 2
             app.run(burst=True)

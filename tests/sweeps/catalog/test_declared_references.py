@@ -188,7 +188,7 @@ def test_restore_locks_the_parents_of_its_rows(swept_postgres: Swept) -> None:
     create_tables(swept)
     with swept.app(conversations=DECLARING) as app:
         sweep = run_sweep(app, "conversations")
-        with app.cleanup_policies.target("conversations").dry_run_transaction() as db:
+        with app.cleanup_policies._target("conversations").dry_run_transaction() as db:
             rehearse_restore(db, app.sweeps.policy("conversations"), sweep)
             swept.do("DELETE FROM contacts WHERE id IN (SELECT id FROM contacts FOR UPDATE SKIP LOCKED)")
     assert swept.notes("contacts") == [1, 2]

@@ -47,7 +47,7 @@ def record_statements(db: sa.Connection) -> list[str]:
 
 
 def test_references_are_resolved_without_a_query_for_each_table(accounts: Swept) -> None:
-    with accounts.app(accounts=ACCOUNTS) as app, app.cleanup_policies.target("accounts").read_transaction() as db:
+    with accounts.app(accounts=ACCOUNTS) as app, app.cleanup_policies._target("accounts").read_transaction() as db:
         statements = record_statements(db)
         SchemaCatalog(db).check_references(app.sweeps.policy("accounts"))
         assert len(statements) < len(PARTS)
@@ -58,7 +58,7 @@ def test_references_are_resolved_without_a_query_for_each_table(accounts: Swept)
 
 def test_plan_does_not_repeat_the_test_of_a_reference_for_each_child(accounts: Swept) -> None:
     with accounts.app(accounts=ACCOUNTS) as app:
-        target = app.cleanup_policies.target("accounts")
+        target = app.cleanup_policies._target("accounts")
         rows = target.rows(app.sweeps.policy("accounts"))
         with target.read_transaction() as db:
             statements = record_statements(db)

@@ -131,7 +131,7 @@ def test_inherited_legal_hold_table_is_locked_per_tenant_when_possible(
     notes(swept, "ticket INTEGER REFERENCES ticket", 2, 3, 4)
     policy = {**NOTES, "tenant": tenant}
     with swept.app(notes=policy, tickets=TICKETS) as app:
-        graph = app.cleanup_policies.target("notes").rows(app.sweeps.policy("notes")).graph
+        graph = app.cleanup_policies._target("notes").rows(app.sweeps.policy("notes")).graph
     assert graph.guards == [Holds("hold", tenant=guarded_by)]
     assert {source[:3] for source in graph.inherited_holds} == {("note", ("ticket",), "ticket")}
     sweep(swept, policy, tickets=TICKETS)
@@ -207,7 +207,7 @@ def test_batch_locks_an_owner_that_was_created_while_it_waited_for_a_lock(swept_
         app.sweeps.run("notes")
         is_locked: list[bool] = []
 
-        @sa.event.listens_for(app.cleanup_policies.target("notes")._engine, "before_execute")
+        @sa.event.listens_for(app.cleanup_policies._target("notes")._engine, "before_execute")
         def try_to_hold_new_owner(db: sa.Connection, statement: Any, *_: Any) -> None:
             if isinstance(statement, sa.Delete) and statement.table.name == "note":
                 query = "SELECT id FROM ticket WHERE id = 4 FOR NO KEY UPDATE SKIP LOCKED"

@@ -166,7 +166,7 @@ def test_keys_in_any_spelling_are_found_through_indexes(swept: Swept, kind: str)
     tickets = {**TICKETS, "key": "pk", "holds": FLAG, "children": [NOTE_CHILD]}
     with swept.app(tickets=tickets, notes=NOTES) as app:
         for name, other_table, column in (("tickets", "note", "ticket_id"), ("notes", "ticket", "pk")):
-            rows = (target := app.cleanup_policies.target(name)).rows(app.sweeps.policy(name))
+            rows = (target := app.cleanup_policies._target(name)).rows(app.sweeps.policy(name))
             with target.read_transaction() as db:
                 if rows.graph.is_postgres:
                     db.exec_driver_sql("SET LOCAL enable_seqscan = off")

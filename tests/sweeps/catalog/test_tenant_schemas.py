@@ -71,7 +71,7 @@ def test_running_sweep_does_not_fall_through_to_another_schemas_table(swept_post
     add_schema(swept, "acme")
     with swept.app(acme={**by_search_path(swept, "acme"), "holds": False}) as app:
         (partition,) = app.sweeps.tenants(app.sweeps.run("acme", AT).id)
-        target, policy = app.cleanup_policies.target("acme"), app.sweeps.policy("acme")
+        target, policy = app.cleanup_policies._target("acme"), app.sweeps.policy("acme")
         rows = target.rows(policy)
         swept.do("DROP TABLE acme.note")
         with pytest.raises(sa.exc.DBAPIError), target.write_transaction() as db:
@@ -183,7 +183,7 @@ def test_search_paths_that_share_an_installation_do_not_mix_their_archives(swept
     with swept.app(shared=ARCHIVED, acme=by_search_path(swept, "acme"), zenith=zenith) as app:
         assert [app.sweeps.show(run_sweep(app, name)).deleted for name in ("acme", "zenith")] == [3, 3]
         swept.do("INSERT INTO acme.hold VALUES (1, NULL, NULL, NULL)")
-        other_path = app.cleanup_policies.target("zenith")
+        other_path = app.cleanup_policies._target("zenith")
         with pytest.raises(ConfigError), other_path.write_transaction() as db:
             Eraser(app.cleanup_policies.known, other_path).erase(db, db.execute(sa.select(ARCHIVE)).one())
 

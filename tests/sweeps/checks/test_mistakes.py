@@ -211,8 +211,8 @@ def test_counting_expired_rows_on_sqlite_does_not_rescan_the_hold_or_child_table
         "CREATE TABLE tag (label TEXT UNIQUE, tenant TEXT, number INTEGER, UNIQUE (tenant, number))",
         "INSERT INTO tag SELECT id * 2, tenant, id * 2 FROM note",
     )
-    with swept.app(notes=NOTES | options) as app, app.cleanup_policies.target("notes").read_transaction() as db:
-        rows = app.cleanup_policies.target("notes").rows(app.sweeps.policy("notes"))
+    with swept.app(notes=NOTES | options) as app, app.cleanup_policies._target("notes").read_transaction() as db:
+        rows = app.cleanup_policies._target("notes").rows(app.sweeps.policy("notes"))
         db.connection.set_progress_handler(lambda: steps.append(1), size)
         assert count_sweep_rows(db, rows, 1_700_000_000_000_000).counts.held == size // 2
     swept.engine.dispose()

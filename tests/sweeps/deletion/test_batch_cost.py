@@ -21,7 +21,7 @@ pytestmark = pytest.mark.slow
 @contextmanager
 def first_batch(app: Redrive, swept: Swept, name: str) -> Iterator[tuple[sa.Connection, list[str]]]:
     """Run one batch of a sweep. Yield its uncommitted connection and its statements."""
-    policy, target, statements = app.sweeps.policy(name), app.cleanup_policies.target(name), list[str]()
+    policy, target, statements = app.sweeps.policy(name), app.cleanup_policies._target(name), list[str]()
     with swept.engine.connect() as db:
         delivery = db.exec_driver_sql("SELECT delivery FROM redrive_partition").scalar_one()
     rows = target.rows(policy)
@@ -54,7 +54,7 @@ def test_batch_with_32_ownership_paths_sends_few_statements_and_keeps_the_held_i
     )
     with swept.app(**billing_policies()) as app:
         app.sweeps.run("invoices")
-        graph = app.cleanup_policies.target("invoices").rows(app.sweeps.policy("invoices")).graph
+        graph = app.cleanup_policies._target("invoices").rows(app.sweeps.policy("invoices")).graph
         assert sum(len(node.owners) for node in graph.affected_nodes) == 32
         with first_batch(app, swept, "invoices") as (db, statements):
             assert len(statements) <= 55  # of which about ten prepare the policy's first batch

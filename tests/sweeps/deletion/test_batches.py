@@ -29,7 +29,7 @@ def test_failed_sweep_batch_rolls_back_its_deletes_deletion_receipt_and_progress
     with Redrive(shop.url, cleanup={"notes": NOTES}) as app:
         app.sweeps.run("notes")
         (partition,) = shop.rows("redrive_partition")
-        rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
+        rule, target = app.sweeps.policy("notes"), app.cleanup_policies._target("notes")
         rows = target.rows(rule)
         with suppress(ConnectionError), target.write_transaction() as db:
             batch = process_batch(db, rows, rule, partition.delivery, 1, 10, lambda: 7)
@@ -45,7 +45,7 @@ def test_batch_resumes_from_the_previous_cursor(shop: Shop) -> None:
     with Redrive(shop.url, cleanup={"notes": NOTES}) as app:
         app.sweeps.run("notes")
         (partition,) = shop.rows("redrive_partition")
-        rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
+        rule, target = app.sweeps.policy("notes"), app.cleanup_policies._target("notes")
         for last in (notes[1], notes[3], None):
             with target.write_transaction() as db:
                 process_batch(db, target.rows(rule), rule, partition.delivery, 1, 2, lambda: 7)

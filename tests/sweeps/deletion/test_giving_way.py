@@ -362,7 +362,7 @@ def test_results_under_a_batchs_locks_do_not_grow_with_its_children(swept_postgr
             sizes.append(sum(len(result.get_value(row, 0) or b"") + 11 for row in range(result.ntuples)))
 
     with swept.app(notes={**NOTES, "archive": "30d", "children": children}) as app:
-        with app.cleanup_policies.target("notes").read_transaction() as db:
+        with app.cleanup_policies._target("notes").read_transaction() as db:
             sa.event.listen(db.engine, "after_cursor_execute", measure)
         assert app.sweeps.show(run_sweep(app)).children == 2000
         assert app.sweeps.erase("t0", reason="request").erased == 1

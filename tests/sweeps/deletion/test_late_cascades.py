@@ -89,7 +89,7 @@ def test_held_row_beneath_a_late_child_is_unchanged(
         psycopg.connect(swept.url, autocommit=True) as writer,
     ):
         app.sweeps.run("notes")
-        target, outcomes = app.cleanup_policies.target("notes"), set[bool]()
+        target, outcomes = app.cleanup_policies._target("notes"), set[bool]()
         rows = target.rows(app.sweeps.policy("notes"))
         ((delivery,),) = writer.execute("SELECT delivery FROM redrive_cleanup.redrive_partition")
         run_batch(None)  # the first batch also reads the catalog

@@ -89,7 +89,7 @@ def interleave(swept_postgres: Swept) -> Iterator[Interleave]:
         psycopg.connect(swept.url, autocommit=True) as writer,
     ):
         app.sweeps.run("notes")
-        target = app.cleanup_policies.target("notes")
+        target = app.cleanup_policies._target("notes")
         rows = target.rows(app.sweeps.policy("notes"))
         ((delivery,),) = writer.execute("SELECT delivery FROM redrive_cleanup.redrive_partition")
         yield run_batches

@@ -53,7 +53,7 @@ def open_batch(
     cleanup = {name: {**policy, "database": url} for name, policy in policies.items()}
     with Redrive(swept.ledger, cleanup=cleanup) if url else swept.app(**policies) as app:
         app.sweeps.run("notes")
-        target = app.cleanup_policies.target("notes")
+        target = app.cleanup_policies._target("notes")
         rows = target.rows(app.sweeps.policy("notes"))
         with target.dry_run_transaction(lock_ms=60_000) as db:
             delivery = db.scalar(sa.text("SELECT delivery FROM redrive_partition"))

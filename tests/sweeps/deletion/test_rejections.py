@@ -39,7 +39,7 @@ def test_row_that_fails_to_delete_is_reported_and_is_deleted_when_the_failed_swe
         assert (view.is_whole, view.problem) == (False, f"acme: {tenant.problem}")
 
         swept.do("DROP TRIGGER keep_signed" + ("" if swept.url.startswith("sqlite") else " ON note"))
-        app.releases.step(app.plans.create(Selection(), reason="the trigger is fixed", start=True).id)
+        app.releases._step(app.plans.create(Selection(), reason="the trigger is fixed", start=True).id)
         app.run(burst=True)
         view, proof = app.sweeps.show(sweep), app.sweeps.verify(sweep)
     assert (swept.notes(), view.is_whole, view.problem, proof.deleted, proof.problems) == ([], True, None, 20, ())
@@ -85,7 +85,7 @@ def test_sweep_stops_retrying_rows_after_a_hundred_consecutive_delete_failures(s
     reject(swept, "OLD.id > 0")
     errors: list[Any] = []
     with swept.app(notes=NOTES) as app:
-        with app.cleanup_policies.target("notes").read_transaction() as db:
+        with app.cleanup_policies._target("notes").read_transaction() as db:
             sa.event.listen(db.engine, "handle_error", lambda context: errors.append(context.statement))
         _, tenant = run_sweep(app)
     assert (tenant.state, tenant.deleted, tenant.failed) == ("dead", 0, 3000)

@@ -57,7 +57,7 @@ def test_hold_waits_only_for_the_lock_of_its_own_account(swept_postgres: Swept) 
     accounts["children"] = [{"table": "note", "column": "account", "children": lines}]
     with swept.app(accounts=accounts, notes=notes) as app, psycopg.connect(swept.url, autocommit=True) as writer:
         app.sweeps.run("accounts")
-        target = app.cleanup_policies.target("accounts")
+        target = app.cleanup_policies._target("accounts")
         rows = target.rows(app.sweeps.policy("accounts"))
         with target.write_transaction() as db:
             delivery = db.scalar(sa.text("SELECT delivery FROM redrive_partition"))
@@ -109,7 +109,7 @@ def test_held_row_that_arrives_after_the_locks_keeps_its_whole_record(swept_post
 
     with swept.app(notes={**POLICY, "holds": False, "children": children}) as app:
         app.sweeps.run("notes")
-        target = app.cleanup_policies.target("notes")
+        target = app.cleanup_policies._target("notes")
         rows = target.rows(app.sweeps.policy("notes"))
         with target.write_transaction() as db:
             delivery = db.scalar(sa.text("SELECT delivery FROM redrive_partition"))

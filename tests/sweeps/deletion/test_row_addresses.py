@@ -40,7 +40,7 @@ def test_held_row_at_the_same_address_in_a_new_inheriting_table_is_kept(swept_po
     swept.do("INSERT INTO note VALUES (1, 'acme', '2020-01-01')", "INSERT INTO hold VALUES (1, 'acme', 2)")
     with swept.app(notes=NOTES) as app:
         app.sweeps.run("notes")
-        assert app.cleanup_policies.target("notes").rows(app.sweeps.policy("notes")).graph.has_row_addresses
+        assert app.cleanup_policies._target("notes").rows(app.sweeps.policy("notes")).graph.has_row_addresses
         swept.do("CREATE TABLE old_note () INHERITS (note)", "INSERT INTO old_note VALUES (2, 'acme', '2020-01-01')")
         app.run(burst=True)
     assert swept.notes() == [2]

@@ -172,7 +172,7 @@ def test_policy_check_uses_a_lock_timeout_below_the_deadlock_timeout(swept_postg
     names = "'deadlock_timeout', 'lock_timeout'"
     timeouts_query = sa.text(f"SELECT CAST(setting AS integer) FROM pg_settings WHERE name IN ({names}) ORDER BY name")
     with swept_postgres.app(notes=NOTES) as app:
-        with app.cleanup_policies.target("notes").dry_run_transaction() as db:
+        with app.cleanup_policies._target("notes").dry_run_transaction() as db:
             deadlock_timeout, lock_timeout = db.scalars(timeouts_query)
         assert 0 < lock_timeout < deadlock_timeout
         with swept_postgres.engine.begin() as db:
@@ -186,7 +186,7 @@ def test_policy_check_uses_a_lock_timeout_below_the_deadlock_timeout(swept_postg
 def test_snapshot_read_keeps_its_isolation_level_after_reconnecting(swept_postgres: Swept) -> None:
     swept_postgres.make()
     with swept_postgres.app(notes=NOTES) as app:
-        target = app.cleanup_policies.target("notes")
+        target = app.cleanup_policies._target("notes")
         with target.read_transaction() as db:
             old_pid = db.scalar(sa.text("SELECT pg_backend_pid()"))
         swept_postgres.do(f"SELECT pg_terminate_backend({old_pid})")

@@ -86,7 +86,7 @@ def race(swept: Swept, options: dict[str, Any], change: str, *grants: str) -> No
     application = app_with_grants(swept, policy, *grants) if grants else swept.app(notes=policy)
     with application as app, psycopg.connect(swept.url) as writer:
         app.sweeps.run("notes")
-        target = app.cleanup_policies.target("notes")
+        target = app.cleanup_policies._target("notes")
         rows = target.rows(app.sweeps.policy("notes"))
         writer.execute(change)
         with commit_when_awaited(writer), target.write_transaction(lock_ms=60_000) as db:

@@ -298,7 +298,7 @@ def test_separate_jobs_can_be_resumed_replayed_and_purged(swept: Swept) -> None:
         clock.advance("1h")
         replay = app.plans.create(Selection(), reason="storage is back", start=True)
         for _ in range(3):
-            app.releases.step(replay.id)
+            app.releases._step(replay.id)
             app.run(burst=True)
             clock.advance("1m")
         assert removed == [("7", "secret")] * 2

@@ -64,7 +64,7 @@ def app(swept: Swept) -> Iterator[Redrive]:
 @contextmanager
 def open_batch(app: Redrive, before_statement: Callable[[str], object] = len, lock_ms: int = 30_000) -> Iterator[int]:
     """Run a batch, and yield the number of deleted accounts before it commits."""
-    target = app.cleanup_policies.target("accounts")
+    target = app.cleanup_policies._target("accounts")
     rows = target.rows(app.sweeps.policy("accounts"))
     with target.write_transaction(lock_ms=lock_ms, idle_ms=60_000) as db:
         delivery = db.scalar(sa.text("SELECT delivery FROM redrive_partition"))
@@ -154,7 +154,7 @@ def test_batch_needs_both_triggers_or_the_one_for_every_tenant(swept: Swept, app
     swept.do(f'DROP TRIGGER "redrive_hold_placed_{suffix}" ON hold')
     with pytest.raises(ConfigError):
         run_batch(app)
-    with app.cleanup_policies.target("accounts").write_transaction() as db:
+    with app.cleanup_policies._target("accounts").write_transaction() as db:
         triggers = TriggerChanges(db, Ddl(db))
         triggers.require([Holds("hold"), Holds("hold", tenant="account")])
         SchemaChange(list(triggers.statements())).apply(db)

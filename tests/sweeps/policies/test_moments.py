@@ -252,7 +252,7 @@ def test_verify_and_report_read_a_consistent_snapshot_during_a_sweep(shop: Shop)
     with Redrive(shop.url, cleanup={"notes": NOTES}) as app:
         sweep = app.sweeps.run("notes").id
         (partition,) = shop.rows("redrive_partition")
-        rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
+        rule, target = app.sweeps.policy("notes"), app.cleanup_policies._target("notes")
         rows = target.rows(rule)
 
         def batch() -> None:
@@ -273,7 +273,7 @@ def test_sweep_attempt_that_lost_its_lease_deletes_nothing(shop: Shop) -> None:
         app.sweeps.run("notes")
         (partition,) = shop.rows("redrive_partition")
         rule = app.sweeps.policy("notes")
-        target = app.cleanup_policies.target("notes")
+        target = app.cleanup_policies._target("notes")
         rows = target.rows(rule)
         with target.write_transaction() as db:
             assert process_batch(db, rows, rule, partition.delivery, 2, 1, lambda: 0).deleted == 1
@@ -297,7 +297,7 @@ def test_superseded_sweep_attempt_stops_without_a_traceback(shop: Shop) -> None:
 def test_sweep_health_check_reports_a_lagging_replication_slot_and_missing_privileges(shop: Shop) -> None:
     health = {"replica_lag": "10s", "vacuum": True, "wal_backlog": 1}
     with Redrive(shop.url, cleanup={"notes": {**NOTES, "health": health}}) as app:
-        rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
+        rule, target = app.sweeps.policy("notes"), app.cleanup_policies._target("notes")
         with target.read_transaction() as db:
             assert find_health_problem(db, rule) is None
             assert list(hidden_health(db, rule)) == []
@@ -327,7 +327,7 @@ def test_sweep_batch_does_not_rescan_index_entries_of_already_deleted_rows(shop:
     with Redrive(shop.url, cleanup={"notes": NOTES}) as app, shop.engine.connect() as old_snapshot:
         app.sweeps.run("notes")
         (partition,) = shop.rows("redrive_partition")
-        rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
+        rule, target = app.sweeps.policy("notes"), app.cleanup_policies._target("notes")
         shop.do("ANALYZE note", "ANALYZE legal_hold")
         old_snapshot.execution_options(isolation_level="REPEATABLE READ").execute(
             sa.select(shop.note.c.id).limit(1)
@@ -354,7 +354,7 @@ def test_a_sweep_waits_while_its_table_is_being_vacuumed(shop: Shop) -> None:
                 db.execute(sa.text(command))
 
     with Redrive(shop.url, cleanup={"notes": {**NOTES, "health": {"vacuum": True}}}) as app:
-        rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
+        rule, target = app.sweeps.policy("notes"), app.cleanup_policies._target("notes")
 
         def health_problem() -> str | None:
             with target.read_transaction() as db:
@@ -379,7 +379,7 @@ def test_a_sweep_waits_for_a_standby_that_is_behind(own_postgres: PostgresServer
     ):
         app.init()
         app.sweeps.install()
-        rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
+        rule, target = app.sweeps.policy("notes"), app.cleanup_policies._target("notes")
 
         def health_problem() -> str | None:
             with target.read_transaction() as db:

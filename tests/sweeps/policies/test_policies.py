@@ -446,7 +446,7 @@ def test_sweep_duration_forecast_excludes_idle_time_between_batches(shop: Shop) 
     with Redrive(shop.url, cleanup=parse_policies(tomllib.loads(POLICY)["cleanup"])) as app:
         app.sweeps.run("notes")
         (partition,) = shop.rows("redrive_partition")
-        rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
+        rule, target = app.sweeps.policy("notes"), app.cleanup_policies._target("notes")
         for began_at in (DAY, 4 * DAY):
             clock = count(began_at, SECOND).__next__
             with target.write_transaction() as db:

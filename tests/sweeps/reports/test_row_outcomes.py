@@ -93,7 +93,7 @@ def test_month_of_nightly_sweeps_sends_no_notice_and_a_new_blocking_table_sends_
         for table in ("pin", "share"):
             swept.do(f"CREATE TABLE {table} (file INTEGER REFERENCES file)")
             swept.do(f"INSERT INTO {table} SELECT max(id) - {4 + len(known)} FROM file")
-            app.cleanup_policies.close()  # forgets the schema, as a worker does after a minute
+            app.cleanup_policies._close()  # forgets the schema, as a worker does after a minute
             pass_night()
             pass_night()
             assert len(incident_ids(app) - known) == 1
@@ -241,7 +241,8 @@ def test_every_tenants_holds_protect_live_and_archived_rows_without_a_tenant(swe
     )
     with swept.app(notes=notes) as app:
         assert None in [
-            guard.tenant for guard in app.cleanup_policies.target("notes").rows(app.sweeps.policy("notes")).graph.guards
+            guard.tenant
+            for guard in app.cleanup_policies._target("notes").rows(app.sweeps.policy("notes")).graph.guards
         ]
         app.pause(tenant=NO_TENANT, as_is=True, reason="review")
         sweep = app.sweeps.run("notes", AT).id
@@ -320,7 +321,7 @@ def test_inherited_hold_on_a_tenant_keeps_live_and_archived_rows_without_a_tenan
     policies = inheriting_policies(swept, {"table": "hold", option: "account", "released": "released"}, tenant)
     swept.do("INSERT INTO hold VALUES (5, NULL)")
     with swept.app(**policies) as app:
-        graph = app.cleanup_policies.target("notes").rows(app.sweeps.policy("notes")).graph
+        graph = app.cleanup_policies._target("notes").rows(app.sweeps.policy("notes")).graph
         assert ("hold", None) in [(guard.table, guard.tenant) for guard in graph.guards]
         assert app.sweeps.impact("notes").held == 3
         view = app.sweeps.show(run_sweep(app))

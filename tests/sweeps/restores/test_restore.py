@@ -274,7 +274,7 @@ def test_row_is_not_archived_if_a_trigger_skips_its_deletion(swept: Swept) -> No
 
 
 def run_batch(app: Redrive, sweep: str, tenant: str, size: int) -> Any:
-    target, policy = app.cleanup_policies.target("notes"), app.sweeps.policy("notes")
+    target, policy = app.cleanup_policies._target("notes"), app.sweeps.policy("notes")
     delivery = next(view.delivery for view in app.sweeps.tenants(sweep) if view.tenant == tenant)
     rows = target.rows(policy)
     with target.write_transaction() as db:

@@ -157,7 +157,7 @@ def test_sweep_with_an_unknown_policy_is_deferred_for_hours_then_dead_lettered(s
         dead_jobs = [app.operations.show(job) for job in jobs]
         replay = app.plans.create(Selection(), reason="another application has them again", start=True)
         for _ in jobs:
-            app.releases.step(replay.id)
+            app.releases._step(replay.id)
             clock.advance("1s")
         app.run(burst=True)
         assert delivery_states(app) == [("waiting", 0), ("waiting", 0)], "brought back it is left for hours again"
@@ -179,7 +179,7 @@ def test_large_tenant_is_split_into_sweep_partitions_in_short_transactions(
     swept.do(*(f"INSERT INTO note VALUES ({number}, 'acme', '{OLD}')" for number in range(5)))
     batch_sizes: list[int] = []
     with swept.app(notes={**NOTES, "partition": 2}) as app:
-        policy, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
+        policy, target = app.sweeps.policy("notes"), app.cleanup_policies._target("notes")
         now = app.ledger.estimate()
         sweep = admission.admit_sweep(
             target, policy, now, lambda: now, lambda partitions: batch_sizes.append(len(partitions))

@@ -48,7 +48,7 @@ def removable_keys(swept: Swept, policies: dict[str, Any], cutoffs: list[datetim
     keys = {}
     with swept.app(**{name: policy | {"timezone": "UTC"} for name, policy in policies.items()}) as app:
         for name in policies:
-            target = app.cleanup_policies.target(name)
+            target = app.cleanup_policies._target(name)
             rows = target.rows(app.sweeps.policy(name))
             with target.read_transaction() as db:
                 for cutoff in cutoffs:

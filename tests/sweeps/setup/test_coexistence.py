@@ -76,7 +76,7 @@ def test_sweep_batch_times_out_rather_than_deadlock_with_a_new_legal_hold(shop: 
     with Redrive(shop.url, cleanup={"notes": NOTES}) as app, ThreadPoolExecutor() as pool:
         with shop.engine.begin() as application:
             application.execute(sa.select(shop.note).with_for_update())
-            with app.cleanup_policies.target("notes").write_transaction(lock_ms=900) as batch:
+            with app.cleanup_policies._target("notes").write_transaction(lock_ms=900) as batch:
                 share_guard(batch, "notes", "acme")
                 hold = pool.submit(application.execute, sa.insert(shop.hold).values(tenant_id="acme", note_id=note))
                 until(lambda: guard_locks(shop, granted=False))
@@ -108,7 +108,7 @@ def test_worker_that_freezes_in_a_batch_loses_its_locks(shop: Shop, options: dic
     with Redrive(shop.url, cleanup={"notes": {**NOTES, **options}}) as app:
         app.sweeps.install()
         app.sweeps.run("notes")
-        sa.event.listen(app.cleanup_policies.target("notes")._engine, "after_cursor_execute", freeze)
+        sa.event.listen(app.cleanup_policies._target("notes")._engine, "after_cursor_execute", freeze)
         app.run(burst=True)
     assert updated == [1]
     assert shop.notes() == {note}

@@ -101,9 +101,9 @@ def test_doctor_reports_a_replay_of_a_replay(app: Redrive) -> None:
         assert triggered_rules(app) == []
         plan = app.plans.create(Selection(deliveries=(job.delivery_id,)), reason=f"try {time_}")
         app.releases.start(plan.id, attended=True)
-        app.releases.step(plan.id)
+        app.releases._step(plan.id)
         app.run(until_idle=True)
-        app.releases.step(plan.id)
+        app.releases._step(plan.id)
     assert triggered_rules(app) == [[Rule.REPLAY_OF_REPLAY]]
 
 

@@ -122,7 +122,7 @@ def change(
         session.out.warn(f"the subscriptions are now {', '.join(subscribed)}, and no longer list {', '.join(dropped)}")
     if updated.settings.url != current.settings.url:
         warn_of_token(session, updated.settings.url)
-    if updated.settings.tls() != current.settings.tls():
+    if updated.settings._tls() != current.settings._tls():
         warn_of_files(session, updated.settings)
     _print_secret_note(session, options)
     return 0

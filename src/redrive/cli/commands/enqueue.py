@@ -276,7 +276,7 @@ def _exceeded_limits(session: CliSession, deliveries: Sequence[str]) -> list[str
     if session.api_client is not None:  # the API does not report them
         return []
     try:
-        return session.operations.exceeded_limits(deliveries)
+        return session.operations._exceeded_limits(deliveries)
     except RedriveError:
         return None
 

@@ -450,7 +450,7 @@ def config(session: CliSession) -> int | None:
         settings_json = {name: {"value": _to_json_value(value), "origin": origin} for name, value, origin in items}
         session.out.document({"profile": session.profile, "settings": settings_json})
         return 0
-    thread_slots = worker.for_threads().slots
+    thread_slots = worker._for_threads().slots
     remark = "" if thread_slots == worker.slots else f"; {thread_slots} with handlers that are not async"
     rows = [
         (name, _format_setting(name, value), origin + (remark if name == "slots" else ""))

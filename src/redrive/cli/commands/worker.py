@@ -159,7 +159,7 @@ def worker(
         )
     if reloader_pipe is not None:
         _check_parent(session)
-    if session.settings.processes == 1 and not session.app(handlers=True).worker_settings.recycles:
+    if session.settings.processes == 1 and not session.app(handlers=True).worker_settings._recycles:
         with _serve_probes(session) as probe_fd:
             return _run_worker(session, "worker", until_idle, linger_s, probe_fd=probe_fd)
     return _supervise(session, until_idle, linger_s)

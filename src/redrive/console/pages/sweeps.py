@@ -139,7 +139,7 @@ def list_sweeps(visit: UserContext) -> Response:
         load_error = exc
     views = schedules.list()
     histories = {view.name: schedules.history(view.name, limit=max(run_limit, _RECENT_RUNS)) for view in views}
-    rules = {view.name: schedules.rules(view.name) for view in views}
+    rules = {view.name: schedules._rules(view.name) for view in views}
     rows = [_schedule_row(visit, view, histories[view.name], rules[view.name]) for view in views]
     failures = {sweep.id: visit.app.sweeps.describe_failure(sweep) if sweep.problem else None for sweep in sweeps}
     runs = _merge_runs(histories, sweeps, failures, rules)

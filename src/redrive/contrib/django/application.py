@@ -102,7 +102,7 @@ class DjangoRedrive(Redrive):
         """Configure Django's database connections for the number of job threads that this worker will use."""
         if not is_testing():
             settings = self.worker_settings
-            jobs = [job for job in self._handlers.values() if settings.runs(job.name, job.django_queues)]
+            jobs = [job for job in self._handlers.values() if settings._runs(job.name, job.django_queues)]
             has_threads = any(not (job.is_async or job.isolate) for job in jobs)
             prepare_connections(settings.thread_limit if has_threads else 0, reuse=self.config.reuse_connections)
 

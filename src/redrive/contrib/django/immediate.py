@@ -90,7 +90,7 @@ class ImmediateJobs:
             payload = handler.decoders.decode(
                 lease.envelope_version, lease.content_type, lease.payload, lease.payload_hash
             )
-            middleware = self._app.hooks.registered.job
+            middleware = self._app.hooks._registered.job
             function = with_middleware(handler, middleware).function
             if not handler.is_async and any(map(inspect.isasyncgenfunction, middleware)):
                 value = async_to_sync(_call_beside_loop)(function, context, payload)

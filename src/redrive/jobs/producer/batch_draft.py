@@ -174,7 +174,7 @@ class BatchDraft:
                 )
             request = self._producer._prepare_jobs(specs, self._allow_unknown, self._connection)
             self._webhook_targets |= webhook_targets(request.items)
-            chain.result = created_jobs(request.items) if self._producer.hooks.registered.enqueue else []
+            chain.result = created_jobs(request.items) if self._producer.hooks._registered.enqueue else []
         self._digest.update(b"".join([job.handler.encode() + earlier_payload_hash(job) for job in request.items]))
         policies = {id(item.policy): item.policy for item in request.items}  # hashing a policy is slow
         self._policies.update((policy.version, policy) for policy in policies.values())

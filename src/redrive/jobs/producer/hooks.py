@@ -31,7 +31,7 @@ class Hooks:
     """Decorators that register middleware and hooks. Each raises ``ConfigError`` for an unusable function."""
 
     def __init__(self) -> None:
-        self.registered = RegisteredHooks()
+        self._registered = RegisteredHooks()
         """The registered functions. For use by the worker."""
 
     def around_enqueue[EnqueueMiddleware: Callable[[list[JobSpec]], Iterator[None]]](
@@ -44,7 +44,7 @@ class Hooks:
                 ``JobSpec`` list, for example to set ``metadata``, or raise to reject the call. The ``yield`` evaluates
                 to the list of jobs.
         """
-        _register(self.registered.enqueue, function, "specs", yields=True)
+        _register(self._registered.enqueue, function, "specs", yields=True)
         return function
 
     def around_job[JobMiddleware: Callable[[Context, Any], Iterator[None] | AsyncIterator[None]]](
@@ -57,7 +57,7 @@ class Hooks:
                 An exception fails the attempt, unless ``complete_in`` has committed.
                 It can be ``async def``, and then runs on the event loop, even around a sync job.
         """
-        _register(self.registered.job, function, "context", "payload", yields=True, can_await=True)
+        _register(self._registered.job, function, "context", "payload", yields=True, can_await=True)
         return function
 
     def on_dead_letter[DeadLetterHook: Callable[[DeadLetterView], object]](
@@ -68,7 +68,7 @@ class Hooks:
         Args:
             function: A sync or async function that takes a ``DeadLetterView``. Exceptions are logged.
         """
-        _register(self.registered.dead_letter, function, "letter")
+        _register(self._registered.dead_letter, function, "letter")
         return function
 
     def on_worker_start[WorkerHook: Callable[[], object]](self, function: WorkerHook) -> WorkerHook:
@@ -77,7 +77,7 @@ class Hooks:
         Args:
             function: A sync or async function without arguments. If it raises, the worker does not start.
         """
-        _register(self.registered.start, function)
+        _register(self._registered.start, function)
         return function
 
     def on_worker_stop[WorkerHook: Callable[[], object]](self, function: WorkerHook) -> WorkerHook:
@@ -86,7 +86,7 @@ class Hooks:
         Args:
             function: A sync or async function without arguments. Exceptions are logged.
         """
-        _register(self.registered.stop, function)
+        _register(self._registered.stop, function)
         return function
 
 

@@ -340,7 +340,7 @@ class Producer(ReportsWrongTypes):
     @contextlib.contextmanager
     def _enqueue_middleware(self, specs: list[JobSpec]) -> Iterator[Chain]:
         count = len(specs)
-        with Chain(self._hooks.registered.enqueue, specs) as chain:
+        with Chain(self._hooks._registered.enqueue, specs) as chain:
             if len(specs) != count:
                 raise ConfigError("enqueue middleware cannot add or remove jobs", hint="raise to reject the call")
             yield chain
@@ -456,7 +456,7 @@ class Producer(ReportsWrongTypes):
         Returns:
             One result per job, in order.
         """
-        if not self._hooks.registered.enqueue:
+        if not self._hooks._registered.enqueue:
             return self._after_write(self._enqueue(specs, allow_unknown, connection), connection)
         with self._enqueue_middleware(batch := list(specs)) as chain:
             jobs = chain.result = self._enqueue(batch, allow_unknown, connection)
@@ -494,7 +494,7 @@ class Producer(ReportsWrongTypes):
         self, specs: Iterable[JobSpec], *, connection: Any = None, allow_unknown: bool = False
     ) -> list[Job]:
         """Enqueue several jobs atomically without blocking the event loop. See :meth:`enqueue_many`."""
-        if not self._hooks.registered.enqueue:
+        if not self._hooks._registered.enqueue:
             return await self._after_write_async(
                 await self._enqueue_async(specs, allow_unknown, connection), connection
             )

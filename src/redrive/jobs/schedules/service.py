@@ -165,7 +165,7 @@ class Schedules:
             f"the sweep for {format_due_time(run.due_at)} failed to start ({error}); run: redrive sweep check {policy}"
         )
 
-    def rules(self, name: str) -> Schedule | None:
+    def _rules(self, name: str) -> Schedule | None:
         """Return this application's definition of the named schedule, or None if it has none."""
         return self._definitions.get(name)
 

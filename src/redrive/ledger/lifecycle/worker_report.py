@@ -111,7 +111,7 @@ def _add_results(
     tx: Tx, now: int, tally: DestinationTally, groups: Sequence[JobAttempts], rules: BreakerRules
 ) -> _Results:
     """Blame a worker's failures on their tenants and types, and add the remaining ones to the destination's window."""
-    window_start = rules.window_start(now, tally.longest_us)
+    window_start = rules._window_start(now, tally.longest_us)
     if not groups:
         return _add_to_window(tx, now, tally, window_start)
     jobs = tally_by_tenant(groups)

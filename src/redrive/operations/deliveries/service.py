@@ -211,7 +211,7 @@ class Operations:
             lambda tx: timelines.timeline(tx, lookup.resolve_delivery(tx, actor, delivery_id), sees_all=sees_all)
         )
 
-    def exceeded_limits(self, delivery_ids: Iterable[str]) -> list[str]:
+    def _exceeded_limits(self, delivery_ids: Iterable[str]) -> list[str]:
         """Return the scopes, such as ``tenant acme``, whose queue depth limit these deliveries exceeded on enqueue."""
 
         ids = list(delivery_ids)  # a lost connection makes the query run again

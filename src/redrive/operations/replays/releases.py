@@ -391,7 +391,7 @@ class Releases:
 
     # Background processing
 
-    def run(self, stop: threading.Event) -> None:
+    def _run(self, stop: threading.Event) -> None:
         """Advance all active replays until none is left or ``stop`` is set."""
         pause_s: float | None = 0.0
         elapsed_s = 0.0
@@ -432,7 +432,7 @@ class Releases:
         deadline = time.monotonic() + wait_s
         released = -1
         while True:
-            pause_s = self.step(replay_id)
+            pause_s = self._step(replay_id)
             view = self._ledger.peek_sync(lambda tx: replay_plans.get_replay(tx, replay_id))
             seen(view)
             if view.released != released:
@@ -442,6 +442,6 @@ class Releases:
                 return view
             stop.wait(min(pause_s, POLL_INTERVAL_S, max(0.0, deadline - time.monotonic())))
 
-    def step(self, replay_id: str) -> float:
+    def _step(self, replay_id: str) -> float:
         """Advance a replay by one transaction and return the seconds until the next step is due."""
         return self._driver.step(replay_id).pause_s

@@ -144,7 +144,7 @@ class Throttle:
         self._reports_left -= 1
         is_recent = since is not None and since >= now - rules.window_us
         if tally.failed or is_recent:
-            if since is None or (not is_recent and since < rules.window_start(now, tally.longest)):
+            if since is None or (not is_recent and since < rules._window_start(now, tally.longest)):
                 self._window_since = since = now
                 self._window_succeeded = self._window_failed = 0
             self._window_succeeded += tally.succeeded

@@ -300,7 +300,7 @@ def is_direct(proxy: Proxy | None, address: IPAddress | str) -> bool:
     """Return whether a connection to this address bypasses the proxy."""
     if proxy is None:
         return True
-    return proxy.public_only and not isinstance(address, str) and _PUBLIC_ONLY.judge(address) is not None
+    return proxy.public_only and not isinstance(address, str) and _PUBLIC_ONLY._judge(address) is not None
 
 
 def _has_public_name(endpoint: HttpEndpoint) -> bool:

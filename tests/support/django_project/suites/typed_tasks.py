@@ -233,7 +233,7 @@ class Immediate(TestCase):
         async def record(ctx, payload):
             results.append((yield))
 
-        self.addCleanup(app.hooks.registered.job.remove, record)
+        self.addCleanup(app.hooks._registered.job.remove, record)
         create_group.enqueue("staff")
         count_groups.enqueue()
         assert results == ["staff", 1]
