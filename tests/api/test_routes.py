@@ -64,8 +64,8 @@ def test_enqueue_is_idempotent_by_key_and_errors_name_the_invalid_job(api_rig: A
     ada = api_rig.person()
     job = {"handler": "mail", "key": 5, "payload": "text", "policy": policy_table(JOBS) | {"max_attempts": 3}}
     first = ada.post("/jobs", jobs=[job], allow_unknown=True)["items"][0]
-    second = ada.post("/jobs", jobs=[job, {**job, "key": "5"}], allow_unknown=True)["items"]
-    assert [first["created"], *(enqueued["created"] for enqueued in second)] == [True, False, True]
+    second = ada.post("/jobs", jobs=[job, {**job, "key": "5"}, {**job, "key": 6}], allow_unknown=True)["items"]
+    assert [first["created"], *(enqueued["created"] for enqueued in second)] == [True, False, False, True]
     view = ada.get(f"/deliveries/{first['delivery']}")
     assert (view["handler"], view["tenant"], view["max_attempts"], view["key"]) == ("mail", "default", 3, "5")
     for overrides, code, param in (

@@ -4,9 +4,9 @@ import base64
 import json
 import secrets
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
-from datetime import datetime, timedelta
+from datetime import datetime
 from typing import TYPE_CHECKING, Any, Self, cast
 
 from redrive.client.http import Http
@@ -14,17 +14,18 @@ from redrive.client.remote import remote, remote_service
 from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.channels import read_channels
 from redrive.domain.identity import UNIQUE, Key, Unique
-from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn, UnsetPriority, check_options
+from redrive.domain.job_options import UnsetPriority, check_options
 from redrive.domain.key_json import write_key
 from redrive.domain.keyless import request_key
 from redrive.domain.ordering import OnDead, OrderKey, parse_ordering
-from redrive.domain.pending import IfPending
-from redrive.domain.policy import Policy, policy_table
+from redrive.domain.policy import policy_table
 from redrive.domain.text_values import with_text_values
 from redrive.domain.values import check_event_version, check_label, duration_us, tenant_name
+from redrive.errors import InvalidInput
 from redrive.jobs.producer.inheritance import with_parent_tenant
 from redrive.jobs.producer.job_spec import JobSpec, check_callback_keys
 from redrive.jobs.producer.results import Job, Publication, with_state_reader
+from redrive.jobs.producer.submit import SubmitMixin
 from redrive.jobs.tasks.scalar_codec import dump_object
 from redrive.operations.correct.entry import CorrectMixin
 from redrive.operations.entry import VerbsMixin
@@ -62,7 +63,7 @@ lazy from redrive.webhooks.secrets import SecretUnavailable
 
 
 @constructor_reports_wrong_types
-class Client(EraseTenantMixin, ShowMixin, VerbsMixin):
+class Client(SubmitMixin, EraseTenantMixin, ShowMixin, VerbsMixin):
     """A blocking, thread-safe REST API client that mirrors :class:`~redrive.Redrive`.
 
     The token identifies the caller, so the name in an ``actor`` argument is ignored. An ``Actor`` can only reduce the
@@ -105,162 +106,20 @@ class Client(EraseTenantMixin, ShowMixin, VerbsMixin):
 
     # Publishing and enqueuing
 
-    def publish(
-        self,
-        event_type: str,
-        payload: Any,
-        *,
-        event_id: Key | Unique = UNIQUE,
-        tenant: str | int = DEFAULT_TENANT,
-        scope: str | None = None,
-        content_type: str = "application/json",
-        occurred_at: datetime | None = None,
-        destination: str | None = None,
-        sequence: OrderKey | None = None,
-        on_dead: OnDead | None = None,
-        delay: timedelta | float | str | None = None,
-        at: datetime | None = None,
-        version: int | None = None,
-        channels: Sequence[str] = (),
-    ) -> Publication:
-        """Publish an event to the tenant's subscribed destinations.
-
-        Publishing is idempotent, so the request is retried if the response is lost.
-
-        Args:
-            event_type: Event type, such as ``order.paid``.
-            payload: Request body, encoded as by :meth:`redrive.Redrive.publish`.
-            event_id: Idempotency key. Without one, each call creates a new event.
-            tenant: Tenant that owns the event. Required in a tenant's job.
-            scope: Label for filtering deliveries within the tenant.
-            content_type: Media type of the payload.
-            occurred_at: Timezone-aware time of the event.
-            destination: Name or ID of the only destination or endpoint that gets the event, if it subscribes to the
-                event type.
-            sequence: Key, such as an order ID. Each destination gets the events of a sequence
-                one at a time, in the order accepted.
-            on_dead: ``block``, the default, stops the sequence if a delivery becomes a dead letter, until that is
-                replayed or discarded. ``continue`` lets later deliveries overtake it.
-            delay: Time before the first attempt, as seconds, a timedelta or text such as ``15m``.
-            at: Earliest time of the first attempt, as a timezone-aware datetime. Cannot be combined with ``delay``.
-            version: Version of the payload's format, from 1 to 32,767. Sent in the ``redrive-event-version`` header.
-            channels: Up to 10 names, such as a project's ID. A destination that is restricted to some channels gets
-                the event only if it has one of them.
-
-        Raises:
-            Conflict: The event ID was already published with a different type, payload or option.
-            NotFound: The tenant has no such ``destination``.
-        """
-        event = Event(
-            event_type,
-            payload,
-            event_id,
-            tenant_name(tenant),
-            scope,
-            content_type,
-            occurred_at,
-            destination,
-            sequence=sequence,
-            on_dead=on_dead,
-            delay=delay,
-            at=at,
-            version=version,
-            channels=channels,
-        )
-        return self.publish_many([event])[0]
-
-    def publish_many(self, events: Iterable[Event]) -> list[Publication]:
-        """Publish up to 500 events atomically. After a validation error or conflict, none is published."""
+    def publish_many(self, events: Iterable[Event], *, connection: None = None) -> list[Publication]:
+        """Publish up to 500 events atomically. The request is retried if the response is lost."""
+        _refuse_connection(connection)
         response = self._http.post("/events", {"events": [_encode_event(event) for event in events]}, repeat=True)
         return [
             Publication(item["event"], item["created"], tuple(item["deliveries"]), item.get("warning"))
             for item in response["items"]
         ]
 
-    def enqueue(
-        self,
-        handler: str,
-        payload: Any = None,
-        *,
-        key: Key | Unique = UNIQUE,
-        tenant: str | int = DEFAULT_TENANT,
-        scope: str | None = None,
-        destination: str = "",
-        delay: float | timedelta | str | None = None,
-        at: datetime | None = None,
-        priority: int = DEFAULT_PRIORITY,
-        policy: Policy | None = None,
-        allow_unknown: bool = False,
-        if_pending: IfPending | None = None,
-        debounce: float | timedelta | str | None = None,
-        max_wait: float | timedelta | str | None = None,
-        lock: OrderKey | None = None,
-        sequence: OrderKey | None = None,
-        on_dead: OnDead | None = None,
-        pool: str | None = None,
-        timeout: float | timedelta | str | None = None,
-        retry_on: RetryOn | None = None,
-        metadata: Mapping[str, Any] | None = None,
-    ) -> Job:
-        """Enqueue a job. The request is retried if the response is lost.
-
-        Args:
-            handler: Name of a handler in the server's application.
-            payload: JSON-serializable value passed to the handler.
-            key: Idempotency key. Without one, each call creates a new job.
-            tenant: Tenant that owns the job. Defaults to the running job's tenant.
-            scope: Label for filtering deliveries within the tenant.
-            destination: Service that the job calls, used for rate limits and the circuit breaker.
-            delay: Time before the first attempt, as seconds, a timedelta or a string such as ``15m``.
-            at: Timezone-aware earliest time of the first attempt.
-            priority: 0 (highest) to 3, among the jobs of a handler or of a named pool. Defaults to the handler's, or 2.
-            policy: Changes to the handler's retry policy.
-            allow_unknown: Accept a handler that the server does not define.
-            if_pending: Deduplicate only against a job with this key that is waiting to run. ``keep`` leaves that job
-                unchanged, ``replace`` gives it the new payload, and ``reschedule`` also gives it the new due time.
-            debounce: Run with the newest payload once this key has not been enqueued for this long, such as ``"5s"``.
-            max_wait: Longest time that ``debounce`` postpones a job. Defaults to ten times ``debounce``.
-            lock: Key, such as an account ID. At most one job with this lock runs at a time in the tenant.
-            sequence: Key, such as an order ID. Jobs with the same sequence and tenant run one at a time,
-                in the order accepted.
-            on_dead: ``block``, the default, stops the sequence if this job becomes a dead letter, until that is
-                replayed or discarded. ``continue`` lets later deliveries overtake it.
-            pool: Pool whose workers run the job. Defaults to the handler's pool, or else ``default``.
-            timeout: Time limit per attempt: seconds, a timedelta or a string such as ``"30s"``. Defaults to the
-                handler's.
-            retry_on: The only exception classes to retry. Other exceptions dead-letter the job. Defaults to the
-                handler's.
-            metadata: JSON object of up to 4 KiB that middleware and the handler read as ``ctx.metadata``.
-
-        Raises:
-            Conflict: The key was already used with a different payload.
-        """
-        spec = JobSpec(
-            handler,
-            payload,
-            key,
-            tenant_name(tenant),
-            scope,
-            destination,
-            delay,
-            at,
-            priority,
-            policy,
-            if_pending,
-            debounce,
-            max_wait,
-            lock=lock,
-            sequence=sequence,
-            on_dead=on_dead,
-            pool=pool,
-            timeout=timeout,
-            retry_on=retry_on,
-            metadata=metadata,
-        )
-        return self.enqueue_many([spec], allow_unknown=allow_unknown)[0]
-
-    def enqueue_many(self, specs: Iterable[JobSpec], *, allow_unknown: bool = False) -> list[Job]:
-        """Enqueue up to 500 jobs atomically. For ``allow_unknown``, see :meth:`enqueue`."""
+    def enqueue_many(
+        self, specs: Iterable[JobSpec], *, connection: None = None, allow_unknown: bool = False
+    ) -> list[Job]:
+        """Enqueue up to 500 jobs atomically. The request is retried if the response is lost."""
+        _refuse_connection(connection)
         body = {"jobs": [_encode_job(spec) for spec in with_parent_tenant(specs)], "allow_unknown": allow_unknown}
         response = self._http.post("/jobs", body, repeat=True)
         jobs = [
@@ -431,6 +290,14 @@ class RemoteClock:
     def estimate(self) -> int:
         """Return this host's Unix time in microseconds."""
         return time.time_ns() // 1000
+
+
+def _refuse_connection(connection: object) -> None:
+    if connection is not None:
+        hint = "call it on a Redrive object with a database URL"
+        raise InvalidInput(
+            "the API cannot write in your transaction, so omit `connection`", param="connection", hint=hint
+        )
 
 
 def _encode_event(event: Event) -> dict[str, Any]:

@@ -1,7 +1,6 @@
 """Every way to enqueue takes the same options, with the same types and defaults."""
 
 import asyncio
-import dataclasses
 import inspect
 import json
 from annotationlib import Format, get_annotations
@@ -14,7 +13,7 @@ from tests.support.commands import COMMANDS
 
 from redrive import InvalidInput, JobSpec, Redrive, Task
 from redrive.api import Api
-from redrive.api.routes.work import NewJob
+from redrive.api.submissions import NewJob
 from redrive.client import Client
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
@@ -29,7 +28,7 @@ OPTIONS = {
 
 
 def test_python_signatures_have_the_same_types_and_defaults():
-    for function, others in [(JobSpec, set()), (Client.enqueue, {"self", "allow_unknown"})]:
+    for function, others in [(JobSpec, set()), (Client.enqueue, {"self", "connection", "allow_unknown"})]:
         parameters = inspect.signature(function, annotation_format=Format.STRING).parameters
         assert parameters.keys() - {"handler", "payload", *others} == OPTIONS.keys()
         for name, option in OPTIONS.items():
@@ -44,8 +43,16 @@ def test_python_signatures_have_the_same_types_and_defaults():
         )
 
 
+def test_client_refuses_a_connection_instead_of_writing_outside_the_transaction():
+    client = Client("http://127.0.0.1", "token")
+    for submit in (client.enqueue, client.publish):
+        with pytest.raises(InvalidInput) as refused:
+            submit("mail", {}, connection=object())
+        assert refused.value.param == "connection"
+
+
 def test_api_and_cli_have_every_option():
-    assert {field.name for field in dataclasses.fields(NewJob)} == {"handler", "payload", "unique", *OPTIONS}
+    assert NewJob.model_fields.keys() == {"handler", "payload", "unique", *OPTIONS}
     flags = {flag for parameter in COMMANDS["redrive enqueue"].params for flag in parameter.opts}
     assert {f"--{name.replace('_', '-')}" for name in OPTIONS} - flags == {"--policy"}  # each field has its own flag
 

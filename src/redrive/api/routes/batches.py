@@ -1,31 +1,16 @@
 """Routes for creating and extending batches. Each request is atomic."""
 
-from dataclasses import dataclass, replace
-from typing import Annotated, Final
+from dataclasses import dataclass
+from typing import Final
 
-from redrive.api.authorization import BatchOwner, Caller
 from redrive.api.errors import non_idempotent_write
-from redrive.api.requests import field_doc
 from redrive.api.route import ApiRoute
-from redrive.api.routes.work import MAX_BATCH_SIZE, JsonKey, NewJob, _convert_each, _idempotency_key, job_converter
+from redrive.api.routes.work import _convert_each, _idempotency_key, job_converter
+from redrive.api.submissions import NewBatch, NewJob, NewMembers
 from redrive.domain.actor import DEFAULT_TENANT, Role
 from redrive.errors import InvalidInput
 from redrive.jobs.producer.job_spec import JobSpec
-
-AllowUnknown = Annotated[bool, field_doc("Accept handlers that the server does not define. Such jobs need a `policy`.")]
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class NewBatch:
-    """A batch of jobs, with callbacks."""
-
-    jobs: Annotated[tuple[NewJob, ...], field_doc("The members.", maxItems=MAX_BATCH_SIZE)]
-    on_success: Annotated[NewJob | None, field_doc("Job to enqueue once when every member has succeeded.")] = None
-    on_complete: Annotated[NewJob | None, field_doc("Job to enqueue once when every member has finished.")] = None
-    key: JsonKey = None
-    unique: Annotated[bool, field_doc("Skip deduplication and always create a new batch.")] = False
-    tenant: BatchOwner
-    allow_unknown: AllowUnknown = False
+from redrive.wire.caller import Caller
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +33,7 @@ def create_batch(caller: Caller, given: NewBatch) -> CreatedBatch:
 
     def to_callback(job: NewJob | None, name: str) -> JobSpec | None:
         if job is not None and job.tenant == "default" and given.tenant is DEFAULT_TENANT:
-            job = replace(job, tenant=DEFAULT_TENANT)  # lets the library refuse an empty batch that lacks its tenant
+            job = job.model_copy(update={"tenant": DEFAULT_TENANT})  # the library then refuses an empty batch
         try:
             return None if job is None else to_spec(job)
         except InvalidInput as exc:
@@ -65,15 +50,6 @@ def create_batch(caller: Caller, given: NewBatch) -> CreatedBatch:
             allow_unknown=given.allow_unknown,
         )
     return CreatedBatch(batch.id, batch.tenant, batch.created)
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class NewMembers:
-    """Jobs to add to a batch."""
-
-    batch: str
-    jobs: Annotated[tuple[NewJob, ...], field_doc("Jobs to add atomically.", maxItems=MAX_BATCH_SIZE)]
-    allow_unknown: AllowUnknown = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,21 +9,15 @@ import socket
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from datetime import datetime, timedelta
 from functools import partial
 from operator import attrgetter
-from types import ModuleType
 from typing import Any, Final, Protocol, Self, Unpack, cast
 
 from redrive import tracing
-from redrive.domain.actor import DEFAULT_TENANT
 from redrive.domain.delivery import EnqueueResult, NewDelivery, PublishResult
-from redrive.domain.identity import UNIQUE, Key, Unique, from_text
-from redrive.domain.job_options import DEFAULT_PRIORITY, RetryOn
-from redrive.domain.ordering import OnDead, OrderKey
-from redrive.domain.pending import IfPending
-from redrive.domain.policy import Policy, ResolvedPolicy
-from redrive.domain.values import check_label, check_slug, tenant_name
+from redrive.domain.identity import from_text
+from redrive.domain.policy import ResolvedPolicy
+from redrive.domain.values import check_label, check_slug
 from redrive.errors import ConfigError, Conflict, RedriveError
 from redrive.jobs.producer.hooks import Hooks
 from redrive.jobs.producer.inheritance import with_parent_tenant
@@ -32,12 +26,12 @@ from redrive.jobs.producer.large_batch import LARGE_BATCH, LargeBatch
 from redrive.jobs.producer.registered_policies import preload_policies, registered_policy
 from redrive.jobs.producer.rejections import RejectionCounter
 from redrive.jobs.producer.results import Job, Publication, to_jobs, to_publications, with_state_reader
+from redrive.jobs.producer.submit import SubmitMixin, load_publishing
 from redrive.ledger import opening
 from redrive.ledger.base import EnqueueRequest, Ledger, MergingEnqueueRequest, PublishRequest, WriteRequest
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.sqlite.clock import wall_us
 from redrive.process import fork
-from redrive.process.argument_types import ReportsWrongTypes
 from redrive.process.dry_run import current_dry_run
 from redrive.process.greenlets import PatchSafeLock
 from redrive.process.ownership import own_job
@@ -55,13 +49,6 @@ MIB: Final = 1024 * 1024
 FAST_CLOSE_TIMEOUT_S: Final = 0.5
 _ORDERING: Final = attrgetter("ordering")
 _MAX_UNSENT_WARNINGS: Final = 1000
-
-
-def _webhooks() -> ModuleType:
-    """Import the publishing code on first use, since it is large and jobs do not need it. Blocks forks meanwhile."""
-    with fork.FORK_LOCK:
-        from redrive.webhooks import publish
-    return publish
 
 
 def _emit_spans[T](request: WriteRequest[T], results: T, started_ns: int) -> T:
@@ -100,7 +87,7 @@ class WriteObserver(Protocol):
     def adjust_child(self, item: NewDelivery) -> NewDelivery: ...
 
 
-class Producer(ReportsWrongTypes):
+class Producer(SubmitMixin):
     """Enqueues jobs and publishes events. The ledger is opened on first use.
 
     ``handlers`` maps names to the application's handlers, which supply each job's retry policy and envelope version.
@@ -345,103 +332,6 @@ class Producer(ReportsWrongTypes):
                 raise ConfigError("enqueue middleware cannot add or remove jobs", hint="raise to reject the call")
             yield chain
 
-    def enqueue(
-        self,
-        handler: str,
-        payload: Any = None,
-        *,
-        key: Key | Unique = UNIQUE,
-        tenant: str | int = DEFAULT_TENANT,
-        scope: str | None = None,
-        destination: str = "",
-        delay: float | timedelta | str | None = None,
-        at: datetime | None = None,
-        priority: int = DEFAULT_PRIORITY,
-        policy: Policy | None = None,
-        connection: Any = None,
-        allow_unknown: bool = False,
-        if_pending: IfPending | None = None,
-        debounce: float | timedelta | str | None = None,
-        max_wait: float | timedelta | str | None = None,
-        lock: OrderKey | None = None,
-        sequence: OrderKey | None = None,
-        on_dead: OnDead | None = None,
-        pool: str | None = None,
-        timeout: float | timedelta | str | None = None,
-        retry_on: RetryOn | None = None,
-        metadata: Mapping[str, Any] | None = None,
-    ) -> Job:
-        """Enqueue a job. Without ``connection``, it is durably committed when this method returns.
-
-        Enqueuing is idempotent: the same key and payload return the existing delivery.
-
-        Args:
-            handler: Name of the handler that runs the job.
-            payload: JSON-serializable value passed to the handler.
-            key: Idempotency key, such as an order ID, unique per handler and tenant. Without one, each call creates
-                a new job.
-            tenant: Tenant that owns the job, used for fair scheduling, limits and access control. Defaults to
-                the running job's tenant, or outside a job to ``default``.
-            scope: Label for filtering deliveries within the tenant.
-            destination: Service that the job calls, used for rate limits and the circuit breaker.
-            delay: Time until the job is due: seconds, a timedelta or a string such as ``"15m"``, up to ten years.
-            at: Timezone-aware due time, up to ten years ahead. Cannot be combined with ``delay``.
-            priority: 0 (highest) to 3, among the jobs of a handler or of a named pool. Defaults to the handler's, or 2.
-            policy: Changes to the handler's retry policy.
-            connection: Your connection or session to the ledger's database. The write commits or rolls back with your
-                open transaction (the outbox pattern).
-            allow_unknown: Allow a handler that is not registered in this application. The job gets the retry policy
-                that the handler's newest worker registered. If there is none, ``policy`` must set every field.
-            if_pending: Deduplicate only against a job with this key that is waiting to run. ``keep`` leaves that job
-                unchanged, ``replace`` gives it the new payload, and ``reschedule`` also gives it the new due time.
-            debounce: Run with the newest payload once this key has not been enqueued for this long, such as ``"5s"``.
-            max_wait: Longest time that ``debounce`` postpones a job. Defaults to ten times ``debounce``.
-            lock: Key, such as an account ID. At most one job with this lock runs at a time in the tenant.
-            sequence: Key, such as an order ID. Jobs with the same sequence and tenant run one at a time,
-                in the order accepted.
-            on_dead: ``block``, the default, stops the sequence if this job becomes a dead letter, until that is
-                replayed or discarded. ``continue`` lets later deliveries overtake it.
-            pool: Pool whose workers run the job. Defaults to the handler's pool, or else ``default``.
-            timeout: Time limit per attempt: seconds, a timedelta or a string such as ``"30s"``. Defaults to the
-                handler's.
-            retry_on: The only exception classes to retry. Other exceptions dead-letter the job. Defaults to the
-                handler's.
-            metadata: JSON object of up to 4 KiB that middleware and the handler read as ``ctx.metadata``.
-
-        Returns:
-            The job's delivery ID, and whether this call created the job.
-
-        Raises:
-            Conflict: The key was already used with a different payload.
-            TooMuchWaiting: A queue depth limit was reached.
-            UnknownHandler: The handler is not registered and ``allow_unknown`` is false.
-            InvalidInput: An argument is invalid, or the payload is too large.
-            LedgerError: The database cannot be used.
-        """
-        spec = JobSpec(
-            handler,
-            payload,
-            key,
-            tenant_name(tenant),
-            scope,
-            destination,
-            delay,
-            at,
-            priority,
-            policy,
-            if_pending,
-            debounce,
-            max_wait,
-            lock=lock,
-            sequence=sequence,
-            on_dead=on_dead,
-            pool=pool,
-            timeout=timeout,
-            retry_on=retry_on,
-            metadata=metadata,
-        )
-        return self.enqueue_many([spec], connection=connection, allow_unknown=allow_unknown)[0]
-
     def enqueue_many(
         self, specs: Iterable[JobSpec], *, connection: Any = None, allow_unknown: bool = False
     ) -> list[Job]:
@@ -562,84 +452,6 @@ class Producer(ReportsWrongTypes):
 
     # Publish.
 
-    def publish(
-        self,
-        event_type: str,
-        payload: Any,
-        *,
-        event_id: Key | Unique = UNIQUE,
-        tenant: str | int = DEFAULT_TENANT,
-        scope: str | None = None,
-        content_type: str = "application/json",
-        occurred_at: datetime | None = None,
-        connection: Any = None,
-        destination: str | None = None,
-        sequence: OrderKey | None = None,
-        on_dead: OnDead | None = None,
-        delay: timedelta | float | str | None = None,
-        at: datetime | None = None,
-        version: int | None = None,
-        channels: Sequence[str] = (),
-    ) -> Publication:
-        """Publish an event, creating a webhook delivery for each of the tenant's destinations that subscribes to it.
-
-        Publishing is idempotent: repeating a call with an ``event_id`` returns the original event and deliveries.
-
-        Args:
-            event_type: Event type, such as ``order.paid``.
-            payload: Request body, stored once for all destinations. Bytes and strings are sent unchanged; other values
-                are encoded as JSON, with UUIDs, decimals, dates and times as strings. It can also contain any
-                value that a task accepts, such as a dataclass or a pydantic model.
-            event_id: Your idempotency key for the event, unique within the tenant. Without one, each call creates a
-                new event.
-            tenant: Tenant whose destinations receive the event. An integer means its decimal text. Required in a
-                tenant's job, and otherwise defaults to ``default``.
-            scope: Label for filtering deliveries within the tenant. Defaults to each destination's scope.
-            content_type: Value of the Content-Type header.
-            occurred_at: When the event happened, as a timezone-aware datetime.
-            connection: Your connection or session to the ledger's database. The write commits or rolls back with your
-                open transaction (the outbox pattern).
-            destination: Name or ID of the only destination or endpoint that gets the event. An internal destination
-                always gets it. If another does not subscribe to the event type, or was removed, the result has a
-                ``warning``. To send an event to several destinations one by one, use a different ``event_id`` for each.
-            sequence: Key, such as an order ID. Each destination gets the events of a sequence
-                one at a time, in the order accepted.
-            on_dead: ``block``, the default, stops the sequence if a delivery becomes a dead letter, until that is
-                replayed or discarded. ``continue`` lets later deliveries overtake it.
-            delay: Time before the first attempt, as seconds, a timedelta or text such as ``15m``.
-            at: Earliest time of the first attempt, as a timezone-aware datetime. Cannot be combined with ``delay``.
-            version: Version of the payload's format, from 1 to 32,767. Sent in the ``redrive-event-version`` header.
-            channels: Up to 10 names, such as a project's ID. A destination that is restricted to some channels gets
-                the event only if it has one of them.
-
-        Returns:
-            The event ID, the delivery IDs, and whether this call created the event.
-
-        Raises:
-            Conflict: ``event_id`` was already used with a different type, payload, version, destination or channels.
-            NotFound: The tenant has no such ``destination``.
-            TooMuchWaiting: A queue depth limit was reached.
-            InvalidInput: An argument is invalid, or the payload is too large.
-            LedgerError: The database cannot be used.
-        """
-        event = _webhooks().Event(
-            event_type,
-            payload,
-            event_id,
-            tenant_name(tenant),
-            scope,
-            content_type,
-            occurred_at,
-            destination,
-            sequence=sequence,
-            on_dead=on_dead,
-            delay=delay,
-            at=at,
-            version=version,
-            channels=channels,
-        )
-        return self.publish_many([event], connection=connection)[0]
-
     def publish_many(self, events: Iterable[Event], *, connection: Any = None) -> list[Publication]:
         """Publish several events atomically. Raises the same errors as :meth:`publish`, and then publishes none.
 
@@ -658,7 +470,7 @@ class Producer(ReportsWrongTypes):
         self, event_type: str, payload: Any, event_id: Any, tenant: str, destination: str | None = None
     ) -> Publication:
         """Publish one of redrive's own events, bypassing queue depth limits."""
-        event = _webhooks().Event(event_type, payload, tuple(event_id), tenant, destination=destination)
+        event = load_publishing().Event(event_type, payload, tuple(event_id), tenant, destination=destination)
         request = replace(self._event_request([event], None), path=ENGINES_PATH)
         return to_publications(request.events, self._submit(request, None))[0]
 
@@ -666,7 +478,7 @@ class Producer(ReportsWrongTypes):
         self, event_type: str, payload: Any, *, connection: Any = None, **arguments: Any
     ) -> Publication:
         """Publish an event without blocking the event loop. Takes the same arguments as :meth:`publish`."""
-        event = _webhooks().Event(event_type, payload, **arguments)
+        event = load_publishing().Event(event_type, payload, **arguments)
         return (await self.publish_many_async([event], connection=connection))[0]
 
     async def publish_many_async(self, events: Iterable[Event], *, connection: Any = None) -> list[Publication]:
@@ -689,7 +501,7 @@ class Producer(ReportsWrongTypes):
 
         The ledger calls ``fan_out`` in its transaction to build one delivery for each subscribed destination.
         """
-        publish = _webhooks()
+        publish = load_publishing()
         fan_out = self._fan_out = self._fan_out or publish.fan_out_callback(publish.FanOut())
 
         def prepare(event: Event) -> Any:
@@ -723,7 +535,7 @@ class Producer(ReportsWrongTypes):
             job_request = self._job_request([spec], True, None)
             versioned_items = [item._replace(envelope_version=view.envelope_version) for item in job_request.items]
             return replace(job_request, path=ENGINES_PATH, items=versioned_items)
-        event = _webhooks().Event(
+        event = load_publishing().Event(
             view.event_type, payload, key, view.tenant, view.scope, view.content_type, version=view.event_version
         )
         request = self._event_request([event], None)
