@@ -1,7 +1,11 @@
 """The REST parameters of ``app.endpoints(tenant)``. Its methods validate the values, in a customer's terms."""
 
 from collections.abc import Mapping
-from typing import Any, Final
+from dataclasses import replace
+from functools import partial
+from typing import Annotated, Any, Final
+
+from pydantic import Field
 
 from redrive.access import lookup
 from redrive.access.request import RequestField
@@ -46,19 +50,23 @@ class _IdForm:
         return {self._name: text if is_valid else _UNUSED_DELIVERY_ID}
 
 
-def _overlap_form(field: RequestField) -> ValueForm:
-    return ValueForm(field, value_type=JsonType(Duration, lambda value: f"{long_duration_us(value, 'overlap')}us"))
+def _encode_overlap(overlap: Any) -> str:
+    """Refuse a bare number, as the library does, instead of sending it as seconds."""
+    return overlap if isinstance(overlap, str) else f"{long_duration_us(overlap, 'overlap')}us"
 
 
 def _event_id_form(field: RequestField) -> ValueForm:
     """Send an idempotency key as JSON. An ID that is only text can be in a query string."""
-    return ValueForm(field, value_type=None if field.types == (str,) else KEY_TYPE)
+    if field.types == (str,):
+        return ValueForm(field)
+    return ValueForm(replace(field, annotation=Any), value_type=KEY_TYPE)
 
 
 ENDPOINT_FORMS: Final[Mapping[str, FormFinder]] = {
     "endpoint": _IdForm,
     "delivery_id": _IdForm,
-    "overlap": _overlap_form,
+    "overlap": partial(ValueForm, value_type=JsonType(Duration, _encode_overlap)),
+    "limit": partial(ValueForm, value_type=JsonType(Annotated[int, Field(ge=1, le=100)])),
     "event_id": _event_id_form,
 }
 """The forms of the arguments of ``app.endpoints(tenant)``, by name."""

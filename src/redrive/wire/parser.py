@@ -123,10 +123,16 @@ def _with_location(error: RedriveError, param: str) -> RedriveError:
 
 
 class _CompactSchema(GenerateJsonSchema):
-    """Omits titles, keeps the order of fields, and writes a nullable type as client generators expect it."""
+    """Omits titles and null defaults, keeps the order of fields, and writes nullable types for client generators."""
 
     def field_title_should_be_set(self, schema: Any) -> bool:
         return False
+
+    def default_schema(self, schema: core_schema.WithDefaultSchema) -> JsonSchemaValue:
+        default = schema.get("default")
+        if isinstance(default, int | str):
+            return {**self.generate_inner(schema["schema"]), "default": default}
+        return self.generate_inner(schema["schema"])
 
     def sort(self, value: JsonSchemaValue, parent_key: str | None = None) -> JsonSchemaValue:
         return value
