@@ -17,7 +17,7 @@ import enum
 import functools
 import inspect
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import KW_ONLY, dataclass
 from typing import Any, Final
 
 from redrive.access.transactions import require_no_transaction
@@ -79,9 +79,10 @@ class RouteDeclaration:
     path: str
     name: str
     wrapper: str | None = None
-    constants: Mapping[str, Any] = frozendict()
-    idempotent: bool = False
     idempotent_with: str | None = None
+    _: KW_ONLY
+    idempotent: bool = False
+    constants: Mapping[str, Any] = frozendict()
     page_key: Callable[[Any], str] | None = None
     cursor: Callable[[Any], str] | None = None
     page_size: int = 50

@@ -23,7 +23,7 @@ from redrive.api import errors
 from redrive.api.customer_errors import for_customer
 from redrive.api.openapi import openapi
 from redrive.api.quota import Quota
-from redrive.api.responses import TaggedResponse, serialize_response
+from redrive.api.responses import serialize_response
 from redrive.api.route import ApiRoute
 from redrive.api.router import API_PREFIX, routes
 from redrive.domain.actor import Actor, Role
@@ -207,8 +207,7 @@ class Api:
             return await self._run_view(route, caller, params)
         with dry_run() as report:
             result = await self._run_view(route, caller, params)
-            value = result.value if isinstance(result, TaggedResponse) else result
-            return {**serialize_response(value), "dry_run": True}
+            return {**serialize_response(result), "dry_run": True}
         return report.as_dict()  # type: ignore[unreachable]  # dry_run() may leave the block early
 
     async def _run_view(self, route: ApiRoute, caller: Caller, params: dict[str, Any]) -> Any:
@@ -292,8 +291,6 @@ def _success_response(result: Any) -> Response:
     headers = dict(_HEADERS)
     if (etag := getattr(result, "etag", None)) is not None:
         headers["etag"] = etag
-    if isinstance(result, TaggedResponse):
-        result = result.value
     return _json_response(serialize_response(result), 200, headers)
 
 

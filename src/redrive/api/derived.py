@@ -93,7 +93,7 @@ def _build_view(attribute: str, method: Callable[..., Any]) -> Callable[[Caller,
     route, response_type = request.route, response_class(request.result_type, request.route)
 
     def view(caller: Caller, sent: Mapping[str, Any]) -> Any:
-        service = attrgetter(attribute)(caller.app) if attribute else caller.app
+        service: Any = attrgetter(attribute)(caller.app) if attribute else caller.app
         if request.is_per_tenant:
             service = service(read_tenant(sent, caller))
         arguments = request.read(sent, caller)
@@ -133,7 +133,7 @@ def response_class(result_type: Any, route: RouteDeclaration) -> Any:
         field_type = bool if result_type is type(None) else result_type
         if route.sends_id:
             field_type = str
-        constant_fields = ((constant, type(value)) for constant, value in route.constants.items())
+        constant_fields: list[Any] = [(constant, type(value)) for constant, value in route.constants.items()]
         return _wrapper_class(schema, text, (name, field_type), *constant_fields)
     if record_choices(result_type):
         return ChoiceResponse[result_type]

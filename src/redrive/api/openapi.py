@@ -64,7 +64,7 @@ def _build_operation(route: ApiRoute, responses: ResponseSchemas) -> dict[str, A
             )
         else:
             body_fields[name] = schema
-    if route.edits or (route.request is not None and route.request.condition is not None):
+    if route.request is not None and route.request.condition is not None:
         schema = {"type": "string", "description": "ETag from an earlier response. Returns 412 if it is outdated."}
         parameters.append(_build_parameter("If-Match", "header", schema, route.name, required=False))
     _, _, details = (inspect.getdoc(route.act) or "").partition("\n\n")

@@ -29,14 +29,6 @@ class PageResponse[T]:
 
 
 @dataclass(frozen=True, slots=True)
-class TaggedResponse[T]:
-    """A response value with an ETag for conditional updates."""
-
-    value: T
-    etag: str
-
-
-@dataclass(frozen=True, slots=True)
 class ChoiceResponse[T]:
     """A result whose type is a union of records. See :mod:`redrive.wire.unions`."""
 
@@ -103,7 +95,7 @@ class ResponseSchemas:
         origin, type_args = get_origin(hint), get_args(hint)
         if origin in (Union, types.UnionType):
             return {"anyOf": [self.of(part, name) for part in type_args]}
-        if origin in (TaggedResponse, ChoiceResponse, PageResponse):
+        if origin in (ChoiceResponse, PageResponse):
             return self._wrapper_schema(origin, type_args[0])
         if isinstance(origin, type) and issubclass(origin, Sequence | frozenset):
             if origin is tuple and type_args[-1] is not Ellipsis:

@@ -25,7 +25,6 @@ class ApiRoute:
     route's OpenAPI description.
 
     Args:
-        edits: The route honours If-Match.
         by_tenants: The view confines itself to the caller's tenants, so tenant-restricted callers may use it.
         by_events: The view confines itself to the caller's tenants and event types.
     """
@@ -37,7 +36,6 @@ class ApiRoute:
         act: Callable[..., Any],
         role: Role,
         *,
-        edits: bool = False,
         by_tenants: bool = False,
         by_events: bool = False,
     ) -> None:
@@ -48,8 +46,6 @@ class ApiRoute:
         partition = BY_EVENT_TYPE if by_events else BY_TENANT if by_tenants else AccessPartition.NONE
         self.operation = Operation(role, "use this endpoint", partition)
         """The required role, and whether callers restricted to some tenants or event types may use the route."""
-        self.edits = edits
-        """Whether the route honours If-Match."""
         self.request: RestRequest | None = None
         """The request of the operation from which the route is derived, if it is."""
 
@@ -109,14 +105,9 @@ class ApiRoute:
         return frozenset((*self.operation.selectors, *(_FILTERS if has_filters else ())))
 
 
-def service_route(
-    method: str, path: str, view: Callable[..., Any], calls: Callable[..., Any], *, edits: bool = False
-) -> ApiRoute:
-    """Create a route that requires the same access as the service method that its view ``calls``.
-
-    Set ``edits`` if the route honours If-Match.
-    """
+def service_route(method: str, path: str, view: Callable[..., Any], calls: Callable[..., Any]) -> ApiRoute:
+    """Create a route that requires the same access as the service method that its view ``calls``."""
     operation = declaration_of(calls)
-    route = ApiRoute(method, path, view, operation.role, edits=edits)
+    route = ApiRoute(method, path, view, operation.role)
     route.operation = operation
     return route

@@ -85,13 +85,6 @@ class Http:
         }
         return restricted
 
-    def if_match(self, etag: str | None) -> Http:
-        """Return a transport whose updates raise :class:`Conflict` unless the resource has this ETag, if any."""
-        conditional = copy.copy(self)
-        if etag is not None:
-            conditional._headers = {**self._headers, "if-match": etag}
-        return conditional
-
     def raising(self, error_class: type[RedriveError]) -> Http:
         """Return a transport that also raises this exception, which ``redrive.errors`` does not define."""
         extended = copy.copy(self)

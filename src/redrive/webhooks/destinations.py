@@ -2,6 +2,7 @@
 
 from __future__ import annotations  # otherwise a method named list hides the builtin in annotations
 
+import builtins
 import json
 import threading
 from collections.abc import Callable, Mapping, Sequence
@@ -324,7 +325,9 @@ class Destinations:
         BY_EVENT_TYPE,
         declaration.get("/destinations", "list_destinations", page_key=_page_key),
     )
-    def list(self, *, tenant: str | None = None, removed: bool = False, actor: str = "library") -> list[Destination]:
+    def list(
+        self, *, tenant: str | None = None, removed: bool = False, actor: str = "library"
+    ) -> builtins.list[Destination]:
         """Return the destinations of one tenant, or of all tenants.
 
         Args:

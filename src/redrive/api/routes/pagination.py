@@ -9,7 +9,6 @@ from redrive.api import responses
 from redrive.api.authorization import Caller, ReplayId, Whose
 from redrive.api.requests import FieldFormat, field_doc, read_text
 from redrive.api.responses import PageResponse
-from redrive.domain.etags import PreconditionFailed
 from redrive.domain.selectors import without_none
 from redrive.ledger.queries.criteria import (
     PARAMETERS,
@@ -49,23 +48,6 @@ class PageParams:
 def paginate[T](found: Iterable[T], given: PageParams, order: Callable[[T], str]) -> PageResponse[T]:
     """Paginate a small collection in memory."""
     return responses.paginate(found, given.after, given.limit, order)
-
-
-def check_match(caller: Caller, etag: str | None, what: str) -> None:
-    """Raise :class:`PreconditionFailed` if ``etag`` does not satisfy If-Match.
-
-    None means that the resource does not exist.
-    """
-    if caller.if_match is None:
-        return
-    # A compressing proxy marks ETags as weak. They still identify the same version of the resource.
-    accepted_etags = {tag.strip().removeprefix("W/") for tag in caller.if_match.split(",")}
-    if etag is None or not accepted_etags & {"*", etag}:
-        raise PreconditionFailed(
-            f"{what} has changed and does not match If-Match",
-            param="if-match",
-            hint="fetch the current version and try again",
-        )
 
 
 _TYPE_OVERRIDES: Final[dict[str, Any]] = {"redrive": ReplayId | None}

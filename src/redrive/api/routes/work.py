@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Annotated, Any, Final
+from typing import Any, Final
 
 from starlette.concurrency import run_in_threadpool
 
@@ -24,23 +24,9 @@ from redrive.jobs.producer.job_spec import JobSpec, prepare_job
 from redrive.ledger.tx import Tx
 from redrive.webhooks.publish import Event, is_json_type, prepare_event
 from redrive.wire.caller import Caller
-from redrive.wire.values import _decode_base64, check_duration
 lazy from redrive.runtime.internals import AppInternals
 
 KEY_FORMAT: Final = FieldFormat({}, lambda value, param, caller: read_key(value, param))
-Time = Annotated[
-    str | None,
-    FieldFormat(
-        {"type": "string"}, lambda value, param, caller: value if value is None else check_duration(value, param)
-    ),
-]
-Base64 = Annotated[
-    bytes | None,
-    FieldFormat(
-        {"type": "string"},
-        lambda value, param, caller: value if value is None else _decode_base64(value, param, caller),
-    ),
-]
 
 
 @dataclass(frozen=True, slots=True)

@@ -117,7 +117,7 @@ class TenantSchedules:
         Role.OPERATOR,
         "manage schedules",
         BY_TENANT,
-        post(_PATH, "set_tenant_schedule", None, "name"),
+        post(_PATH, "set_tenant_schedule", idempotent_with="name"),
         selectors=("destination",),
         needs_tenant=True,
     )
