@@ -92,23 +92,37 @@ def muting_notice(notice: AlertNotice, until: int) -> AlertNotice:
 
 def resolved_notice(opened: AlertNotice, now: int, outcomes: Sequence[str], *, is_confirmed: bool) -> AlertNotice:
     """Describe the end of an alert, with the ``outcomes`` of its dead letters."""
-    summary = opened["summary"].removesuffix(_MUTED.format(opened.get("muted_until")))
-    if outcomes:
-        partly = "partly " if len(outcomes) > 1 else ""
-        summary = f"dead letters were {', '.join(partly + _OUTCOMES[name] for name in outcomes)}; earlier: {summary}"
-    elif opened["code"] == SURGE:
-        summary = f"the surge has ended; earlier: {summary}"
     return {
         **opened,
         "status": "resolved",
         "confirmed": is_confirmed,
         "at": format_iso(now),
-        "summary": summary,
+        "summary": _resolved_summary(opened, outcomes),
         "remedy": _AFTER_HANG if opened["code"] == BlockerCode.HANGING else _NO_REMEDY,
         "command": current_hints().apply("redrive status"),
         "blockers": [{**blocker, "remedy": _NO_REMEDY, "command": None} for blocker in opened["blockers"]],
         "muted_until": None,
     }
+
+
+def _resolved_summary(opened: AlertNotice, outcomes: Sequence[str]) -> str:
+    """Say how an alert ended, if that is known, and repeat what it was about."""
+    earlier = _summary_before_muting(opened)
+    if outcomes:
+        qualifier = "partly " if len(outcomes) > 1 else ""
+        endings = ", ".join(qualifier + _OUTCOMES[name] for name in outcomes)
+        return f"dead letters were {endings}; earlier: {earlier}"
+    if opened["code"] == SURGE:
+        return f"the surge has ended; earlier: {earlier}"
+    return earlier
+
+
+def _summary_before_muting(notice: AlertNotice) -> str:
+    """Undo :func:`muting_notice`. The ledger stores a notice as it was sent, with the warning in its summary."""
+    muted_until = notice.get("muted_until")
+    if muted_until is None:
+        return notice["summary"]
+    return notice["summary"].removesuffix(_MUTED.format(muted_until))
 
 
 def shorten(text: str, limit: int) -> str:

@@ -38,7 +38,12 @@ class ReplayWatch:
         if self.jobs is not None or not messages:
             await self._save(messages, await self.jobs.review(messages) if self.jobs else {}, {}, None)
             return []
-        watch_us, previous = await self._ledger.read(partial(self._load, messages=messages))
+
+        def read_state(tx: Tx) -> tuple[dict[int, str], int, dict[str, WatchClock]]:
+            routes = self._find_routes(tx, messages)
+            return routes, foreign_letters.queues(tx)[name].watch_us, watches.load_clocks(tx, name)
+
+        self._routes, watch_us, previous = await self._ledger.read(read_state)
         is_captured = self._queue.kind == foreign_letters.CAPTURED
         # A read of an SQS queue can be falsely empty, and misses the messages that another reader has in flight.
         common_reason = None
@@ -59,16 +64,16 @@ class ReplayWatch:
         await self._save(messages, reasons, clocks, None if is_captured else settled_at)
         return [message.seq for message in messages if message.published_at <= clock_of[message.seq].watched_until]
 
-    def _load(self, tx: Tx, messages: Sequence[WatchedMessage]) -> tuple[int, dict[str, WatchClock]]:
-        """Find the queues of new messages, and return the watch period and the clocks."""
-        seqs = [message.seq for message in messages if message.seq not in self._routes]
+    def _find_routes(self, tx: Tx, messages: Sequence[WatchedMessage]) -> dict[int, str]:
+        """Return the broker's queue of each message, by seq, or '' if it is unknown. Only new messages are read."""
+        new_seqs = [message.seq for message in messages if message.seq not in self._routes]
+        known_routes = self._routes | self._read_routes(tx, new_seqs)
+        return {message.seq: known_routes.get(message.seq, "") for message in messages}
+
+    def _read_routes(self, tx: Tx, seqs: Sequence[int]) -> dict[int, str]:
         if isinstance(self._broker, RoutingBroker):
-            routes = {seq: self._broker.queue_of(content) for seq, content in foreign_letters.read_messages(tx, seqs)}
-        else:
-            routes = {seq: letter.origin or self._queue.queue for seq, letter in foreign_letters.find(tx, seqs).items()}
-        routes |= self._routes
-        self._routes = {message.seq: routes.get(message.seq, "") for message in messages}
-        return foreign_letters.queues(tx)[self._queue.name].watch_us, watches.load_clocks(tx, self._queue.name)
+            return {seq: self._broker.queue_of(content) for seq, content in foreign_letters.read_messages(tx, seqs)}
+        return {seq: letter.origin or self._queue.queue for seq, letter in foreign_letters.find(tx, seqs).items()}
 
     async def _save(
         self,
