@@ -16,8 +16,8 @@ def why_with_queues(
     queues: Mapping[str, QueueSettings],
     target: str | None,
     *,
-    destination: str | None,
-    handler: str | None,
+    destination: str | None = None,
+    handler: str | None = None,
     actor: str = "library",
 ) -> StatusExplanation:
     """Explain why work is waiting, like :meth:`Insight.why`, and add the state of the related broker queues."""

@@ -163,11 +163,11 @@ class Insight:
         """Explain why a target is not making progress. Without arguments, explain the whole system.
 
         Args:
-            target: A ``dlv_...`` ID, a destination name or ID, or a tenant name.
-            destination: A destination name or ID, for when ``target`` would be ambiguous.
-            tenant: A tenant name. Combined with a destination or delivery, the tenant that owns it.
-            handler: A handler name, for all tenants. Cannot be combined with other arguments.
-            credential: A credential scope. Cannot be combined with other arguments.
+            target: Delivery ID, destination name or ID, or tenant to explain. Omit it for all work.
+            destination: Name or ID of the destination to explain.
+            tenant: Tenant to explain. With a destination or delivery, the tenant that owns it.
+            handler: Handler to explain, for all tenants. Cannot be combined with another target.
+            credential: Credential scope whose destinations to explain. Cannot be combined with another target.
             actor: User whose permissions apply.
 
         Raises:
@@ -281,7 +281,7 @@ class Insight:
         """Return statistics for all workers over a recent time window.
 
         Args:
-            window_us: Length of the window in microseconds, from 1 minute to 6 hours. Resolution is one minute.
+            window_us: Period that the statistics cover, from 1 minute to 6 hours. Defaults to 5 minutes.
             actor: User whose permissions apply.
 
         Raises:

@@ -2,40 +2,28 @@
 
 import json
 import re
-from collections.abc import Mapping
 from typing import Annotated, Any, Final
 
 import typer
 from rich.text import Text
 
 from redrive.cli.command import command
-from redrive.cli.filters import After, All, Limit, filter_option, iter_pages, print_pages
+from redrive.cli.filters import After, All, Limit, iter_pages, print_pages
+from redrive.cli.operation_options import operation_options
 from redrive.cli.output import escape_controls, format_utc, plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_file
 from redrive.domain.text import decode_text
 from redrive.errors import InvalidInput
+from redrive.ledger.queries.criteria import AuditFilter
 from redrive.ledger.times import read_past
 lazy from redrive.access.audit import csv_lines
 lazy from redrive.access.audit_descriptions import AuditChange
-lazy from redrive.ledger.queries.criteria import AuditFilter
 
 group = typer.Typer(help="List, export and verify the audit log.", no_args_is_help=True)
 
 
-FILTERS: Mapping[str, Any] = {
-    "actor": filter_option(str | None, "--actor", "Filter by the user who made the change", "NAME"),
-    "action": filter_option(
-        str | None, "--action", "Filter by action, such as gate.paused, or by a prefix such as gate", "NAME"
-    ),
-    "target": filter_option(
-        str | None, "--target", "Filter by the affected destination, tenant, handler or delivery", "NAME"
-    ),
-    "text": filter_option(str | None, "--text", "Search the actor, target and reason for this text"),
-    "source": filter_option(str | None, "--source", "Filter by source: cli, api, console or library", "NAME"),
-    "since": filter_option(str | None, "--since", "Earliest entry: a timestamp, or an age such as 2h", "TIME"),
-    "until": filter_option(str | None, "--until", "Latest entry, exclusive: a timestamp, or an age such as 2h", "TIME"),
-}
+FILTERS: Final = operation_options(AuditFilter, as_text=("since", "until"))
 Csv = Annotated[bool, typer.Option("--csv", help="Write CSV instead of JSON Lines")]
 Kept = Annotated[
     list[str] | None,
@@ -54,7 +42,7 @@ _CHECKPOINT: Final = re.compile(r"\s*redrive-audit-\d+\s")
 
 def _build_filter(session: CliSession, options: dict[str, Any]) -> AuditFilter:
     now = session.now()
-    times = {name: read_past(options[name], now, name) for name in ("since", "until")}
+    times = {name: read_past(options[name], now, name) for name in ("since", "until") if name in options}
     return AuditFilter(**{**options, **times})
 
 

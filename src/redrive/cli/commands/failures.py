@@ -5,26 +5,25 @@ from typing import Annotated, Any
 
 import typer
 
-from redrive.cli.command import command
 from redrive.cli.delivery_rows import print_filled_columns
 from redrive.cli.explain import failure_backlog, failure_caveats, failure_state
 from redrive.cli.health_output import blocker_rows, read_health
+from redrive.cli.operation_options import operation_command
 from redrive.cli.output import OutputMode, format_ago, format_time
 from redrive.cli.session import CliSession
 from redrive.domain.error_text import missing_message_hint
 from redrive.health.failures.records import FailureGroup, FailureReport, FailureState, trend_label
+from redrive.health.failures.service import Failures
 
 FailureId = Annotated[str | None, typer.Argument(help="Show this failure group (flr_...) in detail", metavar="[ID]")]
-Tenant = Annotated[str | None, typer.Option("--tenant", help="Count only this tenant's deliveries", metavar="NAME")]
-Limit = Annotated[int, typer.Option("--limit", help="Maximum number of groups to list, up to 1,000", metavar="N")]
 
 
 def register(app: typer.Typer) -> None:
     """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "failures")(failures)
+    operation_command(app, "failures", failures, Failures.list)
 
 
-def failures(session: CliSession, failure: FailureId = None, tenant: Tenant = None, limit: Limit = 50) -> int | None:
+def failures(session: CliSession, options: dict[str, Any], failure: FailureId = None) -> int | None:
     """List current failures by handler, destination or tenant, and by cause.
 
     A group covers deliveries in backoff and dead letters, and is listed until none remain. With an ID, the command
@@ -33,6 +32,7 @@ def failures(session: CliSession, failure: FailureId = None, tenant: Tenant = No
     Example: redrive failures --tenant acme
     """
     service, output = session.backend().failures, session.out
+    tenant = options.get("tenant")
     if failure is not None:
         group = service.get(failure, tenant=tenant)
         if output.is_table:
@@ -40,7 +40,7 @@ def failures(session: CliSession, failure: FailureId = None, tenant: Tenant = No
         else:
             output.document(_group_json(group))
         return 0
-    report = service.list(tenant=tenant, limit=limit)
+    report = service.list(**options)
     health = read_health(session, tenant)
     blockers = [blocker for blocker in health.problems if not blocker.code.is_failure] if health else []
     if output.is_table:

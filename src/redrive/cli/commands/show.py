@@ -70,7 +70,7 @@ def show(
         if kind == "bch":
             return show_batch(session, subject)
         if kind == "flr":
-            return failures.failures(session, subject)
+            return failures.failures(session, {}, subject)
         return _show_token(session, subject) if kind == "tok" else sweep.show(session, subject)
     if only_timeline or kind == "evt":
         return timeline(session, subject)

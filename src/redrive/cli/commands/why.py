@@ -5,87 +5,45 @@ from typing import Annotated, Any
 
 import typer
 
-from redrive.cli.command import command
 from redrive.cli.health_output import describe_blocker
 from redrive.cli.limit_scopes import limit_scope_text
+from redrive.cli.operation_options import operation_command
 from redrive.cli.output import format_ago, format_utc, plural
 from redrive.cli.session import CliSession
-from redrive.cli.values import complete_destination, complete_handler
 from redrive.domain.limits import EACH
-from redrive.domain.values import duration_us
 from redrive.health import capacity
 from redrive.health.blockers.records import BlockerCode, BlockerSeverity
+from redrive.health.why import Insight, StatusExplanation
 from redrive.ledger.records import format_span
 from redrive.ledger.stats.fairness import FleetStatistics, LimitStatistics
 lazy from redrive.brokers.why import why_with_queues
-lazy from redrive.health.why import StatusExplanation
 
 _MAX_SHOWN = 20
 Target = Annotated[
     str | None,
     typer.Argument(help="Delivery ID, destination, queue or tenant (default: all deliveries)", metavar="TARGET"),
 ]
-Window = Annotated[
-    str, typer.Option("--window", help="Period that the statistics cover, from 1m to 6h", metavar="TIME")
-]
-Destination = Annotated[
-    str | None,
-    typer.Option(
-        "--destination",
-        help="Explain this destination's deliveries",
-        metavar="NAME",
-        autocompletion=complete_destination,
-    ),
-]
-Tenant = Annotated[
-    str | None,
-    typer.Option(
-        "--tenant", help="Explain this tenant's deliveries; with a destination, the tenant that owns it", metavar="NAME"
-    ),
-]
-Handler = Annotated[
-    str | None,
-    typer.Option(
-        "--handler", help="Explain this handler's deliveries", metavar="NAME", autocompletion=complete_handler
-    ),
-]
-Credential = Annotated[
-    str | None,
-    typer.Option(
-        "--credential", help="Explain the deliveries to destinations with this credential scope", metavar="NAME"
-    ),
-]
 
 
 def register(app: typer.Typer) -> None:
     """Register this module's commands."""
-    command(app, "why")(why)
-    command(app, "status stats", ledger_wide=True)(show_statistics)
+    operation_command(app, "why", why, Insight.why)
+    operation_command(app, "status stats", show_statistics, Insight.statistics, ledger_wide=True)
 
 
-def why(
-    session: CliSession,
-    target: Target = None,
-    destination: Destination = None,
-    tenant: Tenant = None,
-    handler: Handler = None,
-    credential: Credential = None,
-) -> int | None:
+def why(session: CliSession, options: dict[str, Any], target: Target = None) -> int | None:
     """Explain why deliveries are not running.
 
     Prints the main cause first, followed by any other causes.
 
     Example: redrive why --destination orders
     """
-    if session.api_client is None and session.app().queues and tenant is None and credential is None:
+    may_be_queue = options.keys().isdisjoint(("tenant", "credential"))
+    if may_be_queue and session.api_client is None and session.app().queues:
         app = session.app()
-        explanation = why_with_queues(
-            app.ledger, app.queues, target, destination=destination, handler=handler, actor=session.actor
-        )
+        explanation = why_with_queues(app.ledger, app.queues, target, **options, actor=session.actor)
     else:
-        explanation = session.backend().insight.why(
-            target, destination=destination, tenant=tenant, handler=handler, credential=credential
-        )
+        explanation = session.backend().insight.why(target, **options)
     if not session.out.is_table:
         session.out.document(_to_document(explanation))
         return 0
@@ -145,7 +103,7 @@ def _to_document(explanation: StatusExplanation) -> dict[str, Any]:
     return document
 
 
-def show_statistics(session: CliSession, window: Window = "5m") -> int | None:
+def show_statistics(session: CliSession, options: dict[str, Any]) -> int | None:
     """Show statistics on queue wait, tenant fairness and limit usage.
 
     Queue wait is the time from when a delivery is due until its attempt starts. Jain's fairness
@@ -153,7 +111,7 @@ def show_statistics(session: CliSession, window: Window = "5m") -> int | None:
 
     Example: redrive status stats --window 1h
     """
-    stats = session.backend().insight.statistics(duration_us(window, "window"))
+    stats = session.backend().insight.statistics(**options)
     if not session.out.is_table:
         session.out.document(stats.as_dict())
         return 0

@@ -259,7 +259,7 @@ class AuditFilter:
         target: Filter by the ID or name of the affected destination, tenant, handler, credential scope or delivery.
         text: Search the actor, target, destination name and reason for this text, ignoring case.
         source: Filter by interface: ``cli``, ``api``, ``console`` or ``library``.
-        since: Only entries made at or after this time.
+        since: Only entries made at or after this time. As text, a timestamp or an age such as ``2h``.
         until: Only entries made before this time.
     """
 
