@@ -22,7 +22,18 @@ ENGINE = ["redrive.app", "redrive.jobs", "redrive.runtime", "redrive.worker"]
 LEDGERS = ["redrive.ledger.sqlite", "redrive.ledger.postgres"]
 NOT_FOR_PRODUCERS = [
     *("redrive.webhooks", "redrive.sweeps", "redrive.brokers", "redrive.health"),
-    *(f"redrive.operations.{name}" for name in ("replays", "recover.recovery", "bulk", "dead_letters", "correct")),
+    *(
+        f"redrive.operations.{name}"
+        for name in (
+            "replays",
+            "recover.recovery",
+            "retry.early_retry",
+            "cancel.cancellation",
+            "bulk",
+            "dead_letters",
+            "correct",
+        )
+    ),
     *("redrive.worker.engine", "redrive.runtime.runner", "redrive.access.lookup", "redrive.ledger.records"),
     *("redrive.ledger.queries", "redrive.ledger.stats", "redrive.ledger.lifecycle.close"),
     *("redrive.ledger.postgres.hot_path", "redrive.ledger.postgres.migration_plan", "pydantic_core"),

@@ -83,7 +83,7 @@ TOPICS = {
     "testing": r"testing\.",
     "integrations": r"(contrib|console|portal|api|receiver)\.",
     "errors": r"errors\.",
-    "verbs": r"operations\.(entry|context|filtering|selection|cancel\.|pause\.pauses|show\.subjects|limits\.scopes"
+    "verbs": r"operations\.(context|filtering|cancel\.|retry\.|pause\.pauses|show\.subjects|limits\.scopes"
     r"|recover\.(entry|recovery))",
     "sweeps": r"sweeps\.|runtime\.sweep_handlers",
     "webhooks": r"(webhooks|endpoints)\.|runtime\.webhook_registry|.*\.(publish\w*|endpoints|Publication)$",

@@ -17,12 +17,13 @@ from redrive.jobs.tasks.lazy_imports import calling_module
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.log_redaction import redact_own_logs
 from redrive.operations.adoption.entry import AdoptionMixin
+from redrive.operations.cancel.entry import CancelMixin
 from redrive.operations.correct.entry import CorrectMixin
-from redrive.operations.entry import VerbsMixin
 from redrive.operations.erasure.entry import EraseTenantMixin
 from redrive.operations.pause.entry import PauseMixin
 from redrive.operations.recover.entry import RecoverMixin
 from redrive.operations.resend.entry import ResendMixin
+from redrive.operations.retry.entry import RetryMixin
 from redrive.operations.show.entry import ShowMixin
 from redrive.process.argument_types import constructor_reports_wrong_types, require_type
 from redrive.runtime.app_state import AppState
@@ -46,7 +47,6 @@ lazy from redrive.health.metrics import render_metrics
 lazy from redrive.health.why import Insight
 lazy from redrive.jobs.schedules.service import Schedules
 lazy from redrive.jobs.schedules.tenant_schedules import TenantSchedules
-lazy from redrive.operations.bulk.actions import Bulk
 lazy from redrive.operations.dead_letters.service import DeadLetters
 lazy from redrive.operations.deliveries.service import Operations
 lazy from redrive.operations.erasure.service import Erasures
@@ -78,7 +78,8 @@ class Redrive(
     ShowMixin,
     DiagnoseMixin,
     ResendMixin,
-    VerbsMixin,
+    RetryMixin,
+    CancelMixin,
     AdoptionMixin,
 ):
     """An application that registers tasks, enqueues jobs, publishes webhooks and runs workers.
@@ -277,7 +278,7 @@ class Redrive(
     @property
     def operations(self) -> Operations:
         """Operator API to search, inspect and cancel deliveries, get status and verify the ledger."""
-        return Operations(self.ledger, self._recovery, retention=lambda: self.retention)
+        return Operations(self.ledger, retention=lambda: self.retention)
 
     @property
     def audit(self) -> Audit:
@@ -317,11 +318,6 @@ class Redrive(
     def tokens(self) -> Tokens:
         """API to create, list and revoke access tokens for the console and REST API."""
         return Tokens(self.ledger)
-
-    @property
-    def bulk(self) -> Bulk:
-        """API to retry or cancel many unfinished deliveries at once."""
-        return Bulk(self.ledger, self._recovery)
 
     @property
     def plans(self) -> Plans:

@@ -99,7 +99,7 @@ def perform_every_action(app: Redrive, harness: LedgerHarness) -> str:
     harness.enqueue("one")
     pausing.hold(delivery.upper(), reason="look", actor=ANN)
     pausing.release(delivery, reason="fine", actor=ANN)
-    app.operations.cancel(delivery, reason="twice", actor=ANN)
+    app.cancel(delivery, reason="twice", actor=ANN)
     return delivery
 
 

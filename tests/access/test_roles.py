@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from tests.support.ledger_verbs import LedgerVerbs
 from tests.support.reads_support import LEDGERS, REFUSED, LedgerHarness, ledger_location, opened
 from tests.support.wording import mentions
 
@@ -125,7 +126,7 @@ def create_dead_letter(harness: LedgerHarness, tenant: str, key: str = "one") ->
 @pytest.mark.promise("roles-in-use-cases")
 def test_roles_and_tenants_are_enforced_on_every_change(harness: LedgerHarness, app: Redrive) -> None:
     waiting = to_text("dlv", harness.enqueue("waits").delivery_id)
-    operations, tokens = Operations(harness.ledger), Tokens(harness.ledger)
+    tokens = Tokens(harness.ledger)
     app.pause(tenant="acme", reason="moving")
     before = harness.ask("SELECT count(*) FROM @audit")
     viewer, other_tenant_actor = (
@@ -139,7 +140,7 @@ def test_roles_and_tenants_are_enforced_on_every_change(harness: LedgerHarness, 
         lambda actor: app.resume(tenant="acme", reason="x", actor=actor),
         lambda actor: app.pause(waiting, reason="x", actor=actor),
         lambda actor: app.resume(waiting, reason="x", actor=actor),
-        lambda actor: operations.cancel(waiting, reason="x", actor=actor),
+        lambda actor: LedgerVerbs(harness.ledger).cancel(waiting, reason="x", actor=actor),
         lambda actor: tokens.create("eve", Role.ADMIN, actor=actor),
         lambda actor: tokens.revoke("tok_x", actor=actor),
     ]
@@ -151,7 +152,7 @@ def test_roles_and_tenants_are_enforced_on_every_change(harness: LedgerHarness, 
     own_tenant_actor = Actor("cleo", Role.OPERATOR, "api", frozenset({"acme"}))
     app.resume(tenant="acme", reason="moved", actor=own_tenant_actor)
     app.pause(waiting, reason="look at it", actor=own_tenant_actor)
-    assert operations.cancel(waiting, reason="not needed", actor=own_tenant_actor)
+    assert LedgerVerbs(harness.ledger).cancel(waiting, reason="not needed", actor=own_tenant_actor).cancelled
 
 
 @pytest.mark.promise("roles-in-use-cases", "api-tenants")

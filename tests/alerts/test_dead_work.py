@@ -191,7 +191,7 @@ def test_failing_work_keeps_one_alert_through_a_pause_and_its_death(shop):
     assert shop.news() == [DIED]
     shop.acknowledge(ids[1:])
     assert shop.news("10m") == []
-    shop.app.dead_letters.discard(Selection(deliveries=ids[:1]), reason="obsolete")
+    shop.app.cancel(ids[:1], dead=True, reason="obsolete")
     assert shop.news("10m") == [SETTLED]
     assert len({notice["id"] for notice in shop.notices}) == 1
 
@@ -332,7 +332,7 @@ def test_moved_line_sends_no_notice_and_its_outcome_is_in_the_resolution(shop):
         asyncio.run(shop.app.ledger.close_attempts(worker, [AttemptCompletion.of(lease, outcome, 0.5, 1000)]))
         shop.clock.advance(1)
     assert shop.news() == [DIED]
-    shop.app.dead_letters.discard(Selection(deliveries=ids[1:2]), reason="obsolete")
+    shop.app.cancel(ids[1:2], dead=True, reason="obsolete")
     shop.acknowledge()
     assert shop.news() == [SETTLED]
     assert outcomes(shop.notices[-1]) == ["acknowledged", "cancelled"]
@@ -345,7 +345,7 @@ def test_resolution_names_the_outcomes_of_its_own_dead_letters_and_gives_no_advi
     shop.error = Permanent
     cancelled, _ = shop.run(2)
     assert shop.news() == [DIED]
-    shop.app.dead_letters.discard(Selection(deliveries=[cancelled]), reason="obsolete")
+    shop.app.cancel([cancelled], dead=True, reason="obsolete")
     shop.error = None
     shop.app.recover(handler="charge", category="rejected", reason="fixed")
     for _ in range(2):

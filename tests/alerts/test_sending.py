@@ -14,6 +14,7 @@ from tests.alerts.rig import SECRET_PATH, blocker, create_app, received, stop_se
 from tests.support.cli_rig import receiver, run
 from tests.support.duties import hurry_duties
 from tests.support.fleet_support import execute
+from tests.support.ledger_verbs import ANY_DELIVERY
 from tests.support.waiting import DEADLINE_S, NEVER_S, until_async
 
 from redrive import Redrive, WorkerSettings
@@ -26,7 +27,6 @@ from redrive.domain.limits import Gate, GateKind
 from redrive.errors import LedgerError
 from redrive.hints import use_hints
 from redrive.operations.limits.scopes import scope_options
-from redrive.operations.replays.preview import Selection
 from redrive.testing import Clock
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("alerts-delivered")]
@@ -79,7 +79,7 @@ def test_fleet_that_scales_to_zero_reports_a_stopped_sequence_and_its_end(app, c
     assert (opened["code"], opened["waiting"], opened["blockers"][0]["tenant"]) == ("sequence_stopped", 2, "acme")
     assert opened["command"].startswith("redrive --ledger postgresql://shop@db/shop ")
     assert "PGPASSWORD" in opened["remedy"]
-    app.dead_letters.discard(Selection(), reason="obsolete")
+    app.cancel(**ANY_DELIVERY, dead=True, reason="obsolete")
     autoscale()
     assert statuses(hooks) == ["opened", "resolved"]
     assert app.operations.verify().problems == ()
@@ -252,7 +252,7 @@ def test_notice_that_expired_is_sent_when_the_receiver_returns(app, clock, hooks
     for _ in range(2):
         expire_notices(app, clock)
         if is_cleared:
-            app.dead_letters.discard(Selection(), reason="seen")
+            app.cancel(**ANY_DELIVERY, dead=True, reason="seen")
         survey_after(app, clock, 30)
     hooks.answers.clear()
     hooks.seen.clear()

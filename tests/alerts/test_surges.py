@@ -12,6 +12,7 @@ import pytest
 from tests.alerts.rig import plan_command, survey_after
 from tests.support.cli_rig import run
 from tests.support.failing_jobs import BUG
+from tests.support.ledger_verbs import ANY_DELIVERY
 from tests.support.policies import full_policy
 from tests.support.reads_support import BUSY, OK, REFUSED
 
@@ -291,7 +292,7 @@ def test_earlier_dead_letters_that_are_gone_still_count_as_usual(mailer, monkeyp
     elif loss == "replay":
         mailer.app.ledger.transact_sync(lambda tx, now: tx.run("UPDATE dead_letter SET state = 'redriven'"))
     else:
-        mailer.app.dead_letters.discard(Selection(), reason="obsolete")
+        mailer.app.cancel(**ANY_DELIVERY, dead=True, reason="obsolete")
         mailer.clock.advance("2h")
         mailer.app.operations.purge(RetentionRules(dead="1h", cancelled="1h"), actor="test")
     mailer.send(TENANTS * 3)

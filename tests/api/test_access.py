@@ -115,7 +115,7 @@ def test_host_application_can_authenticate_requests(access_rig: ApiRig) -> None:
     assert access_rig.night.app.operations.show(delivery).tenant == "acme"
     assert "ada" in ada.get("/redrive/deliveries").text
     assert ada.get("/redrive/api/v1/status").status_code == 403, "that is about everybody's work"
-    cancel, reason = f"/redrive/api/v1/deliveries/{delivery}/cancel", {"reason": "no"}
+    cancel, reason = "/redrive/api/v1/cancellations", {"deliveries": delivery, "reason": "no"}
     for cross_site_headers in (
         {"sec-fetch-site": "cross-site"},
         {"sec-fetch-site": "same-site"},
@@ -125,7 +125,7 @@ def test_host_application_can_authenticate_requests(access_rig: ApiRig) -> None:
         assert (refused.status_code, refused.json()["error"]["param"]) == (403, "origin")
     (entry,) = access_rig.night.app.audit.list(limit=1).items
     assert (entry.entry.actor, entry.entry.source, entry.change) == ("ada", "api", refused.json()["error"]["message"])
-    assert ada.post(cancel, json=reason, headers={"sec-fetch-site": "same-origin"}).json() == {"cancelled": True}
+    assert ada.post(cancel, json=reason, headers={"sec-fetch-site": "same-origin"}).json()["cancelled"] == 1
     anonymous, bearer = TestClient(host), {"authorization": f"Bearer {access_rig.night.token('ben')}"}
     assert anonymous.get("/redrive/api/v1/status").status_code == 401
     assert anonymous.get("/redrive/api/v1/status", headers=bearer).status_code == 200, (

@@ -146,12 +146,12 @@ def test_replay_or_discard_request_without_a_filter_is_rejected_even_for_a_singl
     for path, body in {
         "/redrives/preview": {},
         "/redrives": {**reason, "start": True},
-        "/dead-letters/discard/preview": {},
+        "/cancellations/preview": {"dead": True},
         "/dead-letters/acknowledge": reason,
-        "/dead-letters/discard": reason,
+        "/cancellations": {**reason, "dead": True},
     }.items():
         assert operator.post(path, 422, deliveries=[], **body)["param"] == "deliveries", path
-        assert "selection" in operator.post(path, 422, **body)["message"], path
+        assert "select" in operator.post(path, 422, **body)["message"], path
         assert operator.post(path, 422, tenant=None, **body)["param"] == "tenant", path
     assert operator.post("/redrives/preview", tenant="default")["selected"] == 2, "whoever says so means it"
 
@@ -166,11 +166,11 @@ def test_dead_letters_are_corrected_or_discarded(api_rig: ApiRig) -> None:
     api_rig.night.work({"hooks": REFUSED})
     correction_id = ada.post(f"/deliveries/{ids[0]}/correct", payload={"n": 2}, reason="a typo")["delivery"]
     assert ada.get(f"/deliveries/{correction_id}")["disposition"] == "waiting"
-    assert ada.post("/dead-letters/discard", deliveries=ids[1:], reason="too old") == {"closed": 1}
+    assert ada.post("/cancellations", deliveries=ids[1:], dead=True, reason="too old")["cancelled"] == 1
     assert ada.get("/dead-letters/counts")["items"] == []
     assert ada.post("/pauses", subject=correction_id, reason="look")["hold"] == "operator"
     assert ada.post("/pauses/resume", subject=correction_id, reason="fine")["delivery"]["hold"] is None
-    assert ada.post(f"/deliveries/{correction_id}/cancel", reason="no") == {"cancelled": True}
+    assert ada.post("/cancellations", deliveries=correction_id, reason="no")["cancelled"] == 1
     assert ada.get(f"/deliveries/{correction_id}/attempts")["items"] == []
 
 

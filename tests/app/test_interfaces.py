@@ -13,7 +13,6 @@ from tests.support.console_rig import BUSY, HOUR, INVALID, UNSURE, ConsoleRig, c
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import AsgiServer
-from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter, DeliveryFilter
 from redrive.operations.replays.preview import Selection
 
@@ -82,10 +81,8 @@ def test_help_says_which_timestamp_the_since_option_filters_on(group: str, time:
 def test_client_rejects_a_filter_that_it_cannot_send(testbed: ConsoleRig, client: Client) -> None:
     testbed.publish()
     testbed.work(INVALID)
-    with pytest.raises(InvalidInput):
-        client.dead_letters.discard(
-            Selection(DeadLetterFilter(tenant="acme", event_types=["other.*"])), reason="test data"
-        )
+    with pytest.raises(TypeError, match="event_types"):
+        client.cancel(tenant="acme", event_types=["other.*"], dead=True, reason="test data")
     assert len(client.operations.dead_letters().items) == 1
 
 

@@ -192,7 +192,7 @@ def test_search_finds_a_task_id_only_within_the_actors_tenants(rig: FailureRig) 
 
 def test_retention_deletes_the_failure_of_a_discarded_import(rig: FailureRig) -> None:
     rig.store(message(1, START - 400 * DAY, group="g"))
-    rig.app.dead_letters.discard(ORDERS, reason="obsolete")
+    rig.app.cancel(destination="orders", dead=True, reason="obsolete")
     rules = RetentionRules.parse({"delivered": "30d", "dead": "30d", "identity": "60d"})
     purge(rig.ledger, rules)
     assert len(rig.app.operations.find_by_key("id-1")) == 1
@@ -411,7 +411,7 @@ def test_replay_resumes_once_the_repeated_failure_of_its_fifo_group_is_discarded
     rig.publish(second_replay)
     with pytest.raises(Conflict):
         rig.app.releases.resume(replay, reason="fixed", attended=True)
-    rig.app.dead_letters.discard(Selection(DeadLetterFilter(redrive=second_replay)), reason="poison")
+    rig.app.cancel(redrive=second_replay, dead=True, reason="poison")
     rig.app.releases.resume(replay, reason="fixed", attended=True)
     assert [decode(lease.payload).body for lease in rig.publish(replay)] == [b"1"]
 

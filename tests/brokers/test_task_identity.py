@@ -141,7 +141,7 @@ def test_further_failures_add_bounded_evidence_once(rig: TaskRig, kind: str) -> 
     assert rig.further_failures(delivery) == 3
     rig.store(kind, *failures)
     assert (rig.open_ids(), rig.further_failures(delivery)) == ([delivery], 20)
-    rig.app.dead_letters.discard(Selection(deliveries=(delivery,)), reason="obsolete")
+    rig.app.cancel([delivery], dead=True, reason="obsolete")
     rig.store(kind, *failures)
     assert rig.open_ids() == []
 

@@ -24,7 +24,8 @@ from redrive.console import Console
 from redrive.console.server import AsgiServer
 from redrive.domain.actor import Actor, Role
 from redrive.domain.limits import Gate, GateKind
-from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.operations.filtering import to_filter_options
 from redrive.operations.replays.preview import Selection
 
 pytestmark = pytest.mark.slow
@@ -93,8 +94,10 @@ def test_previews_and_approvals_name_the_event_types(saas, jobs):
     assert "Event type: jobs.later" in page_text(browser, f"/bulk/cancel?destination={jobs}")
     server = AsgiServer(Api(saas.app), "127.0.0.1", 0, only=True)
     with closing(server), Client(server.address, saas.app.tokens.create("ada", Role.ADMIN)[0]) as client:
-        assert client.dead_letters.preview(dead).event_types == {"jobs.order": 6}
-        assert client.bulk.preview_cancel(DeliveryFilter(destination=jobs)).event_types == {"jobs.later": 1}
+        assert client.preview_cancellation(**to_filter_options(dead.filter), dead=True).summary.event_types == {
+            "jobs.order": 6
+        }
+        assert client.preview_cancellation(destination=jobs).summary.event_types == {"jobs.later": 1}
     plan = saas.app.plans.create(dead, reason="fixed", actor=Actor("olga", Role.OPERATOR))
     assert "jobs.order" in page_text(browser, f"/redrives/{plan.id}")
     for text in (f"show {plan.id}", f"replay approve {plan.id} --reason checked"):

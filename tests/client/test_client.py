@@ -165,19 +165,24 @@ def test_replay_and_discard_are_rejected_if_the_selection_changed_since_the_prev
             return delivery
 
         first = make_dead_letter()
-        plan, discard_preview = ada.plans.preview(selection), ada.dead_letters.preview(selection)
+        plan, discard_preview = ada.plans.preview(selection), ada.preview_cancellation(tenant="acme", dead=True)
         assert (plan.selected, discard_preview.count) == (1, 1)
         testbed.app.plans.create(selection, reason="mended", start=True)
         testbed.release(BUSY)
         with pytest.raises(Conflict, match="selection has changed"):
             ada.plans.create(selection, reason="mended", seen=plan)  # it has died again, and nobody has looked at that
-        testbed.app.dead_letters.discard(Selection(deliveries=(first,)), reason="a test")
+        testbed.app.cancel([first], dead=True, reason="a test")
         make_dead_letter()
         with pytest.raises(Conflict, match="selection has changed"):
             ada.plans.create(selection, reason="mended", seen=plan)
         with pytest.raises(Conflict, match="selection has changed"):
-            ada.dead_letters.discard(selection, reason="a test", seen=discard_preview)
-        assert ada.dead_letters.discard(selection, reason="a test", seen=ada.dead_letters.preview(selection)) == 1
+            ada.cancel(tenant="acme", dead=True, reason="a test", seen=discard_preview)
+        assert (
+            ada.cancel(
+                tenant="acme", dead=True, reason="a test", seen=ada.preview_cancellation(tenant="acme", dead=True)
+            ).cancelled
+            == 1
+        )
 
 
 @pytest.mark.promise("client-as-library")
@@ -280,5 +285,5 @@ def test_state_of_a_clients_job_is_current(testbed: ConsoleRig, address: str) ->
     with Client(address, testbed.token("ada")) as client:
         job = client.enqueue("mail")
         assert job.state == "waiting"
-        testbed.app.operations.cancel(job.id, reason="not needed")
+        testbed.app.cancel(job.id, reason="not needed")
         assert (job.state, job.state_at_enqueue) == ("cancelled", "waiting")

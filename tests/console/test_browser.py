@@ -32,7 +32,6 @@ from tests.support.wording import mentions
 
 from redrive.domain.actor import Role
 from redrive.domain.limits import Gate, GateKind, Rate
-from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.operations.pause.pausing import Pausing
 from redrive.operations.replays.pacing import Pacing
 from redrive.operations.replays.preview import Selection
@@ -281,7 +280,7 @@ def test_background_plan_error_appears_automatically(
         page.fill("[name=reason]", "new secret")
         page.get_by_role("button", name="Request approval to replay 12").click()
         expect(page.locator("h1")).to_contain_text("Creating a plan for 12")
-        testbed.app.dead_letters.discard(Selection(DeadLetterFilter(tenant="acme")), reason="a test")
+        testbed.app.cancel(tenant="acme", dead=True, reason="a test")
         blocker.go.set()
         expect(page.locator("main")).to_contain_text("No dead letters to replay")
 

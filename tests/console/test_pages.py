@@ -294,7 +294,7 @@ def test_replay_page_does_not_count_discarded_dead_letters_as_remaining(testbed:
     delivery_id, _ = testbed.publish(2)
     testbed.work(INVALID)
     plan = testbed.app.plans.create(Selection(), reason="mended")
-    testbed.app.dead_letters.discard(Selection(deliveries=(delivery_id,)), reason="test data")
+    testbed.app.cancel([delivery_id], dead=True, reason="test data")
     testbed.app.releases.start(plan.id)
     testbed.release()
     page = page_text(testbed.browser(), f"/redrives/{plan.id}")
@@ -323,7 +323,7 @@ def test_discarded_dead_letter_is_not_offered_for_replay_after_a_late_outcome_ar
     testbed.destination("bank")
     (delivery_id,) = testbed.publish()
     testbed.work(INVALID)
-    testbed.app.dead_letters.discard(Selection(deliveries=(delivery_id,)), reason="a test")
+    testbed.app.cancel([delivery_id], dead=True, reason="a test")
     for fence in range(2, 6):
         late = "INSERT INTO @transition (seq, at, kind, generation, fence) VALUES (1, ?, 'evidence_retryable', 0, ?)"
         testbed.desk.change(late, testbed.desk.now, fence)

@@ -66,7 +66,7 @@ def test_delayed_event_is_never_sent_early(saas, endpoint):
     saas.acme.recover(endpoint, since=datetime.now(UTC) - timedelta(days=1), actor=CUSTOMER)
     with pytest.raises(Conflict):
         saas.acme.resend(delivery_id, actor=CUSTOMER)
-    saas.app.bulk.retry([delivery_id], reason="fixed")
+    saas.app.retry([delivery_id], reason="fixed")
     view = saas.app.operations.show(delivery_id)
     assert (view.hold, view.available_at) == (None, view.first_queued_at + HOUR)
     backfill = {"destination": saas.acme.create(saas.hooks.url("/new")).id, "backfill": True}

@@ -135,8 +135,8 @@ def test_resend_cannot_override_staff_or_a_disabled_endpoint(saas):
     held, cancelled = (saas.publish().deliveries[0] for _ in range(2))
     operations, gate = saas.app.operations, Gate(GateKind.DESTINATION, endpoint.id)
     saas.app.pause(held, reason="review")
-    operations.cancel(cancelled, reason="mistake")
-    saas.app.dead_letters.discard(Selection(deliveries=(discarded,)), reason="mistake")
+    saas.app.cancel(cancelled, reason="mistake")
+    saas.app.cancel([discarded], dead=True, reason="mistake")
     for delivery_id in (held, cancelled, discarded):
         with pytest.raises(Conflict):
             saas.acme.resend(delivery_id)

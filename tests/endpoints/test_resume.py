@@ -130,7 +130,7 @@ def test_resume_cannot_override_staff(saas):
     saas.configure(policy={"max_attempts": 1})
     endpoint, (discarded, in_replay, missed) = outage(saas, 3, 500, sequence=None)
     saas.app.pause(*publish(saas, 1), reason="review")
-    saas.app.dead_letters.discard(Selection(deliveries=(discarded,)), reason="mistake")
+    saas.app.cancel([discarded], dead=True, reason="mistake")
     replay = saas.app.plans.create(Selection(deliveries=(in_replay,), allow_in_doubt=True), reason="x", start=True)
     saas.app.releases.halt(replay.id, reason="check")
     saas.app.destinations.disable(endpoint.id, reason="abuse")

@@ -89,7 +89,7 @@ def expire_the_secret(world):
 
 @case("unreachable", "warning", 2, "unreachable", setup={"sequence": "a"})
 def lose_the_wakeup_of_a_sequence(world):
-    world.app.operations.cancel(world.deliveries[0], reason="obsolete")
+    world.app.cancel(world.deliveries[0], reason="obsolete")
     delete_wakeup_records(world.app.ledger)
 
 

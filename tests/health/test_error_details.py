@@ -78,7 +78,7 @@ def test_dead_letter_filters_select_exactly_the_members_of_each_error_group(scen
             assert len(operations.search(DeliveryFilter(**filters)).items) == count, filters
             assert BoundedQueries(scenario.app.ledger, "ada").count(DeadLetterFilter(**filters)).count == count, filters
         assert BUG in ok("dead", "errors").out
-        client.dead_letters.discard(Selection(DeadLetterFilter(error="KeyError")), reason="test orders")
+        client.cancel(error="KeyError", dead=True, reason="test orders")
         assert {dead_letter.delivery for dead_letter in operations.dead_letters().items} == set(ids[3:])
 
 
@@ -203,7 +203,10 @@ def test_bulk_retry_preview_warns_about_possible_duplicates(scenario: ConsoleRig
         for kind, (delivery_id,) in ids.items():
             view, warned = scenario.app.operations.show(delivery_id), kind in ("exception", "no_response")
             assert view.ambiguity == kind
-            for preview in (client.bulk.preview_retry([delivery_id]), scenario.app.bulk.preview_cancel([delivery_id])):
+            for preview in (
+                client.preview_retry([delivery_id]),
+                scenario.app.preview_cancellation([delivery_id]).summary,
+            ):
                 assert (preview.ambiguous, preview.ambiguities) == (view.ambiguous, {kind: 1})
                 assert (any(preview.warnings()), any(preview.notes())) == (warned, not warned)
 

@@ -11,6 +11,7 @@ from tests.state_machine.seeds import cases
 from tests.support.console_rig import console_rig
 from tests.support.endpoints_rig import CUSTOMER
 from tests.support.failing_jobs import BUG, HANDLERS, RETRIES, wait, work
+from tests.support.ledger_verbs import ANY_DELIVERY
 from tests.support.reads_support import LEDGERS, OK, REFUSED, ledger_location
 
 from redrive import Redrive
@@ -26,6 +27,7 @@ from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.statements import ALL_ROWS
 from redrive.ledger.stats import failures
 from redrive.ledger.stats.duties import ALERT_SURVEY
+from redrive.operations.filtering import to_filter_options
 from redrive.operations.replays.preview import Selection
 
 pytestmark = pytest.mark.slow
@@ -94,7 +96,7 @@ def change(rig, rng, action, endpoint):
     elif action in ("disable", "enable"):
         getattr(rig.app.endpoints("acme"), action)(endpoint, actor=CUSTOMER)
     elif action == "discard":
-        letters.discard(selection, reason="obsolete")
+        rig.app.cancel(**ANY_DELIVERY, **to_filter_options(selection.filter), dead=True, reason="obsolete")
     else:
         replay(rig, selection, halt=action == "halt")
 

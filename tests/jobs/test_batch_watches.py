@@ -16,7 +16,6 @@ from tests.support.waiting import until_async
 from redrive import Redrive
 from redrive.ledger.lifecycle.batch_watches import ARM_RUNNING_AFTER_US, arm, summarize_watches
 from redrive.ledger.maintenance.signals import read_signals
-from redrive.operations.replays.preview import Selection
 from redrive.runtime import batch_watcher
 
 pytestmark = pytest.mark.promise("batch-callbacks")
@@ -89,7 +88,7 @@ def test_finishing_member_signals_each_of_its_batches(rig, ending):
         assert arm_all(rig.app)
     assert enqueued_callbacks(rig) == []
     if ending == "cancellation":
-        rig.app.operations.cancel(next(batches[0].members()).delivery, reason="obsolete")
+        rig.app.cancel(next(batches[0].members()).delivery, reason="obsolete")
     elif ending == "expiry":
         rig.desk.pass_time(2 * HOUR)
         rig.desk.reap()
@@ -112,7 +111,7 @@ def test_dead_member_signals_its_failed_batch(rig, change):
     elif change == "late-success":
         rig.desk.end(lease, OK)
     else:
-        rig.app.dead_letters.discard(Selection(deliveries=(delivery_id,), allow_in_doubt=True), reason="obsolete")
+        rig.app.cancel([delivery_id], dead=True, reason="obsolete")
     assert enqueued_callbacks(rig) == (["complete"] if change == "discard" else BOTH)
     assert batch.status().closed_at == rig.desk.now
 

@@ -39,7 +39,6 @@ from redrive.errors import (
 from redrive.jobs.producer import batch_draft
 from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.tables.stored_request import dump_request, load_request
-from redrive.operations.replays.preview import Selection
 from redrive.runtime import batch_watcher
 from redrive.testing import Sandbox
 
@@ -266,7 +265,7 @@ def test_discarding_a_dead_member_closes_the_batch(rig):
     batch = create(rig, [1])
     rig.work(REFUSED)
     assert enqueued_callbacks(rig) == ["complete"]
-    rig.app.dead_letters.discard(Selection(deliveries=(next(batch.members()).delivery,)), reason="obsolete")
+    rig.app.cancel([next(batch.members()).delivery], dead=True, reason="obsolete")
     assert enqueued_callbacks(rig) == ["complete"]
     assert (batch.status().state, batch.status().closed_at) == ("failed", rig.desk.now)
 

@@ -185,7 +185,7 @@ def test_waiting_for_a_result_raises_on_timeout_dead_letter_or_cancellation(app:
         app.results.wait(good, "20ms")
     with pytest.raises(TimeoutError):
         asyncio.run(app.results.wait_async(good, 0.02))
-    app.operations.cancel(cancelled, reason="not needed")
+    app.cancel(cancelled, reason="not needed")
 
     async def wait_while_working() -> Any:
         waits = app.results.wait_async(good, 60), asyncio.to_thread(app.results.wait, good, 60)
@@ -284,7 +284,7 @@ def test_a_running_job_sees_its_cancellation(app: Redrive, is_async: bool) -> No
             return await ctx.cancel_requested_async() if is_async else ctx.cancel_requested()
 
         assert not await requested()
-        app.operations.cancel(ctx.delivery_id, reason="not needed")
+        app.cancel(ctx.delivery_id, reason="not needed")
         await until_async(requested)
         raise Retry
 

@@ -160,7 +160,7 @@ def test_followers_of_a_blocking_dead_letter_wait_without_ageing(rig: Rig, resol
     if resolution == "replay":
         rig.replay(dead)
     elif resolution == "discard":
-        rig.app.dead_letters.discard(Selection(deliveries=(dead,)), reason="obsolete")
+        rig.app.cancel([dead], dead=True, reason="obsolete")
     else:
         rig.app.correct(dead, "a", reason="typo")
     assert rig.drain() == (["b"] if resolution == "discard" else ["a", "b"])
@@ -189,7 +189,7 @@ def test_replay_keeps_the_order_although_the_first_delivery_failed_last(rig: Rig
 @pytest.mark.slow
 def test_expired_cancelled_and_lost_deliveries_pass_the_turn_on(rig: Rig) -> None:
     _, cancelled, *_ = [rig.enqueue(name, sequence=1, on_dead="continue") for name in "abcd"]
-    rig.app.operations.cancel(cancelled, reason="obsolete")
+    rig.app.cancel(cancelled, reason="obsolete")
     rig.advance()
     rig.harness.pass_time(HOUR)
     rig.harness.reap()
@@ -216,7 +216,7 @@ def test_merged_jobs_keep_the_order_of_the_call_and_their_age(rig: Rig) -> None:
     rig.enqueue("b", key="b", if_pending="reschedule", delay="2h", sequence=1)
     with pytest.raises(Conflict):
         rig.app.enqueue_many([JobSpec("job", name, "same", sequence=1) for name in "xy"])
-    rig.app.dead_letters.discard(Selection(deliveries=(dead,)), reason="obsolete")
+    rig.app.cancel([dead], dead=True, reason="obsolete")
     rig.harness.pass_time(2 * HOUR)
     assert rig.drain() == ["b", "c", "d", "e", "a2"]
 

@@ -81,7 +81,7 @@ def test_every_access_path_finds_the_same_deliveries(rig: ConsoleRig, monkeypatc
         assert keys(bounded.dead_letters(DeadLetterFilter(**filters), after=None, limit=9)) == dead
         assert bounded.count(DeadLetterFilter(**filters)).count == len(dead)
         assert sum(group.count for group in operations.dead_letter_counts(DeadLetterFilter(**filters))) == len(dead)
-        assert rig.app.bulk.preview_cancel(DeliveryFilter(**filters)).count == len(expected) - len(dead)
+        assert rig.app.preview_cancellation(**filters).count == len(expected) - len(dead)
 
 
 def test_client_selects_only_its_tenants_sequence(rig: ConsoleRig) -> None:
@@ -97,8 +97,8 @@ def test_client_selects_only_its_tenants_sequence(rig: ConsoleRig) -> None:
         plan = client.plans.create(Selection(DeadLetterFilter(sequence=NAME)), reason="fixed")
         assert (plan.selected, plan.selection["sequence"]) == (1, NAME)
         with pytest.raises(InvalidInput):
-            client.bulk.cancel(DeliveryFilter(handler="job", sequence=""), reason="unset variable")
-        client.bulk.cancel(DeliveryFilter(sequence=NAME), reason="obsolete")
+            client.cancel(handler="job", sequence="", reason="unset variable")
+        client.cancel(sequence=NAME, reason="obsolete")
     assert cancelled(rig) == "b"
 
 

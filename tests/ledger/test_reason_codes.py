@@ -71,7 +71,7 @@ def test_system_reasons_are_stored_with_their_codes(rig):
 def test_users_reason_does_not_name_a_successor(rig):
     batch = rig.app.batch([JobSpec("job", 1, key="k")], tenant="acme")
     job = next(iter(batch.members())).delivery
-    rig.app.operations.cancel(job, reason="replaced by dlv_0 by hand")
+    rig.app.cancel(job, reason="replaced by dlv_0 by hand")
     ((raw_id,),) = execute(rig.app.url, "SELECT delivery_id FROM {s}delivery")
     assert rig.app.ledger.read_sync(lambda tx: tx.rows(sql("successor_id"), (bytes(raw_id), "acme"))) == []
 

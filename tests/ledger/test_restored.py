@@ -27,8 +27,9 @@ from redrive.domain.policy import JOBS
 from redrive.domain.ports import LaneDemand, Unregistered
 from redrive.domain.results import JobProgress, encode_result
 from redrive.errors import Conflict, EnvironmentMismatch, LedgerVersion
-from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
-from redrive.operations.bulk import actions
+from redrive.ledger.queries.criteria import DeadLetterFilter
+from redrive.operations.cancel import many
+from redrive.operations.dead_letters.selected import preview_selected
 from redrive.operations.replays.preview import Selection
 from redrive.runtime.internals import AppInternals
 from redrive.runtime.job_control import LedgerJobControl
@@ -91,7 +92,7 @@ class Reissued:
         database.rewind()
         self.running = claim(app, self.worker, "running")
         cancelling = claim(app, self.worker, "cancelling")
-        app.operations.cancel(to_text("dlv", cancelling.delivery_id), reason="test")
+        app.cancel(to_text("dlv", cancelling.delivery_id), reason="test")
         retrying = claim(app, self.worker, "retrying")
         self.close([AttemptCompletion.of(retrying, replace(RETRYABLE, retry_after_us=LEASE_US), 0.5, 1)])
         app.enqueue("job", key="waiting", delay="1h", policy=JOBS, allow_unknown=True)
@@ -303,7 +304,7 @@ def test_running_processes_refuse_a_restored_ledger_of_another_environment(
             production.init()
             job = production.enqueue("job", key="charge", policy=JOBS, allow_unknown=True)
             database.mark()
-            production.operations.cancel(job.id, reason="test")
+            production.cancel(job.id, reason="test")
         with Redrive(database.url, environment="staging", worker=WorkerSettings(lease_s=3)) as staging:
             staging.rename_environment("production", reason="test")
             runs: list[object] = []
@@ -359,11 +360,18 @@ def test_preview_made_before_a_database_restore_cannot_discard_or_replay_a_diffe
         ledger.mark()
         dead_letter("lost")
         selection = Selection(DeadLetterFilter(handler="job"))
-        survey, preview = app.plans.preview(selection), app.dead_letters.preview(selection)
+
+        def find_numbers(tx) -> tuple[int, ...]:
+            return preview_selected(tx, selection, "library").numbers
+
+        survey, preview = app.plans.preview(selection), app.preview_cancellation(handler="job", dead=True)
+        (lost,) = app.ledger.read_sync(find_numbers)
         ledger.rewind()
         dead_letter("new")
-        assert app.dead_letters.preview(selection).numbers == preview.numbers
-        assert app.dead_letters.discard(selection, reason="test", seen=preview) == 0
+        assert app.ledger.read_sync(find_numbers) == (lost,)
+        with pytest.raises(Conflict):
+            app.cancel(handler="job", dead=True, reason="test", seen=preview)
+        assert len(app.operations.dead_letters().items) == 1
         with pytest.raises(Conflict):
             app.plans.create(selection, reason="test", seen=survey, start=True)
         assert app.releases.list_running() == []
@@ -375,7 +383,7 @@ def test_a_bulk_cancellation_across_a_restore_cancels_no_other_delivery(ledger, 
     with Redrive(ledger.url) as app:
         enqueue = partial(app.enqueue, "job", policy=JOBS, allow_unknown=True)
         ledger.mark()
-        lost, select = enqueue(key="lost", tenant="acme"), actions.batches
+        lost, select = enqueue(key="lost", tenant="acme"), many.batches
 
         def select_then_restore(*arguments, **options):
             batches = list(select(*arguments, **options))
@@ -383,6 +391,6 @@ def test_a_bulk_cancellation_across_a_restore_cancels_no_other_delivery(ledger, 
             enqueue(key="new", tenant="zenith")
             return batches
 
-        monkeypatch.setattr(actions, "batches", select_then_restore)
-        app.bulk.cancel(DeliveryFilter(tenant="acme") if by == "filter" else [lost.delivery_id], reason="test")
+        monkeypatch.setattr(many, "batches", select_then_restore)
+        app.cancel(**({"tenant": "acme"} if by == "filter" else {"deliveries": [lost.delivery_id]}), reason="test")
         assert [view.disposition for view in app.operations.search().items] == ["waiting"]

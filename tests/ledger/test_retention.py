@@ -19,6 +19,7 @@ import pytest
 from tests.support.duties import hurry_duties
 from tests.support.engine_support import running_worker
 from tests.support.harness import NO_OP
+from tests.support.ledger_verbs import LedgerVerbs
 from tests.support.policies import full_policy
 from tests.support.reads_support import (
     BUSY,
@@ -212,7 +213,7 @@ def test_purged_job_still_deduplicates_and_lookups_mention_retention(ledger_harn
         operations.timeline,
         operations.attempts,
         operations.payload,
-        lambda name: operations.cancel(name, reason="not needed"),
+        lambda name: LedgerVerbs(ledger_harness.ledger).cancel(name, reason="not needed"),
     ):
         with pytest.raises(NotFound) as caught:
             lookup(name)
@@ -1073,7 +1074,7 @@ def test_accepted_total_includes_deliveries_whose_tombstones_are_gone(ledger_har
     with Redrive(ledger_harness.url, environment="test", clock=ledger_harness.clock) as app:
         app.handler("job")(lambda context, payload: None)
         for tenant in "abc":
-            app.operations.cancel(app.enqueue("job", key=key, tenant=tenant).delivery_id, reason="test")
+            app.cancel(app.enqueue("job", key=key, tenant=tenant).delivery_id, reason="test")
         for _ in range(2):
             ledger_harness.pass_time(500 * DAY)
             purge(ledger_harness.ledger, RULES)

@@ -14,7 +14,7 @@ from redrive import InvalidInput, Permanent
 from redrive.api import Api
 from redrive.domain.actor import Role
 from redrive.domain.limits import Gate
-from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.operations.replays.preview import Selection
 
 pytestmark = pytest.mark.promise("missing-selectors")
@@ -31,11 +31,11 @@ def actions(backend, world, missing):
     yield "destination", lambda: backend.pause(tenant=own.name, destination=missing, replace=True, **why)
     yield "credential", lambda: backend.resume(tenant=own.name, credential=missing, **why)
     yield "key", lambda: backend.cancel(tenant=own.name, key=missing, **why)
-    yield "tenant", lambda: backend.bulk.cancel(DeliveryFilter(missing, handler="webhook"), **why)
-    yield "handler", lambda: backend.bulk.retry(DeliveryFilter(tenant=own.name, handler=missing), **why)
+    yield "tenant", lambda: backend.cancel(tenant=missing, handler="webhook", **why)
+    yield "handler", lambda: backend.retry(tenant=own.name, handler=missing, **why)
     yield "tenant", lambda: backend.plans.create(Selection(DeadLetterFilter(tenant=missing, status=503)), **why)
     yield "event_type", lambda: backend.resend(tenant=own.name, event_type=missing, **why)
-    yield "deliveries", lambda: backend.dead_letters.discard(Selection(deliveries=missing), **why)
+    yield "deliveries", lambda: backend.cancel(missing, dead=True, **why)
     yield "handler", lambda: backend.limits.set(Gate.for_tenant(own.name, handler=missing), rate="1/h")
     yield "user", lambda: backend.tokens.revoke_sessions(tenant=own.name, user=missing)
     yield "policies", lambda: backend.sweeps.erase(own.name, policies=missing, **why)
@@ -110,8 +110,8 @@ def test_rest_api_refuses_null_selectors(tmp_path):
     requests = [
         ("/recoveries", {"handler": "mail", "tenant": None}, "tenant"),
         ("/resends", {"tenant": "acme", "since": "1h", "event_id": None}, "event_id"),
-        ("/bulk/cancel", {"tenant": "acme", "key": None}, "key"),
-        ("/dead-letters/discard", {"tenant": "acme", "until": None}, "until"),
+        ("/cancellations", {"tenant": "acme", "key": None}, "key"),
+        ("/cancellations", {"tenant": "acme", "dead": True, "until": None}, "until"),
         ("/cancel", {"tenant": "acme", "key": "7", "handler": None}, "handler"),
         ("/sessions/revoke", {"tenant": "acme", "user": None}, "user"),
         ("/archives/erase", {"tenant": "acme", "table": None}, "table"),

@@ -158,7 +158,7 @@ def test_mistakes_change_nothing_and_name_the_keyword(world):
         (app.cancel, [], {"tenant": own.name, "handler": ""}, "handler"),
         (app.cancel, [], {"tenant": own.name, "since": 3600}, "since"),
         (app.cancel, [], {"tenant": own.name, "category": "typo"}, "category"),
-        (app.cancel, [own.waiting], {"handler": "webhook"}, None),
+        (app.cancel, [own.waiting], {"handler": "webhook"}, "handler"),
         (app.cancel, [own.failure], {}, "id"),
         (app.pause, [None], {"tenant": own.name}, "subject"),
         (app.pause, [own.waiting], {"duration": "1h"}, "duration"),

@@ -122,7 +122,7 @@ def tenant_schedules(scene):
 def batches(scene):
     app = scene.open()
     app.batch([JobSpec("job", key=1)], on_complete=JobSpec("next"))
-    app.operations.cancel(app.operations.search().items[0].id, reason="unwanted")
+    app.cancel(app.operations.search().items[0].id, reason="unwanted")
     return scene.has("delivery WHERE handler = 'next'")
 
 

@@ -59,7 +59,7 @@ def job(ctx, action):
     elif action == "crash":
         os._exit(7)
     elif action == "cancel":
-        app.operations.cancel(ctx.delivery_id, reason="not needed")
+        app.cancel(ctx.delivery_id, reason="not needed")
         if ctx.cancel_requested():
             raise Retry
     ctx.progress(3)
@@ -254,7 +254,7 @@ def test_isolated_job_that_is_cancelled_while_it_waits_for_a_child_does_not_star
     job = enqueue(app, "job", "running")
     with gated_worker():
         until(lambda: count_files("child"))
-        app.operations.cancel(job, reason="not needed")
+        app.cancel(job, reason="not needed")
         Path("load-0").touch()
         until(lambda: app.operations.show(job).disposition == "cancelled")
     assert count_files("running") == 0

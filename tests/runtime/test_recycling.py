@@ -152,7 +152,7 @@ def test_cancelling_an_isolated_job_kills_it_and_its_subprocesses(app: Redrive) 
     (job,) = enqueue(app, "isolated", "hang")
     with worker(app):
         until(Path("started").exists)
-        app.operations.cancel(job, reason="not needed")
+        app.cancel(job, reason="not needed")
         until(lambda: app.operations.show(job).disposition == "cancelled")
         with Path("lock").open() as lock:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -312,7 +312,7 @@ class Machine:
             self.app.cancel([self.ids[job]], reason=REASON)
         else:
             with suppress(Conflict):  # its successor has ended, or it has succeeded late
-                self.app.operations.cancel(self.ids[job], reason=REASON)
+                self.app.cancel(self.ids[job], reason=REASON)
         self.model.cancel_by_id(job)
 
     def _is_deletable(self, job: Job | None) -> bool:
@@ -329,7 +329,7 @@ class Machine:
         self._discard(self._pick(job for job in self.model.jobs if job.is_dead_letter))
 
     def _discard(self, job: Job) -> None:
-        assert self.app.dead_letters.discard(Selection(deliveries=(self.ids[job],)), reason=REASON) == 1
+        assert self.app.cancel([self.ids[job]], dead=True, reason=REASON).cancelled == 1
         self.model.discard(job)
 
     def correct(self) -> None:

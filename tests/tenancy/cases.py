@@ -94,7 +94,14 @@ def cases(world, tenant):
         {"destination": tenant.destination_name, "backfill": True},
         {"event_id": tenant.event_key},
     ]
-    unfinished = [[tenant.waiting], *filters(DeliveryFilter)]
+    unfinished = [{"deliveries": [tenant.waiting]}, *map(to_filter_options, filters(DeliveryFilter))]
+    cancellations = [
+        *calls_with("deliveries", tenant.dead, [tenant.dead], dead=True),
+        {"deliveries": [tenant.dead], "tenant": world.own.name, "dead": True},
+        *({**to_filter_options(dead_filter), "dead": True} for dead_filter in filters(DeadLetterFilter)),
+        *calls_with("deliveries", tenant.held, tenant.failure, tenant.running),
+        *unfinished,
+    ]
     whole_ledger, policy, sweep = [{}], [{"policy": "notes"}], [{"sweep": world.sweep}]
     ids = (tenant.destination, tenant.dead, tenant.planned, tenant.event)
     return {
@@ -198,8 +205,8 @@ def cases(world, tenant):
         "dead_letters.list_expected": [{}, {"tenant": tenant.name}],
         "dead_letters.preview": calls_with("selection", *selections),
         "preview_recovery": recoveries,
-        "bulk.preview_retry": calls_with("deliveries", *unfinished),
-        "bulk.preview_cancel": calls_with("deliveries", *unfinished),
+        "preview_retry": unfinished,
+        "preview_cancellation": cancellations,
         "schedules.list": whole_ledger,
         "schedules.next": schedule(),
         "schedules.timing": schedule(),
@@ -246,12 +253,10 @@ def cases(world, tenant):
         "dead_letters.unmark": [{"cause_id": tenant.mark, **REASON}],
         "dead_letters.approve_discard": calls_with("selection", *selections, **REASON),
         "correct": delivery(tenant.dead, payload={"fixed": True}, allow_in_doubt=True, **REASON),
-        "dead_letters.discard": calls_with("selection", *selections, **REASON),
         "recover": [{**call, **REASON} for call in recoveries],
-        "bulk.retry": calls_with("deliveries", *unfinished, **REASON),
-        "operations.cancel": delivery(tenant.held, **REASON),
+        "retry": [{**call, **REASON} for call in unfinished],
         "batches.cancel": calls_with("batch_id", tenant.batch, **REASON),
-        "bulk.cancel": calls_with("deliveries", *unfinished, **REASON),
+        "cancel": [{**call, **REASON} for call in cancellations],
         "schedules.run": schedule(at=PAST),
         "schedules.backfill": schedule(since=PAST, until=PAST.replace(hour=3)),
         "schedules.history": [*schedule(), *schedule(before=int(PAST.replace(hour=1).timestamp()) * 1_000_000)],

@@ -11,8 +11,6 @@ from redrive.domain.actor import Actor, Role
 from redrive.domain.limits import Gate, GateKind, Limit
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound
-from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.operations.replays.preview import Selection
 from redrive.webhooks.settings import SigningSecret
 
 pytestmark = pytest.mark.promise("tenant-scope")
@@ -44,7 +42,7 @@ def test_destination_id_of_another_tenant_is_not_found_with_the_tenant_argument(
         with pytest.raises(NotFound):
             method(target, tenant=tenant, **arguments)
     with pytest.raises(NotFound):
-        backend.dead_letters.discard(Selection(DeadLetterFilter(tenant=tenant), (world.other.dead,)), reason="testing")
+        backend.cancel((world.other.dead,), tenant=tenant, dead=True, reason="testing")
     assert world.snapshot(world.other) == before
     assert destinations.get(target).tenant == "zenith"
 

@@ -75,7 +75,7 @@ def test_restricted_token_publishes_and_selects_only_its_own_jobs(world, jobs, l
     selection = DeliveryFilter(destination=client.operations.naming.destination_key("jobs"))
     assert [view.id for view in client.operations.search(selection).items] == [own]
     assert client.preview_resend(destination="jobs").tenants in ((), ("acme",))
-    assert client.bulk.cancel(selection, reason="testing").count == 1
+    assert client.cancel(destination="jobs", reason="testing").cancelled == 1
     assert world.app.operations.show(foreign).disposition == "waiting"
 
 

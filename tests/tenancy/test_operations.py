@@ -123,4 +123,4 @@ def test_request_cannot_claim_more_access_than_its_token_grants(world):
         with pytest.raises(Forbidden):
             client.operations.show(world.other.dead, actor=actor)
     with pytest.raises(Forbidden):
-        client.operations.cancel(world.own.waiting, reason="testing", actor=RESTRICTED)
+        client.cancel(world.own.waiting, reason="testing", actor=RESTRICTED)

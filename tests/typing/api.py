@@ -238,7 +238,7 @@ def operate(delivery_id: str) -> None:
     for entry in operations.timeline(delivery_id):
         assert_type(entry.at, int)
     assert_type(operations.payload(delivery_id).body, bytes)
-    assert_type(operations.cancel(delivery_id, reason="duplicate order", actor="ann"), bool)
+    assert_type(app.cancel(delivery_id, reason="duplicate order", actor="ann").cancelled, int)
     for letter in operations.dead_letters().items:
         assert_type(letter.cause, str)
     for count in operations.dead_letter_counts():

@@ -468,7 +468,7 @@ def test_disabled_event_is_published_each_time_but_not_to_the_disabled_destinati
             assert sent == ["order.paid"] * (n + 1)
             for view in app.operations.search(limit=20).items:
                 if view.hold:
-                    app.operations.cancel(view.id, reason="told elsewhere")
+                    app.cancel(view.id, reason="told elsewhere")
             app.destinations.enable("gone")
         disabled_times = [json.loads(request.body)["disabled_at"] for request in receiver.to("/ops")]
         assert len(set(disabled_times)) == len(disabled_times) == 2

@@ -174,7 +174,7 @@ def test_cancelled_prefetched_job_ends_as_cancelled_when_it_is_returned(app: Red
 
     async def scenario(stop: asyncio.Event) -> None:
         await backlog.stall()
-        app.operations.cancel(backlog.ids[len(backlog.started)], reason="not needed")
+        app.cancel(backlog.ids[len(backlog.started)], reason="not needed")
         assert backlog.count("cancel_requested = 1 AND disposition = 1") == 1
         stop.set()
         await until_async(lambda: backlog.count("disposition = 5 AND attempt = 0"))

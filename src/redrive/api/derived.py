@@ -29,7 +29,6 @@ from redrive.jobs.schedules.service import Schedules
 from redrive.jobs.schedules.tenant_schedules import TenantSchedules
 from redrive.ledger.queries.search import Page
 from redrive.ledger.records import PageTuple
-from redrive.operations.bulk.actions import Bulk
 from redrive.operations.dead_letters.service import DeadLetters
 from redrive.operations.deliveries.hangs import Hangs
 from redrive.operations.deliveries.service import Operations
@@ -50,7 +49,6 @@ SERVICES: Final[Mapping[str, type]] = {
     "": Redrive,
     "audit": Audit,
     "batches": Batches,
-    "bulk": Bulk,
     "destinations": Destinations,
     "erasures": Erasures,
     "failures": Failures,

@@ -7,7 +7,6 @@ from redrive.api.derived import derived_routes
 from redrive.api.route import ApiRoute
 from redrive.api.routes import (
     batches,
-    bulk,
     cancel,
     dead_letters,
     work,
@@ -23,7 +22,6 @@ def routes() -> tuple[ApiRoute, ...]:
     modules = (
         work,
         batches,
-        bulk,
         cancel,
         dead_letters,
     )

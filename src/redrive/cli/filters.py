@@ -2,21 +2,22 @@
 
 from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, cast
 
 import typer
 
 from redrive.cli.filter_help import FILTER_PANEL
 from redrive.cli.session import CliSession
-from redrive.cli.subjects import verb_context
 from redrive.cli.values import complete_destination, complete_handler
+from redrive.domain.selectors import without_none
 from redrive.errors import NotFound
 from redrive.ledger.queries.criteria import (
     PARAMETERS,
     DeadLetterFilter,
     DeliveryFilter,
 )
-from redrive.operations import selection
+from redrive.operations.context import ManagementApis
+from redrive.operations.filtering import to_delivery_filter, to_filter_fields
 
 ALL_PAGE_SIZE: Final = 500
 """Page size used with ``--all``."""
@@ -136,9 +137,14 @@ def empty_result_message(session: CliSession, what: str, filters: DeadLetterFilt
 
 def common_filter(session: CliSession, options: Mapping[str, Any]) -> dict[str, Any]:
     """Parse the filters that deliveries and dead letters share."""
-    return selection.filter_fields(verb_context(session), options)
+    return to_filter_fields(cast("ManagementApis", session.backend()), _by_name(options), session.actor)
 
 
 def delivery_filter(session: CliSession, options: Mapping[str, Any]) -> DeliveryFilter:
     """Build a delivery filter from the options."""
-    return selection.build_delivery_filter(verb_context(session), options)
+    filters = _by_name(options) | without_none(state=options["state"] or None, held=options["held"])
+    return to_delivery_filter(cast("ManagementApis", session.backend()), filters, session.actor)
+
+
+def _by_name(options: Mapping[str, Any]) -> dict[str, Any]:
+    return without_none(**{parameter.name: options[parameter.field] for parameter in PARAMETERS})

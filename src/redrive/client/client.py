@@ -27,12 +27,13 @@ from redrive.jobs.producer.job_spec import JobSpec, check_callback_keys
 from redrive.jobs.producer.results import Job, Publication, with_state_reader
 from redrive.jobs.producer.submit import SubmitMixin
 from redrive.jobs.tasks.scalar_codec import dump_object
+from redrive.operations.cancel.entry import CancelMixin
 from redrive.operations.correct.entry import CorrectMixin
-from redrive.operations.entry import VerbsMixin
 from redrive.operations.erasure.entry import EraseTenantMixin
 from redrive.operations.pause.entry import PauseMixin
 from redrive.operations.recover.entry import RecoverMixin
 from redrive.operations.resend.entry import ResendMixin
+from redrive.operations.retry.entry import RetryMixin
 from redrive.operations.show.entry import ShowMixin
 from redrive.process.argument_types import constructor_reports_wrong_types
 from redrive.runtime.diagnosis import DiagnoseMixin
@@ -40,7 +41,6 @@ from redrive.worker.parent_tenant import parent_tenant, require_tenant
 lazy from redrive.access.audit import Audit
 lazy from redrive.access.tokens import Tokens
 lazy from redrive.client.batches import RemoteBatch
-lazy from redrive.client.bulk import RemoteBulk
 lazy from redrive.client.recovery import RemoteDeadLetters
 lazy from redrive.client.releases import RemoteReleases
 lazy from redrive.endpoints.service import Endpoints
@@ -63,7 +63,7 @@ lazy from redrive.webhooks.secrets import SecretUnavailable
 
 
 @constructor_reports_wrong_types
-class Client(SubmitMixin, EraseTenantMixin, ShowMixin, VerbsMixin):
+class Client(SubmitMixin, EraseTenantMixin, ShowMixin):
     """A blocking, thread-safe REST API client that mirrors :class:`~redrive.Redrive`.
 
     The token identifies the caller, so the name in an ``actor`` argument is ignored. An ``Actor`` can only reduce the
@@ -185,6 +185,10 @@ class Client(SubmitMixin, EraseTenantMixin, ShowMixin, VerbsMixin):
     preview_recovery = remote(RecoverMixin.preview_recovery)
     resend = remote(ResendMixin.resend)
     preview_resend = remote(ResendMixin.preview_resend)
+    retry = remote(RetryMixin.retry)
+    preview_retry = remote(RetryMixin.preview_retry)
+    cancel = remote(CancelMixin.cancel)
+    preview_cancellation = remote(CancelMixin.preview_cancellation)
 
     @property
     def operations(self) -> Operations:
@@ -221,13 +225,8 @@ class Client(SubmitMixin, EraseTenantMixin, ShowMixin, VerbsMixin):
         return cast("Releases", RemoteReleases(self._http))
 
     @property
-    def bulk(self) -> RemoteBulk:
-        """The interface for retrying or cancelling many unfinished deliveries."""
-        return RemoteBulk(self._http)
-
-    @property
     def dead_letters(self) -> RemoteDeadLetters:
-        """The interface for listing, discarding and correcting dead letters."""
+        """The interface for listing, acknowledging and correcting dead letters."""
         return RemoteDeadLetters(self._http)
 
     @property

@@ -54,23 +54,3 @@ class RemoteDeadLetters(RemoteService):
 
     export = DeadLetters.export
     export_page = remote(DeadLetters.export_page)
-
-    def discard(
-        self,
-        selection: Selection,
-        *,
-        reason: str,
-        actor: str = "",
-        applied: bool = False,
-        seen: DiscardPreview | None = None,
-    ) -> int:
-        """Close dead letters permanently and return the number closed.
-
-        ``applied`` records that the receiver confirmed that the deliveries took effect.
-
-        Raises:
-            Conflict: The selection has changed since the preview passed as ``seen``.
-        """
-        digest = None if seen is None else seen.digest
-        body = {**_filter_params(selection), "reason": reason, "applied": applied, "digest": digest}
-        return int(self._http.acting_as(actor).post("/dead-letters/discard", body)["closed"])

@@ -62,8 +62,18 @@ class DeliveryFilterOptions(FilterOptions, total=False):
     held: bool
 
 
+class UnfinishedOptions(DeliveryFilterOptions, total=False):
+    """The options that select unfinished deliveries for an action.
+
+    Attributes:
+        due: Narrow the filters to the deliveries whose next attempt is already due.
+    """
+
+    due: bool
+
+
 FILTER_NAMES: Final = tuple(DeliveryFilterOptions.__annotations__)
-SELECTORS: Final = ("deliveries", *FILTER_NAMES)
+SELECTORS: Final = ("deliveries", "due", *FILTER_NAMES)
 """The arguments that narrow an operation on deliveries."""
 
 

@@ -1,11 +1,13 @@
 """Conversion between the filters that operations take as options, and the records with which the ledger searches."""
 
+import contextlib
 import enum
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
 from typing import Any, NamedTuple
 
 from redrive.domain.actor import Actor, Role
+from redrive.domain.delivery import Disposition
 from redrive.domain.filters import FILTER_NAMES, NamedTask
 from redrive.domain.selectors import OMITTED
 from redrive.domain.values import duration_us, tenant_name, utc_us
@@ -74,6 +76,34 @@ def read_filters(filters: Mapping[str, Any], now: int) -> dict[str, Any]:
     """Check and convert the values of filter options, keeping their names."""
     given = (parameter for parameter in PARAMETERS if parameter.name in filters)
     return {parameter.name: _read_filter(parameter, filters[parameter.name], now) for parameter in given}
+
+
+def to_delivery_filter(services: ManagementApis, filters: Mapping[str, Any], actor: str) -> DeliveryFilter:
+    """Convert options, including ``state`` and ``held``, to a filter record."""
+    fields = to_filter_fields(services, filters, actor)
+    if "state" in filters:
+        fields["dispositions"] = read_states(filters["state"])
+    if "held" in filters:
+        require_type(filters["held"], bool, "held")
+        fields["held"] = filters["held"]
+    return DeliveryFilter(**fields)
+
+
+def read_states(states: Disposition | str | Iterable[Disposition | str]) -> tuple[Disposition, ...]:
+    """Return one or more states. A text can have several names, separated by commas."""
+    parsed: list[Disposition] = []
+    for state in [states] if isinstance(states, str | Disposition) else states:
+        parsed += [state] if isinstance(state, Disposition) else map(_parse_state, state.split(","))
+    if not parsed:
+        raise InvalidInput("state must not be empty", param="state", hint="omit the argument to select any")
+    return tuple(parsed)
+
+
+def _parse_state(name: str) -> Disposition:
+    with contextlib.suppress(KeyError):
+        return Disposition[name.strip().upper()]
+    valid_states = ", ".join(state.label for state in Disposition)
+    raise InvalidInput(f"unknown state {name!r}", param="state", hint=f"one of: {valid_states}")
 
 
 def to_filter_options(filters: DeadLetterFilter | DeliveryFilter) -> dict[str, Any]:

@@ -30,7 +30,6 @@ WORKER_MODULES: Final = frozenset(
         "redrive.runtime.embedded",
         "redrive.operations.cancel.cancellation",
         "redrive.operations.pause.pauses",
-        "redrive.operations.selection",
         "redrive.operations.show.subjects",
         "redrive.webhooks.guard",
         "redrive.webhooks.secrets",

@@ -16,7 +16,6 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tx import Tx
 from redrive.operations.deliveries.service import MAX_PAGE
-from redrive.operations.replays.preview import Selection
 from redrive.rehearsal.exemptions import set_exemption
 from redrive.rehearsal.names import EVENT_TYPE, ROUTES, TENANTS, actor, administrator
 from redrive.rehearsal.report import require
@@ -31,12 +30,12 @@ def clean_up(app: Redrive, reason: str) -> Iterator[str]:
     pending = _pending_ids(app)
     for delivery_id in pending:
         with contextlib.suppress(Conflict):  # expired in the meantime
-            app.operations.cancel(delivery_id, reason=reason, actor=actor())
+            app.cancel(delivery_id, reason=reason, actor=actor())
         app.ledger.transact_sync(partial(_revoke_lease, delivery_id))
     for replay in replays:
         app.releases._step(replay.id)  # records the outcomes of its last deliveries
     if dead_letters := _dead_letters(app):
-        app.dead_letters.discard(Selection(deliveries=tuple(dead_letters)), reason=reason, actor=actor())
+        app.cancel(dead_letters, dead=True, reason=reason, actor=actor())
     if workers := [worker.name for worker in app.operations.workers() if worker.routes == ROUTES]:
         app.ledger.transact_sync(lambda tx, now: tx.many(sql("worker_killed"), [(name, now) for name in workers]))
     _remove_destinations(app, reason)

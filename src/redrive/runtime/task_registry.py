@@ -4,9 +4,11 @@ import inspect
 from collections.abc import Callable
 from typing import Any, Concatenate, Final, Protocol, Unpack, cast, overload
 
+from redrive.access.transactions import require_no_transaction
 from redrive.domain.envelope import Undecodable
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.schedule import Schedule
+from redrive.domain.values import check_reason
 from redrive.errors import ConfigError, PayloadInvalid, UnknownHandler
 from redrive.jobs.producer.job_spec import prepare_job, scheduled_spec
 from redrive.jobs.tasks.names import default_name
@@ -18,10 +20,11 @@ from redrive.process.argument_types import parameter_names
 from redrive.runtime.registry import HandlerRegistry
 from redrive.worker.context import Context
 from redrive.worker.jobs import HandlerOptions
+lazy from redrive.domain.recovery_rules import RecoveryRules
 lazy from redrive.jobs.producer.scheduled_events import scheduled_event
 lazy from redrive.ledger.records import DeliveryView
 lazy from redrive.ledger.tables.event_targets import resolve_destinations
-lazy from redrive.operations.deliveries.service import Operations
+lazy from redrive.operations.cancel.single import cancel_delivery
 
 _OPTIONS: Final = set(parameter_names(HandlerRegistry.handler)) - {"self"}
 
@@ -130,7 +133,10 @@ class TaskRegistry(HandlerRegistry):
             handler.check_arguments(spec.payload)
 
     def _cancel_job(self, delivery_id: str, reason: str) -> bool:
-        return Operations(self.ledger).cancel(delivery_id, reason=reason)
+        require_no_transaction("cancel deliveries")
+        check_reason(reason)
+        # The default rules need no approval. Code cannot wait for one, and a refusal would leave the job replayable.
+        return cancel_delivery(self.ledger, RecoveryRules(), delivery_id, reason, "library")
 
 
 def _check_function(function: object) -> None:

@@ -12,7 +12,7 @@ from datetime import datetime, timedelta
 from typing import Annotated, Any, Final, Literal, NamedTuple, get_args, get_origin
 from uuid import UUID
 
-from pydantic import AfterValidator, Field, WithJsonSchema
+from pydantic import AfterValidator, Field, WithJsonSchema, WrapValidator
 
 from redrive.access.request import RequestField
 from redrive.domain.identity import from_text, to_text
@@ -164,6 +164,8 @@ def json_type(field: RequestField) -> JsonType:
         return _TIMESTAMP
     if timedelta in types and datetime not in types:
         return _DURATION
+    if name == "deliveries" and str in types:
+        return _ONE_OR_MORE_IDS
     for member in types:
         if (structured := _structured_type(member)) is not None:
             return structured
@@ -205,3 +207,17 @@ def list_type(item: JsonType) -> JsonType:
 
     items = list[item.annotation]  # type: ignore[name-defined]
     return JsonType(Annotated[items, Field(max_length=MAX_ITEMS), AfterValidator(tuple)], encode)
+
+
+_ID_LIST: Final = list_type(JsonType(Text))
+_ONE_OR_MORE_IDS: Final = JsonType(
+    Annotated[
+        _ID_LIST.annotation,
+        WrapValidator(
+            lambda ids, validate: validate([ids])[0] if isinstance(ids, str) else validate(ids),
+            json_schema_input_type=str | Annotated[list[str], Field(max_length=MAX_ITEMS)],
+        ),
+    ],
+    lambda ids: ids if isinstance(ids, str) else list(ids),
+)
+"""An ID by itself stays a string, because ``cancel`` treats it differently from a list of one."""

@@ -142,7 +142,7 @@ def test_cancelling_stops_an_isolated_job(app, box, tmp_path):
     with ThreadPoolExecutor(1) as executor:
         drain = executor.submit(box.drain)
         until((tmp_path / "started").exists)
-        app.operations.cancel(job.delivery_id, reason="not needed")
+        app.cancel(job.delivery_id, reason="not needed")
         drain.result(timeout=DEADLINE_S)
     assert state(app, job) == "cancelled"
 
@@ -151,7 +151,7 @@ def test_cancelling_stops_an_isolated_job(app, box, tmp_path):
 def test_running_task_sees_a_cancellation(app, box, calls):
     @app.task
     def abortable(ctx: Context):
-        app.operations.cancel(ctx.delivery_id, reason="not needed")
+        app.cancel(ctx.delivery_id, reason="not needed")
         calls.append(ctx.cancel_requested())
         raise Retry
 

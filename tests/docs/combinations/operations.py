@@ -28,7 +28,7 @@ class Operation(NamedTuple):
 
 
 def retry(scenario):
-    scenario.app.bulk.retry([scenario.subject], reason=REASON)
+    scenario.app.retry([scenario.subject], reason=REASON)
 
 
 def hold(scenario):
@@ -59,7 +59,7 @@ def replace(scenario):
 
 
 def cancel(scenario):
-    scenario.app.operations.cancel(scenario.subject, reason=REASON)
+    scenario.app.cancel(scenario.subject, reason=REASON)
 
 
 def erase_payload(scenario):
@@ -107,7 +107,7 @@ def end(scenario):
 
 
 def discard(scenario):
-    scenario.app.dead_letters.discard(Selection(deliveries=(scenario.subject,)), reason=REASON)
+    scenario.app.cancel([scenario.subject], dead=True, reason=REASON)
 
 
 def correct(scenario):

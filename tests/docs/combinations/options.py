@@ -90,7 +90,7 @@ class Merging(Option):
         (job,) = scenario.app.enqueue_many([scenario.spec])
         self.has_merged = not job.created or job.replaced is not None
         if not self.has_merged:
-            scenario.app.operations.cancel(job.delivery_id, reason="only a probe")
+            scenario.app.cancel(job.delivery_id, reason="only a probe")
 
     def applies(self, scenario):
         return self.has_merged

@@ -95,7 +95,7 @@ class Work:
 
     def cancel_handle(self):
         """Make the call behind ``job.cancel()``, the console's button and the REST route for one delivery."""
-        self.app.operations.cancel(self.first_id, reason=REASON)
+        self.app.cancel(self.first_id, reason=REASON)
 
     def cancel_key(self):
         self.app.cancel(tenant=TENANT, reason=REASON, **{"key" if self.kind in JOBS else "event_id": "k"})
@@ -147,7 +147,7 @@ class Work:
             lambda: app.releases.resume(self.replay_id or "", **CONSENT),
             lambda: app.recover(tenant=self.tenant, allow_in_doubt=True, resume=True, **CONSENT),
             lambda: app.plans.create(self.everything, start=True, **CONSENT),
-            lambda: app.bulk.retry(ids, reason=REASON),
+            lambda: app.retry(ids, reason=REASON),
         ]
         if self.kind == "message":
             calls.append(self.start_move)

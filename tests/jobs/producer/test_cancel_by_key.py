@@ -18,7 +18,6 @@ from redrive.api import Api
 from redrive.domain.actor import Role
 from redrive.domain.policy import JOBS
 from redrive.domain.selectors import without_none
-from redrive.operations.replays.preview import Selection
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("cancel-by-key")]
 
@@ -170,7 +169,7 @@ def test_sql_and_python_publish_into_the_same_sequence(saas):
     saas.work(after=30)
     assert (duplicate, set(saas.received())) == (first, {first, unordered})
     saas.hooks.answers.clear()
-    saas.app.dead_letters.discard(Selection(deliveries=(first,)), reason="obsolete")
+    saas.app.cancel([first], dead=True, reason="obsolete")
     saas.work(after=30)
     assert saas.received()[2:] == [second, third, last]
 

@@ -25,7 +25,7 @@ def test_state_follows_the_job(app):
         jobs = [app.enqueue("mail"), asyncio.run(app.enqueue_async("mail")), task.enqueue(), app.send("orders", {})]
         jobs.append(task.job(task.enqueue().id))
         assert {job.state for job in jobs} == {"waiting"}
-        app.operations.cancel(jobs[3].id, reason="not needed")
+        app.cancel(jobs[3].id, reason="not needed")
         sandbox.drain()
         assert [job.state for job in jobs] == ["delivered"] * 3 + ["cancelled", "delivered"]
 

@@ -118,7 +118,7 @@ def test_catch_up_and_overlap_rules_apply(shop: Shop) -> None:
     }
     assert not shop.tick(SECOND), "blocked schedules are not checked on every tick"
     for job in shop.jobs():
-        shop.app.operations.cancel(job.id, reason="done")
+        shop.app.cancel(job.id, reason="done")
     shop.tick(MINUTE)
     assert (shop.decisions("latest"), shop.decisions("serial")) == (["superseded", "run", "run"], ["run", "run"])
 

@@ -228,7 +228,7 @@ def test_failed_worker_notification_does_not_fail_the_operation(database: str, m
             raise LedgerUnavailable("not now")
 
         monkeypatch.setattr("redrive.ledger.postgres.transact.Transactions.statement", fail)
-        assert app.operations.cancel(job.delivery_id, reason="test")
+        assert app.cancel(job.delivery_id, reason="test").cancelled
         assert app.operations.show(job.delivery_id).disposition == "cancelled"
 
 

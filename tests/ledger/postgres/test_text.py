@@ -153,7 +153,7 @@ def test_sqlite_and_postgres_both_reject_invalid_text_in_reasons_and_actor_names
         for app in both_apps:
             job = app.enqueue("job", 1, key=("cancel", bad.encode("utf-8", "replace"), n))
             with pytest.raises(InvalidInput) as caught:
-                app.operations.cancel(job.delivery_id, **kwargs)
+                app.cancel(job.delivery_id, **kwargs)
             refused.append((caught.value.param, caught.value.message))
             assert show_delivery(app, job.delivery_id).disposition == "waiting"
         assert refused[0] == refused[1]

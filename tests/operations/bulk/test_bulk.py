@@ -9,6 +9,7 @@ from threading import Event
 from typing import Any
 
 import pytest
+from tests.support.ledger_verbs import LedgerVerbs
 from tests.support.policies import full_policy
 from tests.support.reads_support import (
     BUSY,
@@ -33,16 +34,14 @@ from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.limits import limit_scopes
-from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.statements import sql
 from redrive.operations.bulk import candidates
-from redrive.operations.bulk.actions import Bulk
 from redrive.operations.deliveries.service import Operations
 from redrive.operations.limits.service import Limits
 from redrive.operations.pause.pausing import Pausing
 
 SLOW = full_policy(POLICY, base=HOUR, cap=HOUR, max_age=DAY, max_attempts=2)
-JOBS = DeliveryFilter(handler="job")
+JOBS: dict[str, Any] = {"handler": "job"}
 ONLY_POSTGRES = pytest.mark.parametrize("harness", LEDGERS[1:], indirect=True)
 
 
@@ -70,13 +69,13 @@ def move(harness: LedgerHarness, seq: int, at: int) -> None:
 @pytest.mark.promise("retry-now")
 def test_bulk_retry_is_rate_limited_oldest_first_and_adds_no_extra_attempt(harness: LedgerHarness) -> None:
     ids = [failed_delivery(harness, key) for key in "abcde"]
-    bulk, operations, start = Bulk(harness.ledger), Operations(harness.ledger), harness.now
-    preview = bulk.preview_retry(JOBS, rate="1/s")
+    bulk, operations, start = LedgerVerbs(harness.ledger), Operations(harness.ledger), harness.now
+    preview = bulk.preview_retry(**JOBS, rate="1/s")
     assert (preview.count, preview.last_attempt, preview.last_due_at) == (5, 5, start + 4 * SECOND)
     assert harness.reserve() == []
-    result = bulk.retry(JOBS, rate="1/s", reason="fixed", actor="ann")
+    result = bulk.retry(**JOBS, rate="1/s", reason="fixed", actor="ann")
     assert result == replace(preview, ambiguous=None, ambiguities={}, applied=None)
-    assert bulk.retry(JOBS, rate="1/s", reason="again").count == 0
+    assert bulk.retry(**JOBS, rate="1/s", reason="again").count == 0
     assert verify(harness.ledger).problems == ()
     for delivery_id in ids:
         (lease,) = harness.reserve(5)
@@ -92,7 +91,7 @@ def test_bulk_retry_is_rate_limited_oldest_first_and_adds_no_extra_attempt(harne
 @pytest.mark.slow
 @pytest.mark.promise("retry-now")
 def test_bulk_retry_skips_throttled_held_paused_scheduled_and_dead_deliveries(harness: LedgerHarness) -> None:
-    bulk, pausing = Bulk(harness.ledger), Pausing(harness.ledger)
+    bulk, pausing = LedgerVerbs(harness.ledger), Pausing(harness.ledger)
     dead = failed_delivery(harness, "dead", REFUSED)
     delayed = failed_delivery(harness, "delayed", replace(BUSY, retry_after_us=MINUTE), destination="slow")
     pausing.hold(failed_delivery(harness, "held"), reason="checking")
@@ -102,7 +101,7 @@ def test_bulk_retry_skips_throttled_held_paused_scheduled_and_dead_deliveries(ha
     pausing.pause(Gate(GateKind.TENANT, "zoe"), reason="maintenance")
     crm = Gate(GateKind.DESTINATION, "crm")
     harness.ledger.transact_sync(lambda tx, now: limit_scopes.block(tx, now, crm, now + HOUR, "429"))
-    result = bulk.retry(JOBS, reason="fixed")
+    result = bulk.retry(**JOBS, reason="fixed")
     assert (result.count, result.skipped) == (0, {"retry_after": 2, "held": 1, "paused": 1, "scheduled": 1})
     harness.pass_time(MINUTE)
     result = bulk.retry([dead, delayed, delayed], reason="fixed")
@@ -114,7 +113,7 @@ def test_bulk_retry_skips_the_jobs_of_a_paused_django_queue(harness: LedgerHarne
     failed_delivery(harness, "mail")
     harness.change("INSERT INTO @job_options (seq, pool, options) SELECT seq, 'django.emails', '{}' FROM @delivery")
     Pausing(harness.ledger).pause(Gate(GateKind.HANDLER, "django.emails"), reason="maintenance")
-    result = Bulk(harness.ledger).retry(JOBS, reason="fixed")
+    result = LedgerVerbs(harness.ledger).retry(**JOBS, reason="fixed")
     assert (result.count, result.skipped) == (0, {"paused": 1})
     harness.change("DELETE FROM @job_options")
 
@@ -123,7 +122,7 @@ def test_bulk_retry_skips_the_jobs_of_a_paused_django_queue(harness: LedgerHarne
 def test_concurrency_limit_applies_to_bulk_retried_deliveries(harness: LedgerHarness) -> None:
     ids = [failed_delivery(harness, key) for key in "abc"]
     Limits(harness.ledger, {}).set(Gate(GateKind.DESTINATION, "job"), concurrency=2)
-    assert Bulk(harness.ledger).retry(ids, reason="fixed").count == 3
+    assert LedgerVerbs(harness.ledger).retry(ids, reason="fixed").count == 3
     harness.pass_time(SECOND)
     assert len(harness.reserve(5)) == 2
 
@@ -133,11 +132,13 @@ def test_bulk_retry_sends_one_probe_through_an_open_circuit_breaker(harness: Led
         harness.enqueue(key)
     breaker = ("job", int(Breaker.OPEN), harness.now, harness.now + 10 * MINUTE, 6)
     harness.ledger.transact_sync(lambda tx, now: tx.rows(sql("breaker_set"), breaker))
-    bulk = Bulk(harness.ledger)
-    assert bulk.preview_retry(JOBS).breakers == ("job",)
-    assert not bulk.retry(JOBS, reason="fixed", actor=Actor("ann", Role.OPERATOR, tenants=frozenset({"acme"}))).breakers
+    bulk = LedgerVerbs(harness.ledger)
+    assert bulk.preview_retry(**JOBS).breakers == ("job",)
+    assert not bulk.retry(
+        **JOBS, reason="fixed", actor=Actor("ann", Role.OPERATOR, tenants=frozenset({"acme"}))
+    ).breakers
     assert harness.reserve(5) == []
-    assert bulk.retry(JOBS, reason="fixed").skipped == {"due": 3}
+    assert bulk.retry(**JOBS, reason="fixed").skipped == {"due": 3}
     assert len(harness.reserve(5)) == 1
 
 
@@ -145,42 +146,46 @@ def test_bulk_retry_sends_one_probe_through_an_open_circuit_breaker(harness: Led
 @pytest.mark.parametrize("action", ["retry", "cancel"])
 def test_bulk_actions_enforce_roles_and_tenants_and_reject_bad_selections(harness: LedgerHarness, action: str) -> None:
     own_id, other_id = failed_delivery(harness, "a"), failed_delivery(harness, "b", tenant="zoe")
-    act, ann = getattr(Bulk(harness.ledger), action), Actor("ann", Role.OPERATOR, tenants=frozenset({"acme"}))
+    act, ann = getattr(LedgerVerbs(harness.ledger), action), Actor("ann", Role.OPERATOR, tenants=frozenset({"acme"}))
     for error, selection, actor in (
         (Forbidden, JOBS, Actor("vic", Role.VIEWER)),
-        (Forbidden, DeliveryFilter(tenant="zoe"), ann),
-        (NotFound, [own_id, other_id], ann),
-        (NotFound, [own_id], Actor("eve", Role.OPERATOR, event_types=frozenset({"order.*"}))),
-        (NotFound, DeliveryFilter(destination="typo"), "admin"),
-        (InvalidInput, [], ann),
-        (InvalidInput, DeliveryFilter(), ann),
-        (InvalidInput, DeliveryFilter(destination=""), ann),
-        (InvalidInput, DeliveryFilter(dispositions=[Disposition.DEAD]), ann),
+        (Forbidden, {"tenant": "zoe"}, ann),
+        (NotFound, {"deliveries": [own_id, other_id]}, ann),
+        (NotFound, {"deliveries": [own_id]}, Actor("eve", Role.OPERATOR, event_types=frozenset({"order.*"}))),
+        (NotFound, {"destination": "typo"}, "admin"),
+        (InvalidInput, {"deliveries": []}, ann),
+        (InvalidInput, {}, ann),
+        (InvalidInput, {"due": True}, ann),
+        (InvalidInput, {**JOBS, "tenant": None}, ann),
+        (InvalidInput, {**JOBS, "state": []}, ann),
+        (InvalidInput, {"destination": ""}, ann),
+        (InvalidInput, {"state": [Disposition.DEAD]}, ann),
     ):
         with pytest.raises(error):
-            act(selection, reason="fixed", actor=actor)
+            act(**selection, reason="fixed", actor=actor)
     with pytest.raises(Forbidden):
-        Bulk(harness.ledger).retry(JOBS, reason="fixed", rate="11/s", actor=ann)
-    result = act(JOBS, reason="fixed", actor=ann)
-    assert (result.sample, result.skipped) == ((own_id,), {})
+        LedgerVerbs(harness.ledger).retry(**JOBS, reason="fixed", rate="11/s", actor=ann)
+    result = act(**JOBS, reason="fixed", actor=ann)
+    summary = result.summary if action == "cancel" else result
+    assert (summary.sample, summary.skipped) == ((own_id,), {})
 
 
 @pytest.mark.slow
 def test_bulk_cancel_affects_only_the_previewed_deliveries(harness: LedgerHarness) -> None:
-    bulk, failing = Bulk(harness.ledger), DeliveryFilter(category="http_5xx")
+    bulk, failing = LedgerVerbs(harness.ledger), {"category": "http_5xx"}
     failed_delivery(harness, "a")
     harness.enqueue("b", policy=SLOW)
-    outdated = bulk.preview_cancel(failing)
+    outdated = bulk.preview_cancellation(**failing)
     harness.attempt(BUSY)
     with pytest.raises(Conflict):
-        bulk.cancel(failing, reason="unwanted", seen=outdated)
+        bulk.cancel(**failing, reason="unwanted", seen=outdated)
     harness.enqueue("running")
     (lease,) = harness.reserve()
-    preview = bulk.preview_cancel(JOBS)
+    preview = bulk.preview_cancellation(**JOBS)
     harness.pass_time(1)
     harness.enqueue("later")
-    result = bulk.cancel(JOBS, reason="unwanted", seen=preview)
-    assert (result.count, result.running) == (3, 1)
+    result = bulk.cancel(**JOBS, reason="unwanted", seen=preview)
+    assert (result.cancelled, result.running) == (2, 1)
     harness.end(lease, BUSY)
     states = {delivery.key: delivery.disposition for delivery in Operations(harness.ledger).search().items}
     assert states == {"a": "cancelled", "b": "cancelled", "running": "cancelled", "later": "waiting"}
@@ -197,13 +202,13 @@ def test_bulk_cancel_handles_a_locked_delivery_after_the_rest_of_its_batch(harne
 
         def lock(tx: Any, now: int) -> Any:
             tx.rows(sql("standing"), (first.seq,))
-            result = pool.submit(Bulk(harness.ledger).cancel, JOBS, reason="unwanted")
+            result = pool.submit(LedgerVerbs(harness.ledger).cancel, **JOBS, reason="unwanted")
             while harness.state(second.seq)["disposition"] != Disposition.CANCELLED:
                 assert committed.wait(DEADLINE_S)
                 committed.clear()
             return result
 
-        assert harness.ledger.transact_sync(lock).result().count == 2
+        assert harness.ledger.transact_sync(lock).result().cancelled == 2
     unsubscribe()
 
 
@@ -248,5 +253,5 @@ def test_bulk_cancel_preview_warns_if_an_attempt_succeeded_after_its_lease_expir
     harness.reap()
     harness.attempt(BUSY)
     harness.end(lost, OK)
-    preview = Bulk(harness.ledger).preview_cancel(JOBS)
+    preview = LedgerVerbs(harness.ledger).preview_cancellation(**JOBS).summary
     assert (preview.applied, preview.ambiguous, any(preview.warnings())) == (1, 0, True)

@@ -89,7 +89,7 @@ def test_approval_to_discard_dead_letters_needs_a_second_user_expires_and_covers
 
         def assert_refused(client: Client) -> None:
             with pytest.raises(Conflict):
-                client.dead_letters.discard(selection, reason="test data")
+                client.cancel(tenant="acme", dead=True, reason="test data")
 
         with pytest.raises(Forbidden):
             ann.dead_letters.approve_discard(selection, reason="agreed")
@@ -102,7 +102,7 @@ def test_approval_to_discard_dead_letters_needs_a_second_user_expires_and_covers
         testbed.desk.pass_time(3 * HOUR)
         assert_refused(ann)
         bob.dead_letters.approve_discard(selection, reason="agreed")
-        assert ann.dead_letters.discard(selection, reason="test data") == 4
+        assert ann.cancel(tenant="acme", dead=True, reason="test data").cancelled == 4
 
 
 def test_acknowledging_is_audited_and_confined_to_the_users_tenants(testbed: ConsoleRig, address: str) -> None:

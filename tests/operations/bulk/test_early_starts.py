@@ -10,8 +10,8 @@ from redrive.domain.units import MINUTE, SECOND
 
 @pytest.fixture(params=LEDGERS)
 def rig(request, tmp_path, monkeypatch):
-    for module in ("actions", "candidates"):
-        monkeypatch.setattr(f"redrive.operations.bulk.{module}.BATCH_SIZE", 2)
+    for module in ("cancel.many", "bulk.candidates"):
+        monkeypatch.setattr(f"redrive.operations.{module}.BATCH_SIZE", 2)
     monkeypatch.setattr("redrive.operations.bulk.candidates._SEARCH_SIZE", 4)
     monkeypatch.setattr("redrive.ledger.lifecycle.batches._CANCEL_CHUNK", 2)
     with replay_rig(ledger_location(request, tmp_path)) as rig:
@@ -67,7 +67,7 @@ def test_retry_keeps_the_time_to_which_a_failed_job_was_rescheduled(rig, payload
     rig.enqueue("first", key="timer", if_pending="reschedule")
     assert rig.run(BUSY) == ["first"]
     replacement = rig.enqueue(payload, key="timer", if_pending="reschedule", delay=delay)
-    assert rig.app.bulk.retry([replacement], reason="fixed", rate="100/s").skipped == skipped
+    assert rig.app.retry([replacement], reason="fixed", rate="100/s").skipped == skipped
     rig.harness.pass_time(SECOND // 100)
     assert rig.run() == ([] if delay else [payload])
     rig.harness.pass_time(5 * MINUTE)

@@ -9,6 +9,7 @@ from typing import Any
 
 import psycopg
 import pytest
+from tests.support.ledger_verbs import ANY_DELIVERY, LedgerVerbs
 from tests.support.reads_support import LEDGERS, POLICY, REFUSED, UNSURE, LedgerHarness, ledger_location, opened
 from tests.support.waiting import DEADLINE_S, until
 from tests.support.wording import mentions
@@ -67,15 +68,17 @@ def test_discarded_dead_letter_is_never_replayed_and_records_the_actor(harness: 
         Selection(deliveries=(first, remaining)), reason="mended", pacing=Pacing(Rate(1000, per_us=1_000_000))
     )
     harness.pass_time(SECOND)
-    assert dead_letter_api(harness).discard(Selection(deliveries=(first,)), reason="test data", actor="ann") == 1
-    assert dead_letter_api(harness).discard(Selection(deliveries=(first, second)), reason="test data", actor="ann") == 1
+    assert LedgerVerbs(harness.ledger).cancel([first], dead=True, reason="test data", actor="ann").cancelled == 1
+    assert (
+        LedgerVerbs(harness.ledger).cancel([first, second], dead=True, reason="test data", actor="ann").cancelled == 1
+    )
     assert [dead_letter.delivery for dead_letter in Operations(harness.ledger).dead_letters().items] == [remaining]
     Releases(harness.ledger).start(plan.id)
     Releases(harness.ledger)._step(plan.id)
     progress = Plans(harness.ledger).show(plan.id).progress
     assert (progress.skipped, progress.released) == (1, 1)
     with pytest.raises(NotFound, match="closed"):
-        dead_letter_api(harness).discard(Selection(deliveries=(second,)), reason="again")
+        LedgerVerbs(harness.ledger).cancel([second], dead=True, reason="again")
     (entry,) = [
         timeline_entry
         for timeline_entry in Operations(harness.ledger).timeline(first)
@@ -91,15 +94,14 @@ def test_operator_discarding_a_dead_letter_can_record_that_its_side_effect_did_h
     operations = Operations(harness.ledger)
     assert operations.show(delivery_id).effect == "in_doubt"
     ann = Actor("ann", Role.OPERATOR, "cli", tenants=frozenset({"others"}))
-    assert dead_letter_api(harness).discard(Selection(), reason="asked acme", actor=ann) == 0
-    with pytest.raises(Forbidden, match="viewer cannot close dead letters"):
-        dead_letter_api(harness).discard(Selection(), reason="asked acme", actor=Actor("eve", Role.VIEWER))
-    assert (
-        dead_letter_api(harness).discard(Selection(DeadLetterFilter(tenant="acme")), reason="asked acme", applied=True)
-        == 1
-    )
+    assert LedgerVerbs(harness.ledger).cancel(**ANY_DELIVERY, dead=True, reason="asked acme", actor=ann).cancelled == 0
+    with pytest.raises(Forbidden, match="viewer cannot cancel"):
+        LedgerVerbs(harness.ledger).cancel(
+            **ANY_DELIVERY, dead=True, reason="asked acme", actor=Actor("eve", Role.VIEWER)
+        )
+    assert LedgerVerbs(harness.ledger).cancel(tenant="acme", resolved="applied", reason="asked acme").cancelled == 1
     assert operations.show(delivery_id).effect == "applied"
-    assert dead_letter_api(harness).discard(Selection(), reason="once more") == 0
+    assert LedgerVerbs(harness.ledger).cancel(**ANY_DELIVERY, dead=True, reason="once more").cancelled == 0
 
 
 @pytest.mark.promise("dead-correct")
@@ -151,7 +153,7 @@ def test_only_one_of_a_concurrent_replay_and_discard_wins(harness: LedgerHarness
     releases = Releases(harness.ledger)
     if first == "release":
         step: Any = lambda tx, now: steps.advance_replay(tx, now, plan.id, Scanner())  # noqa: E731
-        second = lambda: dead_letter_api(harness).discard(Selection(), reason="test data", seen=preview)  # noqa: E731
+        second = lambda: LedgerVerbs(harness.ledger).cancel(**ANY_DELIVERY, dead=True, reason="test data")  # noqa: E731
     else:
         step = lambda tx, now: close_dead_letters(tx, preview.numbers, ("discarded", now, None, "ann", "test data"))  # noqa: E731
         second = lambda: releases._step(plan.id)  # noqa: E731
@@ -167,7 +169,7 @@ def test_only_one_of_a_concurrent_replay_and_discard_wins(harness: LedgerHarness
         may_commit.set()
         first_future.result()
         second_result = second_future.result()
-        assert first == "discard" or second_result == 0
+        assert first == "discard" or second_result.cancelled == 0
     (dead_letter,) = Operations(harness.ledger).dead_letters(DeadLetterFilter(state=None)).items
     assert dead_letter.state == ("redriven" if first == "release" else "discarded")
     assert Plans(harness.ledger).show(plan.id).progress.released == (first == "release")

@@ -22,7 +22,7 @@ from redrive.contrib.celery.reports import TaskFailure, TaskRoute
 from redrive.contrib.celery.writer import ReportWriter
 from redrive.domain.actor import Actor, Role
 from redrive.domain.limits import Gate, GateKind
-from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.stats.duties import DutyKind
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.operations.limits.scopes import scope_options
@@ -125,12 +125,12 @@ class Planter:
             self.enqueue({"permanent": text(f"sequence_{name}")}, sequence=sequence, on_dead="block")
             self.enqueue({"version": text(f"debounced_{name}")}, key=pending_key, debounce="1h")
         cancelled, held = self.enqueue(delay="1d"), self.enqueue(delay="1d")
-        app.operations.cancel(cancelled, **self.by("cancel"))
+        app.cancel(cancelled, **self.by("cancel"))
         app.pause(held, **self.by("hold"))
         app.resume(held, **self.by("release"))
         bulk_scope = text("bulk_scope")
         self.enqueue(delay="1d", scope=bulk_scope)
-        app.bulk.cancel(DeliveryFilter(scope=bulk_scope), **self.by_staff("bulk_cancel"))
+        app.cancel(scope=bulk_scope, **self.by_staff("bulk_cancel"))
 
     def batches(self):
         for state, delay in (("finished", None), ("open", "1d"), ("cancelled", "1d")):
@@ -220,7 +220,7 @@ class Planter:
     def recoveries(self):
         """Act on the finished work."""
         app, endpoints = self.app, self.app.endpoints(self.tenant)
-        halted, rejected, discarded = (Selection(deliveries=(dead,)) for dead in self.dead[:3])
+        halted, rejected = (Selection(deliveries=(dead,)) for dead in self.dead[:2])
         replay = app.plans.create(halted, **self.by("plan")).id
         app.plans.approve(replay, **self.by("approve"))
         app.releases.start(replay, actor=self.user("start"))
@@ -228,10 +228,10 @@ class Planter:
         app.releases.halt(replay, **self.by("halt"))
         app.plans.reject(app.plans.create(rejected, **self.by_staff("staff_plan")).id, **self.by("reject"))
         app.resend(event_id=self.event_key, **self.by_staff("resend"), start=False)
-        app.dead_letters.discard(discarded, **self.by_staff("discard"))
+        app.cancel(self.dead[2], dead=True, **self.by_staff("discard"))
         app.correct(self.dead[4], {"text": self.text("correction")}, **self.by("correct"))
         app.recover(destination=self.endpoint.id, attended=True, **self.by_staff("recover"))
-        app.bulk.retry([self.retrying], **self.by_staff("retry"))
+        app.retry([self.retrying], **self.by_staff("retry"))
         list(app.dead_letters.export(DeadLetterFilter(event_key=self.event_key), actor=self.user("export")))
         app.operations.payload(self.succeeded, actor=self.user("view"))
         app.operations.arguments([self.succeeded, self.retrying], actor=self.user("arguments"))

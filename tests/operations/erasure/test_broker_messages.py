@@ -17,7 +17,6 @@ from redrive.brokers.dead_letters.importer import Importer
 from redrive.brokers.dead_letters.source import DeadLetterSource
 from redrive.domain.units import DAY
 from redrive.ledger.tables.retention import RetentionRules
-from redrive.operations.replays.preview import Selection
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise("erased-messages-stay-out")]
 RULES = RetentionRules.parse({"delivered": "1d", "cancelled": "1d", "dead": "1d", "identity": "30d"})
@@ -189,9 +188,7 @@ def test_cancelled_bullmq_job_reopens_only_if_it_fails_again(shop, failures):
         shop.fail(2)
         assert shop.import_tenants() == ["acme", "default"]
     dead_letters = shop.app.operations.dead_letters().items
-    shop.app.dead_letters.discard(
-        Selection(deliveries=tuple(dead.delivery for dead in dead_letters)), reason="obsolete"
-    )
+    shop.app.cancel(tuple(dead.delivery for dead in dead_letters), dead=True, reason="obsolete")
     shop.purge(20, 40)
     assert shop.import_tenants() == []
     shop.fail(2)

@@ -11,6 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from tests.support.ledger_verbs import ANY_DELIVERY, LedgerVerbs
 from tests.support.reads_support import (
     BUSY,
     LEDGERS,
@@ -51,7 +52,6 @@ from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.tables.replay_plans import ReplayView
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.tx import Tx
-from redrive.operations.dead_letters.service import DeadLetters
 from redrive.operations.deliveries.service import Operations
 from redrive.operations.pause.pausing import Pausing
 from redrive.operations.replays.pacing import Pacing
@@ -342,7 +342,7 @@ def test_resumed_replay_computes_its_failure_rate_only_from_new_deliveries(harne
     harness.pass_time(SECOND)
     releases.resume(view.id, reason="right secret now")
     assert step_replay(harness, view).progress == (12, 8, 0, 0, 0)
-    Operations(harness.ledger).cancel(delivery_id_text(earlier_leases[0].delivery_id), reason="not wanted")
+    LedgerVerbs(harness.ledger).cancel(delivery_id_text(earlier_leases[0].delivery_id), reason="not wanted")
     for lease, outcome in zip(earlier_leases, (BUSY, OK, REFUSED), strict=False):
         harness.end(lease, outcome)
     view = step_replay(harness, view)
@@ -426,11 +426,10 @@ def test_ending_a_replay_keeps_the_failure_details_of_unsent_dead_letters(harnes
 def test_replay_counts_purged_deliveries_as_skipped_not_delivered(harness: LedgerHarness) -> None:
     cancelled, _ = create_dead_letters(harness, "a", "b")
     view = start_replay(harness)
-    Operations(harness.ledger).cancel(cancelled, reason="not wanted")
+    LedgerVerbs(harness.ledger).cancel(cancelled, reason="not wanted")
     harness.attempt(REFUSED)
     harness.pass_time(SECOND)
-    letters = DeadLetters(harness.ledger)
-    assert letters.discard(Selection(), reason="test data") == 1
+    assert LedgerVerbs(harness.ledger).cancel(**ANY_DELIVERY, dead=True, reason="test data").cancelled == 1
     harness.pass_time(72 * HOUR)
     purge(harness.ledger, RetentionRules.parse("delivered=1d,dead=1d,cancelled=1d"))
     view = step_replay(harness, view)
@@ -445,8 +444,7 @@ def test_plan_ignores_a_new_dead_letter_that_reuses_a_planned_row_id(harness: Le
     plans = Plans(harness.ledger)
     view = plans.create(Selection(), reason="mended", pacing=FAST, start=True)
     Releases(harness.ledger).halt(view.id, reason="they have them")
-    letters = DeadLetters(harness.ledger)
-    assert letters.discard(Selection(), reason="they have them") == 2
+    assert LedgerVerbs(harness.ledger).cancel(**ANY_DELIVERY, dead=True, reason="they have them").cancelled == 2
     harness.pass_time(48 * HOUR)
     assert purge(harness.ledger, RetentionRules.parse("dead=1d")).deliveries == 2
     create_dead_letters(harness, "c", "d")
@@ -528,7 +526,7 @@ def test_random_operator_and_worker_actions_never_leave_a_stopped_replay_with_qu
         lambda: pausing.hold(random_delivery(), reason="look"),
         lambda: pausing.release(random_delivery(), reason="looked"),
         lambda: harness.hold("billing", rng.random() < 0.5),
-        lambda: Operations(harness.ledger).cancel(random_delivery(), reason="not wanted"),
+        lambda: LedgerVerbs(harness.ledger).cancel(random_delivery(), reason="not wanted"),
         harness.reap,
     ]
     for _ in range(150):

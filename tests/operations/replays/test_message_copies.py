@@ -89,7 +89,7 @@ def test_halting_cancels_unstarted_copies_and_keeps_their_dead_letters(queues: Q
         app.correct(newest, b"3", reason="typo", allow_in_doubt=True)
     app.releases.halt(replay, reason="wrong queue")
     assert (queues.publish(replay), queues.open_dead_letters()) == ({}, {"orders": 2})
-    app.dead_letters.discard(Selection(deliveries=(newest,)), reason="obsolete")
+    app.cancel([newest], dead=True, reason="obsolete")
     assert app.plans.diff(replay).gone == {"closed": 1}
     app.releases.resume(replay, reason="right after all")
     assert [message.body for message in queues.publish(replay, REFUSED).values()] == [b"1"]
@@ -159,7 +159,7 @@ def test_imported_message_can_be_resent_before_and_after_it_counts_as_delivered(
     queues.publish(replay)
     assert app.plans.show(replay).delivered == 1
     discarded, dead = queues.fail(b"discarded"), queues.fail(b"dead")
-    app.dead_letters.discard(Selection(deliveries=(discarded,)), reason="obsolete")
+    app.cancel([discarded], dead=True, reason="obsolete")
     selection = {"deliveries": (delivered, discarded, dead)}
     assert app.preview_resend(**selection).left_out == {"closed": 1}
     resend = queues.start(selection)

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.support.ledger_verbs import LedgerVerbs
 from tests.support.reads_support import LEDGERS, POLICY, REFUSED, SEEN, UNSURE, LedgerHarness, ledger_location, opened
 from tests.support.replay_support import (
     FAST,
@@ -31,7 +32,6 @@ from redrive.health.why import Insight
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import append_audit
-from redrive.operations.deliveries.service import Operations
 from redrive.operations.pause.pausing import Pausing
 from redrive.operations.replays.plans import PlanDiff, Plans
 from redrive.operations.replays.preview import Selection
@@ -231,7 +231,7 @@ def test_partially_created_replay_plan_is_not_visible(harness: LedgerHarness) ->
 @pytest.mark.promise("replay-leaves-out")
 def test_cancelled_delivery_is_excluded_from_a_replay_plan(harness: LedgerHarness) -> None:
     cancelled = delivery_id_text(harness.enqueue("a").delivery_id)
-    Operations(harness.ledger).cancel(cancelled, reason="not wanted")
+    LedgerVerbs(harness.ledger).cancel(cancelled, reason="not wanted")
     (dead,) = create_dead_letters(harness, "b")
     preview = Plans(harness.ledger).preview(selection_of(cancelled, dead))
     assert (preview.selected, preview.left_out) == (1, {"closed": 1})

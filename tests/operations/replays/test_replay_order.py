@@ -149,9 +149,9 @@ def test_sequence_continues_when_its_dead_letter_leaves_the_replay(rig, way):
     rig.pass_turns()
     {
         "end": lambda: app.releases.end(plan, reason="test"),
-        "discard": lambda: app.dead_letters.discard(JOBS, reason="test"),
+        "discard": lambda: app.cancel(handler="job", dead=True, reason="test"),
         "correct": lambda: app.correct(dead, "corrected", reason="test"),
-        "cancel": lambda: app.operations.cancel(dead, reason="test"),
+        "cancel": lambda: app.cancel(dead, reason="test"),
         "hold": lambda: (app.pause(dead, reason="test"), app.releases.halt(plan, reason="test")),
         "expire": lambda: (rig.harness.pass_time(30 * DAY), rig.harness.reap()),
         "fail": lambda: rig.run(REFUSED),

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.support.ledger_verbs import LedgerVerbs
 from tests.support.reads_support import (
     BUSY,
     LEDGERS,
@@ -372,7 +373,7 @@ def test_replay_enqueues_at_most_one_seconds_worth_of_its_rate_while_no_worker_t
 def test_delivery_cancelled_during_a_replay_counts_as_skipped(harness: LedgerHarness) -> None:
     first, _ = create_dead_letters(harness, "a", "b")
     view = start_replay(harness)
-    Operations(harness.ledger).cancel(first, reason="not wanted")
+    LedgerVerbs(harness.ledger).cancel(first, reason="not wanted")
     attempt_all(harness)
     view = step_replay(harness, view)
     assert (view.state, view.progress) == (ReplayState.DONE, (2, 1, 1, 1, 0))

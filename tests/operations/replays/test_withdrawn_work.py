@@ -13,7 +13,7 @@ from tests.support.replay_rig import replay_rig
 
 from redrive import UNIQUE, AddressPolicy, Conflict, InvalidInput, JobSpec, NotFound, RetentionRules
 from redrive.domain.units import DAY, MINUTE
-from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter
 from redrive.operations.replays.preview import Selection
 from redrive.worker.context import HANDLER
 
@@ -96,12 +96,12 @@ PENDING = ("waiting", "held", "retrying")
 UNFINISHED = (*PENDING, "running", "lost", "requeued", "rerunning")
 DEAD = ("dead", "planned", "halted")
 WITHDRAWALS = {
-    "cancel": ("job event", UNFINISHED, lambda work: work.app.operations.cancel(work.id, **WHY)),
-    "bulk_cancel": ("job event", UNFINISHED, lambda work: work.app.bulk.cancel([work.id], **WHY)),
+    "cancel": ("job event", UNFINISHED, lambda work: work.app.cancel(work.id, **WHY)),
+    "bulk_cancel": ("job event", UNFINISHED, lambda work: work.app.cancel([work.id], **WHY)),
     "batch_cancel": ("job", UNFINISHED + DEAD, lambda work: work.batch.cancel(**WHY)),
     "replace": ("job", PENDING, lambda work: work.merge(if_pending="replace")),
     "debounce": ("job", PENDING, lambda work: work.merge(debounce="1s")),
-    "discard": ("job event", DEAD, lambda work: work.app.dead_letters.discard(ACME, **WHY)),
+    "discard": ("job event", DEAD, lambda work: work.app.cancel(tenant="acme", dead=True, **WHY)),
     "correct": ("job event", DEAD, lambda work: work.app.correct(work.id, ["new"], **WHY)),
     "erase": ("event", STATES, lambda work: work.customer.erase_payload("e")),
     "unsubscribe": ("event", STATES, lambda work: work.customer.update(work.endpoint, event_types=["user.*"])),
@@ -112,7 +112,7 @@ RERUNS = {
     "start": Work.start,
     "resume": lambda work: work.app.releases.resume(work.plan or "", attended=True, **WHY),
     "release": lambda work: work.app.resume(work.id, **WHY),
-    "retry": lambda work: work.app.bulk.retry([work.id], **WHY),
+    "retry": lambda work: work.app.retry([work.id], **WHY),
     "replay": lambda work: work.rig.replay(work.id),
     "recover": lambda work: work.app.recover(tenant="acme", allow_in_doubt=True, resume=True, attended=True, **WHY),
     "correct": lambda work: work.app.correct(work.id, ["original", 2], allow_in_doubt=True, **WHY),
@@ -133,7 +133,7 @@ CASES = [
 @pytest.mark.full_except("waiting-unsubscribed", "sqlite-running")
 def test_backfill_skips_a_cancelled_event_whatever_the_reason(rig, state, reason):
     work = Work(rig, "event", state)
-    rig.app.operations.cancel(work.id, reason=reason)
+    rig.app.cancel(work.id, reason=reason)
     if work.lease:
         rig.harness.end(work.lease, BUSY)
     assert not work.runs_again("backfill")
@@ -231,10 +231,12 @@ def test_filter_cancels_a_running_replay_and_reports_the_other_dead_letters(rig,
     rig.replay(planned, start=False)
     replay = rig.replay(*replayed, canary=1)
     rig.step()
-    selection = DeliveryFilter(**{by: "job" if by == "handler" else replay})
-    preview = rig.app.bulk.preview_cancel(selection)
-    report = rig.app.bulk.cancel(selection, seen=preview, **WHY)
-    assert (report.count, report.dead_letters) == (preview.count, preview.dead_letters) == (8, 7)
+    selection = {by: "job" if by == "handler" else replay}
+    preview = rig.app.preview_cancellation(**selection)
+    report = rig.app.cancel(**selection, seen=preview, **WHY)
+    assert (
+        (report.summary.count, report.summary.dead_letters) == (preview.count, preview.summary.dead_letters) == (8, 7)
+    )
     assert report.skipped == ({"dead": 2} if by == "handler" else {})
     assert rig.drain() == []
     assert {letter.delivery for letter in rig.app.operations.dead_letters().items} == {planned, unplanned}
@@ -246,7 +248,7 @@ def test_key_cancels_only_its_tenants_dead_letter_and_counts_a_correction_once(r
     (own,), (other,) = (rig.dead([tenant], key="k", tenant=tenant) for tenant in ("acme", "globex"))
     assert rig.app.cancel(key="k", tenant="acme", state="waiting", **WHY).skipped == {"dead": 1}
     correction = rig.app.correct(own, "new", **WHY).id
-    assert rig.app.bulk.preview_cancel([own, correction]).count == 1
+    assert rig.app.preview_cancellation([own, correction]).count == 1
     report = rig.app.cancel(key="k", tenant="acme", **WHY)
     assert (report.cancelled, report.skipped) == (1, {})
     assert rig.app.cancel([own], **WHY).skipped == {"finished": 1}
@@ -264,7 +266,7 @@ def test_cancellation_does_not_claim_a_dead_letter_that_succeeded_late(rig):
     rig.harness.end(lease, OK)
     assert rig.app.cancel(key="k", **WHY).cancelled == 0
     with pytest.raises(Conflict):
-        rig.app.operations.cancel(job, **WHY)
+        rig.app.cancel(job, **WHY)
 
 
 @pytest.mark.slow
@@ -276,7 +278,7 @@ def test_cancellation_closes_no_dead_letters_that_need_approval(tmp_path, thresh
             rig.app.cancel([*dead, rig.enqueue("waiting")], **WHY)
         assert (rig.run(), len(rig.app.operations.dead_letters().items)) == ([], 2)
         with suppress(Conflict):
-            rig.app.operations.cancel(dead[0], **WHY)
+            rig.app.cancel(dead[0], **WHY)
         assert len(rig.app.operations.dead_letters().items) == 2 - threshold
 
 
@@ -287,7 +289,7 @@ def test_audit_log_names_the_closed_dead_letters(rig):
     rig.app.dead_letters.acknowledge(Selection(), **WHY)
     rig.app.cancel(listed, resolved="applied", **WHY)
     assert closed_in_audit_log(rig.app) == sorted(listed)
-    rig.app.operations.cancel(single, **WHY)
+    rig.app.cancel(single, **WHY)
     rig.app.cancel(handler="job", dead=True, **WHY)
     assert closed_in_audit_log(rig.app) == sorted([*listed, single, filtered])
 

@@ -1,34 +1,30 @@
 """The route that cancels one event or job by its key. Unlike a bulk filter, no field of it can mean "any"."""
 
-from dataclasses import dataclass, field
-from typing import Annotated, Any, Final
+from dataclasses import dataclass
+from typing import Final
+
+from pydantic import BaseModel, Field
 
 from redrive.access import lookup
-from redrive.api.authorization import NAME_SCHEMA, Caller
-from redrive.api.requests import FieldFormat, field_doc
-from redrive.api.route import ApiRoute
-from redrive.api.routes.work import KEY_FORMAT
-from redrive.domain import identity
-from redrive.domain.actor import Role
-from redrive.domain.values import check_label, check_slug
+from redrive.api.route import service_route
 from redrive.errors import InvalidInput
-from redrive.ledger.statements import prefer_index_scans, sql
-from redrive.ledger.tx import Tx
-from redrive.operations.bulk import candidates
+from redrive.operations.cancel.entry import CancelMixin
+from redrive.operations.cancel.keys import deliveries_of_key
+from redrive.wire.caller import Caller
+from redrive.wire.keys import JsonKey
+from redrive.wire.parser import REQUEST_CONFIG
+from redrive.wire.values import Label, Text
 
-_LABEL: Final = FieldFormat(NAME_SCHEMA, lambda value, param, caller: check_label(value, param))
 
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class KeyCancellation:
+class KeyCancellation(BaseModel, defer_build=True):
     """The event or job to cancel."""
 
-    tenant: Annotated[str, _LABEL, field_doc("Tenant that owns the event or job.")]
-    key: Annotated[Any, KEY_FORMAT, field_doc("The `event_id` of the event, or the `key` of the job.")]
-    handler: Annotated[str, _LABEL, field_doc("Handler of the job. Omit it to cancel an event.")] = field(
-        default_factory=str
-    )
-    reason: Annotated[str | None, field_doc("Explanation for the audit log.")] = None
+    model_config = REQUEST_CONFIG
+
+    tenant: Label = Field(description="Tenant that owns the event or job.")
+    key: JsonKey = Field(description="The `event_id` of the event, or the `key` of the job.")
+    handler: Label = Field(default_factory=str, description="Handler of the job. Omit it to cancel an event.")
+    reason: Text | None = Field(None, description="Explanation for the audit log.")
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,24 +44,15 @@ def cancel_by_key(caller: Caller, given: KeyCancellation) -> KeyCancellationResu
     if given.key is None:
         raise InvalidInput("key cannot be null", param="key")
     lookup.resolve_tenants(caller.actor, given.tenant)
-    if not given.handler:
-        key_ids = identity.possible_event_ids(given.tenant, given.key)
-    else:
-        handler = check_slug(given.handler, "handler")
-        key_ids = identity.possible_delivery_ids(handler, given.tenant, given.key)
-
-    def find_deliveries(tx: Tx) -> list[str]:
-        prefer_index_scans(tx)
-        statements = ("deliveries_of_event_key", "deliveries_of_job_key", "dead_letters_of_pending_key")
-        seqs = {seq for key_id in key_ids for statement in statements for (seq,) in tx.rows(sql(statement), (key_id,))}
-        return [delivery.id for delivery in candidates.load(tx, sorted(seqs), caller.actor)]
-
-    if not (delivery_ids := caller.app.ledger.read_sync(find_deliveries)):
+    delivery_ids = caller.app.ledger.read_sync(
+        lambda tx: deliveries_of_key(tx, given.tenant, given.key, given.handler, caller.actor)
+    )
+    if not delivery_ids:
         return KeyCancellationResult(0, 0, 0)
     reason = "cancelled by key" if given.reason is None else given.reason
-    report = caller.app.bulk.cancel(delivery_ids, reason=reason, actor=caller.actor)
-    cancelled, running = report.count - report.running, report.running + report.skipped.get("cancelling", 0)
+    report = caller.app.cancel(delivery_ids, reason=reason, actor=caller.actor)
+    cancelled, running = report.cancelled, report.running + report.skipped.get("cancelling", 0)
     return KeyCancellationResult(cancelled, running, max(0, len(delivery_ids) - cancelled - running))
 
 
-ROUTES: Final = (ApiRoute("POST", "/cancel", cancel_by_key, Role.OPERATOR, by_events=True),)
+ROUTES: Final = (service_route("POST", "/cancel", cancel_by_key, CancelMixin.cancel),)

@@ -107,32 +107,6 @@ def approve_discard(caller: Caller, given: DiscardApproval) -> DiscardPreviewRes
     return _preview_response(approval)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class DiscardRequest(DeadLetterFilterParams):
-    """A request to discard dead letters."""
-
-    reason: Reason
-    applied: Annotated[bool, field_doc("Record that the receiver confirmed that the deliveries took effect.")] = False
-    digest: Annotated[str | None, field_doc("The preview's digest. Returns 409 if the selection has changed.")] = None
-
-
-@dataclass(frozen=True, slots=True)
-class DiscardResponse:
-    """The result of discarding dead letters."""
-
-    closed: int
-
-
-def discard_dead_letters(caller: Caller, given: DiscardRequest) -> DiscardResponse:
-    """Close dead letters permanently, so that they cannot be replayed. Their history is kept."""
-    requested_selection = selection(caller, given)
-    preview = _unchanged_preview(caller, requested_selection, given.digest)
-    closed_count = caller.app.dead_letters.discard(
-        requested_selection, reason=given.reason, actor=caller.actor, applied=given.applied, seen=preview
-    )
-    return DiscardResponse(closed_count)
-
-
 def _unchanged_preview(caller: Caller, selected: Selection, digest: str | None) -> DiscardPreview:
     preview = caller.app.dead_letters.preview(selected, actor=caller.actor)
     if digest is not None and digest != preview.digest:
@@ -176,5 +150,4 @@ ROUTES: Final = (
     service_route("POST", "/dead-letters/acknowledge", acknowledge_dead_letters, DeadLetters.acknowledge),
     service_route("POST", "/dead-letters/discard/preview", preview_discard, DeadLetters.preview),
     service_route("POST", "/dead-letters/discard/approve", approve_discard, DeadLetters.approve_discard),
-    service_route("POST", "/dead-letters/discard", discard_dead_letters, DeadLetters.discard),
 )

@@ -1,21 +1,29 @@
-"""``cancel``: choose the command that drops unfinished deliveries, dead letters or a replay."""
+"""``cancel``: drop unfinished deliveries, dead letters or a replay, after a preview."""
 
+from collections.abc import Callable
+from functools import partial
 from typing import Annotated, Any
 
 import typer
 
-from redrive.cli.bulk import is_id_file
+from redrive.cli.bulk import (
+    confirm_and_apply,
+    dead_letter_filter,
+    describe_dead_letters,
+    is_id_file,
+    read_ids,
+    selection_options,
+)
 from redrive.cli.command import Reason, Yes, check_reason, command
-from redrive.cli.commands import dead_resolve, delivery, release
-from redrive.cli.filters import LIST_FILTERS
+from redrive.cli.commands.delivery import subject_text
+from redrive.cli.commands.replay_output import print_replay_change
+from redrive.cli.operation_options import operation_options
 from redrive.cli.session import CliSession
-from redrive.cli.subjects import verb_context
+from redrive.domain.selectors import OMITTED
 from redrive.domain.text import plural
-from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import DeadLetterFilter
-from redrive.operations.cancel.cancellation import CancelTarget, find_target
-from redrive.operations.selection import filter_fields
-lazy from redrive.operations.replays.preview import Selection
+from redrive.operations.cancel.entry import CancelOptions
+lazy from redrive.operations.cancel.report import CancellationPreview, CancelReport
 
 Subjects = Annotated[
     list[str] | None,
@@ -24,12 +32,11 @@ Subjects = Annotated[
         metavar="[ID]...",
     ),
 ]
-Dead = Annotated[bool, typer.Option("--dead", help="Select only dead letters; --until then means --dead-until")]
 
 
 def register(app: typer.Typer) -> None:
     """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "cancel", settings=("actor",), options=LIST_FILTERS, changes=True)(cancel)
+    command(app, "cancel", settings=("actor",), options=operation_options(CancelOptions), changes=True)(cancel)
 
 
 def cancel(
@@ -37,8 +44,6 @@ def cancel(
     options: dict[str, Any],
     reason: Reason,
     deliveries: Subjects = None,
-    dead: Dead = False,
-    resolved: dead_resolve.Settled = None,
     yes: Yes = False,
 ) -> int | None:
     """Cancel deliveries, dead letters or a replay permanently.
@@ -53,31 +58,64 @@ def cancel(
     Example: redrive cancel --destination staging --reason 'test data'
     """
     check_reason(reason)
-    ids = deliveries or []
-    is_single = len(ids) == 1 and not is_id_file(ids[0])
-    target = find_target(
-        verb_context(session), ids, options | {"dead": dead, "resolved": resolved}, is_single=is_single
+    backend, output, ids = session.backend(), session.out, read_ids(deliveries)
+    single_id = deliveries[0] if deliveries and len(deliveries) == 1 and not is_id_file(deliveries[0]) else None
+    selection, keywords = single_id or ids or OMITTED, selection_options(session, options)
+    preview = backend.preview_cancellation(selection, **keywords)
+    if preview.summary.dead_letters == preview.count == 1 and preview.summary.sample == (single_id,):
+        keywords["dead"] = True  # a single dead letter is reported as a discard
+        preview = backend.preview_cancellation(selection, **keywords)
+    apply = partial(backend.cancel, selection, reason=reason, seen=preview, **keywords)
+    if preview.replay is not None:
+        output.confirm(f"permanently cancel replay {preview.replay.id}?", yes=yes)
+        print_replay_change(session, apply().replay or preview.replay)
+    elif preview.digest is not None:
+        filters = DeadLetterFilter(deliveries=ids) if ids else dead_letter_filter(session, options)
+        describe_dead_letters(session, filters, preview.summary.tenants, preview.summary.event_types)
+        _discard(session, preview, apply, applied="resolved" in options, yes=yes)
+    elif single_id is not None:
+        _cancel_one(session, single_id, apply, yes=yes)
+    else:
+        confirm_and_apply(session, preview.summary, lambda _: apply().summary or preview.summary, reason, yes=yes)
+    return 0
+
+
+def _cancel_one(session: CliSession, delivery_id: str, apply: Callable[[], CancelReport], *, yes: bool) -> None:
+    view, output = session.operations.show(delivery_id), session.out
+    output.confirm(
+        f"cancel {view.id} ({subject_text(view)} of tenant {view.tenant}, {view.disposition})? It cannot be undone.",
+        yes=yes,
     )
-    if target is CancelTarget.REPLAY:
-        replay = session.backend().plans.show(ids[0])
-        session.out.confirm(f"permanently cancel replay {replay.id}?", yes=yes)
-        return release.end(session, replay.id, reason)
-    if target is CancelTarget.DEAD_LETTERS:
-        if options["since"] is not None and not ids:
-            _refuse_ambiguous_since(session, options)
-        return dead_resolve.discard(session, options, reason, deliveries, resolved, yes)
-    return delivery.cancel_selection(session, options, reason, deliveries, yes)
+    is_cancelled = not apply().running
+    if not output.is_table:
+        output.document({"delivery": view.id, "cancelled": is_cancelled, "requested": True})
+    elif is_cancelled:
+        output.line(f"{view.id} is cancelled")
+    else:
+        output.line(f"{view.id} is being attempted and will be cancelled unless that attempt succeeds")
 
 
-def _refuse_ambiguous_since(session: CliSession, options: dict[str, Any]) -> None:
-    """Refuse to close dead letters that match ``--since`` by their time of dead-lettering, but not of acceptance."""
-    context = verb_context(session)
-    filters = DeadLetterFilter(**filter_fields(context, options))
-    until = min(at for at in (filters.since, filters.accepted_until) if at is not None)
-    older = Selection(filters.replace(accepted_until=until))
-    if count := context.backend.dead_letters.preview(older, actor=context.actor).count:
-        raise InvalidInput(
-            f"--since would also cancel {plural(count, 'dead letter')} accepted before that time",
-            param="since",
-            hint="to keep them, use --accepted-since; otherwise use --dead-since",
-        )
+def _discard(
+    session: CliSession, preview: CancellationPreview, apply: Callable[[], CancelReport], *, applied: bool, yes: bool
+) -> None:
+    output, closed = session.out, 0
+    if preview.count:
+        output.confirm(f"permanently discard {plural(preview.count, 'dead letter')}?", yes=yes)
+        closed = apply().cancelled
+    if output.is_table:
+        manner = " as already applied" if applied and closed else ""
+        output.print_stderr(f"discarded {plural(closed, 'dead letter')}{manner}")
+        return
+    output.document(
+        {
+            "count": preview.count,
+            "closed": closed,
+            "applied": applied,
+            "tenants": dict(preview.summary.tenants),
+            "event_types": dict(preview.summary.event_types),
+            "digest": preview.digest,
+            "needs_approval": preview.needs_approval,
+            "approver": preview.approver,
+            "dry_run": False,
+        }
+    )

@@ -1,13 +1,10 @@
-"""``correct``, ``cancel --dead`` and ``dead acknowledge``: settle dead letters without replaying them."""
+"""``correct``, ``dead approve-discard`` and ``dead acknowledge``: settle dead letters without replaying them."""
 
-import enum
-from collections import Counter
-from dataclasses import replace
-from typing import Annotated, Any, Final
+from typing import Annotated, Any
 
 import typer
 
-from redrive.cli.bulk import Ids
+from redrive.cli.bulk import Ids, describe_dead_letters
 from redrive.cli.command import UnusedYes, Yes, check_reason, command
 from redrive.cli.commands import dead
 from redrive.cli.commands.replay_output import SELECTION, build_selection
@@ -20,32 +17,16 @@ from redrive.domain.message import CONTENT_TYPE as MESSAGE_TYPE
 from redrive.domain.message_copy import MAX_CORRECTED_BODY
 from redrive.domain.payload import parse_json_bytes
 from redrive.domain.recovery import CHECKPOINT_DROPPED
-from redrive.domain.text import event_types_text, tenants_text
 from redrive.errors import ConfigError, NotFound
 from redrive.ledger.queries.timeline import result_text
 from redrive.ledger.records import DeliveryView
 from redrive.operations.correct.entry import CorrectMixin
-from redrive.process.dry_run import describe_change
 lazy from redrive.ledger.lifecycle.expected_causes import ExpectedCause
 lazy from redrive.operations.correct.correction import refuse_duplicate_effect
 lazy from redrive.operations.dead_letters.selected import DiscardPreview
 lazy from redrive.operations.replays.preview import Selection
 
 Id = Annotated[str, typer.Argument(help="Delivery ID (dlv_...)", metavar="ID")]
-_IDS_PER_QUERY: Final = 100
-"""Keeps the URL of a remote query short."""
-
-
-class Resolution(enum.StrEnum):
-    """How a dead letter was resolved outside redrive."""
-
-    APPLIED = "applied"
-
-
-Settled = Annotated[
-    Resolution | None,
-    typer.Option("--resolved", help="Record that the receiver confirmed that the dead letter took effect"),
-]
 Payload = Annotated[str, typer.Argument(help="The corrected payload: text, @FILE, or - for stdin", metavar="PAYLOAD")]
 Reason = Annotated[
     str | None,
@@ -85,30 +66,8 @@ def _preview_selection(
         example=f"{example} dlv_... --reason 'test data'",
     )
     preview = session.backend().dead_letters.preview(selected, actor=session.actor)
-    if session.out.is_table:
-        names = session.operations.destination_names()
-        for (destination, category), count in _count_by_category(session, selected).most_common():
-            destination_name = names.get(destination, destination) or "jobs"
-            session.out.print_stderr(f"{destination_name}: {plural(count, 'dead letter')} ({category})")
-        if preview.tenants:
-            session.out.print_stderr(tenants_text(preview.tenants))
-        if preview.event_types:
-            session.out.print_stderr(event_types_text(preview.event_types))
-    describe_change(event_types=dict(preview.event_types))
+    describe_dead_letters(session, selected.filter, preview.tenants, preview.event_types)
     return selected, preview
-
-
-def _count_by_category(session: CliSession, selected: Selection) -> Counter[tuple[str, str]]:
-    """Count the selected dead letters by destination and category."""
-    ids = list(dict.fromkeys(selected.deliveries or ()))
-    filter_batches = [
-        replace(selected.filter, deliveries=ids[n : n + _IDS_PER_QUERY]) for n in range(0, len(ids), _IDS_PER_QUERY)
-    ]
-    counts: Counter[tuple[str, str]] = Counter()
-    for part in filter_batches or [selected.filter]:
-        for group in session.operations.dead_letter_counts(part):
-            counts[group.destination, group.category] += group.count
-    return counts
 
 
 def _checked_reason(reason: str | None, *, dry_run: bool) -> str:
@@ -254,41 +213,6 @@ def approve_discard(
         session.out.line(f"would approve discarding {count_text}")
     else:
         session.out.line(f"approved: another user can now discard {count_text}")
-    return 0
-
-
-def discard(
-    session: CliSession,
-    options: dict[str, Any],
-    reason: str,
-    deliveries: list[str] | None,
-    resolved: Resolution | None,
-    yes: bool,
-) -> int | None:
-    """Close dead letters permanently, so that they cannot be replayed. Their history is kept."""
-    selected, preview = _preview_selection(session, options, deliveries)
-    output, closed_count, applied = session.out, 0, resolved is Resolution.APPLIED
-    if preview.count:
-        output.confirm(f"permanently discard {plural(preview.count, 'dead letter')}?", yes=yes)
-        dead_letters = session.backend().dead_letters
-        closed_count = dead_letters.discard(selected, reason=reason, actor=session.actor, applied=applied, seen=preview)
-    count_text = plural(closed_count, "dead letter") + (" as already applied" if applied and closed_count else "")
-    if not output.is_table:
-        output.document(
-            {
-                "count": preview.count,
-                "closed": closed_count,
-                "applied": applied,
-                "tenants": dict(preview.tenants),
-                "event_types": dict(preview.event_types),
-                "digest": preview.digest,
-                "needs_approval": preview.needs_approval,
-                "approver": preview.approver,
-                "dry_run": False,
-            }
-        )
-    else:
-        output.print_stderr(f"discarded {count_text}")
     return 0
 
 

@@ -5,14 +5,12 @@ import json
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict
-from functools import partial
 from typing import Annotated, Any
 
 import typer
 from rich.text import Text
 
-from redrive.cli.bulk import confirm_and_apply, is_id_file, select
-from redrive.cli.command import check_reason, command
+from redrive.cli.command import command
 from redrive.cli.delivery_rows import Arguments, RowDetails, check_arguments_option, order_fields
 from redrive.cli.filters import (
     LIST_FILTERS,
@@ -143,7 +141,7 @@ def _print_table(
                 _state_label(view, paused=_is_paused(view, active_pauses)),
                 f"{view.attempt}/{view.max_attempts}",
                 view.last_category or "-",
-                _subject_text(view),
+                subject_text(view),
                 _destination_text(view, names),
                 view.tenant,
                 view.scope or "-",
@@ -177,7 +175,7 @@ def _is_paused(view: DeliveryView, active_pauses: ActivePauses) -> bool:
     return bool(active_pauses.for_delivery(view.handler, view.destination, view.tenant))
 
 
-def _subject_text(view: DeliveryView) -> str:
+def subject_text(view: DeliveryView) -> str:
     if view.event_type is not None:
         return f"{view.event_type} {view.event_key}"
     return f"{view.handler} {view.key}"
@@ -188,7 +186,7 @@ def _destination_text(view: DeliveryView, names: Mapping[str, str]) -> str:
 
 
 def _subject_and_destination(view: DeliveryView, names: Mapping[str, str]) -> str:
-    return f"{_subject_text(view)} → {_destination_text(view, names)}" if view.destination else _subject_text(view)
+    return f"{subject_text(view)} → {_destination_text(view, names)}" if view.destination else subject_text(view)
 
 
 def _labeled_time(view: DeliveryView) -> tuple[str, int]:
@@ -305,41 +303,6 @@ def timeline(session: CliSession, delivery: str) -> int | None:
     error, message, category = map(last_attempt.get, ("error", "message", "category"))
     if hint := missing_message_hint(view.handler, error, message, category):
         output.note(hint)
-    return 0
-
-
-def cancel_selection(
-    session: CliSession, options: dict[str, Any], reason: str, delivery: list[str] | None, yes: bool
-) -> int | None:
-    """Cancel deliveries permanently, after a preview.
-
-    A running attempt is allowed to finish, unless it is isolated. If it succeeds, the delivery is not cancelled.
-    """
-    selection = select(session, options, delivery)
-    if delivery and len(delivery) == 1 and not is_id_file(delivery[0]):
-        return cancel(session, delivery[0], reason, yes)
-    bulk = session.backend().bulk
-    preview = bulk.preview_cancel(selection, actor=session.actor)
-    apply = partial(bulk.cancel, selection, actor=session.actor, seen=preview)
-    return confirm_and_apply(session, preview, apply, reason, yes=yes)
-
-
-def cancel(session: CliSession, delivery: str, reason: str, yes: bool) -> int | None:
-    """Cancel one delivery, and fail if it has already succeeded or been cancelled."""
-    operations = session.operations
-    check_reason(reason)
-    view = operations.show(delivery)
-    session.out.confirm(
-        f"cancel {view.id} ({_subject_text(view)} of tenant {view.tenant}, {view.disposition})? It cannot be undone.",
-        yes=yes,
-    )
-    is_cancelled = operations.cancel(delivery, reason=reason, actor=session.actor)
-    if not session.out.is_table:
-        session.out.document({"delivery": view.id, "cancelled": is_cancelled, "requested": True})
-    elif is_cancelled:
-        session.out.line(f"{view.id} is cancelled")
-    else:
-        session.out.line(f"{view.id} is being attempted and will be cancelled unless that attempt succeeds")
     return 0
 
 

@@ -5,7 +5,7 @@ import secrets
 from collections.abc import Callable
 from dataclasses import replace
 from itertools import chain
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 from starlette.responses import Response, StreamingResponse
 
@@ -23,8 +23,10 @@ from redrive.health.bounded_queries import BoundedQueries
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.times import format_iso
 from redrive.operations.bulk.candidates import Deliveries
-from redrive.operations.bulk.report import BulkReport
-from redrive.operations.dead_letters.selected import DiscardPreview
+from redrive.operations.bulk.report import BulkReport, SeenRetry
+from redrive.operations.cancel.report import CancellationPreview, SeenCancellation
+from redrive.operations.dead_letters.selected import DiscardPreview, dead_between
+from redrive.operations.filtering import to_filter_options
 from redrive.operations.replays.preview import Selection
 
 _PREVIEW_PATHS: Final = {
@@ -115,6 +117,15 @@ def _selected_deliveries(visit: UserContext) -> Deliveries:
     )
 
 
+def _delivery_arguments(visit: UserContext) -> dict[str, Any]:
+    """Return the keywords that pass the selected unfinished deliveries to an operation."""
+    selection = _selected_deliveries(visit)
+    if not isinstance(selection, DeliveryFilter):
+        return {"deliveries": selection, "actor": visit.actor}
+    states = without_none(state=selection.dispositions, held=selection.held)
+    return {**to_filter_options(selection), **states, "due": selection.due_at is not None, "actor": visit.actor}
+
+
 def _is_large_selection(visit: UserContext, *, dead: bool = False) -> bool:
     """Return whether the selection has more than one page of deliveries, or is slow to search."""
     selection = _selected_deliveries(visit)
@@ -131,13 +142,13 @@ def _with_sample(visit: UserContext, report: BulkReport) -> dict[str, Any]:
     return {"report": report, "sample": [visit.app.operations.show(delivery_id) for delivery_id in report.sample]}
 
 
-def _confirmed_preview(visit: UserContext) -> BulkReport:
-    """Return the time and count of the preview that the form confirms."""
+def _confirmed_preview(visit: UserContext) -> SeenCancellation:
+    """Return the time, count and digest of the preview that the form confirms."""
     filters.check_bulk_filters(visit)
     at, count = visit.displayed_values.get("at", ""), visit.displayed_values.get("count", "")
     if not _selection_query(visit) or not all(text.isdecimal() and len(text) < 19 for text in (at, count)):
         raise InvalidInput("the form does not identify a preview", hint="review the preview and submit it again")
-    return BulkReport(int(at), int(count))
+    return SeenCancellation(int(at), int(count), visit.displayed_values.get("digest"))
 
 
 def _matches_dead_letters(visit: UserContext) -> bool:
@@ -152,7 +163,7 @@ def preview_retry(visit: UserContext) -> Response:
     """Preview an early retry."""
 
     def load() -> dict[str, Any]:
-        report = visit.app.bulk.preview_retry(_selected_deliveries(visit), actor=visit.actor)
+        report = visit.app.preview_retry(**_delivery_arguments(visit))
         return {**_with_sample(visit, report), "has_dead": _matches_dead_letters(visit)}
 
     return _render_preview(visit, "retry", load, lambda: _is_large_selection(visit))
@@ -160,14 +171,9 @@ def preview_retry(visit: UserContext) -> Response:
 
 def retry(visit: UserContext) -> Response:
     """Retry the previewed deliveries."""
-    preview, reason, rate = (
-        _confirmed_preview(visit),
-        visit.form.get("reason", ""),
-        per_second_by_default(visit.form.get("rate", "")) or None,
-    )
-    report = visit.app.bulk.retry(
-        _selected_deliveries(visit), reason=reason, rate=rate, actor=visit.actor, seen=preview
-    )
+    seen, reason = SeenRetry(_confirmed_preview(visit).selected_at), visit.form.get("reason", "")
+    rate = per_second_by_default(visit.form.get("rate", "")) or None
+    report = visit.app.retry(reason=reason, rate=rate, seen=seen, **_delivery_arguments(visit))
     return _redirect_to_list(visit, "waiting", retried=report.count, blocked=report.blocked or None)
 
 
@@ -175,7 +181,7 @@ def preview_cancel(visit: UserContext) -> Response:
     """Preview a cancellation."""
 
     def load() -> dict[str, Any]:
-        return _with_sample(visit, visit.app.bulk.preview_cancel(_selected_deliveries(visit), actor=visit.actor))
+        return _with_sample(visit, visit.app.preview_cancellation(**_delivery_arguments(visit)).summary)
 
     return _render_preview(
         visit, "cancel", load, lambda: _is_large_selection(visit) or _is_large_selection(visit, dead=True)
@@ -185,10 +191,8 @@ def preview_cancel(visit: UserContext) -> Response:
 def cancel(visit: UserContext) -> Response:
     """Cancel the previewed deliveries."""
     preview, reason = _confirmed_preview(visit), visit.form.get("reason", "")
-    report = visit.app.bulk.cancel(_selected_deliveries(visit), reason=reason, actor=visit.actor, seen=preview)
-    return _redirect_to_list(
-        visit, "cancelled", cancelled=report.count - report.running, cancelling=report.running or None
-    )
+    report = visit.app.cancel(reason=reason, seen=preview, **_delivery_arguments(visit))
+    return _redirect_to_list(visit, "cancelled", cancelled=report.cancelled, cancelling=report.running or None)
 
 
 # Dead letters
@@ -197,6 +201,17 @@ def cancel(visit: UserContext) -> Response:
 def _selected_dead_letters(visit: UserContext) -> Selection:
     ids = filters.delivery_ids(visit)
     return Selection(deliveries=ids) if ids else Selection(filters.dead_filter(visit))
+
+
+def _discard_arguments(visit: UserContext) -> dict[str, Any]:
+    """Return the keywords that cancel the selected dead letters. Here, ``since`` is the time of dead-lettering."""
+    selection = _selected_dead_letters(visit)
+    if selection.deliveries:
+        return {"deliveries": selection.deliveries, "dead": True, "actor": visit.actor}
+    dead_filter = dead_between(selection, selection.filter.since, None).filter
+    options = to_filter_options(dead_filter)
+    options.pop("since", None)
+    return {**options, "dead": True, "actor": visit.actor}
 
 
 def preview_discard(visit: UserContext) -> Response:
@@ -213,9 +228,13 @@ def _preview_dead_letters(visit: UserContext, action: str) -> Response:
     selection = _selected_dead_letters(visit)
 
     def load() -> dict[str, Any]:
-        preview = visit.app.dead_letters.preview(selection, actor=visit.actor)
+        preview: CancellationPreview | DiscardPreview
+        if action == "discard":
+            preview = visit.app.preview_cancellation(**_discard_arguments(visit))
+        else:
+            preview = replace(visit.app.dead_letters.preview(selection, actor=visit.actor), numbers=())
         return {
-            "seen": replace(preview, numbers=()),
+            "seen": preview,
             "groups": visit.app.operations.dead_letter_counts(selection.filter),
             "own_approval": is_same_person(visit.actor, preview.approver or ""),
             "marks_all_tenants": resolve_tenants(visit.actor, selection.filter.tenant) is None,
@@ -246,10 +265,10 @@ def _require_unchanged_selection(visit: UserContext) -> tuple[Selection, Discard
 
 def discard(visit: UserContext) -> Response:
     """Discard the previewed dead letters."""
-    selection, preview = _require_unchanged_selection(visit)
-    reason, applied = visit.form.get("reason", ""), "applied" in visit.form
-    count = visit.app.dead_letters.discard(selection, reason=reason, actor=visit.actor, applied=applied, seen=preview)
-    return _redirect_to_list(visit, "dead", discarded=count)
+    preview, reason = _confirmed_preview(visit), visit.form.get("reason", "")
+    resolved: Literal["applied"] | None = "applied" if "applied" in visit.form else None
+    report = visit.app.cancel(reason=reason, resolved=resolved, seen=preview, **_discard_arguments(visit))
+    return _redirect_to_list(visit, "dead", discarded=report.cancelled)
 
 
 def acknowledge(visit: UserContext) -> Response:

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import groupby
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 from starlette.responses import JSONResponse, Response
 
@@ -37,7 +37,6 @@ from redrive.health.repeated_attempts import RepeatedAttempts, attempt_numbers, 
 from redrive.ledger.queries.ambiguity import IMPORTED, attempt_evidence, effect_of
 from redrive.ledger.queries.timeline import quoted_text, resolve_seq, result_text
 from redrive.ledger.records import ABSENT, AttemptView, DeliveryView, TimelineEntry
-from redrive.operations.replays.preview import Selection
 
 _MIN_GAP_US: Final = 60_000_000
 """Minimum time spent as a dead letter that the timeline shows as a gap."""
@@ -278,7 +277,7 @@ def release(visit: UserContext) -> Response:
 def cancel(visit: UserContext) -> Response:
     """Cancel the delivery permanently. A running attempt finishes first and can still succeed."""
     view, reason = _form_target(visit)
-    visit.app.operations.cancel(view.id, reason=reason, actor=visit.actor)
+    visit.app.cancel(view.id, reason=reason, actor=visit.actor)
     return visit.redirect(f"/deliveries/{view.id}")
 
 
@@ -293,8 +292,8 @@ def resolve_dead_letter(visit: UserContext) -> Response:
     effect = visit.form.get("effect")
     if effect == "none":
         return visit.redirect("/redrives/new", delivery=view.id, allow_in_doubt=1, reason=reason)
-    selection = Selection(deliveries=(view.id,))
-    visit.app.dead_letters.discard(selection, reason=reason, actor=visit.actor, applied=effect == "applied")
+    resolved: Literal["applied"] | None = "applied" if effect == "applied" else None
+    visit.app.cancel(view.id, dead=True, resolved=resolved, reason=reason, actor=visit.actor)
     return visit.redirect(f"/deliveries/{view.id}")
 
 

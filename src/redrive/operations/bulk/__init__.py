@@ -1,1 +1,1 @@
-"""Retrying or cancelling many unfinished deliveries."""
+"""Selecting unfinished deliveries and changing them in batches, for cancellations and early retries."""

@@ -13,14 +13,14 @@ from redrive.domain.selectors import without_none
 from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.queries.criteria import (
-    NO_DESTINATION,
-    NO_DESTINATION_LABEL,
     SELECTION_FIELDS,
     DeadLetterFilter,
     DeliveryFilter,
 )
 from redrive.ledger.statements import prefer_index_scans, sql
 from redrive.ledger.tx import Tx, int_array
+from redrive.operations.context import ManagementApis
+from redrive.operations.filtering import Target, to_delivery_filter
 lazy from redrive.ledger.queries.builder import oldest_seqs
 
 Deliveries = DeliveryFilter | Sequence[str]
@@ -68,23 +68,35 @@ def load(tx: Tx, seqs: Sequence[int], actor: str) -> list[BulkCandidate]:
     return [row for row in rows if can_access(actor, row.tenant, row.event_type)]
 
 
-def validate(deliveries: Deliveries) -> Deliveries:
-    """Return a selection in normal form. Raise :class:`InvalidInput` if it is empty or can only match finished work."""
-    if not deliveries or deliveries == DeliveryFilter():
-        raise InvalidInput("no deliveries are selected", param="deliveries", hint="pass delivery IDs or a filter")
-    if not isinstance(deliveries, DeliveryFilter):
-        ids = [deliveries] if isinstance(deliveries, str) else deliveries
-        return list(dict.fromkeys(to_text("dlv", from_text("dlv", delivery_id)) for delivery_id in ids))
-    deliveries.refuse_missing_values()
-    if deliveries.dispositions is not None and set(deliveries.dispositions).isdisjoint(_UNFINISHED):
+def select_unfinished(services: ManagementApis, target: Target, selected_at: int, *, due: bool) -> Deliveries:
+    """Return a call's IDs or its filter. Raise :class:`InvalidInput` if it cannot match unfinished work."""
+    require_selection(target)
+    if target.ids:
+        if due:
+            raise InvalidInput("`due` does not apply to an ID", param="due", hint="remove `due`")
+        return target.ids
+    filters = to_delivery_filter(services, target.filters, target.actor)
+    if filters.dispositions is not None and set(filters.dispositions).isdisjoint(_UNFINISHED):
         raise InvalidInput(
-            "only unfinished deliveries can be retried or cancelled",
+            "only unfinished deliveries can be retried or cancelled by their state",
             param="state",
-            hint="for dead letters, pass --dead to cancel them, or use redrive recover",
+            hint="for dead letters, use cancel with `dead`, or recover",
         )
-    return (
-        deliveries.replace(destination=NO_DESTINATION) if deliveries.destination == NO_DESTINATION_LABEL else deliveries
-    )
+    return filters.replace(due_at=selected_at) if due else filters
+
+
+def require_selection(target: Target) -> None:
+    """Raise :class:`InvalidInput` if a call has neither IDs nor filters, instead of acting on everything."""
+    if not target.ids and not target.filters:
+        raise InvalidInput(
+            "select deliveries with either IDs or filters",
+            hint="for example, set `destination`, or set `state` to waiting for all waiting deliveries",
+        )
+
+
+def normalize_ids(ids: Sequence[str]) -> list[str]:
+    """Return delivery IDs as the ledger spells them, without duplicates."""
+    return list(dict.fromkeys(to_text("dlv", from_text("dlv", delivery_id)) for delivery_id in ids))
 
 
 def describe(deliveries: Deliveries) -> dict[str, Any]:

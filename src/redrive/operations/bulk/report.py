@@ -26,6 +26,17 @@ _LOW_RISK: Final = (Ambiguity.ERROR_RESPONSE, Ambiguity.IDEMPOTENT)
 
 
 @dataclass(frozen=True, slots=True)
+class SeenRetry:
+    """The part of a preview that an early retry confirms.
+
+    Attributes:
+        selected_at: The preview's ``selected_at``. Deliveries accepted later are not changed.
+    """
+
+    selected_at: int
+
+
+@dataclass(frozen=True, slots=True)
 class BulkReport(Record):
     """The preview or result of a bulk retry or cancellation."""
 

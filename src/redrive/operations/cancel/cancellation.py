@@ -1,94 +1,141 @@
-"""``cancel`` of unfinished deliveries, dead letters or a replay."""
+"""Decide what the arguments of ``cancel`` select: a replay, dead letters, one delivery or many."""
 
-import enum
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+import shlex
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Protocol, cast, override
 
-from redrive.domain.delivery import Disposition
-from redrive.errors import InvalidInput
-from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter
-from redrive.operations.context import VerbContext, sole_id
-from redrive.operations.selection import STATE_FILTERS, build_delivery_filter, filter_fields, require_ids_or_filters
-lazy from redrive.operations.replays.preview import Selection
+from redrive.domain.actor import Actor
+from redrive.domain.text import plural
+from redrive.domain.values import check_label
+from redrive.errors import Conflict, InvalidInput
+from redrive.operations.bulk.candidates import Deliveries, require_selection, select_unfinished
+from redrive.operations.bulk.report import BulkReport
+from redrive.operations.bulk.run import selection_time
+from redrive.operations.cancel.many import BulkCancellation
+from redrive.operations.cancel.report import CancellationPreview, CancelReport, SeenCancellation
+from redrive.operations.cancel.single import cancel_delivery
+from redrive.operations.context import ManagementApis, sole_id
+from redrive.operations.filtering import read_target
+lazy from redrive.operations.cancel.discard import Discard
 
-if TYPE_CHECKING:  # defining a field would trigger a lazy import
-    from redrive.ledger.tables.replay_plans import ReplayView
+
+class Cancellation(Protocol):
+    """One call of ``cancel`` or of its preview."""
+
+    def preview(self) -> CancellationPreview:
+        """Report the effect of :meth:`apply`."""
+
+    def apply(self, reason: str) -> CancelReport:
+        """Cancel the selection."""
 
 
-class CancelTarget(enum.Enum):
-    """The kind of object that the arguments of ``cancel`` select."""
-
-    DELIVERY = enum.auto()
-    DELIVERIES = enum.auto()
-    DEAD_LETTERS = enum.auto()
-    REPLAY = enum.auto()
+def select_cancellation(
+    services: ManagementApis,
+    deliveries: str | Iterable[str],
+    options: Mapping[str, Any],
+    actor: str,
+    seen: SeenCancellation | None = None,
+) -> Cancellation:
+    """Check the arguments, and return the kind of cancellation that they describe."""
+    check_label(actor, "actor")
+    if options.get("resolved") not in (None, "applied"):
+        raise InvalidInput('resolved must be "applied" or None', param="resolved")
+    target = read_target(deliveries, options, actor)
+    require_selection(target)
+    if failure_id := sole_id(target.ids, "flr"):
+        raise _failure_group_error(services, failure_id, target.actor)
+    switches = [name for name in ("dead", "resolved", "due") if options.get(name)]
+    if replay_id := sole_id(target.ids, "rdr"):
+        _refuse_options(switches, "a replay ID")
+        return _ReplayCancellation(services, replay_id, target.actor)
+    if "dead" in switches or "resolved" in switches:
+        _refuse_options({*target.filters, *switches} & {"state", "held", "due"}, "dead letters")
+        return Discard(services, target, seen, applied="resolved" in switches)
+    if seen is not None and seen.digest is not None:
+        hint = "pass the same arguments as to the preview"
+        raise InvalidInput("the preview selected only dead letters, but `dead` is not set", param="digest", hint=hint)
+    selected_at = selection_time(services.ledger) if seen is None else seen.selected_at
+    selection = select_unfinished(services, target, selected_at, due="due" in switches)
+    kind = _SingleCancellation if isinstance(deliveries, str) else _SelectionCancellation
+    return kind(services, selection, target.actor, selected_at, seen)
 
 
 @dataclass(frozen=True, slots=True)
-class CancelReport:
-    """The changes that ``cancel`` made."""
+class _ReplayCancellation:
+    services: ManagementApis
+    replay_id: str
+    actor: str
 
-    cancelled: int = 0
-    """Number of deliveries or dead letters that were cancelled."""
-    running: int = 0
-    """Number of further deliveries that will be cancelled unless their running attempt succeeds."""
-    skipped: Mapping[str, int] = field(default_factory=dict)
-    """Number of selected deliveries that were left unchanged, by reason, such as ``finished`` or ``dead``."""
-    replay: ReplayView | None = None
-    """The cancelled replay. Its unsent deliveries remain dead letters."""
+    def preview(self) -> CancellationPreview:
+        selected_at = selection_time(self.services.ledger)
+        replay = self.services.plans.show(self.replay_id, actor=self.actor)
+        return CancellationPreview(selected_at, 0, summary=BulkReport(selected_at), replay=replay)
 
-
-def find_target(
-    context: VerbContext, ids: Sequence[str] | None, options: Mapping[str, Any], *, is_single: bool
-) -> CancelTarget:
-    """Decide what to cancel. ``options`` has the filters, ``dead`` and ``resolved``.
-
-    ``is_single`` means that one ID was passed by itself, and not in a list.
-    """
-    if sole_id(ids, "rdr"):
-        context.refuse_options("a replay ID", {**options, "dead": options["dead"] or None})
-        return CancelTarget.REPLAY
-    if failure_id := sole_id(ids, "flr"):
-        raise _failure_group_error(context, failure_id)
-    is_dead = options["dead"] or options["resolved"]
-    if ids and is_single and not is_dead:
-        operations, actor = context.backend.operations, context.actor
-        if operations.show(ids[0], actor=actor).disposition != Disposition.DEAD.label or any(
-            entry.kind in ("corrected", "resent") for entry in operations.timeline(ids[0], actor=actor)
-        ):
-            return CancelTarget.DELIVERY
-    elif not is_dead:
-        return CancelTarget.DELIVERIES
-    context.refuse_options("dead letters", {name: options[name] for name in STATE_FILTERS})
-    return CancelTarget.DEAD_LETTERS
+    def apply(self, reason: str) -> CancelReport:
+        return CancelReport(replay=self.services.releases.end(self.replay_id, reason=reason, actor=self.actor))
 
 
-def _failure_group_error(context: VerbContext, failure_id: str) -> InvalidInput:
-    group = context.backend.failures.get(failure_id, tenant=context.selected_tenant, actor=context.actor)
-    filters = [parameter for parameter in PARAMETERS if parameter.name in group.filters]
-    options = " ".join(context.option(parameter.field, group.filters[parameter.name]) for parameter in filters)
-    hint = f"select its waiting deliveries with {options}, and add {context.option('dead')} for its dead letters"
-    return InvalidInput("cancel takes delivery IDs or a replay ID, not a failure group", param="id", hint=hint)
+@dataclass(frozen=True, slots=True)
+class _SelectionCancellation:
+    services: ManagementApis
+    deliveries: Deliveries
+    actor: str
+    selected_at: int
+    seen: SeenCancellation | None
+
+    def preview(self) -> CancellationPreview:
+        summary = self._run()
+        needs_approval = self.services.recovery.discard_needs_approval(summary.dead_letters)
+        return CancellationPreview(self.selected_at, summary.count, summary=summary, needs_approval=needs_approval)
+
+    def apply(self, reason: str) -> CancelReport:
+        rules = self.services.recovery
+        needs_count = self.seen is not None or rules.approve_discard_over is not None
+        planned = self._run() if needs_count else BulkReport(self.selected_at)
+        if self.seen is not None and planned.count > self.seen.count:
+            raise Conflict(
+                "more deliveries match than the preview showed",
+                param="deliveries",
+                hint="nothing was cancelled; review a new preview and try again",
+            )
+        may_close = not rules.discard_needs_approval(planned.dead_letters)
+        summary = self._run(reason, may_close=may_close)
+        if not may_close:
+            raise Conflict(
+                f"cancelled {plural(summary.count, 'unfinished delivery')}, but closing "
+                f"{plural(planned.dead_letters, 'dead letter')} needs a second person's approval",
+                param="approval",
+                hint="pause any replay that is sending them, ask an approver to run redrive dead approve-discard with "
+                "the same IDs or filters, then cancel them with `dead`",
+            )
+        return CancelReport(summary.count - summary.running, summary.running, summary.skipped, summary=summary)
+
+    def _run(self, reason: str | None = None, *, may_close: bool = True) -> BulkReport:
+        ledger = self.services.ledger
+        return BulkCancellation(
+            ledger, self.deliveries, self.actor, self.selected_at, reason, may_close=may_close
+        ).run()
 
 
-def cancel(
-    context: VerbContext, ids: tuple[str, ...], options: Mapping[str, Any], reason: str, *, is_single: bool
-) -> CancelReport:
-    """Cancel the target that :func:`find_target` chooses, without a preview."""
-    if options["resolved"] not in (None, "applied"):
-        raise InvalidInput('resolved must be "applied" or None', param="resolved")
-    backend, actor = context.backend, context.actor
-    target = find_target(context, ids, options, is_single=is_single)
-    require_ids_or_filters(context, ids, options)
-    if target is CancelTarget.REPLAY:
-        return CancelReport(replay=backend.releases.end(ids[0], reason=reason, actor=actor))
-    if target is CancelTarget.DELIVERY:
-        is_cancelled = backend.operations.cancel(ids[0], reason=reason, actor=actor)
+class _SingleCancellation(_SelectionCancellation):
+    """One ID by itself, which is cancelled in one transaction, and must still have something to cancel."""
+
+    @override
+    def apply(self, reason: str) -> CancelReport:
+        (delivery_id,) = cast("Sequence[str]", self.deliveries)
+        is_cancelled = cancel_delivery(self.services.ledger, self.services.recovery, delivery_id, reason, self.actor)
         return CancelReport(cancelled=1) if is_cancelled else CancelReport(running=1)
-    if target is CancelTarget.DEAD_LETTERS:
-        selection = Selection(deliveries=ids) if ids else Selection(DeadLetterFilter(**filter_fields(context, options)))
-        applied = options["resolved"] is not None
-        return CancelReport(backend.dead_letters.discard(selection, reason=reason, actor=actor, applied=applied))
-    report = backend.bulk.cancel(ids or build_delivery_filter(context, options), reason=reason, actor=actor)
-    return CancelReport(report.count - report.running, report.running, report.skipped)
+
+
+def _refuse_options(names: Iterable[str], subject: str) -> None:
+    for name in sorted(names):
+        raise InvalidInput(f"`{name}` does not apply to {subject}", param=name, hint=f"remove `{name}`")
+
+
+def _failure_group_error(services: ManagementApis, failure_id: str, actor: str) -> InvalidInput:
+    tenant = actor.selected_tenant if isinstance(actor, Actor) else None
+    group = services.failures.get(failure_id, tenant=tenant, actor=actor)
+    filters = " ".join(f"`{name}`={shlex.quote(str(value))}" for name, value in group.filters.items())
+    hint = f"select its waiting deliveries with {filters}, and add `dead` for its dead letters"
+    return InvalidInput("cancel takes delivery IDs or a replay ID, not a failure group", param="id", hint=hint)

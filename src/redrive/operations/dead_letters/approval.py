@@ -1,6 +1,7 @@
 """A second person's approval of a large discard, which is stored in the audit log."""
 
 import json
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -23,12 +24,19 @@ def with_approval(tx: Tx, now: int, rules: RecoveryRules, preview: DiscardPrevie
     return replace(preview, needs_approval=True, approver=json.loads(entries[0][1])["approver"] if entries else None)
 
 
-def require_approval(preview: DiscardPreview, actor: str) -> None:
-    """Raise :class:`Conflict` if a result of :func:`with_approval` still needs another user's approval."""
-    if preview.needs_approval and (preview.approver is None or is_same_person(actor, preview.approver)):
-        raise Conflict(
-            f"discarding {plural(preview.count, 'dead letter')} needs a second person's approval",
-            param="approval",
-            hint="ask an approver to run redrive dead approve-discard with the same IDs or filters; "
-            "if new dead letters keep arriving, both of you must pass the same `until` timestamp",
-        )
+def require_approval(preview: DiscardPreview, actor: str, delivery_ids: Sequence[str] = ()) -> None:
+    """Raise :class:`Conflict` if a result of :func:`with_approval` still needs another user's approval.
+
+    ``delivery_ids`` are for the hint, if the user may not have named the dead letters.
+    """
+    if not preview.needs_approval or (preview.approver is not None and not is_same_person(actor, preview.approver)):
+        return
+    selection = " ".join(delivery_ids) or (
+        "with the same IDs or filters; "
+        "if new dead letters keep arriving, both of you must pass the same `until` timestamp"
+    )
+    raise Conflict(
+        f"discarding {plural(preview.count, 'dead letter')} needs a second person's approval",
+        param="approval",
+        hint=f"ask an approver to run redrive dead approve-discard {selection}",
+    )

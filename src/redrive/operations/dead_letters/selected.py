@@ -3,13 +3,14 @@
 import json
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import batched, zip_longest
 from typing import Final
 
 from redrive.domain.delivery import DeadLetterState
 from redrive.domain.identity import to_text
+from redrive.domain.selectors import without_none
 from redrive.errors import NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.statements import sql
@@ -89,6 +90,14 @@ def preview_selected(tx: Tx, selection: Selection, actor: str) -> DiscardPreview
         event_types=dict(event_types.most_common()),
         checkpoints=checkpoints,
     )
+
+
+def dead_between(selection: Selection, since: int | None, until: int | None) -> Selection:
+    """Narrow a selection to the dead letters created from ``since`` and before ``until``. None is unbounded."""
+    filters = selection.filter
+    dead_since = max((at for at in (since, filters.dead_since) if at is not None), default=None)
+    dead_until = min((at for at in (until, filters.dead_until) if at is not None), default=None)
+    return replace(selection, filter=filters.replace(**without_none(dead_since=dead_since, dead_until=dead_until)))
 
 
 def change_audited(

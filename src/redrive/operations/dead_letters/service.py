@@ -1,4 +1,4 @@
-"""Handling dead letters without a replay: acknowledging, discarding and exporting them."""
+"""Handling dead letters without a replay: acknowledging and exporting them."""
 
 import json
 from collections.abc import Iterator, Sequence
@@ -9,26 +9,22 @@ from typing import Any, Final
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, Operation, get, operation, post
 from redrive.domain.actor import Role
-from redrive.domain.recovery import ExclusionReason
 from redrive.domain.recovery_rules import RecoveryRules
-from redrive.domain.text import plural
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.dead_letters import acknowledge, discard
 from redrive.ledger.lifecycle.expected_causes import ExpectedCause, list_marks, mark_causes, remove_mark
-from redrive.ledger.queries.ambiguity import CONFIRMED
 from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.statements import ledger_now
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Tx
 from redrive.operations.dead_letters import export
-from redrive.operations.dead_letters.approval import APPROVED, require_approval, with_approval
+from redrive.operations.dead_letters.approval import APPROVED, with_approval
 from redrive.operations.dead_letters.export import ExportPage
 from redrive.operations.dead_letters.selected import DiscardPreview, change_audited, preview_selected
 from redrive.operations.replays.preview import (
     Selection,
-    non_dead_deliveries,
 )
 
 DISCARDED: Final = "discarded"
@@ -37,7 +33,7 @@ _MARKING: Final = Operation(Role.OPERATOR, "mark causes as expected", BY_TENANT)
 
 
 class DeadLetters:
-    """Acknowledge, discard or export dead letters. Available as ``app.dead_letters``.
+    """Acknowledge or export dead letters. Available as ``app.dead_letters``.
 
     Methods block. In a coroutine, call them with ``asyncio.to_thread``.
     """
@@ -88,61 +84,6 @@ class DeadLetters:
             lambda tx, now: append_audit(tx, now, actor, APPROVED, preview.digest, reason, None, after)
         )
         return replace(preview, approver=str(actor))
-
-    @operation(Role.OPERATOR, "close dead letters", BY_EVENT_TYPE)
-    def discard(
-        self,
-        selection: Selection,
-        *,
-        reason: str,
-        actor: str = "library",
-        applied: bool = False,
-        seen: DiscardPreview | None = None,
-    ) -> int:
-        """Close dead letters permanently, so that they cannot be replayed.
-
-        Dead letters are closed in batches. If the call is interrupted, repeat it to close the rest.
-
-        Args:
-            selection: Dead letters to close.
-            reason: Explanation for the audit log.
-            actor: User to authorize and record in the audit log.
-            applied: Record that the receiver confirmed that the deliveries took effect.
-            seen: Result of :meth:`preview`. Dead letters created after that preview stay open.
-
-        Returns:
-            The number of dead letters closed.
-
-        Raises:
-            Conflict: The discard needs approval, and no other user has called :meth:`approve_discard`. With
-                ``applied``, also raised after closing the dead letters if a listed delivery is still pending.
-        """
-        check_reason(reason)
-        check_label(actor, "actor")
-        kind = CONFIRMED if applied else DISCARDED
-        current = self.preview(selection, actor=actor)
-        require_approval(
-            self._ledger.read_sync(
-                lambda tx: with_approval(tx, ledger_now(tx, self._ledger.estimate()), self._rules, seen or current)
-            ),
-            actor,
-        )
-
-        def close(tx: Tx, now: int, numbers: Sequence[int]) -> int:
-            return close_dead_letters(tx, numbers, (kind, now, None, str(actor), reason))
-
-        count = change_audited(
-            self._ledger, f"dead.{kind}", close, selection, current, seen, actor=actor, reason=reason
-        )
-        if applied and self._ledger.read_sync(
-            lambda tx: ExclusionReason.UNDER_WAY in dict(non_dead_deliveries(tx, selection, ()))
-        ):
-            raise Conflict(
-                f"resolving closed {plural(count, 'dead letter')}, but other listed deliveries are still pending",
-                param="deliveries",
-                hint="to stop them, cancel the same IDs without --resolved",
-            )
-        return count
 
     @operation(Role.OPERATOR, "acknowledge dead letters", BY_EVENT_TYPE)
     def acknowledge(

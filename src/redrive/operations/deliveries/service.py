@@ -1,4 +1,4 @@
-"""Operator queries on the ledger and actions on individual deliveries."""
+"""Operator queries on the ledger."""
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any
@@ -7,17 +7,14 @@ from redrive.access import lookup
 from redrive.access.cursors import issue_cursor, read_cursor
 from redrive.access.declaration import BY_EVENT_TYPE, get, operation, post
 from redrive.domain.actor import Role, can_access, is_unrestricted_actor, tenants_of
-from redrive.domain.delivery import Disposition
-from redrive.domain.identity import Key, possible_event_ids, to_text
+from redrive.domain.identity import Key, possible_event_ids
 from redrive.domain.job_options import metadata_of
 from redrive.domain.policy import ResolvedPolicy
 from redrive.domain.results import JobProgress
-from redrive.domain.values import check_label, check_reason
-from redrive.errors import Conflict, InvalidInput, NotFound
+from redrive.domain.values import check_label
+from redrive.errors import Conflict, InvalidInput
 from redrive.jobs.results import JobResult, read_result
 from redrive.ledger.base import Ledger
-from redrive.ledger.lifecycle.cancel import cancel
-from redrive.ledger.lifecycle.continuation import close_audited, find_open_dead_letters, lock_with_continuations
 from redrive.ledger.limits import admission
 from redrive.ledger.queries import timeline as timelines
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
@@ -39,7 +36,6 @@ from redrive.ledger.tables.pools import stored_options
 from redrive.ledger.times import format_utc
 from redrive.ledger.tx import Tx
 from redrive.operations.deliveries.arguments import read_arguments
-lazy from redrive.domain.recovery_rules import RecoveryRules
 lazy from redrive.ledger.integrity.clock_repair import ClockRepair, repair_clock
 lazy from redrive.ledger.integrity.verify import IntegrityReport, verify
 lazy from redrive.ledger.maintenance.purge import purge
@@ -68,13 +64,11 @@ class Operations:
     def __init__(
         self,
         ledger: Ledger,
-        rules: RecoveryRules | None = None,
         *,
         retention: Callable[[], RetentionRules | None] = lambda: None,
     ) -> None:
         self._ledger = ledger
         self._read_retention = retention
-        self._rules = rules
 
     @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE, get("/deliveries", "list_deliveries"))
     def search(
@@ -352,65 +346,6 @@ class Operations:
             ]
         )
         return (rows[0][0], bytes(rows[0][1])) if rows else None
-
-    @operation(
-        Role.OPERATOR,
-        "cancel deliveries",
-        BY_EVENT_TYPE,
-        post("/deliveries/{delivery}/cancel", "cancel_delivery", wrapper="Cancelled.cancelled"),
-    )
-    def cancel(self, delivery_id: str, *, reason: str, actor: str = "library") -> bool:
-        """Cancel a delivery, or close its dead letter. If it was corrected or replaced, cancel its successor.
-
-        If an attempt is running, the delivery is cancelled when the attempt ends, unless the attempt succeeds.
-
-        Args:
-            delivery_id: Delivery ID.
-            reason: Explanation for the audit log.
-            actor: User to authorize and record in the audit log.
-
-        Returns:
-            True if the delivery is cancelled, or False if cancellation is pending on a running attempt.
-
-        Raises:
-            Conflict: The delivery has already succeeded or been cancelled, or every discard needs approval.
-            NotFound: The delivery does not exist.
-        """
-        check_reason(reason)
-        check_label(actor, "actor")
-
-        def write(tx: Tx, now: int) -> bool:
-            states = lock_with_continuations(tx, lookup.resolve_delivery(tx, actor, delivery_id))
-            if not states:
-                raise NotFound(
-                    f"delivery {delivery_id} is no longer on the ledger", param="id", hint=timelines.PURGED_HINT
-                )
-            unfinished = [state for state in states if state.disposition <= Disposition.LEASED]
-            statuses = find_open_dead_letters(tx, [state.seq for state in states]).values()
-            dead_letters = [status for status in statuses if not status.succeeded_late]
-            if not unfinished and not dead_letters:
-                last = timelines.load_delivery(tx, states[-1].seq)
-                successor = f" continued as {last.id}, which" if len(states) > 1 else ""
-                raise Conflict(
-                    f"delivery {delivery_id}{successor} has already ended as {last.disposition}",
-                    param="id",
-                    hint=f"nothing was changed; for its history, run: redrive show {last.id}",
-                )
-            if self._rules and self._rules.discard_needs_approval(len(dead_letters)):
-                ids = " ".join(to_text("dlv", bytes(status.delivery_id)) for status in dead_letters)
-                hint = f"cancel it with --dead after an approver has run: redrive dead approve-discard {ids}"
-                raise Conflict("closing a dead letter needs a second person's approval", param="approval", hint=hint)
-            close_audited(tx, now, dead_letters, actor, reason, {"deliveries": 1})
-            for state in unfinished:
-                target = timelines.load_delivery(tx, state.seq).id
-                cancelled, requested = cancel(tx, now, [state], actor, reason)
-                if cancelled:
-                    append_audit(tx, now, actor, "delivery.cancelled", target, reason, "waiting", "cancelled")
-                elif requested:
-                    append_audit(tx, now, actor, "delivery.cancel_requested", target, reason, "leased", None)
-            return all(state.disposition == Disposition.WAITING for state in unfinished)
-
-        return self._ledger.transact_sync(write, "operator")
 
     @property
     def hangs(self) -> Hangs:

@@ -1,6 +1,6 @@
 """Recovery: an early retry of a selection's waiting deliveries and a replay of its dead letters, behind one preview.
 
-The rules are those of ``bulk`` and ``plans``. This module only fixes the selection in time and orders the steps.
+The rules are those of ``retry`` and ``plans``. This module only fixes the selection in time and orders the steps.
 """
 
 import hashlib
@@ -17,21 +17,21 @@ from typing import Any, Final
 from redrive.domain.actor import Actor, event_types_of, is_unrestricted_actor, role_of, tenants_of
 from redrive.domain.limits import Breaker, GateKind, LiteralGate
 from redrive.domain.recovery import ExclusionReason
-from redrive.domain.selectors import without_none
 from redrive.domain.units import SECOND
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, RedriveError
 from redrive.ledger.lifecycle import reservations
 from redrive.ledger.limits import limit_scopes
 from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter
-from redrive.ledger.statements import ledger_now, sql
+from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Tx
-from redrive.operations.bulk import actions
 from redrive.operations.bulk.candidates import Deliveries, batches, describe, to_waiting_filter
 from redrive.operations.bulk.report import BulkReport
+from redrive.operations.bulk.run import selection_time
 from redrive.operations.context import ManagementApis, sole_id
+from redrive.operations.dead_letters.selected import dead_between
 from redrive.operations.filtering import Target, read_target, to_filter_fields
 from redrive.operations.pause.pausing import Pausing
 from redrive.operations.recover.report import RecoveryPreview, RecoveryReport, SeenRecovery, left_out_by_reason
@@ -47,6 +47,7 @@ from redrive.operations.replays.preview import (
     restrict_selection,
     selected_pages,
 )
+from redrive.operations.retry.early_retry import EarlyRetry, end_cooldown, retry_rate
 
 STARTED: Final = "recovery.started"
 """Action of the audit entry that records a recovery. The entry also identifies a repeated confirmation."""
@@ -68,7 +69,7 @@ class Recovery:
         self._actor = target.actor
         selection = _select(services, target, options)
         self._selection = self._ledger.read_sync(lambda tx: restrict_selection(tx, selection, target.actor))
-        self._pacing = Pacing(actions.retry_rate(self._rules, options.get("rate"), target.actor))
+        self._pacing = Pacing(retry_rate(self._rules, options.get("rate"), target.actor))
 
     def preview(self, selected_at: int | None) -> RecoveryPreview:
         """Report the effect of :meth:`start`."""
@@ -103,15 +104,13 @@ class Recovery:
         return result
 
     def _selection_time(self, requested_at: int | None) -> int:
-        if requested_at is not None:
-            return requested_at
-        return self._ledger.read_sync(lambda tx: ledger_now(tx, self._ledger.estimate()))
+        return selection_time(self._ledger) if requested_at is None else requested_at
 
     def _wait_for_commits(self, selected_at: int) -> None:
         """Wait briefly if dead letters are still arriving, so that one committed late does not change the digest."""
         if self._ledger.estimate() - selected_at > _COMMIT_WAIT_S * SECOND:
             return
-        recent = _dead_between(self._selection, selected_at - SECOND, None)
+        recent = dead_between(self._selection, selected_at - SECOND, None)
         if self._ledger.read_sync(lambda tx: next(selected_pages(tx, recent, self._actor), None)):
             time.sleep(_COMMIT_WAIT_S)
 
@@ -123,7 +122,7 @@ class Recovery:
         if not selection.deliveries:  # IDs name no scope to resume
             blocks = self._ledger.read_sync(lambda tx: tuple(find_blocks(tx, now, selection.filter, actor)))
         lifted = LiftedBlocks.of(blocks) if resume else NOTHING_LIFTED
-        replay = build_preview(self._ledger, _dead_between(selection, None, selected_at + 1), actor, lifted=lifted)
+        replay = build_preview(self._ledger, dead_between(selection, None, selected_at + 1), actor, lifted=lifted)
         replay = replace(replay, left_out=_without(replay.left_out, ExclusionReason.UNDER_WAY))  # these are retried
         if not replay.groups and not self._has_waiting(selected_at):
             self._ledger.read_sync(lambda tx: check_names(tx, selection, actor))
@@ -153,13 +152,13 @@ class Recovery:
     def _apply(self, preview: RecoveryPreview, reason: str) -> RecoveryReport:
         """Start the replay, lift the blocks and retry the waiting deliveries. Each step is safe to repeat."""
         selection, actor = self._selection, self._actor
-        later = _dead_between(selection, preview.selected_at + 1, None)
+        later = dead_between(selection, preview.selected_at + 1, None)
         newly_dead = self._ledger.read_sync(lambda tx: sum(map(len, selected_pages(tx, later, actor))))
         blocks = preview.blocks if preview.resume else ()
         replay = None
         if preview.replay.selected:
             replay = self._services.plans.create(
-                _dead_between(selection, None, preview.selected_at + 1),
+                dead_between(selection, None, preview.selected_at + 1),
                 reason=reason,
                 actor=actor,
                 pacing=self._pacing,
@@ -172,9 +171,7 @@ class Recovery:
         self._lift(blocks, reason)
         retry = self._retry(preview, reason)
         for destination in set(preview.breakers) - set(retry.breakers):
-            self._ledger.transact_sync(
-                partial(actions.end_cooldown, destination=destination, actor=actor, reason=reason)
-            )
+            self._ledger.transact_sync(partial(end_cooldown, destination=destination, actor=actor, reason=reason))
         left_out = left_out_by_reason(retry, preview.replay)
         return RecoveryReport(
             retried=retry.count,
@@ -191,9 +188,9 @@ class Recovery:
         """Retry the waiting deliveries, or only preview that if there is no ``reason``."""
         deliveries = _retry_selection(self._selection)
         lifted = _lifted(preview) if reason is None else NOTHING_LIFTED
-        report = actions.run_retry(
-            self._ledger, deliveries, self._actor, self._pacing.rate, preview.selected_at, reason=reason, lifted=lifted
-        )
+        report = EarlyRetry(
+            self._ledger, deliveries, self._actor, preview.selected_at, reason, rate=self._pacing.rate, lifted=lifted
+        ).run()
         if self._selection.deliveries:  # the replay accounts for the IDs of finished deliveries
             return replace(report, skipped=_without(report.skipped, "dead", "finished"))
         return report
@@ -286,14 +283,6 @@ def _without(counts: Mapping[str, int], *reasons: str) -> dict[str, int]:
 
 def _lifted(preview: RecoveryPreview) -> LiftedBlocks:
     return LiftedBlocks.of(preview.blocks) if preview.resume else NOTHING_LIFTED
-
-
-def _dead_between(selection: Selection, since: int | None, until: int | None) -> Selection:
-    """Narrow a selection to the dead letters created from ``since`` and before ``until``. None is unbounded."""
-    filters = selection.filter
-    dead_since = max((at for at in (since, filters.dead_since) if at is not None), default=None)
-    dead_until = min((at for at in (until, filters.dead_until) if at is not None), default=None)
-    return replace(selection, filter=filters.replace(**without_none(dead_since=dead_since, dead_until=dead_until)))
 
 
 def _open_breakers(tx: Tx, now: int, targets: set[str], actor: str) -> tuple[str, ...]:

@@ -163,7 +163,7 @@ class Run(TransactionTestCase):
 
     def test_failed_and_retried_tasks_report_their_status_errors_and_signals(self):
         cancelled, retrying = echo.enqueue(), flaky.using(backend="retrying", queue_name="any name")
-        app.operations.cancel(cancelled.id, reason="not needed")
+        app.cancel(cancelled.id, reason="not needed")
         retried, *failed = self.drain(
             retrying.enqueue(2), flaky.enqueue(1), retrying.enqueue(3), hang.enqueue(), cancelled
         )

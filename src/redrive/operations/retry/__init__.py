@@ -1,0 +1,1 @@
+"""Retrying waiting deliveries early, without replaying dead letters."""
