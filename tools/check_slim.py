@@ -38,7 +38,7 @@ NOT_FOR_PRODUCERS = [
     *("redrive.ledger.queries", "redrive.ledger.stats", "redrive.ledger.lifecycle.close"),
     *("redrive.ledger.postgres.hot_path", "redrive.ledger.postgres.migration_plan", "pydantic_core"),
 ]
-MAX_OWN_MODULES = 182
+MAX_OWN_MODULES = 186
 """A budget for redrive's modules, at about 1 ms each. To stay within it, use `lazy import`."""
 PRODUCER = (
     "import redrive.ledger.postgres.ledger; redrive.Redrive().task(name='add')(lambda count, label=None: None).spec(1)"

@@ -133,7 +133,7 @@ def test_resend_honours_retry_after_until_the_url_changes(saas):
 def test_resend_cannot_override_staff_or_a_disabled_endpoint(saas):
     endpoint, (paused, discarded) = dead(saas, 2)
     held, cancelled = (saas.publish().deliveries[0] for _ in range(2))
-    operations, gate = saas.app.operations, Gate(GateKind.DESTINATION, endpoint.id)
+    gate = Gate(GateKind.DESTINATION, endpoint.id)
     saas.app.pause(held, reason="review")
     saas.app.cancel(cancelled, reason="mistake")
     saas.app.cancel([discarded], dead=True, reason="mistake")

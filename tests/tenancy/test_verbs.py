@@ -49,7 +49,6 @@ def test_another_tenants_ids_and_names_are_not_found(world_without_sweep, confin
         "client-tenant": lambda: (world.client(), {"tenant": "acme"}),
     }[confinement]()
     before = world.snapshot(world.other)
-
     for (verb, arguments, keywords), (_, unknown_ids, unknown_names) in zip(
         calls(world.other), calls(NOBODY), strict=True
     ):

@@ -11,6 +11,7 @@ from tests.support.services import python
 from tests.support.waiting import DEADLINE_S
 
 from redrive import Redrive
+from redrive.domain.policy import JOBS
 from redrive.ledger.queries.criteria import DeliveryFilter
 
 pytestmark = [pytest.mark.promise("tenant-in-subprocess"), pytest.mark.slow]
@@ -67,6 +68,27 @@ def test_enqueue_command_needs_the_tenant_option(app):
     assert [result.returncode for result in results] == [2, 0]
     assert "--tenant" in results[0].stderr
     assert child_tenants(app) == ["acme"]
+
+
+def test_cancel_command_needs_the_tenant_option_beside_a_key(app):
+    jobs = [
+        app.enqueue("child", key="k", tenant=name, delay="1d", policy=JOBS, allow_unknown=True)
+        for name in ("acme", "zoe")
+    ]
+    command = [sys.executable, "-m", "redrive", "cancel", "--key", "k", "--reason", "withdrawn", "--yes"]
+    results = []
+
+    @app.handler("parent", max_attempts=1)
+    def parent(ctx, payload):
+        for options in ([], ["--tenant", ctx.tenant]):
+            arguments = [*command, "--ledger", app.url, *options]
+            results.append(python.run(arguments, capture_output=True, text=True, timeout=DEADLINE_S))
+
+    app.enqueue("parent", tenant="acme")
+    app.run(burst=True)
+    assert [result.returncode for result in results] == [2, 0]
+    assert "--tenant" in results[0].stderr
+    assert [app.show(job.delivery_id).disposition for job in jobs] == ["cancelled", "waiting"]
 
 
 def test_embedded_worker_refuses_no_web_request_and_restores_the_environment(app):
