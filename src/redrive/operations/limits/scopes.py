@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from redrive.access import lookup
 from redrive.access.destination_scopes import candidate_scopes, effective_scope, named_webhooks
@@ -73,10 +73,10 @@ def scope_options(scope: Gate) -> ScopeOptions:
     """Return the options that select exactly this stored scope."""
     if scope.kind is GateKind.ALL:
         return {"everything": True}
-    options: Any = {scope.kind.label: scope.subject, "as_is": True}
+    options: dict[str, Any] = {scope.kind.label: scope.subject, "as_is": True}
     if scope.handler is not None:
         options["handler"] = scope.handler
-    return ScopeOptions(**options)
+    return cast("ScopeOptions", options)
 
 
 def find_scopes(tx: Tx, actor: str, options: ScopeOptions) -> ResolvedScopes:
