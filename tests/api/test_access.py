@@ -74,7 +74,10 @@ def test_every_route_enforces_its_role_and_scope(access_rig: ApiRig) -> None:
                     or not allows_restricted_token(route, restriction)
                     or (restriction != "all" and route.path.startswith("/schedules/{schedule}"))
                 )
-                status = call_route(user, route, {"tenant": "acme"} if route.path == "/cancel" else {}).status_code
+                values = {"tenant": "acme"} if route.path == "/cancel" else {}
+                if route.name in ("pause", "resume"):  # without an ID, they require access to all event types
+                    values = {"subject": f"dlv_{MISSING}"}
+                status = call_route(user, route, values).status_code
                 if (status == 403) is not refused or status in (401, 405, 500):
                     mismatches.append(f"{route.method} {route.path}, {role.label} of {restriction}: {status}")
     assert mismatches == []

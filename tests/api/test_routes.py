@@ -390,7 +390,7 @@ def test_pauses_and_limits_can_be_set_and_cleared(api_rig: ApiRig) -> None:
     assert ada.get("/pauses")["items"] == [{**paused, "members": []}]
     assert ada.get("/pauses", tenant="default")["items"] == [{**paused, "members": []}]
     assert ada.get("/pauses", tenant="acme")["items"] == []
-    assert ada.get("/status")["pauses"] == [{**paused, "members": []}]
+    assert ada.get("/status")["pauses"] == [paused]
     assert ada.post("/pauses", 409, destination="hooks", reason="again")["code"] == "conflict"
     assert ada.post("/pauses", 404, tenant="nobody", reason="x")["param"] == "tenant"
     assert ada.post("/pauses/resume/preview", destination="hooks")["in_doubt"] == {"count": 0, "more": False}

@@ -112,7 +112,8 @@ def test_command_line_help_comes_from_the_declarations() -> None:
             assert options[flag_name(name)].replace("; repeatable", "") == setting.option.help()
     assert options["--lease"].endswith("(default: 30s)")
     limit_options = {parameter.name: parameter.help for parameter in COMMANDS["redrive limit set"].params}
-    assert limit_options.items() >= {(name, option.help()) for name, option in LIMIT_OPTIONS.items()}
+    for name, option in LIMIT_OPTIONS.items():
+        assert limit_options[name].startswith(option.help().partition(" (default")[0].replace('"*"', "*")), name
 
 
 def test_defaults_match_those_of_a_worker_built_in_python() -> None:

@@ -16,7 +16,13 @@ from typing import Any, Final
 
 from redrive.domain.toml import parse_toml
 
-_TABLE_ALIASES: Final = {"DestinationSettings": "Destination", "key": "event_id", "ListedWorker": "Worker"}
+_TABLE_ALIASES: Final = {
+    "ActivePause": "Pause",
+    "NewPause": "Pause",
+    "DestinationSettings": "Destination",
+    "key": "event_id",
+    "ListedWorker": "Worker",
+}
 """Owners that use another owner's table."""
 
 
@@ -40,7 +46,7 @@ def describe(schema: Mapping[str, Any], owner: str = "") -> dict[str, Any]:
     if "items" in schema:
         described_schema["items"] = describe(schema["items"], owner)
     for union in schema.keys() & {"anyOf", "oneOf"}:
-        described_schema[union] = [describe(part, owner) for part in schema[union]]
+        described_schema[union] = [describe(part, part.get("title", owner)) for part in schema[union]]
     return described_schema
 
 

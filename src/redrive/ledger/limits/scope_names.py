@@ -95,8 +95,10 @@ class ScopeFormatter:
         return f"--{scope.kind.label} {shlex.quote(scope.name)}"
 
 
-def destination_labels(tx: Tx, tenants: Collection[str] | None = None) -> dict[str, str]:
-    """Map destination scope names to unambiguous labels, for the ``tenants`` that the caller may see.
+def destination_labels(
+    tx: Tx, tenants: Collection[str] | None = None, ids: Collection[str] | None = None
+) -> dict[str, str]:
+    """Map destination scope names to unambiguous labels, for the ``tenants`` and ``ids`` that the caller may see.
 
     A label includes the tenant if several tenants use the name, and marks a job destination that shares its name with a
     webhook destination. Names that are not in the result need no label.
@@ -105,6 +107,7 @@ def destination_labels(tx: Tx, tenants: Collection[str] | None = None) -> dict[s
         row
         for row in destinations.list_destinations(tx, None)
         if tenants is None or row.tenant in tenants or row.is_internal
+        if ids is None or row.destination_id in ids
     ]
     name_counts = Counter(row.name for row in rows)
     labels_by_name = {name: f"{name} (job destination)" for name in name_counts}

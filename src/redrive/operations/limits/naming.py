@@ -5,7 +5,7 @@ from weakref import WeakKeyDictionary
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, get, operation, post
-from redrive.domain.actor import Role, has_limited_scope, is_unrestricted_actor, tenants_of
+from redrive.domain.actor import Role, event_types_of, has_limited_scope, is_unrestricted_actor, tenants_of
 from redrive.domain.filters import ScopeOptions
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import scope_names
@@ -84,7 +84,8 @@ class Naming:
     )
     def labels(self, *, actor: str = "library") -> dict[str, str]:
         """Map destination IDs to unique display names, such as ``acme`` or ``acme of tenant one``."""
-        return self._ledger.read_sync(lambda tx: scope_names.destination_labels(tx, tenants_of(actor)))
+        ids = None if event_types_of(actor) is None else self.destinations(actor=actor).keys()
+        return self._ledger.read_sync(lambda tx: scope_names.destination_labels(tx, tenants_of(actor), ids))
 
     @operation(
         Role.VIEWER,
