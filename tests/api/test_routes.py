@@ -156,6 +156,17 @@ def test_replay_or_discard_request_without_a_filter_is_rejected_even_for_a_singl
     assert operator.post("/redrives/preview", tenant="default")["selected"] == 2, "whoever says so means it"
 
 
+def test_resend_request_saves_a_plan_unless_it_starts_it(api_rig: ApiRig) -> None:
+    first, second = api_rig.night.publish(2, "default")
+    api_rig.night.work(OK)
+    ada = api_rig.person()
+    assert ada.post("/resends", deliveries=[first], reason="lost")["state"] == "planned"
+    assert ada.post("/resends", 422, deliveries=[first], reason="lost")["param"] == "selection"
+    assert ada.post("/resends", 409, deliveries=[second], reason="lost", digest="stale")["param"] == "digest"
+    digest = ada.post("/resends/preview", deliveries=[second])["digest"]
+    assert ada.post("/resends", deliveries=[second], reason="lost", digest=digest, start=True)["state"] == "releasing"
+
+
 def _audit(desk: ApiRig) -> list[dict[str, object]]:
     return [entry.as_dict() for entry in desk.night.app.audit.export()]
 

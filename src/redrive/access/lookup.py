@@ -5,7 +5,6 @@ outside the scope raises :class:`Forbidden`, whether or not it exists.
 """
 
 from collections.abc import Collection, Sequence
-from dataclasses import replace
 from itertools import batched
 from typing import Final
 
@@ -144,7 +143,7 @@ def resolve_filters[Filters: (DeadLetterFilter, DeliveryFilter)](tx: Tx, actor: 
     """Like :func:`search_filters`, for a user's filters, which may name a webhook destination."""
     if filters.destination:
         destination = destination_key(tx, actor, filters.destination, filters.tenant, filters.handler)
-        filters = replace(filters, destination=destination)
+        filters = filters.replace(destination=destination)
     return search_filters(tx, actor, filters)
 
 

@@ -142,6 +142,16 @@ def test_failure_list_suggests_a_command_that_recovers_jobs_with_one_attempt(tes
     assert jobs.effects == {"dead": 1}
 
 
+@pytest.mark.usefixtures("cli")
+def test_preview_of_a_failure_group_names_its_handler_although_its_jobs_are_excluded(testbed: ConsoleRig) -> None:
+    Jobs(testbed).enqueue("dead", policy=ONCE)
+    run_worker(testbed)
+    (group,) = testbed.app.failures.list().groups
+    handler = group.filters["handler"]
+    testbed.app.pause(handler=handler, reason="investigating")
+    assert f"handler {handler}: nothing would be replayed" in ok("recover", group.id).out
+
+
 @pytest.mark.promise("cli-dry-run")
 @pytest.mark.usefixtures("cli")
 @pytest.mark.parametrize("rules", [{"operator": {"deliveries": 1, "rate": "10/s"}}, {"proof_for": ["permanent"]}])

@@ -5,7 +5,7 @@ import signal
 import threading
 import time
 from collections.abc import Iterator
-from typing import Annotated, Final
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -21,12 +21,14 @@ from redrive.cli.commands.replay_output import (
     replay_json,
     show_report,
 )
+from redrive.cli.operation_options import operation_command
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.cli.values import read_seconds
 from redrive.domain.limits import Rate
 from redrive.errors import InvalidInput
 from redrive.ledger.tables.replay_plans import ReplayView
+from redrive.operations.replays.releases import Releases
 from redrive.process.dry_run import current_dry_run, describe_change, stop_if_dry_run
 
 _CHECK_S: Final = 2.0
@@ -159,25 +161,16 @@ def _warn_of_stopped_sequences(session: CliSession, replay_id: str) -> None:
         session.out.warn(obstacle.text)
 
 
-def resume(
-    session: CliSession,
-    replay_id: ReplayId,
-    reason: Reason,
-    rate: Annotated[
-        str | None, typer.Option("--rate", help="New replay rate, such as 4/s (default: unchanged)", metavar="RATE")
-    ] = None,
-) -> int | None:
+def resume(session: CliSession, options: dict[str, Any], replay_id: ReplayId) -> int | None:
     """Resume a halted replay.
 
     It skips the deliveries that failed again. To keep their order, recover those first, with recover --redrive ID.
 
     Example: redrive replay resume rdr_01j9x6m2q8r4t7v0w3y5z8b1cd --reason 'receiver fixed'
     """
-    check_reason(reason)
-    new_rate = None if rate is None else Rate.parse(rate)
-    view = session.backend().releases.resume(
-        replay_id, reason=reason, actor=session.actor, rate=new_rate, attended=is_interactive()
-    )
+    if "rate" in options:
+        options["rate"] = Rate.parse(options["rate"])
+    view = session.backend().releases.resume(replay_id, actor=session.actor, attended=is_interactive(), **options)
     print_resumed(session, view)
     return 0
 
@@ -250,7 +243,7 @@ def register(app: typer.Typer) -> None:
     command(app, "replay start", settings=("actor", "tenant"), changes=True)(start)
     command(app, "replay watch", settings=("tenant",), changes=True)(watch)
     command(app, "replay halt", settings=("actor", "tenant"), changes=True)(halt)
-    command(app, "replay resume", settings=("actor", "tenant"), changes=True)(resume)
+    operation_command(app, "replay resume", resume, Releases.resume, without=("attended",), settings=("tenant",))
     command(app, "replay set-rate", settings=("actor", "tenant"), changes=True)(set_rate)
     command(app, "replay end", settings=("actor", "tenant"), changes=True)(end)
     command(app, "replay report", settings=("tenant",))(report)

@@ -54,9 +54,8 @@ def _selection(visit: UserContext) -> Selection:
     filters.check_bulk_filters(visit)
     if not _query(visit):
         raise InvalidInput("no failures are selected", hint="choose Recover next to a failure on the overview")
-    include_retryable = visit.param("include") != "safe"
     ids = without_none(deliveries=filters.delivery_ids(visit))
-    return Selection(filters.dead_filter(visit), **ids, include_retryable=include_retryable)
+    return Selection(filters.dead_filter(visit), **ids)
 
 
 def _options(visit: UserContext, selection: Selection) -> dict[str, Any]:
@@ -64,7 +63,7 @@ def _options(visit: UserContext, selection: Selection) -> dict[str, Any]:
     is_by_filter = not selection.deliveries
     return {
         **to_filter_options(selection.filter),
-        "include_retryable": selection.include_retryable,
+        "include_retryable": visit.param("include") != "safe",
         "resume": is_by_filter and _resumes(visit),
         "attended": True,
         "actor": visit.actor,

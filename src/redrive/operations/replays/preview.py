@@ -124,6 +124,10 @@ class Selection:
         chosen = without_none(**{field.name: options.get(field.name) for field in fields(cls)})
         return cls(filters, tuple(ids) or _NO_IDS, **chosen)
 
+    def allows(self, preview: PlanPreview) -> bool:
+        """Return whether this selection has the options with which a preview was made."""
+        return preview.to == self.to and (self.include_retryable or not preview.retryable)
+
     def as_dict(self) -> dict[str, Any]:
         """Return the stored form, omitting unset fields. Delivery IDs become a count, since the plan lists them."""
         values: dict[str, Any] = {

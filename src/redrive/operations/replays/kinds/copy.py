@@ -18,7 +18,6 @@ from redrive.operations.replays.kinds.base import (
     PlanKind,
     item_result,
 )
-from redrive.operations.replays.kinds.replay import has_same_options
 from redrive.operations.replays.preview import PlanPreview, Selection, check_names
 from redrive.operations.replays.resend import Resend
 
@@ -37,7 +36,10 @@ class CopyKind(PlanKind[Selection | Resend, CopyPlanPreview]):
         return preview
 
     def accepts(self, selection: Selection | Resend, preview: PlanPreview) -> bool:
-        matches = isinstance(selection, Resend) if preview.to is None else has_same_options(selection, preview)
+        if isinstance(selection, Resend):
+            matches = preview.to is None
+        else:
+            matches = preview.to is not None and selection.allows(preview)
         return matches and isinstance(preview, CopyPlanPreview)
 
     def stored_selection(self, selection: Selection | Resend) -> dict[str, Any]:

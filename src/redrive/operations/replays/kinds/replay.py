@@ -47,7 +47,7 @@ class ReplayKind(PlanKind[Selection, PlanPreview]):
 
     def accepts(self, selection: Selection | Resend, preview: PlanPreview) -> bool:
         has_copies = isinstance(preview, ResendPlanPreview | CopyPlanPreview)
-        return not has_copies and preview.to is None and has_same_options(selection, preview)
+        return not has_copies and preview.to is None and isinstance(selection, Selection) and selection.allows(preview)
 
     def store(self, tx: Tx, now: int, *, number: int, preview: PlanPreview, chunk: slice) -> None:
         letters = preview.letters[chunk]
@@ -154,15 +154,6 @@ class ReplayKind(PlanKind[Selection, PlanPreview]):
             state = "under_way" if skip_reason is None else "skipped"
             tx.run(sql("replay_items_set"), (view.number, int_array(tx, letter_numbers), state, skip_reason, at))
         return len(eligible)
-
-
-def has_same_options(selection: Selection | Resend, preview: PlanPreview) -> bool:
-    """Return whether a selection is of dead letters, and has the options with which a preview was made."""
-    return (
-        isinstance(selection, Selection)
-        and preview.to == selection.to
-        and (selection.include_retryable or not preview.retryable)
-    )
 
 
 def _cursor_dead_letter(tx: Tx, number: int, delivery: str) -> int:
