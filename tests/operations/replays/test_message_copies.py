@@ -168,7 +168,7 @@ def test_imported_message_can_be_resent_before_and_after_it_counts_as_delivered(
         (b"dead", "orders"),
         (b"delivered", "orders"),
     ]
-    assert app.plans.preview(selection).left_out == {"closed": 1, "elsewhere": 2}
+    assert app.preview_resend(**selection).left_out == {"closed": 1, "elsewhere": 2}
     queues.outlast_watch("orders")
     queues.publish(resend)
     assert (app.plans.show(resend).delivered, queues.open_dead_letters()) == (2, {})
